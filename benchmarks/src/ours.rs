@@ -27,7 +27,13 @@ pub(crate) struct Ours {
 }
 
 impl Ours {
+    /// Tables are made on every node, as they are for PostgreSQL's own replication.
     pub(crate) async fn up(session: &Session<'_>, place: &Path, nodes: usize) -> anyhow::Result<Ours> {
+        Ours::up_in(session, place, nodes, "manual").await
+    }
+
+    /// With this `[schema] changes`.
+    pub(crate) async fn up_in(session: &Session<'_>, place: &Path, nodes: usize, mode: &str) -> anyhow::Result<Ours> {
         let options = Options {
             nodes,
             // This leaves room for one more node that may join.
@@ -35,6 +41,7 @@ impl Ours {
             database: sql::DATABASE.to_owned(),
             synapsed: Some(session.options.daemon()),
             pg_bin: PgBin::All(session.server.bin.clone()),
+            schema_changes: Some(mode.to_owned()),
             ..Options::new(place.to_owned())
         };
         let sandbox = Sandbox::up(&options, &narrate).await?;

@@ -45,7 +45,7 @@ says 'the nodes have the key' on 1 'synapsectl cert list'
 # Two more.
 on 1 'pg_dumpall --globals-only >roles.sql'
 grep 'CREATE ROLE synapse' roles.sql
-on 1 "pg_dump --schema-only --no-publications --exclude-schema=synapse --dbname=app | sed -e '/^CREATE EVENT TRIGGER synapse/,/;\$/d' -e '/EVENT TRIGGER synapse/d' >tables.sql"
+on 1 "pg_dump --schema-only --no-publications --exclude-schema=synapse --dbname=app | sed -e '/^CREATE EVENT TRIGGER [z_]*synapse/,/;\$/d' -e '/EVENT TRIGGER [z_]*synapse/d' >tables.sql"
 for i in 2 3; do
   psql --port=757$i --quiet --set=ON_ERROR_STOP=1 --file=tables.sql
   join=$(on 1 'synapsectl --config FILE node add NAME' NAME=n$i | grep '^synapsed join')
@@ -66,12 +66,14 @@ soon says held on 2 'synapsectl status'
 on 1 'synapsectl link resume --from n1 --to n2'
 
 # A column that is added on one node after the other.
-for i in 1 3; do sql $i 'ALTER TABLE visits ADD note text'; done
+for i in 1 3; do sql $i "SET synapse.ddl = 'alone'; ALTER TABLE visits ADD note text"; done
 sql 1 "UPDATE visits SET note = 'seen'"
 soon says 'cannot apply' on 2 'synapsectl status'
 says 'table public.visits: column note*n2*missing' on 2 'synapsectl schema diff'
-sql 2 'ALTER TABLE visits ADD note text'
+sql 2 "SET synapse.ddl = 'alone'; ALTER TABLE visits ADD note text"
 on 2 'synapsectl apply retry'
+equal
+sql 3 'ALTER TABLE visits RENAME note TO remark'
 equal
 
 # A node is taken down for an upgrade.

@@ -95,9 +95,10 @@ class Chart(unittest.TestCase):
         compose = Compose("chart", scratch_file("pods.yaml", {"services": pods}))
         self.addCleanup(compose.down)
         compose.up()
-        for statement in VISITS, "INSERT INTO visits (place) VALUES ('pod')":
-            for server in "postgres0", "postgres1":
-                compose.sql(server, statement)
+        compose.sql("postgres0", VISITS)
+        for server in "postgres0", "postgres1":
+            until(lambda: compose.sql(server, "SELECT to_regclass('visits')"))
+            compose.sql(server, "INSERT INTO visits (place) VALUES ('pod')")
         until(lambda: compose.sql("postgres1", "SELECT count(*) FROM visits") == "2")
         until(lambda: "the nodes have the key" in compose.ctl("synapsed0", "cert", "list"))
         compose("run", "--rm", "backup1")

@@ -33,8 +33,8 @@ def setUpModule():
 
 
 def everywhere(statement):
-    for server in SERVERS:
-        sql(server, statement)
+    sql("pg1", statement)
+    ctl("n1", "wait")
 
 
 def equal():

@@ -95,7 +95,7 @@ class Package(unittest.TestCase):
         until(lambda: sh("/released/synapsectl --config /etc/synapse/synapse.toml wait"))
         write = "INSERT INTO visits (place) VALUES ('here')"
         for port in 5441, 5442:
-            sql(port, f"{VISITS}; {write}")
+            sql(port, f"SET synapse.ddl TO alone; {VISITS}; {write}")
         sh("systemctl stop by-hand-1; apt-get install --yes /packages/2.deb")
         for port in 5441, 5442:
             sql(port, write)

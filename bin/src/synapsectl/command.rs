@@ -47,7 +47,7 @@ impl Command {
             Command::Backup(command) => command.run(reach, output).await,
             Command::Wait(command) => command.run(reach, output),
             Command::Verify(command) => command.run(reach, output).await,
-            Command::Schema(command) => command.run(reach, output),
+            Command::Schema(command) => command.run(reach, output).await,
             Command::Table(command) => command.run(reach, output),
             Command::Apply(command) => command.run(reach, output),
             Command::Conflict(command) => command.run(reach, output),

@@ -63,6 +63,9 @@ pub(crate) struct Up {
     /// The database to replicate
     #[arg(long, default_value = "app")]
     database: String,
+    /// Whether schema changes travel [default: replicate]
+    #[arg(long, value_name = "MODE", value_parser = ["replicate", "manual"])]
+    schema_changes: Option<String>,
     /// The daemon; by default synapsed beside this program
     #[arg(long)]
     synapsed: Option<PathBuf>,
@@ -181,7 +184,10 @@ impl Sql {
         };
         let mut all = Vec::new();
         for node in nodes {
-            let results = run_sql(node, &record.database, &text).await?;
+            let results = match self.node {
+                Some(_) => run_sql(node, &record.database, &text).await?,
+                None => library::run_sql_alone(node, &record.database, &text).await?,
+            };
             all.push(NodeResults {
                 node: node.name.clone(),
                 results,
@@ -212,6 +218,7 @@ impl From<Up> for library::Options {
             pg_bin: up.pg_bin.unwrap_or_default(),
             database: up.database,
             synapsed: up.synapsed,
+            schema_changes: up.schema_changes,
             ..library::Options::new(up.dir)
         }
     }

@@ -1,22 +1,19 @@
-//! `schema`: where the nodes' schemas and roles differ.
+//! `schema`: compares the nodes, and runs versioned migrations.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod diff;
+mod migrations;
+
 use std::process::ExitCode;
-use std::time::Duration;
 
 use clap::Subcommand;
-use serde::Deserialize;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, counted};
+use synapse_engine_migrate::{Error, Version};
 
-use crate::api::{Reach, escaped};
-use crate::exit::Exit;
-use crate::printable::printable;
+use crate::api::Reach;
+use crate::exit::{Exit, Failure};
+use migrations::Migrations;
 
-/// Enough for a hundred thousand tables.
-const PATIENCE: Duration = Duration::from_secs(600);
-
-/// Compare the schemas and roles of the nodes
+/// Compare the schemas and roles of the nodes, and run versioned migrations
 #[derive(Subcommand)]
 pub(crate) enum Schema {
     /// Show what differs: tables, columns, indexes, constraints, functions, types, grants, roles. Exit 1 if anything does
@@ -24,133 +21,52 @@ pub(crate) enum Schema {
         /// Only objects whose kind and name contain this, like public.orders or role
         object: Option<String>,
     },
-}
-
-#[derive(Deserialize)]
-struct Diff {
-    nodes: BTreeMap<String, u16>,
-    unanswered: Vec<String>,
-    objects: u64,
-    differences_total: u64,
-    differences: Vec<Difference>,
-    statements: BTreeMap<String, Vec<String>>,
-}
-
-#[derive(Deserialize)]
-struct Difference {
-    object: String,
-    part: String,
-    variants: Vec<Variant>,
-}
-
-#[derive(Deserialize)]
-struct Variant {
-    nodes: Vec<String>,
-    definition: Option<String>,
+    /// Run the migrations that have not run, on one node. They travel from there
+    Apply {
+        #[command(flatten)]
+        migrations: Migrations,
+        /// Stop after this number
+        #[arg(long, value_name = "NUMBER")]
+        to: Option<i64>,
+    },
+    /// List the migrations: applied, pending, changed or missing
+    Status(Migrations),
+    /// Check that the applied files are unchanged, and that the others can follow. Exit 1 if not
+    Verify(Migrations),
+    /// Run the down file of the last migration
+    Rollback {
+        #[command(flatten)]
+        migrations: Migrations,
+        /// Roll back all that ran after this number; 0 for all
+        #[arg(long, value_name = "NUMBER")]
+        to: Option<i64>,
+        /// Do it. Without this, only say what would be rolled back
+        #[arg(long)]
+        confirm: bool,
+    },
 }
 
 impl Schema {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let Schema::Diff { object } = self;
-        let path = format!("/v1/schema/diff?object={}", escaped(&object.unwrap_or_default()));
-        let (diff, body) = reach.ask::<Diff>(&path, PATIENCE)?;
-        output.pass(&body, || diff.text())?;
-        Ok(diff.verdict().0.into())
-    }
-}
-
-impl Diff {
-    fn verdict(&self) -> (Exit, String) {
-        match (self.differences_total, self.unanswered.len()) {
-            (0, 0) => (Exit::Done, "yes".to_owned()),
-            (0, _) => (Exit::Unreachable, "not known".to_owned()),
-            (count, _) => (Exit::No, format!("no, {}", counted(count, "difference"))),
-        }
-    }
-
-    fn text(&self) -> String {
-        let mut text: String = self.differences.iter().map(Difference::text).collect();
-        let more = self.differences_total - self.differences.len() as u64;
-        if more > 0 {
-            text += &format!("and {more} more; hint: name an object\n");
-        }
-        for (node, statements) in &self.statements {
-            text += &format!(
-                "\nIf {node} should have what the others have, run this there in psql. It sets no passwords.\n"
-            );
-            text.extend(
-                statements
-                    .iter()
-                    .map(|statement| format!("    {}\n", printable(statement))),
-            );
-        }
-        if !text.is_empty() {
-            text.push('\n');
-        }
-        text.extend(
-            self.unanswered
-                .iter()
-                .map(|why| format!("not compared: {}\n", printable(why))),
-        );
-        if self.nodes.values().collect::<BTreeSet<_>>().len() > 1 {
-            text += "not compared: the text of views, rules and SQL bodies between major versions\n";
-        }
-        let (objects, nodes) = (
-            counted(self.objects, "object"),
-            counted(self.nodes.len() as u64, "node"),
-        );
-        text + &format!("equal: {} ({objects} on {nodes})\n", self.verdict().1)
-    }
-}
-
-impl Difference {
-    /// Of a definition with several lines only those are shown from the first to the last that differs.
-    fn text(&self) -> String {
-        let definitions = self.variants.iter().flat_map(|variant| &variant.definition);
-        let all: Vec<Vec<&str>> = definitions.map(|text| text.split('\n').collect()).collect();
-        // One line of each stays.
-        let spare = all.iter().map(|lines| lines.len() - 1).min().unwrap_or(0);
-        let same = |at: &dyn Fn(usize) -> usize| {
-            all.iter()
-                .all(|lines| lines[at(lines.len())] == all[0][at(all[0].len())])
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let done = match self {
+            Schema::Diff { object } => return diff::run(object, reach, output),
+            Schema::Apply { migrations, to } => migrations.apply(to.map(Version), output).await,
+            Schema::Status(migrations) => migrations.status(output).await,
+            Schema::Verify(migrations) => migrations.verify(output).await,
+            Schema::Rollback {
+                migrations,
+                to,
+                confirm,
+            } => migrations.roll_back(to.map(Version), confirm, output).await,
         };
-        let before = (0..spare).take_while(|n| all.len() > 1 && same(&|_| *n)).count();
-        let after = (0..spare - before)
-            .take_while(|n| same(&|length| length - 1 - n))
-            .count();
-        let mut rows = Vec::new();
-        for variant in &self.variants {
-            let lines: Vec<&str> = match variant.definition.as_deref() {
-                None => vec!["missing"],
-                Some("") => vec![if all.len() > 1 { "no options" } else { "exists" }],
-                Some(text) => text
-                    .split('\n')
-                    .take(text.split('\n').count() - after)
-                    .skip(before)
-                    .collect(),
+        done.map(ExitCode::from).map_err(|error| {
+            let exit = match error.downcast_ref() {
+                Some(Error::File { .. }) | None => Exit::Usage,
+                Some(Error::Refused(_)) => Exit::Refused,
+                Some(Error::Unreachable(_)) => Exit::Unreachable,
+                Some(Error::Failed { .. }) => Exit::No,
             };
-            let mut nodes = format!("    {}", variant.nodes.join(", "));
-            rows.extend(
-                lines
-                    .iter()
-                    .map(|line| vec![std::mem::take(&mut nodes), printable(line)]),
-            );
-        }
-        let part = if self.part.is_empty() {
-            String::new()
-        } else {
-            format!(": {}", self.part)
-        };
-        let line = if before > 0 {
-            format!(", from line {}", before + 1)
-        } else {
-            String::new()
-        };
-        format!(
-            "{}{}{line}\n{}",
-            printable(&self.object),
-            printable(&part),
-            aligned(&rows)
-        )
+            Failure::new(exit, format!("{error:#}")).into()
+        })
     }
 }

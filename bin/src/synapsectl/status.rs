@@ -24,6 +24,7 @@ struct Status {
     journal_limit_bytes: u64,
     conflicts: Conflicts,
     displaced: u64,
+    schema_changes: Option<String>,
     archive: Option<Archive>,
     membership: Option<crate::node::Members>,
     problems: Vec<String>,
@@ -94,8 +95,12 @@ fn text(status: &Status) -> String {
         ..
     } = status;
     let mut text = format!(
-        "{node}  {}  cluster {cluster}, PostgreSQL {pg_version}\n",
-        state.to_uppercase()
+        "{node}  {}  cluster {cluster}, PostgreSQL {pg_version}{}\n",
+        state.to_uppercase(),
+        status
+            .schema_changes
+            .as_ref()
+            .map_or_else(String::new, |mode| format!(", schema changes: {mode}"))
     );
     let mut line = |args: std::fmt::Arguments<'_>| writeln!(text, "{args}").expect("writing to a String cannot fail");
     for problem in &status.problems {

@@ -47,11 +47,18 @@ pub(crate) struct Programs {
     /// The directory of each node's server.
     pub(crate) servers: BTreeMap<String, PathBuf>,
     pub(crate) synapsed: PathBuf,
+    /// `[schema] changes`; `None` leaves it out.
+    pub(crate) schema_changes: Option<&'static str>,
 }
 
 impl Cluster {
-    /// Starts a cluster of nodes with these servers. All are ready when it returns.
+    /// Starts a cluster of nodes with these servers. All are ready when it returns. Schema changes stay on their node.
     pub(crate) async fn start(servers: &[Server]) -> Cluster {
+        Cluster::start_in(servers, Some("manual")).await
+    }
+
+    /// Starts a cluster with this `[schema] changes`, or without the key.
+    pub(crate) async fn start_in(servers: &[Server], schema_changes: Option<&'static str>) -> Cluster {
         let bins = servers
             .iter()
             .enumerate()
@@ -59,6 +66,7 @@ impl Cluster {
         let programs = Programs {
             servers: bins.collect(),
             synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
+            schema_changes,
         };
         Cluster::start_with(servers, |_| programs).await
     }
@@ -72,6 +80,7 @@ impl Cluster {
             nodes: servers.len(),
             pg_bin: PgBin::PerNode(programs.servers),
             synapsed: Some(programs.synapsed),
+            schema_changes: programs.schema_changes.map(str::to_owned),
             initialized: Some(Path::new(env!("CARGO_TARGET_TMPDIR")).join("initialized")),
             ..Options::new(dir.path().join("c"))
         };

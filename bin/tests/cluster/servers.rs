@@ -9,6 +9,8 @@ pub(crate) enum Server {
     Eighteen,
     /// PostgreSQL 16 with pgvector, which they install as well.
     WithVector,
+    /// Another major that they install.
+    Major(&'static str),
 }
 
 /// One node with each of these two majors. Most tests run on them.
@@ -24,6 +26,7 @@ impl Server {
                     .bin
             }
             Server::Eighteen => beside("18"),
+            Server::Major(major) => beside(major),
             Server::WithVector => beside("vector"),
         }
     }

@@ -27,6 +27,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-session", 4),
     ("synapse-engine-setup", 4),
     ("synapse-engine-sim", 4),
+    ("synapse-engine-migrate", 4),
     ("synapse-engine-metadata", 4),
     ("synapse-engine-local", 5),
     ("synapse-engine-links", 6),

@@ -46,6 +46,7 @@ const NPM: (&str, &str) = (
 echo "npm $3" >>"$CALLS"
 version=${3##*@}
 case $3 in
+    knex*) exit 0 ;;
     azurite*)
         mkdir -p "$2/node_modules/azurite"
         echo "  \"version\": \"$version\"" >"$2/node_modules/azurite/package.json"

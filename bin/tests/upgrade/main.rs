@@ -79,6 +79,7 @@ async fn a_released_cluster_is_upgraded_node_by_node() {
             .zip(SERVERS)
             .map(|(node, server)| (format!("n{node}"), server.bin()));
         Programs {
+            schema_changes: None,
             servers: bins.collect(),
             synapsed: synapsed(dir),
         }
@@ -103,12 +104,8 @@ async fn a_released_cluster_is_upgraded_node_by_node() {
         let other = cluster.names().into_iter().find(|other| *other != node).unwrap();
         cluster.sql(&other, "INSERT INTO t (by) VALUES ('down')").await;
         rows += 1;
-        let config = cluster.node(&node).config.clone();
-        let script = Command::new(UPGRADED)
-            .arg("--config")
-            .arg(config)
-            .arg("--admin-script")
-            .output();
+        let (config, mut script) = (&cluster.node(&node).config, Command::new(UPGRADED));
+        let script = script.arg("--config").arg(config).arg("--admin-script").output();
         let script = String::from_utf8(script.unwrap().stdout).unwrap();
         cluster.sql(&node, &script).await;
         cluster.start_again(&node, What::Engine).await;
@@ -139,4 +136,19 @@ async fn a_released_cluster_is_upgraded_node_by_node() {
         .await;
     cluster.sql("n2", "INSERT INTO gone VALUES (1, 1)").await;
     write(&cluster, &mut rows).await;
+    switch_on(&mut cluster).await;
+}
+
+/// Schema changes have stayed on their nodes so far.
+async fn switch_on(cluster: &mut Cluster) {
+    assert_eq!(cluster.status("n2").await["schema_changes"], "manual");
+    cluster
+        .reconfigure("n1", |text| format!("{text}\n[schema]\nchanges = \"replicate\"\n"))
+        .await;
+    let replicates = async || (cluster.status("n2").await["schema_changes"] == "replicate").then_some(());
+    cluster.until("schema changes travel", replicates).await;
+    cluster
+        .sql("n2", "ALTER TABLE gone RENAME b TO c; UPDATE gone SET c = 2")
+        .await;
+    cluster.equal(&["gone"]).await;
 }

@@ -9,6 +9,7 @@ mod queue;
 mod sessions;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -30,11 +31,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::applying::Applying;
-use crate::batch::{Displacement, Failure, Kept, Reported, Work};
+use crate::batch::{Displacement, Failure, Kept, Reported, Work, changes_schema, has_rows};
 use crate::feed::{Feed, Next};
 use crate::left_behind::Unsent;
 pub use drops::Drops;
-pub(crate) use known::Known;
+pub(crate) use known::{Fitting, Known};
 use queue::{OriginQueue, TRANSACTIONS_MAX};
 use sessions::session;
 pub use sessions::take_origins;
@@ -69,6 +70,8 @@ pub struct Applier {
     pub(crate) reported: Reported,
     /// Rows of which the next attempt keeps a copy, because rows of this node refer to them.
     pub(crate) kept: BTreeMap<Origin, Vec<Kept>>,
+    /// The foreign keys that the open transaction has left as they were, once it has changed the schema.
+    pub(crate) unchanged_keys: Option<Arc<crate::orphans::Keys>>,
     /// A session that reads the catalogue.
     pub catalog: tokio_postgres::Client,
     /// When a re-check that cannot be done is tried again.
@@ -110,6 +113,7 @@ impl Applier {
                 unsent: Vec::new(),
                 reported: Reported::since(Lsn::ZERO),
                 kept: BTreeMap::new(),
+                unchanged_keys: None,
                 catalog,
                 rests: None,
                 drops: Arc::default(),
@@ -175,6 +179,7 @@ impl Applier {
             if self.rests.is_some_and(|again| !again.is_due(std::time::Instant::now())) {
                 return Ok(false);
             }
+            self.follow_schema().await?;
             return match self.recheck(recheck).await {
                 Ok(()) => {
                     self.rests = None;
@@ -191,10 +196,22 @@ impl Applier {
         for origin in origins {
             worked |= self.skip_if_asked(origin).await?;
             if self.gather(origin)? {
+                if self.queues[&origin].waiting.front().is_some_and(has_rows) {
+                    self.follow_schema().await?;
+                }
                 worked |= self.apply(origin).await?;
             }
         }
         Ok(worked)
+    }
+
+    /// Reads the catalogue if a schema change has outdated it. A run of changes without rows costs one reading.
+    async fn follow_schema(&mut self) -> Result<(), Error> {
+        if self.shared.schema.changed.swap(false, Ordering::AcqRel) {
+            self.applying.refresh(&mut self.catalog).await?;
+            self.sessions.values_mut().for_each(Session::forget_tables);
+        }
+        Ok(())
     }
 
     /// Opens a queue for every origin that has a log.
@@ -306,7 +323,7 @@ impl Applier {
         let path = queue.path;
         queue.tried = self.shared.directory().fingerprint;
         let txns: Vec<Next> = queue.waiting.iter().take(count).cloned().collect();
-        let large = txns.len() == 1 && txns[0].part() != Part::Whole;
+        let large = txns.len() == 1 && (txns[0].part() != Part::Whole || changes_schema(&txns[0]));
         let work = if large {
             Work::Large(txns[0].clone())
         } else {
@@ -345,9 +362,11 @@ impl Applier {
     }
 }
 
-/// Whether a transaction is a batch of its own: one too large for a block, or one that truncates tables.
+/// Whether a transaction is a batch of its own: one too large for a block, one that changes the schema, or one that
+/// truncates tables.
 fn alone(next: &Next) -> bool {
     next.part() != Part::Whole
+        || changes_schema(next)
         || next
             .block
             .changes_of(next.at)

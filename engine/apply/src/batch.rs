@@ -9,6 +9,8 @@ mod locked_rows;
 mod log;
 mod order;
 mod orphans;
+mod parts;
+mod pieces;
 mod recheck;
 mod removed_references;
 mod reported;
@@ -20,8 +22,9 @@ pub(crate) use values::as_json;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use synapse_engine_change::{Change, Part};
+use synapse_engine_change::Change;
 use synapse_engine_identity::{Epoch, Origin, RowId};
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_local::stream::lock;
@@ -38,6 +41,7 @@ pub use failure::Failure;
 use locked_rows::ExtraRows;
 use log::{KeylessMissing, Log};
 pub(crate) use orphans::Kept;
+pub(crate) use pieces::{changes_schema, has_rows};
 pub(crate) use removed_references::Displacement;
 use removed_references::RemovedReferences;
 pub(crate) use reported::Reported;
@@ -47,7 +51,7 @@ pub use values::as_written;
 pub enum Work {
     /// Whole transactions of one origin.
     Batch(Vec<Next>),
-    /// The first part of a large one; the others follow in the feed.
+    /// The first part of a large one; the others follow in the feed. Or one that changes the schema.
     Large(Next),
 }
 
@@ -136,6 +140,9 @@ impl Applier {
             Work::Batch(txns) => self.whole(&mut session, txns, path, &decided, span).await,
             Work::Large(next) => self.parts(&mut session, next, path, &decided, span).await,
         };
+        if self.unchanged_keys.take().is_some() {
+            self.shared.schema.changed.store(true, Ordering::Release);
+        }
         self.sessions.insert(origin, session);
         let mut kernel = lock(&self.kernel);
         match done {
@@ -165,7 +172,7 @@ impl Applier {
         span: Span,
     ) -> Result<(), Failure> {
         let begin = self.begin(MarkerKind::Batch, span, txns.last(), decided);
-        let truncates = tables_to_lock(txns, &*self.shared.directory());
+        let truncates = tables_to_lock(txns, &*self.shared.applier_directory());
         if truncates.is_empty() {
             let batch = self.plan(txns, path)?;
             let mut transaction = session.begin(begin).await?;
@@ -187,44 +194,6 @@ impl Applier {
                 .await?;
             self.commit(transaction, txns, (span.origin, decided.at), done).await
         }
-    }
-
-    /// Applies a large transaction part by part, in one transaction of the applier.
-    async fn parts(
-        &mut self,
-        session: &mut Session,
-        first: &Next,
-        path: Path,
-        decided: &Decided,
-        span: Span,
-    ) -> Result<(), Failure> {
-        let begin = self.begin(MarkerKind::Batch, span, Some(first), decided);
-        let mut transaction = session.begin(begin).await?;
-        self.keep(&mut transaction, span.origin).await?;
-        let mut part = first.clone();
-        let mut all = BatchResult::default();
-        loop {
-            let one = std::slice::from_ref(&part);
-            let truncates = tables_to_lock(one, &*self.shared.directory());
-            if !truncates.is_empty() {
-                transaction.lock_tables(&truncates).await?;
-                self.wait_for_barrier().await?;
-            }
-            let batch = self.plan(one, path)?;
-            let carry = BatchOptions {
-                logged: all.met.logged,
-                ..BatchOptions::of(one)
-            };
-            all.and(self.carry_out(&mut transaction, &batch, span, carry).await?);
-            if !matches!(part.part(), Part::Middle(_)) {
-                break;
-            }
-            let feed = self.feed(span.origin);
-            part = feed.next_part().await?.ok_or(Failure::PartsEnded)?;
-            feed.pass();
-        }
-        self.commit(transaction, std::slice::from_ref(first), (span.origin, decided.at), all)
-            .await
     }
 
     /// Commits what was carried out, unless rows would be left that refer to a missing row.
@@ -343,7 +312,7 @@ impl Applier {
     /// The batch together with the rows that a TRUNCATE may bring back, as their writers left them. `None` when there
     /// are none.
     fn returning<'s>(&self, batch: &Batch<'s>, survivors: &HashMap<RowId, Row<'s>>) -> Option<Batch<'s>> {
-        let directory = self.shared.directory();
+        let directory = self.shared.applier_directory();
         let open = batch.contested.iter().filter(|row| !batch.rows.contains_key(row));
         let found = open.filter_map(|row| {
             let table = Arc::clone(directory.by_id(row.table)?);

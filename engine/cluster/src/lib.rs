@@ -17,6 +17,7 @@
 mod command;
 mod lease;
 mod refusal;
+mod round;
 mod state;
 mod token;
 mod trust;
@@ -24,6 +25,7 @@ mod trust;
 pub use command::{Command, Founding, Profile};
 pub use lease::{InvalidLeaseName, Lease, LeaseName, LeaseWatch, Tenure};
 pub use refusal::Refusal;
+pub use round::{Round, Stage};
 pub use state::{Reply, State};
 pub use token::{Token, TokenDigest};
 pub use trust::{Authority, Certified, Record, Secret, Trust};

@@ -36,6 +36,9 @@ pub struct Config {
     /// `[conflicts]`
     #[serde(default)]
     pub conflicts: ConflictsSection,
+    /// `[schema]`
+    #[serde(default)]
+    pub schema: SchemaSection,
     /// `[archive]`
     #[serde(default)]
     pub archive: Option<ArchiveSection>,
@@ -112,6 +115,14 @@ pub struct ReplicationSection {
     /// nearly full.
     #[serde(deserialize_with = "duration")]
     pub give_up_after: Duration,
+}
+
+/// `[schema]`: schema changes.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct SchemaSection {
+    /// The mode that this node asks for. Without it the node follows the cluster.
+    pub changes: Option<crate::schema::Mode>,
 }
 
 /// `[tls]`: the files for the links between nodes.

@@ -34,6 +34,11 @@ impl CopiedTables {
 }
 
 impl CopiedTables {
+    /// Whether a transaction is older than the copy. The schema that the node began with has its changes.
+    pub fn contain(&self, txn: synapse_engine_identity::TxnId) -> bool {
+        self.tables.values().all(|context| context.covers(txn))
+    }
+
     /// The transactions that the copy of this table contains, if the table is such a copy.
     pub fn get(&self, schema: &str, table: &str) -> Option<&VersionVector> {
         self.tables.get(&(schema.to_owned(), table.to_owned()))

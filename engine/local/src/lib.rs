@@ -25,6 +25,7 @@ mod lock_order;
 pub mod sql;
 pub mod telemetry;
 
+pub mod captured;
 pub mod check;
 pub mod policy_rows;
 pub mod positions;
@@ -36,6 +37,7 @@ pub mod peer;
 
 pub mod damage;
 pub mod logs;
+pub mod schema;
 pub mod server;
 pub mod stream;
 

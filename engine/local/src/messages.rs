@@ -12,6 +12,7 @@ use synapse_wal_types::{Lsn, Xid};
 use tokio::sync::mpsc;
 
 use crate::error::Error;
+use crate::schema;
 
 /// Asks a peer to ship an origin's blocks after a position. A second request for the same origin replaces the first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,6 +127,8 @@ pub enum Request {
     Problems,
     /// The schema and the roles there. Version 0.1.0 does not know this request.
     Schema,
+    /// A step of a schema change. Version 0.1.0 does not know this request.
+    SchemaChange(schema::Question),
 }
 
 /// The part of a table that is compared. Everything is given by name, in the same order on every node.
@@ -313,6 +316,7 @@ pub enum Answer {
         major: u16,
         facts: Vec<Fact>,
     },
+    SchemaChange(schema::Reply),
 }
 
 /// One thing that a node's catalogue says.

@@ -19,6 +19,7 @@ use crate::lock_order::{Level, Ordered};
 use crate::logs::Logs;
 use crate::messages::Answers;
 use crate::peer::Peer;
+use crate::schema::Schema;
 use crate::server::Server;
 use crate::state::State;
 use crate::stream::{Stream, lock};
@@ -51,6 +52,8 @@ pub struct Shared {
     pub numbers: Arc<Mutex<TableIds>>,
     /// How far this node has come in joining.
     pub joining: Joining,
+    /// Schema changes.
+    pub schema: Schema,
     /// What the metrics count.
     pub counters: Counters,
     /// Cancelled when the daemon stops. Every task ends then.
@@ -102,6 +105,7 @@ impl Shared {
             stream: Stream::new(),
             numbers: parts.numbers,
             joining: Joining::new(&parts.state.join),
+            schema: Schema::open(&parts.config.node.data_dir)?,
             counters: Counters::default(),
             shutdown: parts.shutdown,
             applier_wakeup: watch::Sender::new(0),
@@ -136,6 +140,12 @@ impl Shared {
     /// The tables, as the catalogue showed them when it was read last.
     pub fn directory(&self) -> Arc<TableCatalog> {
         Arc::clone(&self.directory.read().expect(UNPOISONED))
+    }
+
+    /// The tables as the applier's open transaction sees them.
+    pub fn applier_directory(&self) -> Arc<TableCatalog> {
+        let uncommitted = self.schema.uncommitted.read().expect(UNPOISONED).clone();
+        uncommitted.unwrap_or_else(|| self.directory())
     }
 
     /// Replaces the tables after the catalogue was read again.

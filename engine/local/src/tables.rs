@@ -162,7 +162,8 @@ pub fn refresh<'a>(shared: &'a Shared, client: &'a mut Client) -> BoxFuture<'a, 
     })
 }
 
-fn exclusions(shared: &Shared) -> Vec<Pattern> {
+/// The configured exclusions.
+pub fn exclusions(shared: &Shared) -> Vec<Pattern> {
     let patterns = shared.config.replication.exclude.iter();
     patterns
         .map(|p| p.parse().expect("the configuration was checked when it was read"))

@@ -25,15 +25,18 @@ mod duties;
 mod entering;
 mod founding;
 mod giving_up;
+mod leases;
 mod membership;
 mod messages;
 pub mod presence;
 mod removing;
+mod settings;
 mod token;
 mod view;
 
 pub use admitting::{Newcomer, NotAdmitted, fetch_certificate};
 pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked};
+pub use leases::Held;
 pub use membership::{Membership, own_address};
 pub use messages::Removal;
 pub use removing::NotChanged;

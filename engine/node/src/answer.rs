@@ -6,7 +6,6 @@ mod blocks;
 mod copies;
 mod drops;
 mod hold;
-mod position;
 mod texts;
 
 use futures_util::future::BoxFuture;
@@ -14,8 +13,10 @@ use synapse_engine_apply::orphans::{InvalidRule, Rule};
 use synapse_engine_compare::repair;
 use synapse_engine_compare::verify;
 use synapse_engine_join as join;
+use synapse_engine_local::captured;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{Answer, Answers, Request, TableShape};
+use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_engine_local::tables::{catalog, refresh};
 use synapse_engine_policies as policies;
@@ -37,7 +38,7 @@ impl Answers for Daemon {
 async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
     let shared = &daemon.shared;
     let one = match request {
-        Request::Position => position::position(shared).await?,
+        Request::Position => position(shared).await?,
         Request::Applied { wanted, patience_ms } => applied::applied(shared, &wanted, patience_ms).await,
         Request::Hold { to } => {
             hold(shared, to)?;
@@ -90,6 +91,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::Writes { allowed } => hold::writes(shared, allowed).await?,
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,
+        Request::SchemaChange(question) => Answer::SchemaChange(daemon.schema.answer(question).await?),
         Request::RowTexts {
             schema,
             table,
@@ -101,6 +103,11 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
     // An error means that the asker is gone and does not want the answer.
     let _ = parts.send(one).await;
     Ok(())
+}
+
+async fn position(shared: &Shared) -> Result<Answer, Error> {
+    let lsn = captured::last(shared, &sql::connect(shared, "wait").await?).await?;
+    Ok(Answer::Position { origin: shared.me, lsn })
 }
 
 fn read(policy: &str) -> Result<Policy, Error> {

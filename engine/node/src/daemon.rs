@@ -24,6 +24,7 @@ pub(crate) struct Daemon {
     pub(crate) applying: Arc<Applying>,
     pub(crate) sequences: Arc<Sequences>,
     pub(crate) membership: Arc<Membership>,
+    pub(crate) schema: Arc<synapse_engine_schema::Changes>,
     /// The certificates and the key for the links.
     pub(crate) keys: Arc<Keys>,
     /// How far the server's WAL is archived, if it is.
@@ -38,10 +39,15 @@ impl Daemon {
     /// Makes the parts of a node. From then on requests to this node are answered.
     pub(crate) fn new(shared: Arc<Shared>, keys: Arc<Keys>) -> Arc<Daemon> {
         let heard = Arc::new(Heard::default());
+        let membership = Membership::new(Arc::clone(&shared), Arc::clone(&keys));
         let daemon = Arc::new(Daemon {
             applying: Arc::new(Applying::new(Arc::clone(&shared))),
             sequences: Arc::new(Sequences::new(Arc::clone(&shared), Arc::clone(&heard))),
-            membership: Membership::new(Arc::clone(&shared), Arc::clone(&keys)),
+            schema: Arc::new(synapse_engine_schema::Changes::new(
+                Arc::clone(&shared),
+                Arc::clone(&membership),
+            )),
+            membership,
             archived: watch::Sender::default(),
             backups: Backups::default(),
             slot: SlotWatch::default(),

@@ -51,6 +51,7 @@ const JOURNAL_PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) async fn run(daemon: &Daemon) -> Result<(), Error> {
     let shared = &daemon.shared;
     let stop = shared.shutdown.child_token();
+    daemon.schema.recall_mode().await?;
     let ended = generation(daemon, &stop).await;
     stop.cancel();
     shared.stream.set_kernel(None);

@@ -193,6 +193,7 @@ async fn live(
         tokio::spawn(sequences::run(Arc::clone(sequences))),
         tokio::spawn(archive::run(Arc::clone(daemon))),
         tokio::spawn(Arc::clone(membership).run()),
+        tokio::spawn(Arc::clone(&daemon.schema).run()),
         tokio::spawn(removed::run(Arc::clone(daemon))),
         tokio::spawn(members_table::run(Arc::clone(daemon))),
     ] {

@@ -51,6 +51,8 @@ pub(crate) struct Status {
     pub(crate) conflicts: Conflicts,
     pub(crate) orphans: Orphans,
     pub(crate) rows: Rows,
+    /// Whether schema changes travel; null until the nodes have agreed on it.
+    pub(crate) schema_changes: Option<synapse_engine_local::schema::Mode>,
     /// Rows of `synapse.displaced`.
     pub(crate) displaced: u64,
     /// Where the server's WAL is archived, and how far; null when the daemon archives nothing.
@@ -210,6 +212,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
             skipped: counters.rows_skipped.get(),
             rechecked: counters.rows_rechecked.get(),
         },
+        schema_changes: *shared.schema.mode.borrow(),
         displaced: displaced as u64,
         archive: archive::archived(daemon),
         certificates: Certificates::of(expiry, now),
@@ -238,6 +241,7 @@ fn warnings(
     warnings.extend(problems::of_displaced(orphans.displaced));
     warnings.extend(slot.advice().into_iter().map(str::to_owned));
     warnings.extend(daemon.sequences.warning());
+    warnings.extend(daemon.schema.warnings());
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();

@@ -75,7 +75,7 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
     // The sandbox is unlocked at once, so that a user who watches can stop and kill nodes while the load runs.
     let record = Sandbox::up(&wanted, narrate).await?.record().clone();
     let pgbench = load::Pgbench::find(&record)?;
-    narrate("filling pgbench's tables on every node");
+    narrate("creating and filling pgbench's tables on one node");
     pgbench.fill(&record).await?;
     verdict::wait(&options.synapsectl, &record, narrate).await?;
     let seconds = options.duration.as_secs().max(1);

@@ -163,7 +163,13 @@ pub(crate) struct Configuration<'a> {
     pub(crate) postgres: PostgresSection,
     pub(crate) cluster: ClusterSection<'a>,
     pub(crate) api: ApiSection<'a>,
+    pub(crate) schema: Option<SchemaSection<'a>>,
     pub(crate) tls: TlsSection<'a>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct SchemaSection<'a> {
+    pub(crate) changes: &'a str,
 }
 
 #[derive(Serialize)]

@@ -38,7 +38,7 @@ mod up;
 pub use control::What;
 pub use error::{Error, Result};
 pub use ports::{BASE_PORT_DEFAULT, NODES_MAX, NodePorts, PortPlan, first_free_base};
-pub use query::{StatementResult, run_sql};
+pub use query::{StatementResult, run_sql, run_sql_alone};
 pub use record::{NodeRecord, Record};
 pub use sandbox::Sandbox;
 pub use servers::{PgBin, Server};

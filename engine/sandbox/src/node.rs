@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::certificates;
 use crate::engine::{
-    ApiSection, ClusterSection, Configuration, Engine, NodeSection, PostgresSection, TlsSection, socket_dsn,
+    ApiSection, ClusterSection, Configuration, Engine, NodeSection, PostgresSection, SchemaSection, TlsSection,
+    socket_dsn,
 };
 use crate::error::{Error, Result};
 use crate::postgres::Postgres;
@@ -64,6 +65,12 @@ impl Node<'_> {
                 listen: self.record.api.trim_start_matches("http://"),
                 token_file: &self.record.token_file,
             },
+            schema: self
+                .sandbox
+                .record
+                .schema_changes
+                .as_deref()
+                .map(|changes| SchemaSection { changes }),
             tls: TlsSection {
                 ca: &tls.ca,
                 certificate: &tls.certificate,

@@ -22,7 +22,20 @@ pub struct StatementResult {
 /// Runs one or more statements on a node, as one implicit transaction (PostgreSQL's simple query protocol).
 /// Fails with [`Error::Unreachable`] or with PostgreSQL's own message.
 pub async fn run_sql(node: &NodeRecord, database: &str, sql: &str) -> Result<Vec<StatementResult>> {
+    run(&connect(node.postgres_port, database, &node.name).await?, node, sql).await
+}
+
+/// As [`run_sql`], for statements that every node is given: schema changes stay on this one.
+///
+/// # Errors
+/// As [`run_sql`].
+pub async fn run_sql_alone(node: &NodeRecord, database: &str, sql: &str) -> Result<Vec<StatementResult>> {
     let client = connect(node.postgres_port, database, &node.name).await?;
+    run(&client, node, "SET synapse.ddl = 'alone'").await?;
+    run(&client, node, sql).await
+}
+
+async fn run(client: &Client, node: &NodeRecord, sql: &str) -> Result<Vec<StatementResult>> {
     let messages = client
         .simple_query(sql)
         .await

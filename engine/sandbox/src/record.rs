@@ -26,6 +26,9 @@ pub struct Record {
     /// Whether the demo made the sandbox. If so, the demo may replace it.
     #[serde(default)]
     pub demo: bool,
+    /// `[schema] changes` of all nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub schema_changes: Option<String>,
     /// In the order of their ports.
     pub nodes: Vec<NodeRecord>,
 }

@@ -41,6 +41,8 @@ pub struct Options {
     pub database: String,
     /// The daemon; `None` for `synapsed` beside the running program.
     pub synapsed: Option<PathBuf>,
+    /// `[schema] changes` of all nodes; `None` leaves it out.
+    pub schema_changes: Option<String>,
     /// Whether the demo makes the sandbox.
     pub demo: bool,
     /// A directory that keeps data directories as initdb makes them, one for each version. Each is made once and copied
@@ -60,6 +62,7 @@ impl Options {
             pg_bin: PgBin::Find,
             database: "app".to_owned(),
             synapsed: None,
+            schema_changes: None,
             demo: false,
             initialized: None,
         }
@@ -193,6 +196,7 @@ fn fresh(dir: &Path, options: &Options) -> Result<Record> {
         database: options.database.clone(),
         synapsed: synapsed(options)?,
         demo: options.demo,
+        schema_changes: options.schema_changes.clone(),
         nodes: names.iter().enumerate().map(node).collect::<Result<_>>()?,
     })
 }

@@ -10,7 +10,6 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use tokio::sync::mpsc;
 
-const FACTS: &str = include_str!("../sql/facts.sql");
 /// Compiling the query would take longer than running it. Catalogues often have no statistics after a large migration, and
 /// a nested loop over them takes quadratic time. The last setting changes how names are printed.
 const SETTINGS: &str = "SET jit = off; SET enable_nestloop = off; SET quote_all_identifiers = off";
@@ -26,7 +25,7 @@ pub fn describe<'a>(shared: &'a Shared, parts: &'a mpsc::Sender<Answer>) -> BoxF
             .query_one("SELECT (current_setting('server_version_num')::int / 10000)::int2", &[])
             .await?;
         let major = version.try_get::<_, i16>(0)?.unsigned_abs();
-        let mut rows = pin!(client.query_raw(FACTS, [""; 0]).await?);
+        let mut rows = pin!(client.query_raw(&synapse_engine_setup::all_facts(), [""; 0]).await?);
         loop {
             let (mut facts, mut bytes) = (Vec::new(), 0);
             while bytes < PART_BYTES

@@ -1,15 +1,34 @@
-//! Where the schemas and roles of the nodes differ.
+//! Schema changes that travel, and where the schemas of the nodes differ.
 //!
-//! *What it is.* Each node [`describe`]s its catalogue as a sorted stream of facts. [`diff`] merges the streams.
+//! *What it is.* [`Changes`] gives one transaction of the cluster the turn to change the schema, and fences its tables on the
+//! other nodes. [`diff`] merges the facts that each node [`describe`]s.
 //!
-//! *The picture.* `sql/facts.sql` on each node -> links -> `diff` -> `compare`, one fact at a time -> [`Diff`].
+//! *The picture.* event trigger -> `serve` -> `turn` == links ==> `answer` -> `fences` -> `gates`.
 //!
-//! *The laws.* Nodes that ran the same statements do not differ. A node that does not answer is never called equal. Memory
-//! does not grow with the schema.
+//! *The laws.* All nodes make the same changes in the same order. No row meets another schema than the one it was written
+//! under. Nodes that ran the same statements do not differ. A node that does not answer is never called equal.
 //!
-//! *What it is not.* It changes nothing, and installs nothing in the database.
+//! *What it is not.* It carries no statement: `setup/sql/ddl` puts these into the stream, and the applier replays them.
 //!
-//! *Where to start.* `sql/facts.sql`.
+//! *Where to start.* docs/decisions/0021-schema-changes.md, then `turn.rs`.
+
+mod changes;
+
+mod mode;
+
+mod serve;
+
+mod turn;
+
+mod answer;
+
+mod fences;
+
+mod gates;
+
+mod jobs;
+
+mod obstacle;
 
 mod describe;
 
@@ -17,6 +36,7 @@ mod compare;
 
 mod diff;
 
+pub use changes::Changes;
 pub use compare::{Diff, Difference, Variant};
 pub use describe::describe;
 pub use diff::diff;

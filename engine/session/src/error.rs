@@ -9,6 +9,16 @@ use crate::classify::{Refusal, Remedy};
 /// Why a session could not do what was asked.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
+    /// A peer's schema change fails here, or gives another result.
+    #[error(
+        "failed to replay `{summary}`: {refusal}; hint: `synapsectl schema diff` compares the nodes; mend this one under SET synapse.ddl = 'alone', and the change is retried automatically"
+    )]
+    Replay {
+        /// The beginning of the statement.
+        summary: String,
+        /// What the server said.
+        refusal: Box<Refusal>,
+    },
     /// The server refused a statement. The transaction it belonged to can only be rolled back.
     #[error("failed to {action}: {refusal}")]
     Refused {
@@ -186,7 +196,8 @@ impl Error {
             }
             Error::NoKeyIndex { .. } | Error::UnknownColumn { .. } | Error::Altered => Remedy::Catalogue,
             Error::MissingValues { .. } => Remedy::Fetch,
-            Error::NoRow { .. }
+            Error::Replay { .. }
+            | Error::NoRow { .. }
             | Error::Unreadable { .. }
             | Error::BinaryValue { .. }
             | Error::NoValue { .. }
@@ -209,6 +220,7 @@ impl Error {
             | Error::UnknownColumn { .. }
             | Error::Unreadable { .. }
             | Error::MissingValues { .. }
+            | Error::Replay { .. }
             | Error::NoRow { .. } => ErrorClass::Definite,
             Error::BinaryValue { .. } | Error::NoValue { .. } | Error::UnknownRow { .. } | Error::Failed => {
                 ErrorClass::Bug
@@ -234,6 +246,7 @@ impl Error {
             | Error::BinaryValue { .. }
             | Error::NoValue { .. }
             | Error::UnknownRow { .. }
+            | Error::Replay { .. }
             | Error::Failed => None,
         }
     }

@@ -26,6 +26,8 @@ pub const fn session_settings() -> &'static [(&'static str, &'static str)] {
         ("default_transaction_read_only", "off"),
         ("default_transaction_deferrable", "off"),
         ("client_min_messages", "warning"),
+        // What the daemon changes in the schema stays on its node.
+        ("synapse.ddl", "ignore"),
     ]
 }
 

@@ -48,7 +48,7 @@ pub struct Transaction<'s> {
     /// Prepared before anything is sent, as all statements are.
     position: Statement,
     /// Also prepared before anything is sent.
-    definitions: Statement,
+    pub(crate) definitions: Statement,
     pub(crate) written: Written,
     /// The transactions in progress before the first call that locked rows.
     pub(crate) in_progress: Option<Vec<InProgress>>,

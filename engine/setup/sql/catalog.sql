@@ -1,10 +1,12 @@
+-- This prints no expression: that would wait for the lock of a table whose migration waits for the daemon.
 WITH RECURSIVE rel AS (
     SELECT c.oid, n.nspname, c.relname, c.relkind, c.relpersistence, c.relreplident, c.relispartition,
            c.relrowsecurity, c.relforcerowsecurity
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
      WHERE c.relkind IN ('r', 'p', 'f') AND c.oid >= 16384
        AND (n.nspname NOT IN ('synapse', 'information_schema') AND n.nspname !~ '^pg_'
-            OR n.nspname = 'synapse' AND c.relname IN ('policies', 'displaced', 'rivals'))
+            OR n.nspname = 'synapse' AND c.relname IN ('policies', 'schema_versions', 'displaced', 'rivals'))
+       AND ($1::text[] IS NULL OR c.relname = ANY ($1::name[]))
 ), base(domain, oid, constrained) AS (
     SELECT t.oid, t.oid, false FROM pg_type t WHERE t.typtype <> 'd'
     UNION ALL
@@ -45,11 +47,8 @@ WITH RECURSIVE rel AS (
            json_build_object('name', x.relname, 'columns', k.columns, 'deferrable', NOT i.indimmediate) AS key,
            json_build_object('name', x.relname, 'columns', k.columns, 'deferrable', NOT i.indimmediate,
                'expressions', i.indexprs IS NOT NULL,
-               'predicate', pg_get_expr(i.indpred, i.indrelid),
                'nulls_distinct', NOT coalesce((to_jsonb(i) ->> 'indnullsnotdistinct')::boolean, false)) AS unique_index,
-           json_build_object('name', x.relname, 'columns', k.columns, 'deferrable', NOT i.indimmediate,
-               'definition', (SELECT pg_get_constraintdef(o.oid) FROM pg_constraint o
-                               WHERE o.conindid = i.indexrelid AND o.conrelid = i.indrelid AND o.contype = 'x' LIMIT 1)) AS exclusion,
+           json_build_object('name', x.relname, 'columns', k.columns, 'deferrable', NOT i.indimmediate) AS exclusion,
            i.indisunique
       FROM rel
       JOIN pg_index i ON i.indrelid = rel.oid AND i.indisvalid
@@ -76,7 +75,7 @@ WITH RECURSIVE rel AS (
      GROUP BY rel.oid
 ), firing AS (
     SELECT tgrelid, json_agg(tgname ORDER BY tgname) AS triggers
-      FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal GROUP BY tgrelid
+      FROM pg_trigger WHERE tgenabled IN ('A', 'R') AND NOT tgisinternal AND tgname !~ '^synapse_fence' GROUP BY tgrelid
 ), called AS (
     -- Functions in constraints, indexes, generated columns and domains; PostgreSQL's own leave no dependency.
     SELECT o.conrelid AS relation FROM pg_depend d JOIN pg_constraint o ON o.oid = d.objid AND o.contype = 'c' AND o.conrelid <> 0

@@ -25,8 +25,9 @@ BEGIN
           FROM pg_event_trigger_dropped_objects()
          WHERE object_type IN ('table', 'table column') AND NOT is_temporary AND NOT synapse.is_local_schema(address_names[1])
     LOOP
+        -- A drop that travels comes behind all its rows.
         INSERT INTO synapse.dropped (schema_name, table_name, column_name)
-        VALUES (v_gone.schema, v_gone."table", v_gone."column");
+        SELECT v_gone.schema, v_gone."table", v_gone."column" WHERE synapse.ddl_way() NOT IN ('replicate', 'replay');
         IF v_gone."column" IS NOT NULL THEN
             UPDATE synapse.displaced SET image = image - v_gone."column"
              WHERE table_schema = v_gone.schema AND table_name = v_gone."table" AND image ? v_gone."column";

@@ -20,11 +20,13 @@ AS $$
 DECLARE
     v_object oid;
     v_column text;
+    v_travels boolean;
 BEGIN
     IF current_setting('synapse.adopting', true) = 'on' THEN
         RETURN;
     END IF;
     BEGIN
+        v_travels := synapse.ddl_way() IN ('replicate', 'replay');
         PERFORM set_config('synapse.adopting', 'on', true);
         IF tg_tag LIKE 'DROP %' THEN
             -- A dropped index, type or domain may have been part of a key.
@@ -42,13 +44,13 @@ BEGIN
             END LOOP;
             IF tg_tag = 'ALTER TABLE' AND EXISTS (
                 SELECT FROM pg_event_trigger_ddl_commands() d JOIN pg_trigger t ON t.tgrelid = d.objid
-                 WHERE d.classid = 'pg_class'::regclass AND t.tgenabled IN ('A', 'R') AND NOT t.tgisinternal)
+                 WHERE d.classid = 'pg_class'::regclass AND t.tgenabled IN ('A', 'R') AND NOT t.tgisinternal AND t.tgname !~ '^synapse_fence')
             THEN
                 RAISE WARNING 'synapse: this table has triggers that fire on rows of other nodes too: what they write then stays on the node where they fire, and nodes differ'
                     USING HINT = 'Leave triggers that write as they are made: ENABLE TRIGGER, not ENABLE ALWAYS or ENABLE REPLICA.';
             END IF;
             FOR v_column IN SELECT synapse.columns_apart(objid) FROM pg_event_trigger_ddl_commands()
-                             WHERE tg_tag = 'ALTER TABLE' AND object_type = 'table' LOOP
+                             WHERE tg_tag = 'ALTER TABLE' AND object_type = 'table' AND NOT v_travels LOOP
                 RAISE WARNING 'synapse: each node gives the rows that stand values of its own in the new column %', v_column
                     USING HINT = 'Add it without a default on every node, fill it on one, wait, and set the default then.';
             END LOOP;

@@ -21,7 +21,8 @@ BEGIN
                 -- Locked first, so that no trigger comes between the look and the act.
                 EXECUTE format('LOCK TABLE ONLY %s IN ACCESS EXCLUSIVE MODE', v_table.name);
                 IF EXISTS (SELECT FROM pg_trigger t WHERE t.tgrelid = v_table.oid AND t.tgenabled IN ('A', 'R')
-                                                      AND NOT t.tgisinternal AND t.tgtype & 32 <> 0) THEN
+                                                      AND NOT t.tgisinternal AND t.tgtype & 32 <> 0
+                                                      AND t.tgfoid <> 'synapse.fenced()'::regprocedure) THEN
                     RAISE insufficient_privilege USING
                         MESSAGE = format('%s has a trigger on TRUNCATE that fires for rows of peers too', v_table.name),
                         HINT = 'Make it an ordinary one with ALTER TABLE ENABLE TRIGGER, or let the daemon''s role own the table.';

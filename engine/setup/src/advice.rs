@@ -9,7 +9,7 @@ use crate::{Error, Result};
 /// PostgreSQL's own.
 pub async fn advice(client: &Client) -> Result<Vec<&'static str>> {
     let sql = "SELECT EXISTS (SELECT FROM pg_catalog.pg_largeobject_metadata), \
-                      NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = 'synapse_drop')";
+                      NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = '_synapse_2')";
     let row = client.query_one(sql, &[]).await;
     let row = row.map_err(Error::doing("look for what is not replicated"))?;
     let said = [

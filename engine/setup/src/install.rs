@@ -30,20 +30,7 @@ pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Insta
     let found = InstalledSchema::read(client).await?;
     found.refuse_foreign(client, wanted).await?;
     if found.superuser {
-        let steps = [
-            sql::SCHEMA,
-            sql::IDENTITY,
-            sql::SEQUENCE,
-            sql::SWEEP,
-            sql::FUNCTIONS,
-            sql::EVENT,
-            sql::DROP,
-            sql::FENCE,
-            sql::TABLES,
-            sql::POLICY,
-            sql::CLUSTER,
-        ];
-        run(client, "create schema synapse", &steps).await?;
+        run(client, "create schema synapse", &[&sql::objects()]).await?;
     } else {
         found.require_all()?;
     }
@@ -77,29 +64,18 @@ pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Insta
 #[must_use]
 pub fn admin_script(role: &str) -> String {
     let role = sql::identifier(role);
-    let parts = [
-        sql::SCHEMA,
-        sql::IDENTITY,
-        sql::SEQUENCE,
-        sql::SWEEP,
-        sql::FUNCTIONS,
-        sql::EVENT,
-        sql::DROP,
-        sql::FENCE,
-        sql::TABLES,
-        sql::POLICY,
-        sql::CLUSTER,
-    ];
     format!(
-        "SET client_min_messages = warning;\nBEGIN;\n{}\nGRANT USAGE ON SCHEMA synapse TO {role};\n\
+        "SET client_min_messages = warning;\nSET synapse.ddl = 'ignore';\nBEGIN;\n{}\nGRANT USAGE ON SCHEMA synapse TO {role};\n\
          GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA synapse TO {role};\n\
          GRANT EXECUTE ON FUNCTION synapse.sweep(boolean), synapse.request_waits(text), \
-         synapse.on_tables(text, text[], text[]), synapse.functions_of(oid), {} TO {role};\nCOMMIT;\n\
+         synapse.on_tables(text, text[], text[]), synapse.functions_of(oid), {}, {} TO {role};\n\
+         GRANT SELECT, UPDATE ON SEQUENCE synapse.ddl_answered TO {role};\nCOMMIT;\n\
          SELECT * FROM synapse.sweep(false);\n\
          SELECT synapse.grant_functions(c.oid) FROM pg_class c WHERE c.relkind = 'r' AND c.oid >= 16384;\n{}\
-         RESET client_min_messages;\n",
-        parts.join("\n"),
+         RESET synapse.ddl;\nRESET client_min_messages;\n",
+        sql::objects(),
         crate::sequences::FUNCTIONS,
+        sql::DDL_FUNCTIONS,
         sql::PUBLICATION
     )
 }

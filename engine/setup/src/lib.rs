@@ -40,7 +40,7 @@ pub use act::{Act, act_on};
 pub use advice::advice;
 pub use catalog::{
     BaseType, Catalog, Column, Exclusion, Fingerprint, Generated, IdentityColumn, Key, LeftOut, Owner, Reason,
-    ReplicaIdentity, RowSecurity, Table, TableKind, TypeKind, UniqueIndex, Versions, catalog,
+    ReplicaIdentity, RowSecurity, Table, TableKind, TypeKind, UniqueIndex, Versions, catalog, catalog_of,
 };
 pub use check::check;
 pub use detach::{Detach, Detached, Discard, detach};
@@ -59,13 +59,18 @@ pub use sequences::{
     stray_sequences_of,
 };
 pub use slot::{SlotState, WalStatus, drop_slot, slot_state};
+pub use sql::all_facts;
 pub use sweep::{Change, Outcome};
 pub use synapse_wal_types::ErrorClass;
 
 /// The schema in which a node keeps its own state; never replicated.
 pub const SCHEMA: &str = "synapse";
-/// The table of conflict policies in it: the only one of ours that is replicated.
+/// The table of conflict policies in it. It is replicated.
 pub const POLICIES: &str = "policies";
+/// The table of versioned migrations in it. It is replicated.
+pub const VERSIONS: &str = "schema_versions";
+/// The table in it whose inserted rows carry schema changes to peers.
+pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].
 pub const DISPLACED: &str = "displaced";
 /// The table of the rows that block displaced rows, in [`SCHEMA`].

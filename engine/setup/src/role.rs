@@ -17,5 +17,7 @@ pub fn backup_script(role: &str) -> String {
 /// The name travels in a setting, so that it stays text. Functions of users are out of the superuser's search path.
 fn for_role(role: &str, script: &str) -> String {
     let role = sql::identifier(role);
-    format!("SET search_path = pg_catalog, pg_temp;\nSET synapse.role = {role};\n{script}")
+    format!(
+        "SET search_path = pg_catalog, pg_temp;\nSET synapse.ddl = 'ignore';\nSET synapse.role = {role};\n{script}RESET synapse.ddl;\n"
+    )
 }

@@ -27,7 +27,7 @@ pub(crate) async fn begin(client: &mut Client) -> Result<Transaction<'_>> {
     let settings = format!(
         "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL statement_timeout = 0; \
          SET LOCAL synchronous_commit = local; SET LOCAL client_min_messages = warning; \
-         SET LOCAL lock_timeout = {}; SET LOCAL synapse.adopting = 'on'; \
+         SET LOCAL lock_timeout = {}; SET LOCAL synapse.adopting = 'on'; SET LOCAL synapse.ddl = 'ignore'; \
          SELECT pg_advisory_xact_lock({ADVISORY_LOCK}); SET LOCAL lock_timeout = {}",
         INSTALLER_TIMEOUT.as_millis(),
         LOCK_TIMEOUT.as_millis(),

@@ -35,6 +35,68 @@ pub(crate) const VERSION: &str = include_str!("../sql/version.sql");
 /// Settings, role and counts, as one row.
 pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 
+/// What the catalogue says of objects and roles. Its braces are filled in below.
+const FACTS: &str = include_str!("../sql/facts.sql");
+/// Tables and functions for schema changes that travel.
+const DDL: [&str; 12] = [
+    include_str!("../sql/ddl/state.sql"),
+    include_str!("../sql/ddl/scan.sql"),
+    include_str!("../sql/ddl/source.sql"),
+    include_str!("../sql/ddl/names.sql"),
+    include_str!("../sql/ddl/turn.sql"),
+    include_str!("../sql/ddl/portable.sql"),
+    include_str!("../sql/ddl/proof.sql"),
+    include_str!("../sql/ddl/replay.sql"),
+    include_str!("../sql/ddl/rewrite.sql"),
+    include_str!("../sql/ddl/capture.sql"),
+    include_str!("../sql/ddl/fence.sql"),
+    include_str!("../sql/ddl/versions.sql"),
+];
+/// Their event triggers, and what everybody may call.
+const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
+/// What the daemon calls of them.
+pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
+    synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
+    synapse.lower_fences, synapse.gate, synapse.let_daemon_pass";
+
+/// All that only a superuser can create, but for the publication.
+pub(crate) fn objects() -> String {
+    let facts = FACTS
+        .replace(
+            "{daemon}",
+            "has_function_privilege(oid, 'synapse.sweep(boolean)'::regprocedure, 'EXECUTE')",
+        )
+        .replace("{wanted}", "c.oid = ANY (p_objects)")
+        .replace("{with roles}", "false");
+    let ddl = DDL.join("\n").replace("{facts}", &facts);
+    // EVENT takes the functions before it from PUBLIC.
+    [
+        SCHEMA,
+        IDENTITY,
+        SEQUENCE,
+        SWEEP,
+        FUNCTIONS,
+        &ddl,
+        EVENT,
+        DROP,
+        FENCE,
+        TABLES,
+        POLICY,
+        CLUSTER,
+        DDL_TRIGGERS,
+    ]
+    .join("\n")
+}
+
+/// The query for the facts of all objects and roles. It needs nothing to be installed.
+#[must_use]
+pub fn all_facts() -> String {
+    FACTS
+        .replace("{daemon}", "rolname = session_user")
+        .replace("{wanted}", "true")
+        .replace("{with roles}", "true")
+}
+
 /// An identifier for use in SQL.
 pub(crate) fn identifier(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))

@@ -22,7 +22,11 @@ impl Cluster {
             };
             let servers = servers.iter().enumerate().map(of_node).collect();
             let synapsed = faked_synapsed(dir, &library);
-            Programs { servers, synapsed }
+            Programs {
+                servers,
+                synapsed,
+                schema_changes: Some("manual"),
+            }
         })
         .await
     }

@@ -3,12 +3,12 @@
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Change, Relation, Transaction};
-use synapse_engine_identity::{Origin, VersionVector};
+use synapse_engine_identity::{Origin, TxnId, VersionVector};
 use synapse_engine_local::joining::CopiedTables;
 use synapse_engine_local::policy_rows;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::tables::{TableCatalog, TableIds};
-use synapse_engine_plan::{DroppedTable, PolicySet, Table, Tables};
+use synapse_engine_plan::{DroppedTable, Mapping, PolicySet, Table, Tables};
 
 use super::Drops;
 
@@ -23,7 +23,7 @@ pub(crate) struct Known {
 impl Known {
     pub(crate) fn now(shared: &Shared, drops: &Arc<Drops>) -> Known {
         Known {
-            directory: shared.directory(),
+            directory: shared.applier_directory(),
             copied: shared.joining.copied(),
             numbers: Arc::clone(&shared.numbers),
             drops: Arc::clone(drops),
@@ -37,6 +37,15 @@ impl Tables for Known {
     }
 
     fn gone(&self, relation: &Relation, column: Option<&str>, origin: Origin, txn: &Transaction) -> DroppedTable {
+        // A joining node reads rows that are older than its schema. The copy has what became of them.
+        if self
+            .copied
+            .as_ref()
+            .is_some_and(|copied| copied.contain(TxnId { origin, lsn: txn.lsn }))
+            && (column.is_some() || Fitting(&self.directory).find(relation).is_none())
+        {
+            return DroppedTable::Yes;
+        }
         let made_anew = self.directory.made_anew(&relation.schema, &relation.name);
         self.drops.gone(relation, column, (origin, txn), made_anew)
     }
@@ -47,5 +56,15 @@ impl Tables for Known {
 
     fn copied(&self, table: &Table) -> Option<&VersionVector> {
         self.copied.as_ref()?.get(&table.schema, &table.name)
+    }
+}
+
+/// Finds no table for changes that were made while it had another key.
+pub(crate) struct Fitting<'d>(pub(crate) &'d TableCatalog);
+
+impl Tables for Fitting<'_> {
+    fn find(&self, relation: &Relation) -> Option<Arc<Table>> {
+        let table = self.0.find(relation);
+        table.filter(|table| Mapping::of_applied(relation, table).is_ok())
     }
 }

@@ -81,7 +81,7 @@ impl Applier {
                 }
                 Action::GiveUp => return Err(Failure::GaveWay),
                 Action::Lock(mut rows) => {
-                    let order = order.get_or_insert_with(|| Order::of(of.txns, &self.shared.directory()));
+                    let order = order.get_or_insert_with(|| Order::of(of.txns, &self.shared.applier_directory()));
                     order.sort(&mut rows);
                     transaction.lock(round.batch, &rows).await?;
                     Event::Locked
@@ -116,7 +116,7 @@ impl Applier {
         if open.is_empty() {
             return;
         }
-        let directory = self.shared.directory();
+        let directory = self.shared.applier_directory();
         let mut kernel = lock(&self.kernel);
         let mut found: BTreeMap<RowId, Conflict> = BTreeMap::new();
         for next in round.txns {

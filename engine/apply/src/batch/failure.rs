@@ -102,6 +102,9 @@ impl Failure {
     /// The table and the key concerned, as far as they are known. The server names the table; a transaction of one row
     /// gives its key.
     pub fn place(&self, next: &Next) -> (Option<String>, serde_json::Value) {
+        if matches!(self, Failure::Apply(synapse_engine_session::Error::Replay { .. })) {
+            return (None, serde_json::json!({}));
+        }
         let named = match self {
             Failure::Apply(error) => error
                 .refusal()

@@ -182,7 +182,7 @@ impl Log {
     pub(super) fn met(self, shared: &Shared, batch: &Batch<'_>, executed: &KeylessMissing) -> Met {
         let mut met = Met::default();
         let mut logged = self.chosen.iter().map(|chosen| chosen.id.is_some());
-        let directory = shared.directory();
+        let directory = shared.applier_directory();
         // The batch does not know the tables of rows that a TRUNCATE deleted.
         let mut names: HashMap<TableId, String> = HashMap::new();
         let mut name_of = |row: RowId| {
@@ -228,7 +228,10 @@ impl KeylessMissing {
     fn count(&self, shared: &Shared, found: &mut Counts) {
         for (id, kind, count) in &self.0 {
             let class = Class {
-                table: shared.directory().by_id(*id).map_or_else(unnamed, |table| name(table)),
+                table: shared
+                    .applier_directory()
+                    .by_id(*id)
+                    .map_or_else(unnamed, |table| name(table)),
                 kind,
                 policy: NO_POLICY.to_owned(),
             };

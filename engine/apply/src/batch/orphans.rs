@@ -76,7 +76,8 @@ impl Applier {
             return Ok(looked);
         }
         // Foreign keys may have been created since they were read.
-        if gone.mixed || !keys.agree(&tables, &transaction.marks(&tables).await?) {
+        let committed = self.unchanged_keys.is_none();
+        if committed && (gone.mixed || !keys.agree(&tables, &transaction.marks(&tables).await?)) {
             orphans::refresh(&self.applying, &self.catalog).await?;
             return Err(Failure::OtherKeys);
         }
@@ -132,7 +133,7 @@ impl Applier {
             return Ok(looked);
         }
         // A copy must have all columns that the table has now.
-        if orphans::refresh(&self.applying, &self.catalog).await? != keys {
+        if committed && orphans::refresh(&self.applying, &self.catalog).await? != keys {
             return Err(Failure::OtherKeys);
         }
         let kept = self.kept.entry(origin).or_default();
@@ -142,7 +143,7 @@ impl Applier {
 
     /// Tells the session that the next queries are about the tables of a foreign key.
     fn look_at(&self, transaction: &mut Transaction<'_>, key: &ForeignKey) {
-        let directory = self.shared.directory();
+        let directory = self.shared.applier_directory();
         let tables = [&key.child, &key.parent].map(|table| directory.get(&table.schema, &table.name));
         transaction.look_at(tables.into_iter().flatten().map(AsRef::as_ref));
     }
@@ -197,7 +198,7 @@ impl Applier {
             found.iter().partition(|orphaned| is_mine(orphaned, orphaned.local));
         let references = |these: Vec<&Orphaned>| these.into_iter().map(|o| o.reference.clone()).collect();
         let mut mine: Vec<Reference> = references(at_once);
-        let directory = self.shared.directory();
+        let directory = self.shared.applier_directory();
         let key = keys.at(place);
         let leaves = key
             .child

@@ -140,7 +140,10 @@ impl Applier {
         batch: &Batch<'a>,
     ) -> Result<RemovedReferences, Failure> {
         let mut gone = RemovedReferences {
-            keys: self.applying.orphans.keys(),
+            keys: self
+                .unchanged_keys
+                .clone()
+                .unwrap_or_else(|| self.applying.orphans.keys()),
             ..RemovedReferences::default()
         };
         for step in &batch.steps {
@@ -167,7 +170,7 @@ impl Applier {
     }
 
     fn has_other_keys(&self, table: &Table) -> bool {
-        let directory = self.shared.directory();
+        let directory = self.shared.applier_directory();
         let found = directory.catalog.find(&table.schema, &table.name);
         found.is_some_and(|table| !table.unique_indexes.is_empty())
     }

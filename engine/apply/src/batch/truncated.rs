@@ -37,7 +37,7 @@ impl Applier {
                 }
             }
         }
-        let directory = self.shared.directory();
+        let directory = self.shared.applier_directory();
         let mut known = Batch::default();
         for (txn, row) in writers {
             if let (Some(key), Some(table)) = (journals.key(txn, row)?, directory.by_id(row.table)) {

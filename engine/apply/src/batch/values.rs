@@ -60,7 +60,7 @@ pub(super) struct FromJournals {
 impl FromJournals {
     pub(super) fn new(shared: &Shared) -> Self {
         FromJournals {
-            directory: shared.directory(),
+            directory: shared.applier_directory(),
             pieces: HashMap::new(),
             places: HashMap::new(),
             wanted: Vec::new(),
@@ -84,7 +84,7 @@ impl FromJournals {
         // Index the rows: thousands of them may be looked up in a transaction that wrote millions.
         let mut all = Vec::new();
         for (piece, (block, at)) in pieces.iter().enumerate() {
-            let places = places_of(&*self.directory, block, *at)?.into_iter();
+            let places = places_of(&crate::applier::Fitting(&self.directory), block, *at)?.into_iter();
             all.extend(places.map(|(row, change)| (row, piece, change)));
         }
         all.sort_unstable();

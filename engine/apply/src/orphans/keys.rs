@@ -32,6 +32,19 @@ impl Keys {
         Keys { all, by_parent, marks }
     }
 
+    /// Those that have none of these tables at either end.
+    pub(crate) fn apart_from(&self, tables: &[(String, String)]) -> Keys {
+        let is_among = |end: &Related| {
+            let root = (end.schema.clone(), end.name.clone());
+            end.leaves.iter().chain([&root]).any(|table| tables.contains(table))
+        };
+        let apart = self
+            .all
+            .iter()
+            .filter(|key| !is_among(&key.child) && !is_among(&key.parent));
+        Keys::new(apart.cloned().collect(), Marks::default())
+    }
+
     /// Every foreign key.
     pub fn all(&self) -> &[ForeignKey] {
         &self.all

@@ -37,7 +37,7 @@ impl Contentions {
 }
 
 /// Whether a relation is the table `name` of our own schema.
-fn is(relation: &pgoutput::Relation, name: &str) -> bool {
+pub(super) fn is(relation: &pgoutput::Relation, name: &str) -> bool {
     relation.schema == SCHEMA && relation.name == name
 }
 
@@ -74,7 +74,11 @@ pub(super) fn of_change(change: &pgoutput::Change<'_>, numbers: &Mutex<TableIds>
     })
 }
 
-fn text<'t>(relation: &pgoutput::Relation, tuple: &'t pgoutput::TupleData<'_>, name: &str) -> Option<&'t str> {
+pub(super) fn text<'t>(
+    relation: &pgoutput::Relation,
+    tuple: &'t pgoutput::TupleData<'_>,
+    name: &str,
+) -> Option<&'t str> {
     let at = relation.columns.iter().position(|column| column.name == name)?;
     match tuple.values.get(at)? {
         pgoutput::Value::Text(text) => std::str::from_utf8(text).ok(),

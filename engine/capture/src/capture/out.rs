@@ -25,6 +25,7 @@ impl Capture {
             self.note(&stamp, &set);
             lock(&self.kernel).local_done(&stamp, xid);
         }
+        self.relations.forget_outdated();
         let state = lock(&self.kernel).stamper().state().clone();
         self.flushed = state.captured;
         self.shared.stream.captured.send_replace(state.captured);

@@ -8,11 +8,11 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::tables::{TableCatalog, from_relation};
 use synapse_engine_plan::Mapping;
-use synapse_engine_setup::{POLICIES, Pattern, SCHEMA, Versions, excluded};
+use synapse_engine_setup::{Fingerprint, OUTBOX, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded};
 use synapse_wal_pgoutput as pgoutput;
 use synapse_wal_types::Oid;
 
-use super::contention::GivenUp;
+use super::contention::{GivenUp, is, text};
 
 /// Relations of the stream. Each is converted once.
 pub(super) struct Relations {
@@ -23,7 +23,10 @@ pub(super) struct Relations {
     /// The converted relations by the table's OID. The stream describes a table again after each change of it, with a
     /// new `Arc`.
     converted: HashMap<Oid, (Arc<pgoutput::Relation>, Option<Arc<Relation>>)>,
-    mappings: HashMap<Arc<Relation>, Mapping>,
+    /// Each with the catalogue that it was made from.
+    mappings: HashMap<Arc<Relation>, (Fingerprint, Mapping)>,
+    /// The catalogue of the last [`Self::forget_outdated`].
+    kept_for: Fingerprint,
 }
 
 impl Relations {
@@ -39,6 +42,7 @@ impl Relations {
             exclude,
             converted: HashMap::new(),
             mappings: HashMap::new(),
+            kept_for: Fingerprint(0),
         }
     }
 
@@ -51,6 +55,9 @@ impl Relations {
     ) -> Result<(), Error> {
         match change {
             pgoutput::Change::Message { .. } => {}
+            pgoutput::Change::Delete { relation, .. } if is(relation, OUTBOX) => {}
+            pgoutput::Change::Insert { relation, new }
+                if is(relation, OUTBOX) && self.refills_excluded(relation, new) => {}
             pgoutput::Change::Insert { relation, new } => {
                 if let Some(ours) = self.convert(relation).await? {
                     set.push(&ours, OpCode::Insert, xid, values(new))?;
@@ -100,20 +107,37 @@ impl Relations {
 
     /// Makes sure that every relation of `set` has a mapping. Relations that come back from a spool are new values.
     pub(super) async fn check(&mut self, set: &ChangeSet) -> Result<(), Error> {
+        let now = self.shared.directory().fingerprint;
         for relation in set.parts().0 {
-            if !self.mappings.contains_key(relation) {
+            if self.mappings.get(relation).is_none_or(|(from, _)| *from != now) {
                 let mapping = self.map(relation).await?;
-                self.mappings.insert(Arc::clone(relation), mapping);
+                self.mappings.insert(Arc::clone(relation), (now, mapping));
             }
         }
         Ok(())
     }
 
+    /// Drops the mappings of earlier catalogues. No set may be waiting to be noted.
+    pub(super) fn forget_outdated(&mut self) {
+        let now = self.shared.directory().fingerprint;
+        if std::mem::replace(&mut self.kept_for, now) != now {
+            self.mappings.retain(|_, (from, _)| *from == now);
+        }
+    }
+
+    /// Whether a row of the outbox would have peers empty a table whose rows they do not get.
+    fn refills_excluded(&self, relation: &pgoutput::Relation, row: &pgoutput::TupleData<'_>) -> bool {
+        let table = text(relation, row, "schema_name").zip(text(relation, row, "table_name"));
+        table.is_some_and(|(schema, name)| excluded(&self.exclude, schema, name))
+    }
+
     /// The mapping of a relation that was pushed or checked.
     pub(super) fn mapping(&self, relation: &Arc<Relation>) -> &Mapping {
-        self.mappings
+        &self
+            .mappings
             .get(relation)
             .expect("every set is checked before it is noted")
+            .1
     }
 
     async fn convert(&mut self, relation: &Arc<pgoutput::Relation>) -> Result<Option<Arc<Relation>>, Error> {
@@ -126,7 +150,7 @@ impl Relations {
         let ours = if !replicated(&self.exclude, schema, name) {
             None
         } else {
-            if self.is_outdated(relation).await? {
+            if !is(relation, OUTBOX) && self.is_outdated(relation).await? {
                 self.refresh().await?;
             }
             Some(Arc::new(self.ours(relation)))
@@ -147,13 +171,14 @@ impl Relations {
 
     /// Converts a relation. Under REPLICA IDENTITY FULL the stream marks every column as part of the key; we mark those
     /// of the primary key. Where a unique index serves as the key, no column is marked: each node takes the key from
-    /// its own table, as it did before any index was taken.
+    /// its own table, as it did before any index was taken. So it does where schema changes travel: the catalogue may be
+    /// newer than the row, and a peer's table has the key of the row's own moment.
     fn ours(&self, relation: &pgoutput::Relation) -> Relation {
         let directory = self.shared.directory();
         let table = directory.catalog.find(&relation.schema, &relation.name);
         let primary_key = table
             .and_then(|table| table.primary_key.as_ref())
-            .filter(|key| !key.deferrable);
+            .filter(|key| !key.deferrable && !self.shared.schema.replicates());
         let identity = match relation.identity {
             pgoutput::ReplicaIdentity::Default => Identity::Default,
             pgoutput::ReplicaIdentity::Index => Identity::Index,
@@ -194,16 +219,15 @@ impl Relations {
 
     async fn refresh(&mut self) -> Result<(), Error> {
         let directory = TableCatalog::read(&mut self.sql, &self.exclude, &self.shared.numbers).await?;
-        self.mappings.clear();
         self.shared.set_directory(directory);
         Ok(())
     }
 }
 
-/// Whether a table is replicated. Of our own schema only the policies are, whatever the configuration excludes.
+/// Whether a table is replicated. Of our own schema three are, whatever the configuration excludes.
 fn replicated(exclude: &[Pattern], schema: &str, name: &str) -> bool {
     match schema == SCHEMA {
-        true => name == POLICIES,
+        true => [POLICIES, VERSIONS, OUTBOX].contains(&name),
         false => !excluded(exclude, schema, name),
     }
 }

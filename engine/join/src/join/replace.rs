@@ -114,6 +114,12 @@ async fn empty(shared: &Shared, client: &Client) -> Result<(), Error> {
         .batch_execute("DELETE FROM synapse.displaced; DELETE FROM synapse.rivals")
         .await?;
     let directory = shared.directory();
+    if directory
+        .get(synapse_engine_setup::SCHEMA, synapse_engine_setup::VERSIONS)
+        .is_some()
+    {
+        client.batch_execute("DELETE FROM synapse.schema_versions").await?;
+    }
     let tables = directory.catalog.tables.iter();
     let tables: Vec<(String, String)> = tables.map(|t| (t.schema.clone(), t.name.clone())).collect();
     if tables.is_empty() {

@@ -22,8 +22,10 @@ pub(super) async fn applied(shared: &Shared, wanted: &VersionVector, patience_ms
     loop {
         applier_wakeup.borrow_and_update();
         let (applied, rechecks) = now(shared);
-        let settled = !rechecks && missing(shared, wanted, &applied).is_empty();
+        let schema = shared.schema.work.borrow().clone();
+        let settled = !rechecks && schema.is_done() && missing(shared, wanted, &applied).is_empty();
         let stands = stands(shared, wanted, &applied, asked.into_std());
+        let stands = stands.or_else(|| Some(format!("{} {}", shared.me.node, schema.failure?)));
         let over = settled || stands.is_some() || shared.shutdown.is_cancelled();
         if over || Instant::now() >= deadline {
             return Answer::Applied {

@@ -61,6 +61,7 @@ pub(super) async fn open(
         )));
     }
     let begins = begins(shared, joiner).await?;
+    daemon.schema.require_quiet().await?;
     let id: u64 = rand::random();
     let (at, sources) = snapshot(shared, id).await?;
     daemon.copies.lock().expect(UNPOISONED).insert(
@@ -71,7 +72,7 @@ pub(super) async fn open(
     );
     let _lasting = Lasting { daemon, id };
     // When this returns, capture has read everything up to the snapshot, and more.
-    let Answer::Position { lsn: last, .. } = super::position::position(shared).await? else {
+    let Answer::Position { lsn: last, .. } = super::position(shared).await? else {
         return Err(Error::Refused("the server's answer is not a WAL position".to_owned()));
     };
     let applied = shared
@@ -168,7 +169,9 @@ pub(crate) fn to_copy(shared: &Shared) -> Vec<TableShape> {
         key: table.key().map_or_else(Vec::new, |key| key.columns.clone()),
     };
     let of_others = |table: &&synapse_engine_setup::Table| {
-        table.schema == SCHEMA && [DISPLACED, RIVALS].contains(&table.name.as_str())
+        // Until the members are agreed, a node of version 0.1.0 may join. It has no table of migrations.
+        let unknown = table.name == synapse_engine_setup::VERSIONS && !shared.members_are_agreed();
+        table.schema == SCHEMA && (unknown || [DISPLACED, RIVALS].contains(&table.name.as_str()))
     };
     let tables = directory.catalog.tables.iter().filter(|table| !of_others(table));
     tables.map(shape).collect()

@@ -13,7 +13,7 @@ use synapse_engine_plan::{Row, Table};
 use synapse_engine_session::{Texts, Until, await_visible, displaced_texts, in_progress, row_texts, see_names};
 
 use super::another::is_another;
-use super::position;
+use synapse_engine_local::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
 /// asks.
@@ -82,8 +82,8 @@ async fn known_columns(
     }
     // Flushes what was read. Otherwise a crash could undo it here, while a peer has it under another transaction's
     // stamp.
-    let end = position::flush(&client).await?;
-    let read = tokio::time::timeout(CAPTURE_PATIENCE, position::read(shared, end)).await;
+    let end = captured::flush(&client).await?;
+    let read = tokio::time::timeout(CAPTURE_PATIENCE, captured::read(shared, end)).await;
     let Some((key, seen)) = known else {
         return Ok(texts);
     };

@@ -50,6 +50,7 @@ pub(super) fn problems(
     problems.extend(of_places(shared.me.node, shared.state().ordinal, &shared.members()));
     problems.extend(peers.iter().filter_map(of_clock));
     problems.extend(of_archive(daemon));
+    problems.extend(daemon.schema.problems());
     problems
 }
 
@@ -66,6 +67,9 @@ pub(super) fn of_rows(daemon: &Daemon) -> Vec<(String, String)> {
         for whole in of_peer(peer) {
             add(whole, &format!("cannot apply a transaction of {node}{table}"));
         }
+    }
+    if let Some(whole) = daemon.shared.schema.work.borrow().failure.clone() {
+        add(whole, "cannot build an index of a peer");
     }
     let rechecking = daemon.applying.rechecking.lock().expect(UNPOISONED);
     if let Some(whole) = rechecking.as_ref().and_then(|trying| trying.too_long(Instant::now())) {
@@ -214,6 +218,7 @@ pub(crate) fn not_ready(daemon: &Daemon) -> Vec<String> {
     reasons.extend(shared.joining.progress().line());
     reasons.extend(daemon.sequences.not_ready());
     reasons.extend(damage::unrepaired(shared));
+    reasons.extend(daemon.schema.not_ready().filter(|_| reasons.is_empty()));
     reasons
 }
 
@@ -230,7 +235,8 @@ pub(super) fn unusable(daemon: &Daemon) -> Option<String> {
         .progress()
         .line()
         .or(phase)
-        .or_else(|| daemon.sequences.not_ready());
+        .or_else(|| daemon.sequences.not_ready())
+        .or_else(|| daemon.schema.not_ready());
     reason.or_else(|| drained.then(|| format!("{} is drained", shared.me.node)))
 }
 

@@ -69,11 +69,10 @@ impl Pgbench {
             })
     }
 
-    /// Creates the tables on every node, then the rows on the first one. They reach the others by replication.
+    /// Creates the tables and their rows on the first node. Both reach the others by replication.
     pub(super) async fn fill(&self, record: &Record) -> Result<()> {
-        try_join_all(record.nodes.iter().map(|node| self.initialize(record, node, "dtp"))).await?;
         match record.nodes.first() {
-            Some(first) => self.initialize(record, first, "g").await,
+            Some(first) => self.initialize(record, first, "dtpg").await,
             None => Ok(()),
         }
     }

@@ -11,18 +11,16 @@ async fn the_load_fills_the_first_node_and_runs_on_all() {
     let record = sandbox.record().clone();
     let pgbench = Pgbench::find(&record).unwrap();
     pgbench.fill(&record).await.unwrap();
-    for (node, rows) in record.nodes.iter().zip(["200000", "0"]) {
-        assert_eq!(
-            value(node, "SELECT count(*) FROM pgbench_accounts").await,
-            rows,
-            "{}",
-            node.name
-        );
-        let key = "SELECT count(*) FROM pg_constraint WHERE contype = 'p' AND conrelid = 'pgbench_accounts'::regclass";
-        assert_eq!(value(node, key).await, "1");
+    assert_eq!(
+        value(&record.nodes[0], "SELECT count(*) FROM pgbench_accounts").await,
+        "200000"
+    );
+    for (node, keys) in record.nodes.iter().zip(["1", "0"]) {
+        let key = "SELECT count(*) FROM pg_constraint WHERE conname = 'pgbench_accounts_pkey'";
+        assert_eq!(value(node, key).await, keys);
     }
     // Nothing replicates here, and pgbench takes its scale from the rows it finds.
-    pgbench.initialize(&record, &record.nodes[1], "g").await.unwrap();
+    pgbench.initialize(&record, &record.nodes[1], "dtpg").await.unwrap();
     let lines = std::sync::Mutex::new(Vec::new());
     let narrate = |line: &str| lines.lock().unwrap().push(line.to_owned());
     let loads = pgbench.run(&record, 3, &narrate).await.unwrap();

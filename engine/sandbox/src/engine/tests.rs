@@ -19,6 +19,7 @@ fn the_configuration_has_the_documented_keys() {
             listen: "127.0.0.1:7402",
             token_file: Path::new("/d/token"),
         },
+        schema: None,
         tls: TlsSection {
             ca: Path::new("/d/ca.crt"),
             certificate: Path::new("/d/c"),

@@ -27,6 +27,7 @@ pub(crate) fn sample() -> Record {
         database: "app".to_owned(),
         synapsed: PathBuf::from("/usr/bin/synapsed"),
         demo: false,
+        schema_changes: None,
         nodes: vec![node],
     }
 }

@@ -5,7 +5,7 @@ mod table;
 
 use serde::{Deserialize, Serialize};
 
-pub use read::{Versions, catalog};
+pub use read::{Versions, catalog, catalog_of};
 pub use table::{
     BaseType, Column, Exclusion, Generated, IdentityColumn, Key, Owner, ReplicaIdentity, RowSecurity, Table, TableKind,
     TypeKind, UniqueIndex,

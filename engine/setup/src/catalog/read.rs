@@ -17,12 +17,20 @@ pub async fn catalog<C: GenericClient>(client: &mut C, exclude: &[Pattern]) -> R
         .batch_execute("SET LOCAL search_path = pg_catalog, pg_temp")
         .await
         .map_err(Error::doing(doing))?;
-    let rows = transaction
-        .query(&sql::CATALOG.replace("{version}", sql::VERSION), &[])
-        .await
-        .map_err(Error::doing(doing))?;
+    let catalog = catalog_of(&transaction, None, exclude).await?;
     transaction.rollback().await.map_err(Error::doing(doing))?;
+    Ok(catalog)
+}
 
+/// Reads the tables that have one of these names in any schema, or all. The session's search path must be bare.
+///
+/// # Errors
+/// PostgreSQL's own.
+pub async fn catalog_of<C: GenericClient>(client: &C, names: Option<&[&str]>, exclude: &[Pattern]) -> Result<Catalog> {
+    let rows = client
+        .query(&sql::CATALOG.replace("{version}", sql::VERSION), &[&names])
+        .await
+        .map_err(Error::doing("read the catalogue"))?;
     let mut catalog = Catalog {
         tables: Vec::new(),
         why_not_replicated: Vec::new(),

@@ -226,8 +226,6 @@ pub struct UniqueIndex {
     pub deferrable: bool,
     /// Whether it holds expressions besides `columns`.
     pub expressions: bool,
-    /// The condition of a partial index, as SQL.
-    pub predicate: Option<String>,
     /// Whether two nulls differ. They do not with NULLS NOT DISTINCT (PostgreSQL 15).
     pub nulls_distinct: bool,
 }
@@ -241,6 +239,4 @@ pub struct Exclusion {
     pub columns: Vec<String>,
     /// Whether it is deferrable, and so not enforced in apply sessions.
     pub deferrable: bool,
-    /// The constraint as SQL; none for a primary key or unique constraint WITHOUT OVERLAPS (PostgreSQL 18).
-    pub definition: Option<String>,
 }

@@ -156,12 +156,8 @@ async fn keys_and_constraints_are_in_index_order() {
             (folded.columns.as_slice(), folded.expressions),
             (["id".to_owned()].as_slice(), true)
         );
-        assert_eq!(folded.predicate.as_deref(), Some("(price > (0)::numeric)"));
         assert!(late.deferrable && late.nulls_distinct && !folded.deferrable);
-        assert_eq!(
-            table.exclusions[0].definition.as_deref(),
-            Some("EXCLUDE USING gist (span WITH &&)")
-        );
+        assert_eq!(table.exclusions[0].columns, ["span"]);
 
         let refers = catalog.find("public", "refers").unwrap();
         assert_eq!(refers.replica_identity, ReplicaIdentity::Index);

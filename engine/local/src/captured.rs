@@ -2,13 +2,12 @@
 
 use std::sync::{Arc, Mutex};
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Answer;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_wal_types::Lsn;
 use tokio_postgres::Client;
+
+use crate::error::Error;
+use crate::shared::Shared;
+use crate::stream::{NodeKernel, lock};
 
 /// Writes a message in a commit that waits for the flush. It is none of the applier's messages, so capture reads past
 /// it and ignores it. The server's insert position alone would not do: on an idle server nothing flushes up to it for
@@ -16,23 +15,21 @@ use tokio_postgres::Client;
 const PASS: &str = "SELECT (pg_logical_emit_message(true, 'synapse.wait', '') - '0/0'::pg_lsn)::text";
 
 /// The last transaction that had committed on this server when it was asked.
-pub(super) async fn position(shared: &Shared) -> Result<Answer, Error> {
-    let client = sql::connect(shared, "wait").await?;
-    let at = flush(&client).await?;
-    let kernel = read(shared, at).await?;
+pub async fn last(shared: &Shared, client: &Client) -> Result<Lsn, Error> {
+    let kernel = read(shared, flush(client).await?).await?;
     let lsn = lock(&kernel).stamper().state().last_txn;
-    Ok(Answer::Position { origin: shared.me, lsn })
+    Ok(lsn)
 }
 
 /// Flushes what has committed on this server. Returns a position behind it.
-pub(super) async fn flush(client: &Client) -> Result<Lsn, Error> {
+pub async fn flush(client: &Client) -> Result<Lsn, Error> {
     let text: String = client.query_one(PASS, &[]).await?.try_get(0)?;
     let refused = || Error::Refused(format!("the server returned {text:?} as a WAL position"));
     text.parse().map(Lsn).map_err(|_| refused())
 }
 
 /// Waits until capture has read up to `at`. The kernel then knows everything that committed before.
-pub(super) async fn read(shared: &Shared, at: Lsn) -> Result<Arc<Mutex<NodeKernel>>, Error> {
+pub async fn read(shared: &Shared, at: Lsn) -> Result<Arc<Mutex<NodeKernel>>, Error> {
     let mut captured = shared.stream.captured.subscribe();
     loop {
         // Commits are read in commit order, so whatever committed before the message is read before it.

@@ -1,8 +1,9 @@
 -- The schema of this database and the server's roles, as facts that are the same on every node that ran the same statements.
 -- They hold no OID and no column number, and nothing that the daemon sets for one node: replica identities, the ranges of
 -- sequences, its own role and grants.
+-- sql.rs fills in the braces: for all objects, or for those of one statement.
 WITH roles AS (
-    SELECT oid, quote_ident(rolname) AS name FROM pg_roles WHERE rolname <> 'synapse' AND (rolname <> session_user OR rolsuper)
+    SELECT oid, quote_ident(rolname) AS name FROM pg_roles WHERE rolname <> 'synapse' AND (NOT {daemon} OR rolsuper)
     UNION ALL SELECT 0, 'PUBLIC'
 ),
 here AS (SELECT * FROM pg_database WHERE datname = current_database()),
@@ -71,7 +72,7 @@ candidates (class, oid, owner, acl, definition) AS (
 objects AS MATERIALIZED (
     SELECT c.*, i.type || ' ' || i.identity AS object
       FROM candidates c, pg_identify_object(c.class, c.oid, 0) i
-     WHERE coalesce(i.schema, '') !~ '^(pg_temp_|synapse$)'
+     WHERE {wanted} AND coalesce(i.schema, '') !~ '^(pg_temp_|synapse$)'
        AND NOT EXISTS (SELECT FROM pg_depend d WHERE (d.classid, d.objid, d.deptype) = (c.class, c.oid, 'e'))
 ),
 relations AS (SELECT object, oid FROM objects WHERE class = 'pg_class'::regclass AND object NOT LIKE 'sequence %'),
@@ -103,7 +104,8 @@ of_objects (object, part, definition, scope) AS (
     UNION ALL
     -- From 18 on NOT NULL is a constraint too, and the foreign keys that partitions inherit have other names.
     SELECT object, 'constraint ' || quote_ident(conname), pg_get_constraintdef(c.oid), 'all'
-      FROM objects o JOIN pg_constraint c ON (o.class, o.oid) = (CASE conrelid WHEN 0 THEN 'pg_type'::regclass ELSE 'pg_class' END, greatest(conrelid, contypid))
+      FROM objects o JOIN pg_constraint c ON conrelid = CASE o.class WHEN 'pg_class'::regclass THEN o.oid ELSE 0 END
+                                         AND contypid = CASE o.class WHEN 'pg_type'::regclass THEN o.oid ELSE 0 END
      WHERE contype NOT IN ('n', 't') AND NOT (contype = 'f' AND conparentid <> 0)
     UNION ALL
     SELECT object, 'index ' || indexrelid::regclass, pg_get_indexdef(indexrelid) || CASE WHEN indisvalid THEN '' ELSE ' INVALID' END, 'all'
@@ -112,7 +114,7 @@ of_objects (object, part, definition, scope) AS (
     UNION ALL
     SELECT object, 'trigger ' || quote_ident(tgname),
            pg_get_triggerdef(t.oid) || CASE tgenabled WHEN 'D' THEN ' DISABLED' WHEN 'A' THEN ' ALWAYS' WHEN 'R' THEN ' REPLICA' ELSE '' END, 'all'
-      FROM relations r JOIN pg_trigger t ON tgrelid = r.oid WHERE NOT tgisinternal AND tgparentid = 0 AND tgname <> 'synapse_joining'
+      FROM relations r JOIN pg_trigger t ON tgrelid = r.oid WHERE NOT tgisinternal AND tgparentid = 0 AND tgname !~ '^synapse_(joining|fence)'
     UNION ALL
     SELECT object, 'policy ' || quote_ident(polname),
            concat_ws(' ', CASE WHEN NOT polpermissive THEN 'AS RESTRICTIVE' END,
@@ -168,7 +170,7 @@ SELECT object, part,
        CASE WHEN length(definition) <= 50000 THEN definition
             ELSE left(definition, 50000) || E'\n... SHA-256 ' || encode(sha256(convert_to(definition, 'UTF8')), 'hex') END,
        scope, statement
-  FROM (SELECT *, NULL AS statement FROM of_objects UNION ALL SELECT object, part, definition, 'all', statement FROM of_roles) facts
+  FROM (SELECT *, NULL AS statement FROM of_objects UNION ALL SELECT object, part, definition, 'all', statement FROM of_roles WHERE {with roles}) facts
  -- What is dropped meanwhile has no name or no definition.
  WHERE object IS NOT NULL AND definition IS NOT NULL
  ORDER BY convert_to(object, 'UTF8'), convert_to(part, 'UTF8')

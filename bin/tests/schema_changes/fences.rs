@@ -1,0 +1,97 @@
+//! One change at a time, and no row meets the wrong schema.
+
+use std::cell::Cell;
+
+use futures_util::future::join_all;
+
+use crate::cluster::{Server, What};
+use crate::{has, refusal, start};
+
+#[tokio::test]
+async fn writers_of_all_nodes_wait_for_changes_from_all_nodes() {
+    let cluster = start(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    cluster
+        .run(
+            "n1",
+            "CREATE TABLE t (id bigserial PRIMARY KEY, n int DEFAULT 1, n1 int, n2 int, n3 int)",
+        )
+        .await;
+    cluster.settle().await;
+    let (nodes, done, written) = (cluster.names(), Cell::new(false), Cell::new(0));
+    let write = async |node: &String| {
+        let session = cluster.app(node).await;
+        while !done.get() {
+            let sql = "BEGIN; SELECT max(id) FROM t; INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_sleep(0.01)";
+            match session.batch_execute(sql).await {
+                Ok(()) => written.set(written.get() + 1),
+                Err(error) => panic!("{node}: {error:?}\n{}", cluster.report().await),
+            }
+        }
+    };
+    let change = async |node: &String| {
+        for sql in [
+            "ALTER TABLE t ALTER n TYPE bigint USING n * 2".to_owned(),
+            format!(
+                "BEGIN; SAVEPOINT s; CREATE TABLE u (); ROLLBACK TO s; ALTER TABLE t RENAME {node} TO x; RESET ALL; ALTER TABLE t RENAME x TO of_{node}; COMMIT"
+            ),
+            format!(
+                "ALTER TABLE t ALTER of_{node} SET DEFAULT 0; UPDATE t SET of_{node} = n; ALTER TABLE t ALTER of_{node} SET NOT NULL"
+            ),
+        ] {
+            cluster.run(node, &sql).await;
+        }
+    };
+    let changes = async {
+        join_all(nodes.iter().map(|node| change(node))).await;
+        done.set(true);
+    };
+    tokio::join!(join_all(nodes.iter().map(|node| write(node))), changes);
+    cluster.all_equal().await;
+    assert_eq!(cluster.number("n3", "SELECT count(*) FROM t").await, written.get());
+}
+
+#[tokio::test]
+async fn a_change_that_cannot_have_all_nodes_is_refused_with_the_reason() {
+    let mut cluster = start(&[Server::Own; 2]).await;
+    cluster
+        .run(
+            "n1",
+            "CREATE TABLE t (id int PRIMARY KEY, v int); INSERT INTO t VALUES (1, 1)",
+        )
+        .await;
+    cluster.settle().await;
+    let (here, there) = (cluster.app("n1").await, cluster.app("n2").await);
+    there.batch_execute("BEGIN; TABLE t").await.unwrap();
+    has(
+        &refusal(&here, "ALTER TABLE t ADD a int").await,
+        "table public.t is in use on n2 by process",
+    );
+    // A reader is in the way of no index, as on one server.
+    here.batch_execute("CREATE INDEX ON t (v)").await.unwrap();
+    cluster.settle().await;
+    cluster.run("n2", "UPDATE t SET v = 2").await;
+    there.batch_execute("COMMIT; BEGIN; CREATE TABLE u ()").await.unwrap();
+    has(
+        &refusal(&here, "SET lock_timeout = 200; CREATE TABLE u ()").await,
+        "55P03",
+    );
+    there.batch_execute("ROLLBACK").await.unwrap();
+
+    here.batch_execute("BEGIN; UPDATE t SET v = 3").await.unwrap();
+    cluster.run("n2", "UPDATE t SET v = 4").await;
+    has(
+        &refusal(&here, "ALTER TABLE t ADD a int").await,
+        "SELECT synapse.fence(",
+    );
+    here.batch_execute("ROLLBACK; SELECT synapse.fence('t'); UPDATE t SET v = 3; ALTER TABLE t ADD a int")
+        .await
+        .unwrap();
+    cluster.all_equal().await;
+
+    cluster.stop("n2", What::Engine).await;
+    let (peer, own) = tokio::join!(refusal(&here, "DROP TABLE t"), refusal(&there, "DROP TABLE t"));
+    has(&peer, "synapsectl node remove n2");
+    has(&own, "synapsed does not run");
+    let harmless = "CREATE TABLE IF NOT EXISTS t (); DROP TABLE IF EXISTS tmp; CREATE TEMP TABLE tmp AS TABLE t; CREATE INDEX ON tmp (v); DROP TABLE tmp";
+    there.batch_execute(harmless).await.unwrap();
+}

@@ -1,0 +1,117 @@
+//! What travels, what stays, and what is refused.
+
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+use crate::cluster::Server;
+use crate::{has, refusal, start};
+
+#[tokio::test]
+async fn statements_travel_with_their_rows_between_three_majors() {
+    let cluster = start(&[Server::Own, Server::Eighteen, Server::Major("14")]).await;
+    let nodes = cluster.names();
+    for (string, node) in include_str!("travels.sql").split("\n\n").zip(nodes.iter().cycle()) {
+        cluster.run(node, string).await;
+        cluster.settle().await;
+    }
+    cluster.sql_all("INSERT INTO narrowed DEFAULT VALUES").await;
+    cluster.all_equal().await;
+    cluster.equal(&["t", "kept", "copied", "child", "app.large"]).await;
+    for node in &nodes {
+        let facts = "SELECT concat_ws(' ', (TABLE counted), (SELECT count(*) FROM kept), (SELECT count(*) FROM later_key), \
+                     (SELECT count(*) FROM synapse.conflict_log), (SELECT count(*) FROM synapse.ddl_places), to_regclass('app.streamed'))";
+        assert_eq!(cluster.value(node, facts).await.unwrap(), "96 4 2 0 0", "{node}");
+    }
+}
+
+#[tokio::test]
+async fn what_cannot_travel_is_refused_before_it_commits() {
+    let cluster = start(&[Server::Own; 2]).await;
+    cluster.sql("n1", "CREATE ROLE only_here LOGIN").await;
+    let mixed = "CREATE TABLE t AS SELECT 1 AS a; SET synapse.ddl = 'alone'; CREATE UNLOGGED TABLE own (a int); CREATE INDEX ON t (a); \
+                 RESET synapse.ddl; ALTER TABLE t ADD b int; \
+                 CREATE FUNCTION twice(int) RETURNS void LANGUAGE sql AS 'CREATE TABLE one ()'; \
+                 CREATE FUNCTION twice() RETURNS void LANGUAGE sql AS 'CREATE TABLE other ()'";
+    cluster.run("n1", mixed).await;
+    let session = cluster.app("n1").await;
+    for (sql, why) in [
+        ("GRANT SELECT ON t TO reader, only_here", "CREATE ROLE only_here LOGIN;"),
+        ("ALTER TABLE own ADD b int", "n2 has no table public.own"),
+        (
+            "CREATE TEMP TABLE tmp (a int); CREATE TABLE u (LIKE tmp)",
+            "temporary object",
+        ),
+        (
+            "SET synapse.ddl_resend_limit = '1kB'; ALTER TABLE t ADD r float DEFAULT random()",
+            "in portions",
+        ),
+        ("SET synapse.ddl = 'lone'; DROP TABLE t", "invalid value"),
+        ("SELECT twice()", "text of this CREATE TABLE is not known"),
+    ] {
+        has(&refusal(&session, sql).await, why);
+    }
+    session
+        .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        .await
+        .unwrap();
+    cluster.run("n2", "ALTER TABLE t DROP b").await;
+    has(&refusal(&session, "ALTER TABLE t ADD c int").await, "40001");
+    cluster
+        .sql(
+            "n1",
+            "DROP ROLE only_here; SET synapse.ddl = 'alone'; DROP TABLE own; DROP INDEX t_a_idx",
+        )
+        .await;
+    cluster.all_equal().await;
+}
+
+/// The server's own parser confirms that each string has the statements that it was made of.
+#[tokio::test]
+async fn strings_are_cut_where_the_server_cuts_them() {
+    let cluster = start(&[Server::Own]).await;
+    let (session, mut random) = (cluster.session("n1").await, StdRng::seed_from_u64(20));
+    let bits = [
+        ";",
+        "'",
+        "\"",
+        "\\",
+        "$$",
+        "$a$",
+        "--",
+        "/*",
+        "*/",
+        "(",
+        "\n",
+        " end ",
+        "é",
+        "e",
+        " begin atomic ",
+    ];
+    let cut = async |text: &str| -> Vec<String> {
+        let rows = session
+            .query("SELECT statement FROM synapse.statements($1)", &[&text])
+            .await;
+        rows.unwrap().iter().map(|row| row.get(0)).collect()
+    };
+    for _ in 0..150 {
+        let mut statements = Vec::new();
+        for _ in 0..4 {
+            let length = *[1, 4, 20, 200].choose(&mut random).unwrap();
+            let noise: String = (0..length).map(|_| *bits.choose(&mut random).unwrap()).collect();
+            cut(&noise).await;
+            statements.push(match random.random_range(0..6) {
+                0 => format!("SELECT name'{}'", noise.replace('\'', "''")),
+                1 => format!("SELECT E'{}'", noise.replace('\\', "\\\\").replace('\'', "\\'")),
+                2 => format!("SELECT 1 AS a$$, $ab${noise}$ab$"),
+                3 => format!("SELECT 1 AS \"{}\"", noise.replace('"', "\"\"")),
+                4 => format!("SELECT -- {}\n1", noise.replace('\n', "")),
+                _ => format!("SELECT /*/* {} */;*/ 1", noise.replace('*', "")),
+            });
+        }
+        let string = statements.join([";", " ;;\r\n", "; -- ;\n"].choose(&mut random).unwrap());
+        // A description, a row and a tag for each.
+        assert_eq!(session.simple_query(&string).await.unwrap().len(), 3 * statements.len());
+        assert_eq!(cut(&string).await, statements);
+    }
+}

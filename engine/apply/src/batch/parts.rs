@@ -1,0 +1,216 @@
+//! Applies one transaction piece by piece: a large one, or one that changes the schema.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use synapse_engine_change::Part;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::{Shared, UNPOISONED};
+use synapse_engine_local::stream::lock;
+use synapse_engine_local::tables::{TableCatalog, exclusions};
+use synapse_engine_plan::{Path, Span, Tables};
+use synapse_engine_replication::{Decided, MarkerKind};
+use synapse_engine_session::{Replayed, Session, Transaction};
+use tokio_util::sync::CancellationToken;
+
+use super::pieces::{Cutter, Piece};
+use super::{BatchOptions, BatchResult, Failure, orphans, tables_to_lock};
+use crate::applier::Applier;
+use crate::feed::{Feed, Next};
+
+/// The state of one attempt. What it has told other tasks ends with it.
+struct Attempt<'n> {
+    shared: Arc<Shared>,
+    first: &'n Next,
+    span: Span,
+    path: Path,
+    result: BatchResult,
+    /// Of the rows before the first statement.
+    looked: orphans::Looked,
+    /// The statements of CREATE TABLE AS that have not run yet, once they were read ahead.
+    ahead: VecDeque<Option<Replayed>>,
+    jobs: u64,
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        *self.shared.schema.uncommitted.write().expect(UNPOISONED) = None;
+        self.shared.schema.work.send_modify(|work| {
+            work.replaying = None;
+            work.left += self.jobs;
+        });
+    }
+}
+
+impl Applier {
+    /// Applies the transaction that begins with `first`, in one transaction of the applier.
+    pub(super) async fn parts(
+        &mut self,
+        session: &mut Session,
+        first: &Next,
+        path: Path,
+        decided: &Decided,
+        span: Span,
+    ) -> Result<(), Failure> {
+        let begin = self.begin(MarkerKind::Batch, span, Some(first), decided);
+        let mut attempt = Attempt {
+            shared: Arc::clone(&self.shared),
+            first,
+            span,
+            path,
+            result: BatchResult::default(),
+            looked: orphans::Looked::default(),
+            ahead: VecDeque::new(),
+            jobs: 0,
+        };
+        let mut transaction = session.begin(begin).await?;
+        self.keep(&mut transaction, span.origin).await?;
+        let copied = self.shared.joining.copied();
+        let has_schema = copied.is_some_and(|copied| copied.contain(first.stamp().txn));
+        let (mut part, mut cutter) = (first.clone(), Cutter::default());
+        loop {
+            for piece in cutter.cut(&part)? {
+                if !has_schema || matches!(piece, Piece::Rows(_)) {
+                    self.piece(&mut transaction, &mut attempt, piece).await?;
+                }
+            }
+            if !matches!(part.part(), Part::Middle(_)) {
+                break;
+            }
+            let feed = self.feed(span.origin);
+            part = feed.next_part().await?.ok_or(Failure::PartsEnded)?;
+            feed.pass();
+        }
+        if self.unchanged_keys.is_some() {
+            transaction.lower_fences().await?;
+        }
+        let result = std::mem::take(&mut attempt.result);
+        self.commit(
+            transaction,
+            std::slice::from_ref(first),
+            (span.origin, decided.at),
+            result,
+        )
+        .await?;
+        self.tell_orphans(attempt.looked);
+        Ok(())
+    }
+
+    async fn piece(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        attempt: &mut Attempt<'_>,
+        piece: Piece,
+    ) -> Result<(), Failure> {
+        let statement = match piece {
+            Piece::Rows(rows) => return self.rows(transaction, attempt, &rows).await,
+            Piece::Job(job) => {
+                attempt.jobs = 1;
+                return self.replay(transaction, &job).await;
+            }
+            Piece::Statement(statement) => Some(statement),
+            Piece::Ahead => {
+                if attempt.ahead.is_empty() {
+                    attempt.ahead = self.read_ahead(attempt.span).await?;
+                }
+                attempt.ahead.pop_front().flatten()
+            }
+            Piece::Behind(_) => None,
+        };
+        let Some(statement) = statement else { return Ok(()) };
+        if self.unchanged_keys.is_none() {
+            let (gone, first) = (std::mem::take(&mut attempt.result.gone), attempt.first);
+            let last = (attempt.span.origin, &first.stamp());
+            attempt.looked = self
+                .look_for_orphans(transaction, last, std::slice::from_ref(first), gone)
+                .await?;
+            // Nobody else has written to a fenced table, so its foreign keys have no orphans.
+            let fenced = transaction.take_over_gates().await?;
+            self.unchanged_keys = Some(Arc::new(self.applying.orphans.keys().apart_from(&fenced)));
+        }
+        self.replay(transaction, &statement).await
+    }
+
+    async fn replay(&self, transaction: &mut Transaction<'_>, statement: &Replayed) -> Result<(), Failure> {
+        let schema = &self.shared.schema;
+        schema
+            .work
+            .send_modify(|work| work.replaying = Some(statement.summary.clone()));
+        *schema.uncommitted.write().expect(UNPOISONED) = None;
+        Ok(transaction.replay(&schema.key, statement).await?)
+    }
+
+    async fn rows(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        attempt: &mut Attempt<'_>,
+        rows: &Next,
+    ) -> Result<(), Failure> {
+        if self.unchanged_keys.is_some() {
+            self.read_uncommitted(transaction, rows).await?;
+        }
+        let one = std::slice::from_ref(rows);
+        let truncates = tables_to_lock(one, &*self.shared.applier_directory());
+        if !truncates.is_empty() {
+            transaction.lock_tables(&truncates).await?;
+            self.wait_for_barrier().await?;
+        }
+        let batch = self.plan(one, attempt.path)?;
+        let carry = BatchOptions {
+            logged: attempt.result.met.logged,
+            ..BatchOptions::of(one)
+        };
+        attempt
+            .result
+            .and(self.carry_out(transaction, &batch, attempt.span, carry).await?);
+        Ok(())
+    }
+
+    /// Reads the tables of these rows as the transaction has made them, unless they are known.
+    async fn read_uncommitted(&self, transaction: &mut Transaction<'_>, rows: &Next) -> Result<(), Failure> {
+        let (shared, relations) = (&self.shared, rows.block.changes.parts().0);
+        let known = shared.schema.uncommitted.read().expect(UNPOISONED).clone();
+        if known.is_some_and(|known| relations.iter().all(|relation| known.find(relation).is_some())) {
+            return Ok(());
+        }
+        let names: Vec<&str> = relations.iter().map(|relation| relation.name.as_str()).collect();
+        let client = transaction.catalog_reader().await?;
+        let read = async {
+            client
+                .batch_execute("SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on")
+                .await?;
+            let catalog = synapse_engine_setup::catalog_of(&*client, Some(&names), &exclusions(shared)).await?;
+            client
+                .batch_execute("RESET enable_seqscan; RESET enable_hashjoin")
+                .await?;
+            Ok::<_, Error>(TableCatalog::new(catalog, &shared.numbers))
+        };
+        let directory = Arc::new(read.await?);
+        *shared.schema.uncommitted.write().expect(UNPOISONED) = Some(directory);
+        Ok(())
+    }
+
+    /// The statements of all CREATE TABLE AS of a transaction.
+    async fn read_ahead(&self, span: Span) -> Result<VecDeque<Option<Replayed>>, Failure> {
+        let after = lock(&self.kernel).frontier().get(span.origin);
+        let stop = CancellationToken::new();
+        let mut feed = Feed::start(&self.applying, span.origin, after, stop.clone());
+        let _stop = stop.drop_guard();
+        let (mut cutter, mut statements) = (Cutter::default(), VecDeque::new());
+        loop {
+            let part = feed.next_part().await?.ok_or(Failure::PartsEnded)?;
+            feed.pass();
+            if part.stamp().txn.lsn < span.last {
+                continue;
+            }
+            for piece in cutter.cut(&part)? {
+                if let Piece::Behind(statement) = piece {
+                    statements.push_back(statement);
+                }
+            }
+            if !matches!(part.part(), Part::Middle(_)) {
+                return Ok(statements);
+            }
+        }
+    }
+}

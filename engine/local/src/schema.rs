@@ -1,0 +1,211 @@
+//! What the parts of a daemon share about schema changes, and what nodes ask each other about them.
+
+use std::fmt;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, RwLock};
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::{Origin, TxnId, VersionVector};
+use tokio::sync::watch;
+
+use crate::error::Error;
+use crate::tables::TableCatalog;
+
+/// What becomes of a schema change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// It is made on all nodes.
+    Replicate,
+    /// It stays on its node.
+    Manual,
+}
+
+impl Mode {
+    /// The word in the configuration, the metadata log and the database.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Mode::Replicate => "replicate",
+            Mode::Manual => "manual",
+        }
+    }
+
+    /// The mode of that name.
+    pub fn named(name: &str) -> Option<Mode> {
+        [Mode::Replicate, Mode::Manual]
+            .into_iter()
+            .find(|mode| mode.name() == name)
+    }
+}
+
+/// The state of schema changes on this node.
+pub struct Schema {
+    /// What `synapse.replay` knows the daemon by.
+    pub key: [u8; 32],
+    /// The mode of this node's database. `None` until it is known.
+    pub mode: watch::Sender<Option<Mode>>,
+    /// How far peers' changes are made here.
+    pub work: watch::Sender<Work>,
+    /// Whether the schema has changed since the applier read the catalogue.
+    pub changed: AtomicBool,
+    /// The tables as the applier's open transaction sees them, once it has changed the schema.
+    pub uncommitted: RwLock<Option<Arc<TableCatalog>>>,
+}
+
+/// Peers' schema changes in progress.
+#[derive(Clone, Debug, Default)]
+pub struct Work {
+    /// The statement that the applier's open transaction has replayed last.
+    pub replaying: Option<String>,
+    /// How many transactions may have left a job in `synapse.ddl_jobs`.
+    pub left: u64,
+    /// The jobs of so many of them are done. `None` until those of an earlier run are.
+    pub done: Option<u64>,
+    /// Why the oldest job fails.
+    pub failure: Option<String>,
+}
+
+impl Work {
+    /// Whether all that the applier has taken has its effect.
+    pub fn is_done(&self) -> bool {
+        self.replaying.is_none() && self.done == Some(self.left)
+    }
+}
+
+impl fmt::Debug for Schema {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Schema")
+            .field("mode", &self.mode)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Schema {
+    pub(crate) fn open(data_dir: &Path) -> Result<Self, Error> {
+        let path = data_dir.join("replay.key");
+        let key = read_or_make(data_dir, &path).map_err(|source| Error::File {
+            action: "read or create",
+            path,
+            source,
+        })?;
+        Ok(Schema {
+            key,
+            mode: watch::Sender::default(),
+            work: watch::Sender::default(),
+            changed: AtomicBool::new(false),
+            uncommitted: RwLock::default(),
+        })
+    }
+
+    /// Whether schema changes travel.
+    pub fn replicates(&self) -> bool {
+        *self.mode.borrow() == Some(Mode::Replicate)
+    }
+}
+
+/// A key is durable before it is used. So a file of another length holds none that a database knows.
+fn read_or_make(dir: &Path, path: &Path) -> std::io::Result<[u8; 32]> {
+    if path.try_exists()?
+        && let Ok(key) = std::fs::read(path)?.try_into()
+    {
+        return Ok(key);
+    }
+    let key: [u8; 32] = rand::random();
+    let mut options = std::fs::OpenOptions::new();
+    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all(&key)?;
+    file.sync_all()?;
+    std::fs::File::open(dir)?.sync_all()?;
+    Ok(key)
+}
+
+/// The one transaction in the cluster that may change the schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Turn {
+    /// Its node.
+    pub holder: Origin,
+    /// Its id there, as SQL has it.
+    pub xid: i64,
+}
+
+impl fmt::Display for Turn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.holder, self.xid)
+    }
+}
+
+impl FromStr for Turn {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self, Error> {
+        let turn = text.split_once(' ').and_then(|(holder, xid)| {
+            let (holder, xid) = (holder.parse().ok()?, xid.parse().ok()?);
+            Some(Turn { holder, xid })
+        });
+        turn.ok_or_else(|| Error::Refused(format!("a fence names {text:?}, which is no transaction")))
+    }
+}
+
+/// A table to fence.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fenced {
+    /// Schema and name, as SQL.
+    pub name: String,
+    /// Whether readers wait too.
+    pub readers: bool,
+}
+
+/// What a node is asked about a schema change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Question {
+    /// What it says to the mode.
+    Stance,
+    /// Whether it has these roles. Each comes with the statement that makes it.
+    Roles(Vec<(String, String)>),
+    /// Whether none of its transactions but this one has claimed the turn.
+    Idle(Option<Turn>),
+    /// To fence tables until the turn is over, and its change applied there.
+    Fence(Turn, Vec<Fenced>),
+    /// To apply these transactions, and to finish their jobs.
+    CatchUp(VersionVector),
+    /// To apply these transactions. Jobs may be waiting for applications at a gate.
+    Drain(VersionVector),
+    /// To answer when this transaction of its own has ended.
+    Over(Turn),
+}
+
+/// The reply to a [`Question`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Reply {
+    /// Yes, with the node's last transaction if that was asked for.
+    Done(Option<TxnId>),
+    /// Not yet.
+    Later(Obstacle),
+    /// Not yet: an earlier change runs there. That takes as long as it took at its origin.
+    Working,
+    /// Not yet: the node is being filled.
+    Joining,
+    /// No.
+    Never(Obstacle),
+    /// The node could replicate schema changes.
+    Able {
+        /// Whether no earlier version has set up its database.
+        fresh: bool,
+    },
+}
+
+/// What is in the way of a schema change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Obstacle {
+    /// The SQLSTATE that the application gets.
+    pub code: String,
+    /// What it is.
+    pub why: String,
+    /// What to do, as sentences.
+    pub hint: String,
+}

@@ -1,0 +1,188 @@
+//! Answers what nodes ask about a schema change.
+
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_identity::{TxnId, VersionVector};
+use synapse_engine_links::peer_rpc::ask_one;
+use synapse_engine_local::captured;
+use synapse_engine_local::error::{AskError, Error};
+use synapse_engine_local::messages::{Answer, Request};
+use synapse_engine_local::schema::{Question, Reply, Turn};
+use synapse_engine_local::state::Join;
+use synapse_engine_local::stream::lock;
+use tokio::time::{sleep, timeout};
+
+use crate::changes::{Changes, PAUSE};
+use crate::obstacle;
+
+/// How long one answer waits for the applier.
+const CATCH_UP_MS: u32 = 1_000;
+/// How soon it is noticed that the applier has done its part.
+const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// How long one answer waits for capture.
+const CAPTURE_MAX: Duration = Duration::from_secs(3);
+/// How often a node looks whether its transaction has ended, for a peer that has fenced tables for it.
+const OVER_EVERY: Duration = Duration::from_millis(10);
+
+impl Changes {
+    /// Answers a node, which may be this one.
+    pub fn answer(&self, question: Question) -> BoxFuture<'_, Result<Reply, Error>> {
+        Box::pin(async move {
+            match question {
+                Question::Stance => self.stance().await,
+                Question::Roles(roles) => self.has_roles(&roles).await,
+                Question::Idle(_)
+                | Question::Fence(..)
+                | Question::CatchUp(_)
+                | Question::Drain(_)
+                | Question::Over(_)
+                    if !self.is_member() =>
+                {
+                    Ok(Reply::Joining)
+                }
+                Question::Idle(asker) => self.idle(asker).await,
+                Question::Fence(turn, tables) => self.fence(turn, &tables).await,
+                Question::CatchUp(wanted) => self.catch_up(&wanted, self.await_jobs()).await,
+                Question::Drain(wanted) => self.catch_up(&wanted, async { Ok(()) }).await,
+                Question::Over(turn) => self.over(turn).await,
+            }
+        })
+    }
+
+    async fn has_roles(&self, roles: &[(String, String)]) -> Result<Reply, Error> {
+        let client = self.session().await?;
+        for (role, statement) in roles {
+            if client
+                .query_opt("SELECT FROM pg_roles WHERE rolname = $1", &[role])
+                .await?
+                .is_none()
+            {
+                return Ok(Reply::Never(obstacle::no_role(self.shared.me.node, role, statement)));
+            }
+        }
+        Ok(Reply::Done(None))
+    }
+
+    async fn idle(&self, asker: Option<Turn>) -> Result<Reply, Error> {
+        let me = self.shared.me;
+        if asker.is_some() {
+            let unfit = [
+                (!self.shared.schema.replicates(), "schema changes do not travel there"),
+                (self.notes().wrong_key, obstacle::WRONG_KEY),
+                (!self.shared.logs.journal.room(), "its journal is full"),
+            ];
+            if let Some((_, why)) = unfit.iter().find(|(is_so, _)| *is_so) {
+                return Ok(Reply::Later(obstacle::unfit(me.node, why)));
+            }
+            // A node that begins later has the schema already, so it must not apply the journals from their start.
+            if matches!(self.shared.state().join, Join::Joined { whole_for: Some(_) }) {
+                self.shared.change_state(|state| {
+                    if let Join::Joined { whole_for } = &mut state.join {
+                        *whole_for = None;
+                    }
+                })?;
+            }
+        }
+        // A removed member names no last transaction, and its last change may still be on its way.
+        if asker.is_some()
+            && !self
+                .shared
+                .stream
+                .kernel()
+                .is_some_and(|kernel| lock(&kernel).stability().is_complete())
+        {
+            // A server that is down is the better reason.
+            self.session().await?;
+            return Ok(Reply::Later(obstacle::behind(me.node)));
+        }
+        let own = asker.filter(|turn| turn.holder == me).map(|turn| turn.xid);
+        let sql = "SELECT FROM synapse.ddl_state WHERE claim IS DISTINCT FROM $1 AND synapse.is_open(claim)";
+        if self.session().await?.query_opt(sql, &[&own]).await?.is_some() {
+            return Ok(Reply::Later(obstacle::taken(Some(me.node))));
+        }
+        self.last_transaction().await
+    }
+
+    async fn over(&self, turn: Turn) -> Result<Reply, Error> {
+        if turn.holder != self.shared.me {
+            return Ok(Reply::Joining);
+        }
+        let client = self.session().await?;
+        let is_open = client.prepare("SELECT synapse.is_open($1)").await?;
+        while client.query_one(&is_open, &[&turn.xid]).await?.try_get(0)? {
+            sleep(OVER_EVERY).await;
+        }
+        self.last_transaction().await
+    }
+
+    pub(crate) async fn last_transaction(&self) -> Result<Reply, Error> {
+        let (client, origin) = (self.session().await?, self.shared.me);
+        Ok(
+            match timeout(CAPTURE_MAX, captured::last(&self.shared, &client)).await {
+                Ok(lsn) => Reply::Done(Some(TxnId { origin, lsn: lsn? })),
+                Err(_) => Reply::Later(obstacle::behind(origin.node)),
+            },
+        )
+    }
+
+    /// The applier's commits count once they are flushed. Left to itself, the server takes up to `wal_writer_delay` for that.
+    async fn await_applied(&self, wanted: &VersionVector) -> Result<(), Error> {
+        let wanted = wanted.iter().filter(|(origin, _)| *origin != self.shared.me).collect();
+        loop {
+            sleep(LOOK_EVERY).await;
+            let Some(kernel) = self.shared.stream.kernel() else {
+                continue;
+            };
+            if lock(&kernel).lacks(&wanted).is_none() {
+                captured::last(&self.shared, &*self.session().await?).await?;
+                if lock(&kernel).next_recheck().is_none() {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    /// An index is not finished while an older statement runs, and that may be one which waits for the turn. The build holds
+    /// its table's lock then, so the next change meets it as on one server.
+    async fn await_jobs(&self) -> Result<(), Error> {
+        let sql = "SELECT WHERE (SELECT count(*) FROM synapse.ddl_jobs) = 1 AND EXISTS ( \
+            SELECT FROM pg_stat_activity a JOIN pg_locks l ON l.pid = ANY (pg_blocking_pids(a.pid)) \
+             WHERE (a.application_name, a.wait_event) = ('synapsed job', 'virtualxid') AND l.relation = 'synapse.ddl_key'::regclass AND l.mode = 'ShareUpdateExclusiveLock')";
+        while !self.shared.schema.work.borrow().is_done() && self.session().await?.query_opt(sql, &[]).await?.is_none()
+        {
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    async fn catch_up(
+        &self,
+        wanted: &VersionVector,
+        then: impl Future<Output = Result<(), Error>>,
+    ) -> Result<Reply, Error> {
+        let me = self.shared.me.node;
+        let request = Request::Applied {
+            wanted: wanted.clone(),
+            patience_ms: CATCH_UP_MS,
+        };
+        let answer = tokio::select! {
+            answer = ask_one(&self.shared, me, request) => answer?,
+            done = async { self.await_applied(wanted).await?; then.await } => return done.map(|()| Reply::Done(None)),
+        };
+        let Answer::Applied { settled, stands, .. } = answer else {
+            return Err(AskError::unexpected_answer(me).into());
+        };
+        let retries = self.shared.peers().values().any(|peer| peer.trying.is_some());
+        Ok(match stands {
+            _ if settled => Reply::Done(None),
+            // The full reason may quote a row that the asking role may not read.
+            Some(why) if !why.ends_with("on hold") => {
+                Reply::Never(obstacle::unfit(me, "it cannot apply an earlier change"))
+            }
+            Some(why) => Reply::Never(obstacle::unfit(me, &why)),
+            None if retries || self.shared.schema.work.borrow().is_done() => Reply::Later(obstacle::behind(me)),
+            None => Reply::Working,
+        })
+    }
+}

@@ -1,0 +1,144 @@
+//! The tasks for schema changes, and what they report.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::{Shared, UNPOISONED};
+use synapse_engine_local::sql;
+use synapse_engine_membership::Membership;
+use tokio::time::{Instant, sleep};
+use tokio_postgres::Client;
+
+use crate::fences::Fences;
+
+/// The pause before something is tried again.
+pub(crate) const PAUSE: Duration = Duration::from_millis(250);
+/// A turn or a fence that lasts longer is worth a warning.
+const LONG: Duration = Duration::from_secs(10);
+
+/// This node's part in schema changes.
+#[derive(Debug)]
+pub struct Changes {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) fences: Fences,
+    notes: Mutex<Notes>,
+    /// The session for short statements.
+    session: Mutex<Option<Arc<Client>>>,
+}
+
+/// What the tasks have to tell an operator.
+#[derive(Debug, Default)]
+pub(crate) struct Notes {
+    /// Why the mode is not the wanted one, or how a node that has joined differs.
+    pub(crate) mode: Option<String>,
+    /// The local process that has the turn.
+    pub(crate) turn: Option<(Instant, i32)>,
+    /// What is fenced.
+    pub(crate) fenced: Option<(Instant, String)>,
+    /// Why that cannot end.
+    pub(crate) stuck: Option<String>,
+    /// Whether the database refuses this daemon's key.
+    pub(crate) wrong_key: bool,
+}
+
+impl Changes {
+    /// With no task running.
+    #[must_use]
+    pub fn new(shared: Arc<Shared>, membership: Arc<Membership>) -> Self {
+        Changes {
+            shared,
+            membership,
+            fences: Fences::default(),
+            notes: Mutex::default(),
+            session: Mutex::default(),
+        }
+    }
+
+    /// Does this node's part until the daemon stops. Failures are retried.
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            tokio::select! {
+                () = self.shared.shutdown.cancelled() => {}
+                () = again("follow the mode", || self.follow_mode()) => {}
+                () = again("leave the key", || self.leave_key()) => {}
+                () = again("serve requests", || self.serve()) => {}
+                () = again("lower fences", || self.lower_fences()) => {}
+                () = again("run jobs", || self.run_jobs()) => {}
+            }
+            self.fences.open_gates().await;
+            Ok(())
+        })
+    }
+
+    /// What is blocked.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        let notes = self.notes();
+        let stuck = notes.fenced.as_ref().zip(notes.stuck.as_ref());
+        let stuck = stuck.map(|((_, what), why)| format!("{what}, and takes no writes: {why}"));
+        let key = notes.wrong_key.then(|| crate::obstacle::WRONG_KEY.to_owned());
+        stuck.into_iter().chain(key).collect()
+    }
+
+    /// What an operator should know.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let notes = self.notes();
+        let turn = notes.turn.filter(|(since, _)| since.elapsed() > LONG).map(|(since, pid)| {
+            let seconds = since.elapsed().as_secs();
+            format!("process {pid} has been changing the schema for {seconds} s, and other schema changes wait; hint: look for it in pg_stat_activity")
+        });
+        let fenced = notes
+            .fenced
+            .as_ref()
+            .filter(|(since, _)| since.elapsed() > LONG && notes.stuck.is_none());
+        let fenced =
+            fenced.map(|(since, what)| format!("{what}: applications have waited for {} s", since.elapsed().as_secs()));
+        notes.mode.iter().cloned().chain(turn).chain(fenced).collect()
+    }
+
+    /// Why applications should not begin yet.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<String> {
+        let undecided = self.shared.schema.mode.borrow().is_none();
+        undecided.then(|| "the nodes have not agreed yet whether schema changes travel".to_owned())
+    }
+
+    pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {
+        self.notes.lock().expect(UNPOISONED)
+    }
+
+    /// A session that all tasks share. It is kept only while schema changes travel.
+    pub(crate) async fn session(&self) -> Result<Arc<Client>, Error> {
+        let kept = self.session.lock().expect(UNPOISONED).clone();
+        if let Some(client) = kept.filter(|client| !client.is_closed()) {
+            return Ok(client);
+        }
+        let client = Arc::new(sql::connect(&self.shared, "schema").await?);
+        *self.session.lock().expect(UNPOISONED) = self.shared.schema.replicates().then(|| Arc::clone(&client));
+        Ok(client)
+    }
+}
+
+/// Whether the database has the objects for schema changes. After an upgrade an administrator may install them later.
+pub(crate) async fn is_installed(client: &Client) -> Result<bool, Error> {
+    let sql = "SELECT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = '_synapse_2')";
+    Ok(client.query_one(sql, &[]).await?.try_get(0)?)
+}
+
+async fn again<F: Future<Output = Result<(), Error>>>(what: &str, task: impl Fn() -> F) {
+    let mut said = None;
+    loop {
+        let failure = task().await.err().map(|error| error.to_string());
+        if let Some(error) = &failure {
+            if said != failure {
+                tracing::warn!(%error, "schema changes: cannot {what}; retrying");
+            }
+            sleep(PAUSE).await;
+        }
+        said = failure;
+    }
+}

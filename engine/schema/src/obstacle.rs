@@ -1,0 +1,81 @@
+//! Why a schema change is refused, in the words that the application gets.
+
+use synapse_engine_identity::NodeId;
+use synapse_engine_local::schema::Obstacle;
+
+/// `lock_not_available`: it may work in a moment.
+const BUSY: &str = "55P03";
+/// `object_not_in_prerequisite_state`: somebody has to act first.
+pub(crate) const UNFIT: &str = "55000";
+
+pub(crate) const WRONG_KEY: &str = "the database knows the key of another data directory, so no schema change can be replayed; hint: run the script of `synapsed --admin-script` as superuser";
+
+fn new(code: &str, why: String, hint: impl Into<String>) -> Obstacle {
+    let (code, hint) = (code.to_owned(), hint.into());
+    Obstacle { code, why, hint }
+}
+
+pub(crate) fn down(node: NodeId, why: &str) -> Obstacle {
+    let hint = format!(
+        "A schema change needs all nodes. Bring {node} back, or remove it with `synapsectl node remove {node}`."
+    );
+    new(UNFIT, format!("{node} does not answer ({why})"), hint)
+}
+
+pub(crate) fn unfit(node: NodeId, why: &str) -> Obstacle {
+    new(
+        UNFIT,
+        format!("{node} is not ready: {why}"),
+        format!("Look at `synapsectl status` of {node}."),
+    )
+}
+
+pub(crate) fn taken(holder: Option<NodeId>) -> Obstacle {
+    let why = match holder {
+        Some(node) => format!("a transaction on {node} is changing the schema"),
+        None => "the members have not agreed whose turn it is".to_owned(),
+    };
+    new(
+        BUSY,
+        why,
+        "One schema change runs at a time. Run this one again; `synapsectl status` of each node says what lasts.",
+    )
+}
+
+pub(crate) fn behind(node: NodeId) -> Obstacle {
+    new(
+        BUSY,
+        format!("{node} is behind the other nodes"),
+        "Run it again after `synapsectl wait`.",
+    )
+}
+
+pub(crate) fn busy(node: NodeId, table: &str, user: &str) -> Obstacle {
+    new(
+        BUSY,
+        format!("table {table} is in use on {node} by {user}"),
+        "Run it again when that transaction has ended.",
+    )
+}
+
+pub(crate) fn no_table(node: NodeId, table: &str) -> Obstacle {
+    let hint = "For a table of this node only, SET synapse.ddl = 'alone'. `synapsectl schema diff` compares the nodes.";
+    new(UNFIT, format!("{node} has no table {table}"), hint)
+}
+
+pub(crate) fn no_role(node: NodeId, role: &str, statement: &str) -> Obstacle {
+    new(
+        "42704",
+        format!("{node} has no role {role}"),
+        format!("Roles do not travel. Run on each node that lacks it: {statement}"),
+    )
+}
+
+pub(crate) fn in_its_own_way() -> Obstacle {
+    let why = "changes of other nodes have to arrive first, and they wait for this transaction".to_owned();
+    new(
+        "40001",
+        why,
+        "Run it again. If it writes a table before it alters one, begin with SELECT synapse.fence('that table').",
+    )
+}

@@ -1,0 +1,204 @@
+//! Gets a local transaction the turn and its fences from the other nodes.
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use synapse_engine_cluster::{LeaseName, Round, Stage};
+use synapse_engine_identity::{NodeId, VersionVector};
+use synapse_engine_links::peer_rpc::ask_one;
+use synapse_engine_local::error::{AskError, Error};
+use synapse_engine_local::messages::{Answer, Request};
+use synapse_engine_local::schema::{Obstacle, Question, Reply, Turn};
+use synapse_engine_membership::Held;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::changes::Changes;
+use crate::obstacle;
+use crate::serve::Wanted;
+
+/// How long a transaction waits for the turn. Nobody else waits meanwhile.
+const TURN_MAX: Duration = Duration::from_secs(30);
+/// How long it waits for fences and for the rows before them. Applications wait meanwhile.
+const FENCE_MAX: Duration = Duration::from_secs(10);
+/// A node answers within this time, if only with "later".
+const ANSWER_MAX: Duration = Duration::from_secs(8);
+/// How long a node may be down or unfit. That covers a restart.
+const UNFIT_MAX: Duration = Duration::from_secs(5);
+
+/// How much longer a request waits.
+struct Patience {
+    since: Instant,
+    limit: Duration,
+}
+
+impl Patience {
+    /// Pauses before the next attempt, or gives up.
+    async fn bear(&mut self, node: NodeId, reply: Reply) -> Result<(), Obstacle> {
+        let waited = self.since.elapsed();
+        match reply {
+            Reply::Never(obstacle) => return Err(obstacle),
+            Reply::Later(obstacle) if waited > self.limit || waited > UNFIT_MAX && obstacle.code == obstacle::UNFIT => {
+                return Err(obstacle);
+            }
+            Reply::Joining if waited > self.limit => return Err(obstacle::unfit(node, "it is joining the cluster")),
+            Reply::Working if self.limit == TURN_MAX => self.since = Instant::now(),
+            Reply::Working if waited > self.limit => return Err(obstacle::behind(node)),
+            Reply::Later(_) | Reply::Working | Reply::Joining | Reply::Done(_) | Reply::Able { .. } => {}
+        }
+        // Two nodes that have both claimed the turn must not stay in step.
+        let pause = waited.clamp(Duration::from_millis(5), crate::changes::PAUSE);
+        sleep(pause.mul_f32(rand::random_range(0.2..1.0))).await;
+        Ok(())
+    }
+}
+
+impl Changes {
+    pub(crate) async fn negotiate(&self, wanted: &Wanted, lease: &mut Option<Held>) -> Result<(), Obstacle> {
+        if wanted.first {
+            // Other nodes get their chance between two turns of this one.
+            *lease = None;
+            // A claim from before a restart would hold up the node that has the lease.
+            let given_up = self.give_up_claim(wanted.turn).await;
+            given_up.map_err(|error| obstacle::unfit(self.shared.me.node, &error.to_string()))?;
+            *lease = self.lease().await?;
+        }
+        let limit = if wanted.first { TURN_MAX } else { FENCE_MAX };
+        let mut patience = Patience {
+            since: Instant::now(),
+            limit,
+        };
+        if wanted.first {
+            self.open(wanted, &mut patience).await?;
+        }
+        for node in self.shared.nodes().into_iter().filter(|_| !wanted.roles.is_empty()) {
+            loop {
+                let reply = self.ask(node, Question::Roles(wanted.roles.clone())).await;
+                if matches!(reply, Reply::Done(_)) {
+                    break;
+                }
+                patience.bear(node, reply).await?;
+            }
+        }
+        if !wanted.tables.is_empty() {
+            let mut round = Round::fencing(self.shared.me.node, self.shared.nodes());
+            while let Some((node, reply)) = self.advance(&mut round, wanted).await {
+                patience.bear(node, reply).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn lease(&self) -> Result<Option<Held>, Obstacle> {
+        let name: LeaseName = "schema".parse().expect("a word is the name of a lease");
+        timeout(TURN_MAX, self.membership.lease(name.clone()))
+            .await
+            .map_err(|_| {
+                let holder = self.membership.state().and_then(|state| state.lease(&name)?.holder);
+                obstacle::taken(holder.map(|holder| holder.node))
+            })
+    }
+
+    /// Claims the turn, and keeps the claim if no other node has one.
+    async fn open(&self, wanted: &Wanted, patience: &mut Patience) -> Result<(), Obstacle> {
+        let failed = |error: Error| obstacle::unfit(self.shared.me.node, &error.to_string());
+        'claim: loop {
+            if !self.claim(wanted.turn).await.map_err(failed)? {
+                let me = self.shared.me.node;
+                patience.bear(me, Reply::Later(obstacle::taken(Some(me)))).await?;
+                continue;
+            }
+            // The members are read after the claim: a node that joins later waits for this turn.
+            let mut round = Round::opening(self.shared.nodes());
+            while let Some((node, reply)) = self.advance(&mut round, wanted).await {
+                if matches!(round.awaited(), Some((Stage::Idle, _))) {
+                    self.give_up_claim(wanted.turn).await.map_err(failed)?;
+                    patience.bear(node, reply).await?;
+                    continue 'claim;
+                }
+                patience.bear(node, reply).await?;
+            }
+            return Ok(());
+        }
+    }
+
+    /// The claim is in the database, so it lasts as long as its transaction, whatever becomes of the daemon.
+    async fn claim(&self, turn: Turn) -> Result<bool, Error> {
+        let sql = "UPDATE synapse.ddl_state SET claim = $1 WHERE claim = $1 OR NOT synapse.is_open(claim)";
+        Ok(self.session().await?.execute(sql, &[&turn.xid]).await? == 1)
+    }
+
+    pub(crate) async fn give_up_claim(&self, turn: Turn) -> Result<(), Error> {
+        let sql = "UPDATE synapse.ddl_state SET claim = NULL WHERE claim = $1";
+        self.session().await?.execute(sql, &[&turn.xid]).await?;
+        Ok(())
+    }
+
+    /// Takes a round as far as it goes. Returns the gravest reply that holds it up.
+    async fn advance(&self, round: &mut Round, wanted: &Wanted) -> Option<(NodeId, Reply)> {
+        loop {
+            let (stage, nodes) = round.awaited()?;
+            let question = match stage {
+                Stage::Idle => Question::Idle(Some(wanted.turn)),
+                Stage::Fence => Question::Fence(wanted.turn, wanted.tables.clone()),
+                Stage::CatchUp if wanted.first => Question::CatchUp(round.positions().clone()),
+                Stage::CatchUp => Question::Drain(round.positions().clone()),
+            };
+            let replies = join_all(nodes.iter().map(|node| self.ask(*node, question.clone()))).await;
+            let mut gravest = None;
+            for (node, reply) in nodes.into_iter().zip(replies) {
+                if let Reply::Done(last) = reply {
+                    round.answered(node, stage, last);
+                } else if matches!(reply, Reply::Never(_)) || matches!(gravest, None | Some((_, Reply::Working))) {
+                    gravest = Some((node, reply));
+                }
+            }
+            if gravest.is_some() {
+                return gravest;
+            }
+        }
+    }
+
+    /// Fails unless this node has all schema changes, and none is open. No new one begins while a member joins. So a copy
+    /// that is taken now is newer than all of them.
+    pub fn require_quiet(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            if !self.shared.schema.replicates() {
+                return Ok(());
+            }
+            let done = |reply| match reply {
+                Reply::Done(last) => Ok(last),
+                Reply::Joining => Ok(None),
+                Reply::Later(obstacle) | Reply::Never(obstacle) => Err(Error::TryAgain(obstacle.why)),
+                Reply::Working | Reply::Able { .. } => Err(Error::TryAgain("a schema change is running".to_owned())),
+            };
+            let mut positions = VersionVector::new();
+            for node in self.shared.nodes() {
+                if let Some(last) = done(self.ask(node, Question::Idle(None)).await)? {
+                    positions.advance(last.origin, last.lsn);
+                }
+            }
+            loop {
+                let reply = self
+                    .ask(self.shared.me.node, Question::CatchUp(positions.clone()))
+                    .await;
+                if reply != Reply::Later(obstacle::behind(self.shared.me.node)) {
+                    return done(reply).map(drop);
+                }
+            }
+        })
+    }
+
+    pub(crate) async fn ask(&self, node: NodeId, question: Question) -> Reply {
+        let reply = timeout(ANSWER_MAX, self.ask_patiently(node, question)).await;
+        reply.unwrap_or_else(|_| Reply::Later(obstacle::down(node, "timed out")))
+    }
+
+    pub(crate) async fn ask_patiently(&self, node: NodeId, question: Question) -> Reply {
+        match ask_one(&self.shared, node, Request::SchemaChange(question)).await {
+            Ok(Answer::SchemaChange(reply)) => reply,
+            Ok(_) => Reply::Never(obstacle::unfit(node, "it sent an answer of the wrong kind")),
+            Err(AskError::Unreachable { why, .. }) => Reply::Later(obstacle::down(node, &why)),
+            Err(AskError::Failed { why, .. }) => Reply::Later(obstacle::unfit(node, &why)),
+        }
+    }
+}

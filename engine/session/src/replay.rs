@@ -1,0 +1,98 @@
+//! A peer's schema changes within a transaction. The server's side is in `setup/sql/ddl`.
+
+use std::sync::Arc;
+
+use postgres_types::{ToSql, Type};
+use tokio_postgres::Client;
+
+use crate::classify::Remedy;
+use crate::definitions;
+use crate::error::{Error, Result};
+use crate::owner::Guise;
+use crate::transaction::Transaction;
+
+const REPLAY: &str = "SELECT synapse.replay($1, $2, $3, convert_from($4, pg_client_encoding())::jsonb)";
+/// The settings that the session has made after connecting, as the statements that make them again.
+const OWN_SETTINGS: &str = "SELECT string_agg(format('SET %s = %L;', name, current_setting(name, true)), '') \
+     FROM unnest('{lock_timeout, transaction_timeout, client_encoding, deadlock_timeout}'::text[]) AS name \
+    WHERE current_setting(name, true) IS NOT NULL AND (name <> 'deadlock_timeout' OR $1)";
+
+/// A row of a peer's `synapse.ddl_outbox`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replayed {
+    /// What `synapse.replay` does with it.
+    pub kind: String,
+    /// The beginning of the statement, without literals.
+    pub summary: String,
+    /// JSON, in the encoding of the stream.
+    pub body: Vec<u8>,
+}
+
+impl Transaction<'_> {
+    /// Keeps applications from the fenced tables until the transaction ends. Returns their schemas and names.
+    pub async fn take_over_gates(&mut self) -> Result<Vec<(String, String)>> {
+        let client = self.enter_plainly().await?;
+        let rows = client.query_typed("SELECT * FROM synapse.take_over_gates()", &[]).await;
+        let rows = rows.map_err(Error::doing("lock the fenced tables"))?;
+        self.leave();
+        Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
+    }
+
+    /// Lets applications write again once the transaction has committed.
+    pub async fn lower_fences(&mut self) -> Result<()> {
+        let client = self.enter_plainly().await?;
+        let lowered = client.batch_execute("SELECT synapse.lower_fences()").await;
+        lowered.map_err(Error::doing("lower the fences"))?;
+        self.leave();
+        Ok(())
+    }
+
+    /// Runs a statement as its own role, and compares the result with the peer's.
+    pub async fn replay(&mut self, key: &[u8], change: &Replayed) -> Result<()> {
+        let doing = Error::doing("replay a schema change");
+        let client = self.enter_plainly().await?;
+        // At the commit the tables that were written so far may have another definition.
+        if let Some(written) = std::mem::take(&mut self.written).parameters() {
+            definitions::check(Arc::clone(&client), self.definitions.clone(), written).await?;
+        }
+        self.session.forget_tables();
+        let may_set = self.session.is_deadlock_timeout_set();
+        let own = client
+            .query_typed(OWN_SETTINGS, &[(&may_set, Type::BOOL)])
+            .await
+            .map_err(doing)?;
+        let own: String = own.iter().map(|row| row.get::<_, &str>(0)).collect();
+        let parameters: [(&(dyn ToSql + Sync), Type); 4] = [
+            (&key, Type::BYTEA),
+            (&change.kind, Type::TEXT),
+            (&change.summary, Type::TEXT),
+            (&change.body, Type::BYTEA),
+        ];
+        // The statement has no name, so a function cannot have put another one in its place to learn the key.
+        match client.query_typed(REPLAY, &parameters).await.map_err(doing) {
+            Ok(_) => {}
+            Err(Error::Refused { refusal, .. }) if !refusal.is_fatal() && refusal.remedy() != Remedy::Smaller => {
+                let summary = change.summary.clone();
+                return Err(Error::Replay { summary, refusal });
+            }
+            Err(error) => return Err(error),
+        }
+        // What its functions have left in the session would run with the daemon's rights.
+        let tidy = format!("RESET ALL; {own} CLOSE ALL; DISCARD TEMP");
+        client.batch_execute(&tidy).await.map_err(doing)?;
+        self.leave();
+        Ok(())
+    }
+
+    /// The session, for reading the catalogue as this transaction sees it. After an error the transaction must be dropped.
+    pub async fn catalog_reader(&mut self) -> Result<Arc<Client>> {
+        let client = self.enter_plainly().await?;
+        self.leave();
+        Ok(client)
+    }
+
+    async fn enter_plainly(&mut self) -> Result<Arc<Client>> {
+        self.usual = Guise::default();
+        self.enter().await
+    }
+}

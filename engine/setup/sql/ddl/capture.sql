@@ -1,0 +1,246 @@
+-- The event triggers' functions. Unlike those of event.sql they fail the statement: what cannot travel must not commit.
+
+-- Only a function without SECURITY DEFINER and SET sees the caller's role and settings. It runs right before each function that
+-- reads its note, so no code of the caller comes between them. The caller chooses the search path, so every name has its schema.
+CREATE OR REPLACE FUNCTION synapse.note_caller() RETURNS event_trigger
+LANGUAGE plpgsql
+AS $$
+BEGIN
+    IF pg_catalog.current_setting('synapse.ddl', true) OPERATOR(pg_catalog.=) ANY ('{ignore, replay}'::pg_catalog.text[]) THEN
+        RETURN;
+    END IF;
+    PERFORM pg_catalog.set_config('synapse.ddl_caller', pg_catalog.concat(pg_catalog.jsonb_build_object(
+                'role', current_user, 'schemas', pg_catalog.concat(pg_catalog.current_schemas(true)),
+                'settings', pg_catalog.jsonb_object_agg(name, pg_catalog.current_setting(name)))), true)
+       FROM pg_catalog.unnest('{search_path, TimeZone, DateStyle, IntervalStyle, standard_conforming_strings, array_nulls, xmloption,
+                                transform_null_equals, extra_float_digits, bytea_output, default_tablespace, default_table_access_method,
+                                default_toast_compression, default_text_search_config, lc_monetary}'::pg_catalog.text[]) AS name;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.emit(p_kind text, p_summary text DEFAULT NULL, p_body jsonb DEFAULT NULL, p_table oid DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
+AS $$
+DECLARE
+    v_id    uuid;
+    v_names text[] := (pg_identify_object_as_address('pg_class'::regclass, p_table, 0)).object_names;
+BEGIN
+    INSERT INTO synapse.ddl_outbox (kind, summary, body, schema_name, table_name) VALUES (p_kind, p_summary, p_body, v_names[1], v_names[2])
+    RETURNING id INTO v_id;
+    DELETE FROM synapse.ddl_outbox WHERE id = v_id;
+END $$;
+
+-- Whether a statement is one of its own. Those that an extension's script or a REFRESH runs are not: the peer's run them again.
+-- p_step is 1 at a start, -1 at an end, and 0 between them.
+CREATE OR REPLACE FUNCTION synapse.is_captured(p_tag text, p_step integer) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_depth integer;
+BEGIN
+    IF synapse.ddl_way() IN ('ignore', 'replay') OR p_tag ~ 'PUBLICATION|SUBSCRIPTION|REINDEX' THEN
+        RETURN false;
+    END IF;
+    v_depth := synapse.noted('depth', '0');
+    IF p_tag IN ('CREATE EXTENSION', 'ALTER EXTENSION', 'REFRESH MATERIALIZED VIEW') THEN
+        v_depth := least(v_depth, synapse.note('depth', (v_depth + p_step)::text)::integer);
+    END IF;
+    RETURN v_depth = 0;
+END $$;
+
+-- The kind of row that goes before a statement whose rows come before its end.
+CREATE OR REPLACE FUNCTION synapse.opening(p_tag text, s synapse.statement) RETURNS text
+LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT CASE WHEN p_tag IN ('CREATE EXTENSION', 'ALTER EXTENSION') THEN 'script'
+                WHEN p_tag IN ('CREATE TABLE AS', 'SELECT INTO') AND NOT synapse.makes_temporary(s) THEN 'ahead' END
+$$;
+
+CREATE OR REPLACE FUNCTION synapse.ddl_starts() RETURNS event_trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    v_context text;
+    s         synapse.statement;
+    v_behind  oid[];
+    v_table   regclass;
+BEGIN
+    IF NOT synapse.is_captured(tg_tag, 1) OR synapse.ddl_way() = 'alone' THEN
+        RETURN;
+    END IF;
+    GET DIAGNOSTICS v_context = PG_CONTEXT;
+    s := synapse.present_ddl(tg_tag, v_context, false);
+    PERFORM synapse.note('dropped', NULL), synapse.note('seen', changes::text) FROM synapse.ddl_count;
+    -- CONCURRENTLY commits on its way, and may take hours. It asks at its end.
+    IF NOT (tg_tag = 'REFRESH MATERIALIZED VIEW' OR synapse.is_concurrent(s) OR synapse.seems_local(tg_tag, s)) THEN
+        -- Names have their meaning once the earlier changes of peers are here.
+        PERFORM synapse.ask('{}', '{}', synapse.roles_of(s));
+        v_behind := synapse.shared_tables(ARRAY(SELECT synapse.tables_behind(tg_tag, s)));
+        PERFORM synapse.ask(synapse.shared_tables(array_agg(oid)) || v_behind, synapse.shared_tables(array_agg(oid) FILTER (WHERE readers)), '{}')
+           FROM synapse.tables_ahead(tg_tag, s);
+        -- A local writer must not commit rows of the old form behind this statement.
+        FOREACH v_table IN ARRAY v_behind LOOP
+            EXECUTE format('LOCK TABLE ONLY %s IN SHARE MODE', v_table);
+        END LOOP;
+        IF s.shape ~ '^alter .* (rename(?! constraint)|set schema|type) ' THEN
+            PERFORM synapse.check_renaming(s, v_behind || ARRAY(SELECT oid FROM synapse.tables_ahead(tg_tag, s)));
+        END IF;
+    END IF;
+    IF synapse.opening(tg_tag, s) IS NOT NULL THEN
+        PERFORM synapse.refuse_nested(), synapse.emit(synapse.note('opened', synapse.opening(tg_tag, s)));
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.refuse_nested() RETURNS void
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT synapse.refuse_ddl('a function changes the schema while CREATE TABLE AS runs', 'Call the function in a statement of its own.')
+     WHERE synapse.noted('opened', NULL) IS NOT NULL
+$$;
+
+-- Displaced rows and conflict policies are kept by name and as text.
+CREATE OR REPLACE FUNCTION synapse.check_renaming(s synapse.statement, p_tables oid[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    t        record;
+    v_policy text;
+BEGIN
+    FOR t IN SELECT c.oid::regclass AS name, nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = ANY (p_tables) LOOP
+        IF EXISTS (SELECT FROM synapse.displaced WHERE table_schema = t.nspname AND table_name = t.relname) THEN
+            PERFORM synapse.refuse_ddl(format('%s has displaced rows, which would keep the old form', t.name),
+                                       'Bring them back, or delete them from synapse.displaced.', '55000');
+        END IF;
+        v_policy := (SELECT policy FROM synapse.policies WHERE schema_name = t.nspname AND table_name = t.relname ORDER BY epoch DESC LIMIT 1);
+        IF v_policy <> 'last-write-wins' AND s.shape ~ ' (rename|set schema) ' THEN
+            RAISE WARNING 'synapse: the conflict policy % of % does not follow a new name', v_policy, t.name
+                USING HINT = 'Set it again with synapse.set_conflict_policy.';
+        END IF;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.ddl_drops() RETURNS event_trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
+AS $$
+BEGIN
+    IF synapse.ddl_way() = 'replay' AND synapse.noted('replaying', '') !~ 'EXTENSION' OR synapse.is_captured(tg_tag, 0) THEN
+        PERFORM synapse.note('dropped', jsonb_agg(jsonb_build_object('oid', objid, 'type', object_type, 'identity', object_identity,
+                    'name', object_type || ' ' || array_to_string(address_names, '.'), 'original', original AND objsubid = 0))::text)
+           FROM pg_event_trigger_dropped_objects()
+          WHERE (original OR normal OR object_type ~ '^table( column)?$|view$') AND NOT is_temporary AND object_identity !~ 'pg_temp[_0-9]*[.]'
+            AND coalesce(schema_name, address_names[1]) <> 'synapse';
+    END IF;
+END $$;
+
+-- Takes the turn and the fences that the start has not foreseen. The locks of this transaction say which tables it may have changed.
+CREATE OR REPLACE FUNCTION synapse.secure(p_tag text, s synapse.statement, p_objects oid[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_late    boolean := NOT synapse.has_turn();
+    -- A lock is twice its relation, plus one if it stops readers.
+    v_seen    bigint[] := synapse.noted('locks', '{}');
+    v_new     bigint[];
+    v_dropped oid[] := ARRAY(SELECT (d ->> 'oid')::oid FROM jsonb_array_elements(synapse.noted('dropped', '[]')::jsonb) AS d WHERE d ->> 'type' = 'table'
+                             EXCEPT SELECT unnest(synapse.noted('made', '{}')::oid[]));
+BEGIN
+    PERFORM synapse.ask('{}', '{}', synapse.roles_of(s));
+    IF synapse.is_concurrent(s) THEN
+        RETURN;
+    ELSIF v_late AND (SELECT changes - 1 FROM synapse.ddl_count) IS DISTINCT FROM synapse.noted('seen', NULL)::bigint THEN
+        PERFORM synapse.refuse_ddl('another one came between', 'Run it again.', '40001');
+    END IF;
+    IF p_tag IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO') THEN
+        PERFORM synapse.note('made', (synapse.noted('made', '{}')::oid[] || p_objects)::text);
+    END IF;
+    SELECT array_agg(item) INTO v_new FROM (
+        SELECT relation::bigint * 2 + (mode = 'AccessExclusiveLock')::integer FROM pg_locks
+         WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+        EXCEPT SELECT unnest(v_seen)) AS locks(item);
+    PERFORM synapse.note('locks', (v_seen || v_new)::text),
+            synapse.ask(synapse.shared_tables(array_agg((item / 2)::oid)),
+                        synapse.shared_tables(array_agg((item / 2)::oid) FILTER (WHERE item % 2 = 1)) || v_dropped, '{}')
+       FROM unnest(v_new) AS item;
+END $$;
+
+-- Sends the statement that has just ended. Returns whether there was anything to send.
+CREATE OR REPLACE FUNCTION synapse.send(p_tag text, s synapse.statement) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_body    jsonb := synapse.noted('caller', NULL)::jsonb - 'schemas';
+    v_dropped jsonb := jsonb_path_query_array(synapse.noted('dropped', '[]')::jsonb, '$[*] ? (@.original == true).identity');
+    -- For logs. It ends before the first literal, which may be a password.
+    v_summary text := regexp_replace(left(s.text, least(s.starts[array_position(s.words, '''')] - 1, 100)), '[[:space:]]+', ' ', 'g');
+    o         record;
+    v_table   oid := (SELECT objid FROM pg_event_trigger_ddl_commands() WHERE object_type ~ 'table$|^index$|view$' LIMIT 1);
+    v_text    text;
+BEGIN
+    SELECT coalesce(array_agg(class), '{}') AS classes, coalesce(array_agg(object), '{}') AS objects, bool_and(local) AS all_local,
+           bool_or(local OR pg_my_temp_schema() <> 0 AND synapse.uses_temporary(class, object)) AS some_local
+      INTO o FROM synapse.objects_of(p_tag, s);
+    IF o.all_local OR s.shape ~ '^(grant|revoke) .* on (large object|[a-z]+ (pg_temp|synapse) [.]) '
+       OR p_tag <> 'DROP OWNED' AND v_dropped = '[]' AND NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands())
+          AND (p_tag LIKE 'DROP %' OR s.shape ~ '^[a-z ]* if (not )?exists ') THEN
+        RETURN false;
+    ELSIF s.text IS NULL THEN
+        PERFORM synapse.refuse_ddl(format('the text of this %s is not known', p_tag),
+                                   'Run it directly or from PL/pgSQL. A function in LANGUAGE sql needs a name that no other has.');
+    ELSIF o.some_local OR p_tag !~ '^(DROP|CREATE TABLE AS|SELECT INTO)' AND pg_my_temp_schema() <> 0
+          AND (s.shape ~ ' pg_temp [.] ' OR EXISTS (SELECT FROM synapse.named(s) WHERE temporary AND lead = 'like')) THEN
+        PERFORM synapse.refuse_ddl('it uses a temporary object, which the other nodes do not have', 'Make that object an ordinary one, and drop it afterwards.');
+    END IF;
+    PERFORM synapse.refuse_nested();
+    IF p_tag = 'REFRESH MATERIALIZED VIEW' AND NOT synapse.has_turn() THEN
+        PERFORM synapse.emit('later', v_summary, v_body || jsonb_build_object('text', s.text));
+        RETURN true;
+    END IF;
+    PERFORM synapse.secure(p_tag, s, o.objects);
+    IF p_tag = 'CREATE INDEX' AND synapse.is_concurrent(s) THEN
+        v_body := jsonb_set(v_body, '{settings, default_tablespace}',
+                            to_jsonb(concat((SELECT spcname FROM pg_class c JOIN pg_tablespace t ON t.oid = reltablespace WHERE c.oid = v_table))));
+        PERFORM synapse.emit('later', v_summary, v_body || jsonb_build_object('index', v_table::regclass,
+                             'text', regexp_replace(pg_get_indexdef(v_table), ' INDEX ', ' INDEX CONCURRENTLY ')));
+        RETURN true;
+    END IF;
+    v_text := CASE
+        WHEN p_tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN synapse.table_text(v_table)
+        -- Its list may name temporary objects, or an index that a failed CONCURRENTLY has left.
+        WHEN p_tag IN ('DROP TABLE', 'DROP VIEW', 'DROP SEQUENCE', 'DROP INDEX') THEN
+             concat(p_tag, ' IF EXISTS ', (SELECT string_agg(d, ', ') FROM jsonb_array_elements_text(v_dropped) AS d), substring(s.shape FROM ' cascade$'))
+        ELSE synapse.portable(p_tag, s, v_table) END;
+    PERFORM synapse.emit('run', v_summary, v_body || jsonb_build_object('tag', p_tag, 'text', v_text,
+        'roles', (SELECT jsonb_object_agg(rolname, rolcanlogin) FROM pg_roles WHERE oid IN (SELECT unnest(synapse.roles_of(s)))),
+        'sequences', ARRAY(SELECT jsonb_build_object('name', seqrelid::regclass, 'min', seqmin, 'max', seqmax, 'start', seqstart)
+                             FROM pg_sequence WHERE seqrelid = ANY (o.objects) AND p_tag LIKE 'ALTER %'),
+        'print', synapse.fingerprint(p_tag, o.classes, o.objects)));
+    IF p_tag IN ('ALTER TABLE', 'ALTER TYPE') THEN
+        PERFORM synapse.send_rows(s, v_table);
+    END IF;
+    RETURN true;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.ddl_ends() RETURNS event_trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
+SET DateStyle = 'ISO, MDY' SET extra_float_digits = 3 SET quote_all_identifiers = off
+AS $$
+DECLARE
+    v_context text;
+    s         synapse.statement;
+BEGIN
+    IF NOT synapse.is_captured(tg_tag, -1) THEN
+        RETURN;
+    END IF;
+    GET DIAGNOSTICS v_context = PG_CONTEXT;
+    s := synapse.present_ddl(tg_tag, v_context, true);
+    IF synapse.ddl_way() = 'alone' THEN
+        RETURN;
+    ELSIF synapse.opening(tg_tag, s) IS NULL THEN
+        PERFORM synapse.send(tg_tag, s);
+    ELSE
+        PERFORM synapse.note('opened', NULL);
+        IF NOT synapse.send(tg_tag, s) THEN
+            PERFORM synapse.emit('end');
+        END IF;
+    END IF;
+    PERFORM synapse.note('dropped', NULL);
+END $$;

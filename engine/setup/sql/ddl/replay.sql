@@ -1,0 +1,160 @@
+-- Runs the statements of peers, each as the role that ran it there.
+--
+-- Functions of applications can reach the daemon's role (decision 18). So these functions also ask for a key that only the daemon has.
+
+CREATE OR REPLACE FUNCTION synapse.accepts_key(p_key bytea) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    -- Only a client can leave a key, not a function that runs in the daemon's session.
+    IF NOT EXISTS (SELECT FROM synapse.ddl_key) AND starts_with(current_query(), 'SELECT synapse.accepts_key($1)') THEN
+        INSERT INTO synapse.ddl_key (digest) VALUES (sha256(p_key)) ON CONFLICT DO NOTHING;
+    END IF;
+    RETURN EXISTS (SELECT FROM synapse.ddl_key WHERE digest = sha256(p_key));
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.require_key(p_key bytea) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM synapse.ddl_key WHERE digest = sha256(p_key)) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'this is not the key of the node''s daemon; the script of `synapsed --admin-script` admits a new one';
+    END IF;
+END $$;
+
+-- After SET ROLE a function could say RESET ROLE. In a SECURITY DEFINER function it cannot. That function is defined anew each time,
+-- because its owner could alter it, and it takes no text, because other roles' code could call it.
+-- The SET clauses undo the statement's settings, and give it the planner that an ordinary session has.
+CREATE OR REPLACE FUNCTION synapse.run_as(p_role name, p_settings jsonb, p_text text) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET TimeZone = 'UTC' SET DateStyle = 'ISO' SET IntervalStyle = postgres
+SET standard_conforming_strings = on SET array_nulls = on SET xmloption = content SET transform_null_equals = off SET extra_float_digits = 3
+SET bytea_output = hex SET default_tablespace = '' SET default_table_access_method = heap SET default_toast_compression = pglz
+SET default_text_search_config = 'pg_catalog.simple' SET lc_monetary = 'C' SET check_function_bodies = off SET row_security = on
+SET enable_seqscan = on SET enable_hashjoin = on SET enable_mergejoin = on SET enable_bitmapscan = on SET enable_material = on
+SET plan_cache_mode = auto
+AS $$
+BEGIN
+    EXECUTE format('CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS %L; '
+                   'REVOKE ALL ON FUNCTION synapse.running() FROM PUBLIC; ALTER FUNCTION synapse.running() OWNER TO %I',
+                   format('BEGIN PERFORM synapse.take_settings(%L); EXECUTE %L; END', p_settings, p_text), p_role);
+    EXECUTE 'SELECT synapse.running()';
+    -- The statement may have left any path.
+    SET LOCAL search_path = pg_catalog, pg_temp;
+    PERFORM synapse.end_running();
+END $$;
+
+-- The function is emptied, not dropped: a session keeps each one that it has compiled, and a transaction the lock of each that it drops.
+CREATE OR REPLACE FUNCTION synapse.end_running() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET client_min_messages = warning
+AS $$
+BEGIN
+    IF (SELECT proacl = ARRAY[makeaclitem(proowner, proowner, 'EXECUTE', false)] FROM pg_proc WHERE oid = to_regprocedure('synapse.running()')) THEN
+        CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+        ALTER FUNCTION synapse.running() OWNER TO CURRENT_USER;
+    ELSE
+        DROP FUNCTION IF EXISTS synapse.running();
+    END IF;
+END $$;
+
+-- So that all nodes have it, and their dumps are equal.
+DO $$ BEGIN
+    IF pg_catalog.to_regprocedure('synapse.running()') IS NULL THEN
+        CREATE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+    END IF;
+END $$;
+
+-- A locale or a tablespace that this server lacks is left out. If the result depends on it, the fingerprint says so.
+CREATE OR REPLACE FUNCTION synapse.take_settings(p_settings jsonb, p_local boolean DEFAULT true) RETURNS void
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    v_setting record;
+BEGIN
+    FOR v_setting IN SELECT * FROM pg_catalog.jsonb_each_text(p_settings) LOOP
+        BEGIN
+            PERFORM pg_catalog.set_config(v_setting.key, v_setting.value, p_local);
+        EXCEPTION WHEN invalid_parameter_value THEN
+            IF v_setting.key OPERATOR(pg_catalog.!~) '^(lc_monetary|default_tablespace)$' THEN
+                RAISE;
+            END IF;
+        END;
+    END LOOP;
+END $$;
+
+-- This node may count in a window that a sequence's new bounds leave out, and the server would refuse them. It begins anew then,
+-- and the statement's own event finds it another window (sequence.sql).
+CREATE OR REPLACE FUNCTION synapse.fit_sequences(p_sequences jsonb) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
+AS $$
+DECLARE
+    q      record;
+    v_last bigint;
+BEGIN
+    FOR q IN SELECT seqrelid::regclass AS name, min, max, least(greatest(start, seqmin), seqmax) AS start
+               FROM jsonb_to_recordset(p_sequences) AS new(name text, min bigint, max bigint, start bigint)
+               JOIN pg_sequence ON seqrelid = to_regclass(new.name)
+    LOOP
+        EXECUTE format('SELECT last_value FROM %s', q.name) INTO v_last;
+        IF v_last NOT BETWEEN q.min AND q.max THEN
+            EXECUTE format('ALTER SEQUENCE %s RESTART %s', q.name, q.start);
+        END IF;
+    END LOOP;
+END $$;
+
+-- Carries out a row of a peer's synapse.ddl_outbox.
+CREATE OR REPLACE FUNCTION synapse.replay(p_key bytea, p_kind text, p_summary text, p_body jsonb) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'replay' SET enable_hashjoin = on
+AS $$
+DECLARE
+    v_said text;
+    v_id   text;
+BEGIN
+    PERFORM synapse.require_key(p_key);
+    CASE p_kind
+    WHEN 'later' THEN
+        INSERT INTO synapse.ddl_jobs (summary, body) VALUES (p_summary, p_body);
+    WHEN 'refill' THEN
+        PERFORM synapse.on_all_rows((p_body ->> 'table')::regclass, format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), p_body -> 'settings');
+    WHEN 'run' THEN
+        SELECT string_agg(format('CREATE ROLE %I%s;', key, CASE WHEN value::boolean THEN ' LOGIN' END), ' ') INTO v_said
+          FROM jsonb_each(p_body -> 'roles') WHERE to_regrole(quote_ident(key)) IS NULL;
+        IF v_said IS NOT NULL THEN
+            RAISE undefined_object USING MESSAGE = 'roles do not travel, and this node needs: ' || v_said;
+        END IF;
+        UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id() WHERE NOT synapse.has_turn();
+        PERFORM synapse.note('dropped', NULL), synapse.note('replaying', p_body ->> 'tag'), synapse.fit_sequences(p_body -> 'sequences');
+        PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
+        SELECT string_agg(m, '; ') INTO v_said FROM (SELECT synapse.mismatches(p_body -> 'print') LIMIT 5) AS first(m);
+        IF v_said IS NOT NULL THEN
+            v_id := to_hex(jsonb_hash(p_body));
+            IF NOT EXISTS (SELECT FROM synapse.ddl_state WHERE strpos(accepted, v_id) > 0) THEN
+                RAISE EXCEPTION 'the result differs: %; to accept that: SELECT synapse.accept_difference(''%'')', v_said, v_id;
+            END IF;
+        END IF;
+    END CASE;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.accept_difference(id text) RETURNS void
+LANGUAGE sql SET search_path = pg_catalog, pg_temp
+AS $$ UPDATE synapse.ddl_state SET accepted = concat_ws(' ', accepted, id) $$;
+
+-- No function can run CREATE INDEX CONCURRENTLY, so the daemon's session takes the role. PostgreSQL itself confines the code that
+-- this statement and REFRESH run. The membership is granted and revoked in one transaction, so no other session ever has it.
+CREATE OR REPLACE FUNCTION synapse.lend_role(p_key bytea, p_role text, p_lend boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.require_key(p_key);
+    IF p_lend AND NOT pg_has_role(session_user, p_role, 'MEMBER') THEN
+        EXECUTE format('GRANT %I TO %I', synapse.note('lent', p_role), session_user);
+    ELSIF NOT p_lend AND synapse.noted('lent', NULL) = p_role THEN
+        EXECUTE format('REVOKE %I FROM %I', p_role, session_user);
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.end_job(p_key bytea, p_id bigint) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT synapse.require_key(p_key);
+    DELETE FROM synapse.ddl_jobs WHERE id <= p_id AND body = (SELECT body FROM synapse.ddl_jobs WHERE id = p_id);
+$$;

@@ -1,0 +1,155 @@
+-- How a transaction asks the daemon for the turn, and for fences on the peers.
+--
+-- Nothing that it writes is visible yet, so it spells its request in advisory locks. Their class is 1400456200 plus
+--   1  a number of this request, if it asks for the turn      2  the same, if it has the turn
+--   3  a table to fence against writers                       4  one to fence against readers too
+--   5  a role that the peers need
+-- Anybody can take such locks. The daemon believes those whose digest is in synapse.ddl_asked.
+
+CREATE OR REPLACE FUNCTION synapse.ddl_digest(p_items bigint[]) RETURNS bigint
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN ('x' || left(encode(sha256(textsend(ARRAY(SELECT DISTINCT unnest(p_items) ORDER BY 1)::text)), 'hex'), 15))::bit(60)::bigint; END $$;
+
+CREATE OR REPLACE FUNCTION synapse.await_answer(p_digest bigint) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_limit   timestamptz := clock_timestamp() + nullif(current_setting('lock_timeout')::interval, '0');
+    v_seen    timestamptz := clock_timestamp();
+    v_answer  bigint;
+    v_refusal jsonb;
+BEGIN
+    FOR v_round IN 1 .. 2147483647 LOOP
+        PERFORM pg_sleep(CASE WHEN v_round < 200 THEN 0.002 ELSE 0.02 END);
+        v_answer := (SELECT last_value FROM synapse.ddl_answered);
+        EXIT WHEN v_answer = p_digest;
+        IF v_answer = -p_digest THEN
+            -- An older snapshot does not see the reason.
+            SELECT refusal INTO v_refusal FROM synapse.ddl_state WHERE refusal ->> 'digest' = p_digest::text;
+            PERFORM synapse.refuse_ddl(coalesce(v_refusal ->> 'why', 'the other nodes are not ready for it'),
+                coalesce(v_refusal ->> 'hint', 'After the rollback, SELECT synapse.last_refusal() says why.'), coalesce(v_refusal ->> 'code', '55P03'));
+        ELSIF clock_timestamp() > v_limit THEN
+            PERFORM synapse.refuse_ddl('the other nodes were not ready within lock_timeout', 'Run it again, or raise lock_timeout.', '55P03');
+        ELSIF v_round % 20 = 0 THEN
+            IF EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database AND d.datname = current_database()
+                        WHERE (l.locktype, l.classid, l.objid) = ('advisory', 1400456200, 1)) THEN
+                v_seen := clock_timestamp();
+            ELSIF clock_timestamp() > v_seen + interval '3 s' THEN
+                PERFORM synapse.refuse_ddl('synapsed does not run beside this server',
+                                           'Start it, or SET synapse.ddl = ''alone'' to change this node only.', '55000');
+            END IF;
+        END IF;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.last_refusal() RETURNS text
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT (refusal ->> 'why') || '. ' || (refusal ->> 'hint') FROM synapse.ddl_state $$;
+
+CREATE OR REPLACE FUNCTION synapse.ddl_items(p_class integer, p_oids oid[]) RETURNS bigint[]
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN ARRAY(SELECT (p_class::bigint << 32) + o::bigint FROM unnest(p_oids) AS o); END $$;
+
+CREATE OR REPLACE FUNCTION synapse.has_turn() RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN EXISTS (SELECT FROM synapse.ddl_count WHERE last = pg_current_xact_id_if_assigned()); END $$;
+
+-- Returns when this transaction has the turn, and the peers have done their part for these tables and roles.
+CREATE OR REPLACE FUNCTION synapse.ask(p_writers oid[], p_readers oid[], p_roles oid[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_had   boolean := synapse.has_turn();
+    v_done  bigint[] := synapse.noted('granted', '{}');
+    v_items bigint[] := ARRAY(SELECT unnest(synapse.ddl_items(3, p_writers || p_readers) || synapse.ddl_items(4, p_readers)
+                                            || synapse.ddl_items(5, p_roles)) EXCEPT SELECT unnest(v_done));
+BEGIN
+    IF v_had AND v_items = '{}' THEN
+        RETURN;
+    END IF;
+    -- Local transactions queue here, where the deadlock detector sees them.
+    LOCK TABLE synapse.ddl_key IN SHARE UPDATE EXCLUSIVE MODE;
+    PERFORM pg_current_xact_id(), synapse.note('granted', (v_done || v_items)::text);
+    v_items := v_items || synapse.ddl_items(1 + v_had::integer, ARRAY[uuid_hash(gen_random_uuid())::oid]);
+    BEGIN
+        PERFORM pg_advisory_xact_lock_shared(1400456200 + (i >> 32)::integer, (i & 4294967295)::oid::integer) FROM unnest(v_items) AS i;
+        PERFORM synapse.await_answer(setval('synapse.ddl_asked', synapse.ddl_digest(v_items)));
+        RAISE SQLSTATE 'SY000';
+    EXCEPTION WHEN SQLSTATE 'SY000' THEN
+        -- The rollback has released the locks.
+    END;
+    IF NOT v_had THEN
+        UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id();
+    END IF;
+END $$;
+
+-- The tables among these relations that peers have.
+CREATE OR REPLACE FUNCTION synapse.shared_tables(p_relations oid[]) RETURNS oid[]
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN ARRAY(SELECT r FROM (SELECT unnest(p_relations) EXCEPT SELECT unnest(synapse.noted('made', '{}')::oid[])) AS u(r)
+                  WHERE (SELECT NOT synapse.is_local_schema(relnamespace::regnamespace::name) FROM pg_class WHERE oid = r AND relkind IN ('r', 'p')));
+END $$;
+
+-- The role that the session acts as. In a SECURITY DEFINER function current_user is another one.
+CREATE OR REPLACE FUNCTION synapse.session_role() RETURNS name
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$ SELECT CASE current_setting('role') WHEN 'none' THEN session_user ELSE current_setting('role')::name END $$;
+
+CREATE OR REPLACE FUNCTION synapse.fence(VARIADIC tables regclass[] DEFAULT '{}') RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_table regclass;
+BEGIN
+    FOR v_table IN SELECT oid FROM pg_class WHERE oid = ANY (tables) AND NOT pg_has_role(synapse.session_role(), relowner, 'USAGE') LOOP
+        RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', v_table);
+    END LOOP;
+    IF synapse.ddl_way() = 'replicate' THEN
+        PERFORM synapse.ask('{}', '{}', '{}');
+        PERFORM synapse.ask('{}', synapse.shared_tables(ARRAY(SELECT synapse.with_heirs(t) FROM unnest(tables) AS t)), '{}');
+    END IF;
+END $$;
+COMMENT ON FUNCTION synapse.fence(regclass[]) IS 'SynapseDB: until this transaction ends, no other node uses these tables or changes the schema';
+
+-- For the daemon: the request that waits, if any.
+CREATE OR REPLACE FUNCTION synapse.ddl_request()
+RETURNS TABLE (digest bigint, pid integer, xid bigint, first boolean, writers oid[], readers oid[], roles oid[])
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    digest := (SELECT a.last_value FROM synapse.ddl_asked a, synapse.ddl_answered b WHERE a.last_value <> abs(b.last_value));
+    IF digest IS NULL THEN
+        RETURN;
+    END IF;
+    RETURN QUERY
+        SELECT digest, l.pid, (SELECT backend_xid::text::bigint FROM pg_stat_get_activity(l.pid)), bool_or(class = 1),
+               array_agg(objid) FILTER (WHERE class = 3), array_agg(objid) FILTER (WHERE class = 4), array_agg(objid) FILTER (WHERE class = 5)
+          FROM pg_locks l, LATERAL (SELECT classid::bigint - 1400456200) AS c(class)
+         WHERE locktype = 'advisory' AND objsubid = 2 AND class BETWEEN 1 AND 5
+         GROUP BY l.pid HAVING synapse.ddl_digest(array_agg((class << 32) + objid::bigint)) = digest;
+    IF NOT FOUND THEN
+        -- Its statement was cancelled.
+        PERFORM setval('synapse.ddl_answered', -digest);
+    END IF;
+END $$;
+
+-- Whether a transaction is open or prepared. A snapshot lists it only once a later one has ended, as that of its claim has.
+CREATE OR REPLACE FUNCTION synapse.is_open(p_xid bigint) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN EXISTS (SELECT FROM pg_snapshot_xip(pg_current_snapshot()) AS x WHERE x::xid::text::bigint = p_xid); END $$;
+
+-- For the daemon: returns when a request waits, when a transaction has ended, or after a quarter of a second, because this holds a
+-- snapshot. Says whether that transaction is open.
+CREATE OR REPLACE FUNCTION synapse.await_ddl(p_xid bigint) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    FOR v_round IN 1 .. CASE WHEN p_xid IS NULL THEN 25 ELSE 60 END LOOP
+        EXIT WHEN pg_sequence_last_value('synapse.ddl_asked') <> coalesce(abs(pg_sequence_last_value('synapse.ddl_answered')), 0);
+        EXIT WHEN p_xid IS NOT NULL AND NOT synapse.is_open(p_xid);
+        PERFORM pg_sleep(CASE WHEN p_xid IS NULL THEN 0.01 ELSE 0.003 END);
+    END LOOP;
+    RETURN synapse.is_open(p_xid);
+END $$;
