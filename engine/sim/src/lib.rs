@@ -31,6 +31,7 @@ mod postgres;
 mod rng;
 mod run;
 mod schedule;
+pub mod schema;
 mod steward;
 mod violation;
 mod workload;

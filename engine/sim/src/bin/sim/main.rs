@@ -2,19 +2,21 @@
 
 #[cfg(feature = "mutants")]
 mod mutants;
+mod schema;
 mod seeds;
 
 use std::process::ExitCode;
 
 use synapse_engine_sim::Options;
 
-const USAGE: &str = "usage: sim [--seeds N] [--from S] [--trace] [--mutant NAME|all]";
+const USAGE: &str = "usage: sim [--seeds N] [--from S] [--trace] [--schema] [--mutant NAME|all]";
 
 struct Asked {
     seeds: u64,
     from: u64,
     options: Options,
     mutant: Option<String>,
+    schema: bool,
 }
 
 fn main() -> ExitCode {
@@ -27,6 +29,7 @@ fn main() -> ExitCode {
     };
     match &asked.mutant {
         Some(name) => mutants(name, &asked),
+        None if asked.schema => schema::run(&asked),
         None => seeds::run(&asked),
     }
 }
@@ -37,6 +40,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Asked, String> {
         from: 1,
         options: Options::default(),
         mutant: None,
+        schema: false,
     };
     while let Some(word) = words.next() {
         if asked
@@ -53,6 +57,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Asked, String> {
         match word.as_str() {
             "--seeds" => asked.seeds = number()?,
             "--from" => asked.from = number()?,
+            "--schema" => asked.schema = true,
             "--trace" => asked.options.trace = true,
             "--mutant" => asked.mutant = Some(words.next().ok_or("--mutant wants a name, or all")?),
             other => return Err(format!("unknown argument {other:?}")),
@@ -69,9 +74,6 @@ fn mutants(_name: &str, _asked: &Asked) -> ExitCode {
 
 #[cfg(feature = "mutants")]
 fn mutants(name: &str, asked: &Asked) -> ExitCode {
-    mutants::run(
-        name,
-        &(asked.from..asked.from.saturating_add(asked.seeds)),
-        &asked.options,
-    )
+    let seeds = asked.from..asked.from.saturating_add(asked.seeds);
+    mutants::run(name, &seeds, &asked.options)
 }
