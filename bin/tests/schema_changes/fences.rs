@@ -42,10 +42,10 @@ async fn writers_of_all_nodes_wait_for_changes_from_all_nodes() {
         }
     };
     let changes = async {
-        join_all(nodes.iter().map(|node| change(node))).await;
+        join_all(nodes.iter().map(&change)).await;
         done.set(true);
     };
-    tokio::join!(join_all(nodes.iter().map(|node| write(node))), changes);
+    tokio::join!(join_all(nodes.iter().map(&write)), changes);
     cluster.all_equal().await;
     assert_eq!(cluster.number("n3", "SELECT count(*) FROM t").await, written.get());
 }
@@ -94,4 +94,51 @@ async fn a_change_that_cannot_have_all_nodes_is_refused_with_the_reason() {
     has(&own, "synapsed does not run");
     let harmless = "CREATE TABLE IF NOT EXISTS t (); DROP TABLE IF EXISTS tmp; CREATE TEMP TABLE tmp AS TABLE t; CREATE INDEX ON tmp (v); DROP TABLE tmp";
     there.batch_execute(harmless).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_conflict_right_after_a_change_brings_back_no_value_of_the_old_form() {
+    let mut cluster = start(&[Server::Own; 2]).await;
+    cluster
+        .run(
+            "n1",
+            "CREATE TABLE t (id int PRIMARY KEY, n int, long text); CREATE TABLE c (id int PRIMARY KEY, n int)",
+        )
+        .await;
+    cluster.settle().await;
+    cluster
+        .run("n1", "SELECT synapse.set_conflict_policy('c', 'counter(n)')")
+        .await;
+    let session = cluster.app("n1").await;
+    let change = "BEGIN; INSERT INTO c VALUES (1, 2); ALTER TABLE c ALTER n TYPE bigint USING n * 100; \
+        INSERT INTO t SELECT g, 0, (SELECT string_agg(md5(i::text), '') FROM generate_series(1, 300) i) FROM generate_series(1, 2) g; \
+        ALTER TABLE t ALTER long TYPE text USING upper(long)";
+    session.batch_execute(change).await.unwrap();
+    // These writes stay unstable.
+    cluster.hold("n2", "n1").await;
+    session.batch_execute("COMMIT").await.unwrap();
+    cluster.until_value("n2", "SELECT count(*) FROM t", "2").await;
+    cluster.hold("n1", "n2").await;
+    cluster
+        .run("n2", "DELETE FROM t WHERE id = 1; UPDATE c SET n = n + 1")
+        .await;
+    cluster
+        .run(
+            "n1",
+            "UPDATE t SET n = 1; DELETE FROM t WHERE id = 2; UPDATE c SET n = n + 10",
+        )
+        .await;
+    cluster.run("n2", "UPDATE t SET n = 2").await;
+    cluster.stop("n1", What::Engine).await;
+    cluster.start_again("n1", What::Engine).await;
+    cluster.until_ready().await;
+    cluster.resume_all().await;
+    cluster.all_equal().await;
+    assert_eq!(
+        cluster
+            .number("n1", "SELECT count(*) FROM t WHERE long = upper(long)")
+            .await,
+        2
+    );
+    assert_eq!(cluster.number("n2", "SELECT n FROM c").await, 211);
 }

@@ -68,7 +68,11 @@ async fn rows_arrive_while_an_index_cannot_be_built() {
         .await;
     cluster.run("n1", "INSERT INTO t VALUES (1)").await;
     cluster.until_value("n2", "SELECT count(*) FROM t", "1").await;
-    cluster.run("n2", "DELETE FROM u").await;
+    cluster.run("n2", "UPDATE u SET v = NULL").await;
+    cluster.all_equal().await;
+    cluster.run("n1", "ALTER TABLE u ALTER v SET NOT NULL").await;
+    cluster.until_status("n2", "problems", "contains null values").await;
+    cluster.run("n2", "SET synapse.ddl = 'alone'; DELETE FROM u").await;
     cluster.all_equal().await;
     let lent = "SELECT pg_has_role('synapse', 'postgres', 'MEMBER')::int";
     assert_eq!(cluster.number("n2", lent).await, 0);

@@ -19,9 +19,9 @@ async fn statements_travel_with_their_rows_between_three_majors() {
     cluster.all_equal().await;
     cluster.equal(&["t", "kept", "copied", "child", "app.large"]).await;
     for node in &nodes {
-        let facts = "SELECT concat_ws(' ', (TABLE counted), (SELECT count(*) FROM kept), (SELECT count(*) FROM later_key), \
+        let facts = "SELECT concat_ws(' ', (TABLE derived), (TABLE counted), (SELECT count(*) FROM kept), (SELECT count(*) FROM later_key), \
                      (SELECT count(*) FROM synapse.conflict_log), (SELECT count(*) FROM synapse.ddl_places), to_regclass('app.streamed'))";
-        assert_eq!(cluster.value(node, facts).await.unwrap(), "96 4 2 0 0", "{node}");
+        assert_eq!(cluster.value(node, facts).await.unwrap(), "b 96 4 2 0 0", "{node}");
     }
 }
 
@@ -34,7 +34,21 @@ async fn what_cannot_travel_is_refused_before_it_commits() {
                  CREATE FUNCTION twice(int) RETURNS void LANGUAGE sql AS 'CREATE TABLE one ()'; \
                  CREATE FUNCTION twice() RETURNS void LANGUAGE sql AS 'CREATE TABLE other ()'";
     cluster.run("n1", mixed).await;
+    cluster
+        .run("n1", "CREATE TABLE c (id int PRIMARY KEY, m int, n int)")
+        .await;
+    cluster.settle().await;
+    cluster
+        .run("n1", "SELECT synapse.set_conflict_policy('c', 'counter(m, n)')")
+        .await;
+    cluster.settle().await;
     let session = cluster.app("n1").await;
+    cluster.hold("n1", "n2").await;
+    has(
+        &refusal(&session, "CREATE INDEX CONCURRENTLY ON c (n)").await,
+        "on hold",
+    );
+    cluster.resume("n1", "n2").await;
     for (sql, why) in [
         ("GRANT SELECT ON t TO reader, only_here", "CREATE ROLE only_here LOGIN;"),
         ("ALTER TABLE own ADD b int", "n2 has no table public.own"),
@@ -47,6 +61,7 @@ async fn what_cannot_travel_is_refused_before_it_commits() {
             "in portions",
         ),
         ("SET synapse.ddl = 'lone'; DROP TABLE t", "invalid value"),
+        ("ALTER TABLE c ALTER n TYPE text", "is a counter"),
         ("SELECT twice()", "text of this CREATE TABLE is not known"),
     ] {
         has(&refusal(&session, sql).await, why);

@@ -86,7 +86,7 @@ impl Tool {
             }
         };
         let others = cluster.names().into_iter().filter(|other| other != node);
-        tokio::join!(join_all(others.map(|other| write(other))), async {
+        tokio::join!(join_all(others.map(&write)), async {
             self.command(cluster, node, self.commands[1]).await;
             done.set(true);
         });

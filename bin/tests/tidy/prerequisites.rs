@@ -254,7 +254,7 @@ fn tests_get_the_servers_that_the_machine_does_not_have_from_packages() {
         assert_eq!(version, format!("postgres (PostgreSQL) {major}.1\n"), "{name}");
     }
     let calls = machine.calls();
-    assert_eq!(calls.len(), 6, "{calls:?}");
+    assert_eq!(calls.len(), 7, "{calls:?}");
     assert!(!calls.iter().any(|call| call.contains("@17.")), "{calls:?}");
     assert_eq!(machine.prepare("test"), (0, String::new()));
     assert_eq!(machine.calls(), [""; 0]);

@@ -8,6 +8,7 @@ use synapse_engine_identity::{Hlc, Origin, Stamp};
 use synapse_engine_journal::Reader;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages;
+use synapse_engine_local::schema;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::NodeKernel;
 use synapse_engine_local::tables::from_relation;
@@ -121,6 +122,9 @@ impl Walk {
         if stamp.txn.lsn > self.after && stamp.txn.lsn <= self.up_to {
             let directory = shared.directory();
             for change in block.changes_of(at) {
+                if let Some(table) = schema::settled(&change, &shared.numbers) {
+                    kernel.registers_mut().settle(table);
+                }
                 let relation = change.relation();
                 let known = directory
                     .get(&relation.schema, &relation.name)

@@ -6,15 +6,18 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::str::FromStr;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{Origin, TxnId, VersionVector};
+use synapse_engine_change::Change;
+use synapse_engine_identity::{Origin, TableId, TxnId, VersionVector};
+use synapse_engine_setup::{OUTBOX, SCHEMA};
 use tokio::sync::watch;
 
 use crate::error::Error;
-use crate::tables::TableCatalog;
+use crate::lock_order::UNPOISONED;
+use crate::tables::{TableCatalog, TableIds};
 
 /// What becomes of a schema change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -122,6 +125,27 @@ fn read_or_make(dir: &Path, path: &Path) -> std::io::Result<[u8; 32]> {
     file.sync_all()?;
     std::fs::File::open(dir)?.sync_all()?;
     Ok(key)
+}
+
+/// The table whose earlier writes a row of the outbox settles, if it is such a row.
+pub fn settled(change: &Change<'_>, numbers: &Mutex<TableIds>) -> Option<TableId> {
+    let Change::Insert { relation, new } = *change else {
+        return None;
+    };
+    let text = |name: &str| {
+        let at = relation.columns.iter().position(|column| column.name == name)?;
+        std::str::from_utf8(new.get(at).flat().1).ok()
+    };
+    if relation.name != OUTBOX || relation.schema != SCHEMA || text("kind")? != "settle" {
+        return None;
+    }
+    Some(
+        numbers
+            .lock()
+            .expect(UNPOISONED)
+            .columns(text("schema_name")?, text("table_name")?, &[])
+            .0,
+    )
 }
 
 /// The one transaction in the cluster that may change the schema.

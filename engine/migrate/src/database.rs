@@ -96,6 +96,11 @@ impl Database {
             .await;
         let rows = rows.map_err(|error| Error::at(&script.path.display().to_string(), &error))?;
         let (mut rest, mut line, mut statements) = (script.text.as_str(), 1, Vec::new());
+        let commits = |row: &tokio_postgres::Row| {
+            ["commit", "end"]
+                .iter()
+                .any(|word| row.get::<_, &str>(1).starts_with(word))
+        };
         for (at, row) in rows.iter().enumerate() {
             let (text, shape): (&str, &str) = (row.get(0), row.get(1));
             let (before, after) = rest.split_once(text).unwrap_or(("", rest));
@@ -108,6 +113,9 @@ impl Database {
                 "\\" => return Err(wrong("commands of psql cannot be run")),
                 "copy" if text.to_lowercase().contains("from stdin") => {
                     return Err(wrong("COPY FROM STDIN cannot be run; hint: use INSERT"));
+                }
+                "begin" | "start" if !script.atomic && !rows[at..].iter().any(commits) => {
+                    return Err(wrong("no COMMIT follows"));
                 }
                 "begin" | "start" if script.atomic && at == 0 => {}
                 "commit" | "end" if script.atomic && at + 1 == rows.len() => {}

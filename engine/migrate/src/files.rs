@@ -116,6 +116,16 @@ pub fn read(dir: &Path) -> Result<Vec<Migration>, Error> {
             .unwrap_or_default()
             .to_string_lossy()
             .to_ascii_lowercase();
+        let is_near = path.is_dir()
+            || [".sql.txt", "_down.sql", "-down.sql"]
+                .iter()
+                .any(|end| file.ends_with(end));
+        if is_near && file.starts_with(|first: char| first.is_ascii_digit()) {
+            return Err(wrong(
+                &path,
+                "expected a file that ends in .up.sql or .down.sql".to_owned(),
+            ));
+        }
         let Some(stem) = file.strip_suffix(".sql").filter(|stem| !stem.starts_with('.')) else {
             continue;
         };

@@ -51,6 +51,8 @@ fn files_are_read_as_editors_save_them() {
 fn a_file_that_could_be_misread_is_refused() {
     for (name, bytes, why) in [
         ("orders.sql", &b""[..], "expected a name"),
+        ("2_a_down.sql", b"", "ends in .up.sql"),
+        ("2_a.sql.txt", b"", "ends in .up.sql"),
         ("001_again.sql", b"", "same number"),
         ("2_a.down.sql", b"", "no up file"),
         ("2_a.sql", b"S\0E\0", "not UTF-8"),

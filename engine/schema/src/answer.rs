@@ -75,6 +75,12 @@ impl Changes {
             if let Some((_, why)) = unfit.iter().find(|(is_so, _)| *is_so) {
                 return Ok(Reply::Later(obstacle::unfit(me.node, why)));
             }
+            if let Some(peer) = self.shared.state().held.intersection(&self.shared.nodes()).next() {
+                return Ok(Reply::Never(obstacle::unfit(
+                    me.node,
+                    &format!("shipping to {peer} is on hold"),
+                )));
+            }
             // A node that begins later has the schema already, so it must not apply the journals from their start.
             if matches!(self.shared.state().join, Join::Joined { whole_for: Some(_) }) {
                 self.shared.change_state(|state| {

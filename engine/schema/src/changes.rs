@@ -34,12 +34,16 @@ pub struct Changes {
 pub(crate) struct Notes {
     /// Why the mode is not the wanted one, or how a node that has joined differs.
     pub(crate) mode: Option<String>,
-    /// The local process that has the turn.
-    pub(crate) turn: Option<(Instant, i32)>,
+    /// The local transaction that has the turn.
+    pub(crate) turn: Option<(Instant, i64)>,
+    /// The job that runs.
+    pub(crate) job: Option<(Instant, String)>,
     /// What is fenced.
     pub(crate) fenced: Option<(Instant, String)>,
     /// Why that cannot end.
     pub(crate) stuck: Option<String>,
+    /// The last REFRESH that has failed here, and has not worked since.
+    pub(crate) stale: Option<String>,
     /// Whether the database refuses this daemon's key.
     pub(crate) wrong_key: bool,
 }
@@ -87,9 +91,9 @@ impl Changes {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let notes = self.notes();
-        let turn = notes.turn.filter(|(since, _)| since.elapsed() > LONG).map(|(since, pid)| {
+        let turn = notes.turn.filter(|(since, _)| since.elapsed() > LONG).map(|(since, xid)| {
             let seconds = since.elapsed().as_secs();
-            format!("process {pid} has been changing the schema for {seconds} s, and other schema changes wait; hint: look for it in pg_stat_activity")
+            format!("transaction {xid} has been changing the schema for {seconds} s, and other schema changes wait; hint: look for it in pg_stat_activity.backend_xid, or in pg_prepared_xacts")
         });
         let fenced = notes
             .fenced
@@ -97,7 +101,22 @@ impl Changes {
             .filter(|(since, _)| since.elapsed() > LONG && notes.stuck.is_none());
         let fenced =
             fenced.map(|(since, what)| format!("{what}: applications have waited for {} s", since.elapsed().as_secs()));
-        notes.mode.iter().cloned().chain(turn).chain(fenced).collect()
+        let job = notes.job.iter().filter(|(since, _)| since.elapsed() > LONG).map(|(since, job)| {
+            let seconds = since.elapsed().as_secs();
+            format!("a peer's `{job}` has run here for {seconds} s, and schema changes wait; hint: what it waits for: SELECT pg_blocking_pids(pid) FROM pg_stat_activity WHERE application_name = 'synapsed job'")
+        });
+        let stale = notes.stale.iter().map(|refresh| {
+            format!("a peer's `{refresh}` has failed here, so the view is stale; hint: the log says why; run it on the peer again")
+        });
+        notes
+            .mode
+            .iter()
+            .cloned()
+            .chain(stale)
+            .chain(job)
+            .chain(turn)
+            .chain(fenced)
+            .collect()
     }
 
     /// Why applications should not begin yet.

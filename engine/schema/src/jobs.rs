@@ -37,18 +37,24 @@ impl Changes {
         while let Some(job) = self.next_job().await? {
             let began = Instant::now();
             let client = sql::connect(&self.shared, "job").await?;
-            if let Err(error) = self.run_job(&client, &job).await {
+            self.notes().job = Some((began, job.summary.clone()));
+            let outcome = self.run_job(&client, &job).await;
+            self.notes().job = None;
+            if let Err(error) = outcome {
                 tracing::warn!(%error, statement = job.summary, "a peer's statement has failed here");
                 // A view holds no data of its own, and may have been dropped since.
                 if job.index.is_some() || client.is_closed() {
                     let Job { id, summary, .. } = job;
                     let failure = format!(
-                        "cannot run `{summary}`: {error}; hint: it is retried automatically; to give it up, as superuser: DELETE FROM synapse.ddl_jobs WHERE id = {id}"
+                        "cannot run `{summary}`: {error}; hint: the server's log has the details, and it is retried automatically; to give it up, as superuser: DELETE FROM synapse.ddl_jobs WHERE id = {id}"
                     );
                     work.send_modify(|work| work.failure = Some(failure));
                     sleep(began.elapsed().max(RETRY_MIN)).await;
                     continue;
                 }
+                self.notes().stale = Some(job.summary);
+            } else {
+                self.notes().stale.take_if(|stale| *stale == job.summary);
             }
             let key = &self.shared.schema.key[..];
             self.session()

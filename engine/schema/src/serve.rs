@@ -66,7 +66,9 @@ impl Changes {
             .query_one("SELECT claim FROM synapse.ddl_state", &[])
             .await?
             .try_get(0)?;
-        let mut lease: Option<Held> = None;
+        // A claim of an earlier run may not have been granted.
+        let (mut lease, mut granted): (Option<Held>, _) = (None, None);
+        self.notes().turn = open.map(|xid| (Instant::now(), xid));
         while schema.replicates() || open.is_some() {
             let row = client.query_one(&pause, &[&&schema.key[..], &open]).await?;
             self.notes().wrong_key = !row.try_get(0)?;
@@ -79,7 +81,7 @@ impl Changes {
             };
             let mut wanted = self.read(&row)?;
             // A rollback to a savepoint makes a transaction forget that it has the turn.
-            wanted.first &= open != Some(wanted.turn.xid) || self.notes().turn.is_none();
+            wanted.first &= granted != Some(wanted.turn.xid);
             let verdict = tokio::select! {
                 verdict = self.negotiate(&wanted, &mut lease) => verdict,
                 obstacle = self.watch(&client, &wanted) => Err(obstacle?),
@@ -87,7 +89,8 @@ impl Changes {
             if wanted.first && verdict.is_ok() {
                 // The last turn may have ended unseen.
                 schema.changed.fetch_or(open.is_some(), Ordering::AcqRel);
-                (open, self.notes().turn) = (Some(wanted.turn.xid), Some((Instant::now(), wanted.pid)));
+                (open, self.notes().turn) = (Some(wanted.turn.xid), Some((Instant::now(), wanted.turn.xid)));
+                granted = open;
             } else if wanted.first {
                 lease = None;
                 self.give_up_claim(wanted.turn).await?;

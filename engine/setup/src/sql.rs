@@ -38,7 +38,7 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 /// What the catalogue says of objects and roles. Its braces are filled in below.
 const FACTS: &str = include_str!("../sql/facts.sql");
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 12] = [
+const DDL: [&str; 13] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
@@ -48,6 +48,7 @@ const DDL: [&str; 12] = [
     include_str!("../sql/ddl/proof.sql"),
     include_str!("../sql/ddl/replay.sql"),
     include_str!("../sql/ddl/rewrite.sql"),
+    include_str!("../sql/ddl/conflicts.sql"),
     include_str!("../sql/ddl/capture.sql"),
     include_str!("../sql/ddl/fence.sql"),
     include_str!("../sql/ddl/versions.sql"),

@@ -27,9 +27,17 @@ struct Attempt<'n> {
     result: BatchResult,
     /// Of the rows before the first statement.
     looked: orphans::Looked,
-    /// The statements of CREATE TABLE AS that have not run yet, once they were read ahead.
-    ahead: VecDeque<Option<Replayed>>,
+    /// Read when it is first needed.
+    ahead: Option<Ahead>,
     jobs: u64,
+}
+
+/// What has to be known of a whole transaction.
+#[derive(Default)]
+struct Ahead {
+    /// The statements of CREATE TABLE AS that have not run yet.
+    tables: VecDeque<Option<Replayed>>,
+    has_statements: bool,
 }
 
 impl Drop for Attempt<'_> {
@@ -60,7 +68,7 @@ impl Applier {
             path,
             result: BatchResult::default(),
             looked: orphans::Looked::default(),
-            ahead: VecDeque::new(),
+            ahead: None,
             jobs: 0,
         };
         let mut transaction = session.begin(begin).await?;
@@ -69,8 +77,8 @@ impl Applier {
         let has_schema = copied.is_some_and(|copied| copied.contain(first.stamp().txn));
         let (mut part, mut cutter) = (first.clone(), Cutter::default());
         loop {
-            for piece in cutter.cut(&part)? {
-                if !has_schema || matches!(piece, Piece::Rows(_)) {
+            for piece in cutter.cut(&part, &self.shared.numbers)? {
+                if !has_schema || matches!(piece, Piece::Rows(_) | Piece::Settle(_)) {
                     self.piece(&mut transaction, &mut attempt, piece).await?;
                 }
             }
@@ -102,20 +110,25 @@ impl Applier {
         attempt: &mut Attempt<'_>,
         piece: Piece,
     ) -> Result<(), Failure> {
+        if matches!(piece, Piece::Ahead | Piece::Refresh(_)) && attempt.ahead.is_none() {
+            attempt.ahead = Some(self.read_ahead(attempt.span).await?);
+        }
+        let ahead = attempt.ahead.as_mut();
         let statement = match piece {
             Piece::Rows(rows) => return self.rows(transaction, attempt, &rows).await,
-            Piece::Job(job) => {
+            Piece::Refresh(refresh) if ahead.as_ref().is_some_and(|ahead| ahead.has_statements) => Some(refresh),
+            Piece::Job(job) | Piece::Refresh(job) => {
                 attempt.jobs = 1;
-                return self.replay(transaction, &job).await;
+                let kind = "later".to_owned();
+                return self.replay(transaction, &Replayed { kind, ..job }).await;
             }
             Piece::Statement(statement) => Some(statement),
-            Piece::Ahead => {
-                if attempt.ahead.is_empty() {
-                    attempt.ahead = self.read_ahead(attempt.span).await?;
-                }
-                attempt.ahead.pop_front().flatten()
-            }
+            Piece::Ahead => ahead.and_then(|ahead| ahead.tables.pop_front()).flatten(),
             Piece::Behind(_) => None,
+            Piece::Settle(table) => {
+                lock(&self.kernel).registers_mut().settle(table);
+                None
+            }
         };
         let Some(statement) = statement else { return Ok(()) };
         if self.unchanged_keys.is_none() {
@@ -190,26 +203,26 @@ impl Applier {
         Ok(())
     }
 
-    /// The statements of all CREATE TABLE AS of a transaction.
-    async fn read_ahead(&self, span: Span) -> Result<VecDeque<Option<Replayed>>, Failure> {
+    async fn read_ahead(&self, span: Span) -> Result<Ahead, Failure> {
         let after = lock(&self.kernel).frontier().get(span.origin);
         let stop = CancellationToken::new();
         let mut feed = Feed::start(&self.applying, span.origin, after, stop.clone());
         let _stop = stop.drop_guard();
-        let (mut cutter, mut statements) = (Cutter::default(), VecDeque::new());
+        let (mut cutter, mut ahead) = (Cutter::default(), Ahead::default());
         loop {
             let part = feed.next_part().await?.ok_or(Failure::PartsEnded)?;
             feed.pass();
             if part.stamp().txn.lsn < span.last {
                 continue;
             }
-            for piece in cutter.cut(&part)? {
+            for piece in cutter.cut(&part, &self.shared.numbers)? {
+                ahead.has_statements |= matches!(piece, Piece::Statement(_) | Piece::Behind(Some(_)));
                 if let Piece::Behind(statement) = piece {
-                    statements.push_back(statement);
+                    ahead.tables.push_back(statement);
                 }
             }
             if !matches!(part.part(), Part::Middle(_)) {
-                return Ok(statements);
+                return Ok(ahead);
             }
         }
     }

@@ -1,10 +1,13 @@
 //! Cuts a transaction at its schema changes. These are rows of the origin's `synapse.ddl_outbox` (docs/formats.md).
 
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Block, Change, ChangeSet, Part, Relation, Transaction, Value};
+use synapse_engine_identity::TableId;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::schema;
+use synapse_engine_local::tables::TableIds;
 use synapse_engine_session::Replayed;
 use synapse_engine_setup::{OUTBOX, SCHEMA};
 
@@ -14,10 +17,14 @@ use crate::feed::Next;
 pub(super) enum Piece {
     /// Rows between two statements, as if they were the whole transaction.
     Rows(Next),
+    /// The earlier writes of a table count as stable.
+    Settle(TableId),
     /// A statement.
     Statement(Replayed),
     /// A statement that runs beside the link.
     Job(Replayed),
+    /// A statement if its transaction has others, which may depend on it. Else a job.
+    Refresh(Replayed),
     /// The rows of CREATE TABLE AS follow. Its statement comes behind them, and has to run now.
     Ahead,
     /// That statement in its own place. `None` if it has made no table.
@@ -61,17 +68,19 @@ pub(crate) fn has_rows(next: &Next) -> bool {
 
 impl Cutter {
     /// The pieces of a transaction's next part.
-    pub(super) fn cut(&mut self, part: &Next) -> Result<Vec<Piece>, Error> {
+    pub(super) fn cut(&mut self, part: &Next, numbers: &Mutex<TableIds>) -> Result<Vec<Piece>, Error> {
         if matches!(self, Cutter::Plain | Cutter::Ahead) && !changes_schema(part) {
             return Ok(vec![Piece::Rows(part.clone())]);
         }
         let mut pieces = Vec::new();
-        let Range { mut start, end } = part.block.transactions[part.at].changes;
-        for at in start..end {
+        let all = part.block.transactions[part.at].changes.clone();
+        let Range { mut start, end } = all;
+        for at in all {
             let change = part.block.changes.get(at);
             if is_outbox(change.relation()) {
                 pieces.extend(self.rows(part, start..at)?);
-                pieces.extend(read(&change).and_then(|change| self.pass(change)));
+                let settled = schema::settled(&change, numbers).map(Piece::Settle);
+                pieces.extend(settled.or_else(|| self.pass(read(&change)?)));
                 start = at + 1;
             }
         }
@@ -85,6 +94,7 @@ impl Cutter {
             ("script", _) => (Cutter::Script, None),
             ("refill", _) => (Cutter::Refill, Some(Piece::Statement(change))),
             ("later", _) => (Cutter::Plain, Some(Piece::Job(change))),
+            ("refresh", _) => (Cutter::Plain, Some(Piece::Refresh(change))),
             ("end", ahead) => (Cutter::Plain, ahead.then_some(Piece::Behind(None))),
             (_, true) => (Cutter::Plain, Some(Piece::Behind(Some(change)))),
             // The server refuses a kind that it does not know.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use synapse_engine_change::{Change, ChangeSet};
 use synapse_engine_identity::Stamp;
+use synapse_engine_local::schema;
 use synapse_engine_local::stream::NodeKernel;
 use synapse_engine_plan::writes_of;
 
@@ -12,6 +13,9 @@ use super::relations::Relations;
 /// Tells the kernel every change of `set`, under `stamp`.
 pub(super) fn note(kernel: &mut NodeKernel, stamp: &Stamp, relations: &Relations, set: &ChangeSet) {
     for change in set.iter(0..set.len()) {
+        if let Some(table) = schema::settled(&change, &relations.shared.numbers) {
+            kernel.registers_mut().settle(table);
+        }
         let mapping = relations.mapping(change.relation());
         if let Change::Truncate { .. } = change {
             kernel.note_local_truncate(stamp, mapping.table().id);

@@ -16,7 +16,7 @@ use super::contention::{GivenUp, is, text};
 
 /// Relations of the stream. Each is converted once.
 pub(super) struct Relations {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     sql: tokio_postgres::Client,
     versions: Versions,
     exclude: Vec<Pattern>,

@@ -69,6 +69,7 @@ fn sample() -> Status {
             rechecked: 4,
         },
         displaced: 5,
+        schema_changes: None,
         archive: None,
         certificates: Certificates {
             node_expires: "2028-01-01T00:00:00Z".to_owned(),

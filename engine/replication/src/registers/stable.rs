@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synapse_engine_identity::{Origin, VersionVector};
+use synapse_engine_identity::{Origin, TableId, VersionVector};
 use synapse_wal_types::Lsn;
 
 use super::truncates::merge_truncates;
@@ -40,6 +40,20 @@ impl<O: Overflow> Registers<O> {
             .values_mut()
             .for_each(|truncates| truncates.note_stable(is_dropped));
         self.dropped = Some(Dropped::OfOverflow(dropped));
+    }
+
+    /// Drops all writes of a table at a schema change, because their values may have an old form. Its fence makes them
+    /// stable: every later write to the table has seen the change, and so all of them (decision 21).
+    pub fn settle(&mut self, table: TableId) {
+        self.truncates.remove(&table);
+        let all = self.rows.iter_mut().chain(self.without.iter_mut().flatten());
+        all.filter(|(row, _)| row.table == table)
+            .for_each(|(_, register)| *register = Register::default());
+        if !self.overflowed.is_empty() {
+            for row in self.overflow.rows_of(table) {
+                self.keep(row, Register::default());
+            }
+        }
     }
 
     /// Drops what every member has applied, unless it still takes part in deciding an unstable write.

@@ -70,8 +70,10 @@ BEGIN
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     s := synapse.present_ddl(tg_tag, v_context, false);
     PERFORM synapse.note('dropped', NULL), synapse.note('seen', changes::text) FROM synapse.ddl_count;
-    -- CONCURRENTLY commits on its way, and may take hours. It asks at its end.
-    IF NOT (tg_tag = 'REFRESH MATERIALIZED VIEW' OR synapse.is_concurrent(s) OR synapse.seems_local(tg_tag, s)) THEN
+    -- CONCURRENTLY commits on its way, and may take hours. It asks again at its end. DROP INDEX must not write before.
+    IF synapse.is_concurrent(s) THEN
+        PERFORM synapse.ask('{}', '{}', synapse.roles_of(s)) WHERE tg_tag <> 'DROP INDEX' AND NOT synapse.seems_local(tg_tag, s);
+    ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s) THEN
         -- Names have their meaning once the earlier changes of peers are here.
         PERFORM synapse.ask('{}', '{}', synapse.roles_of(s));
         v_behind := synapse.shared_tables(ARRAY(SELECT synapse.tables_behind(tg_tag, s)));
@@ -96,27 +98,6 @@ AS $$
     SELECT synapse.refuse_ddl('a function changes the schema while CREATE TABLE AS runs', 'Call the function in a statement of its own.')
      WHERE synapse.noted('opened', NULL) IS NOT NULL
 $$;
-
--- Displaced rows and conflict policies are kept by name and as text.
-CREATE OR REPLACE FUNCTION synapse.check_renaming(s synapse.statement, p_tables oid[]) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    t        record;
-    v_policy text;
-BEGIN
-    FOR t IN SELECT c.oid::regclass AS name, nspname, relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid = ANY (p_tables) LOOP
-        IF EXISTS (SELECT FROM synapse.displaced WHERE table_schema = t.nspname AND table_name = t.relname) THEN
-            PERFORM synapse.refuse_ddl(format('%s has displaced rows, which would keep the old form', t.name),
-                                       'Bring them back, or delete them from synapse.displaced.', '55000');
-        END IF;
-        v_policy := (SELECT policy FROM synapse.policies WHERE schema_name = t.nspname AND table_name = t.relname ORDER BY epoch DESC LIMIT 1);
-        IF v_policy <> 'last-write-wins' AND s.shape ~ ' (rename|set schema) ' THEN
-            RAISE WARNING 'synapse: the conflict policy % of % does not follow a new name', v_policy, t.name
-                USING HINT = 'Set it again with synapse.set_conflict_policy.';
-        END IF;
-    END LOOP;
-END $$;
 
 CREATE OR REPLACE FUNCTION synapse.ddl_drops() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
@@ -143,6 +124,8 @@ DECLARE
     v_dropped oid[] := ARRAY(SELECT (d ->> 'oid')::oid FROM jsonb_array_elements(synapse.noted('dropped', '[]')::jsonb) AS d WHERE d ->> 'type' = 'table'
                              EXCEPT SELECT unnest(synapse.noted('made', '{}')::oid[]));
 BEGIN
+    PERFORM synapse.note('left', CASE p_tag WHEN 'ALTER TABLE' THEN 'The partition is half detached here: use FINALIZE.'
+                                            ELSE 'An invalid index is left here: drop it.' END) WHERE synapse.is_concurrent(s);
     PERFORM synapse.ask('{}', '{}', synapse.roles_of(s));
     IF synapse.is_concurrent(s) THEN
         RETURN;
@@ -162,6 +145,14 @@ BEGIN
        FROM unnest(v_new) AS item;
 END $$;
 
+-- For logs. It ends before the first literal, which may be a password.
+CREATE OR REPLACE FUNCTION synapse.summary(s synapse.statement) RETURNS text
+LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT regexp_replace(left(s.text, least(s.starts[array_position(s.words, '''')] - 1, 100)), E'[ \t\r\n]+', ' ', 'g')
+           || CASE WHEN '''' = ANY (s.words) OR length(s.text) > 100 THEN '...' ELSE '' END
+$$;
+
 -- Sends the statement that has just ended. Returns whether there was anything to send.
 CREATE OR REPLACE FUNCTION synapse.send(p_tag text, s synapse.statement) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -169,8 +160,7 @@ AS $$
 DECLARE
     v_body    jsonb := synapse.noted('caller', NULL)::jsonb - 'schemas';
     v_dropped jsonb := jsonb_path_query_array(synapse.noted('dropped', '[]')::jsonb, '$[*] ? (@.original == true).identity');
-    -- For logs. It ends before the first literal, which may be a password.
-    v_summary text := regexp_replace(left(s.text, least(s.starts[array_position(s.words, '''')] - 1, 100)), '[[:space:]]+', ' ', 'g');
+    v_summary text := synapse.summary(s);
     o         record;
     v_table   oid := (SELECT objid FROM pg_event_trigger_ddl_commands() WHERE object_type ~ 'table$|^index$|view$' LIMIT 1);
     v_text    text;
@@ -190,8 +180,9 @@ BEGIN
         PERFORM synapse.refuse_ddl('it uses a temporary object, which the other nodes do not have', 'Make that object an ordinary one, and drop it afterwards.');
     END IF;
     PERFORM synapse.refuse_nested();
-    IF p_tag = 'REFRESH MATERIALIZED VIEW' AND NOT synapse.has_turn() THEN
-        PERFORM synapse.emit('later', v_summary, v_body || jsonb_build_object('text', s.text));
+    v_body := jsonb_set(v_body, '{settings}', v_body -> 'settings' || synapse.own_settings(s, v_table));
+    IF p_tag = 'REFRESH MATERIALIZED VIEW' THEN
+        PERFORM synapse.emit('refresh', v_summary, v_body || jsonb_build_object('text', s.text));
         RETURN true;
     END IF;
     PERFORM synapse.secure(p_tag, s, o.objects);
@@ -208,12 +199,15 @@ BEGIN
         WHEN p_tag IN ('DROP TABLE', 'DROP VIEW', 'DROP SEQUENCE', 'DROP INDEX') THEN
              concat(p_tag, ' IF EXISTS ', (SELECT string_agg(d, ', ') FROM jsonb_array_elements_text(v_dropped) AS d), substring(s.shape FROM ' cascade$'))
         ELSE synapse.portable(p_tag, s, v_table) END;
+    PERFORM synapse.empty_first(s);
     PERFORM synapse.emit('run', v_summary, v_body || jsonb_build_object('tag', p_tag, 'text', v_text,
         'roles', (SELECT jsonb_object_agg(rolname, rolcanlogin) FROM pg_roles WHERE oid IN (SELECT unnest(synapse.roles_of(s)))),
         'sequences', ARRAY(SELECT jsonb_build_object('name', seqrelid::regclass, 'min', seqmin, 'max', seqmax, 'start', seqstart)
                              FROM pg_sequence WHERE seqrelid = ANY (o.objects) AND p_tag LIKE 'ALTER %'),
         'print', synapse.fingerprint(p_tag, o.classes, o.objects)));
     IF p_tag IN ('ALTER TABLE', 'ALTER TYPE') THEN
+        PERFORM synapse.settle(p_tag, s, v_table);
+        PERFORM synapse.check_counters(v_table) WHERE EXISTS (SELECT FROM synapse.policies);
         PERFORM synapse.send_rows(s, v_table);
     END IF;
     RETURN true;

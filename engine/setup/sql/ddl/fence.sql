@@ -7,7 +7,9 @@ CREATE OR REPLACE FUNCTION synapse.fenced() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF pg_replication_origin_session_is_setup() AND current_setting('application_name') LIKE 'synapsed %' OR NOT synapse.has_slot() THEN
+    IF pg_replication_origin_session_is_setup() AND current_setting('application_name') LIKE 'synapsed %' OR NOT synapse.has_slot()
+       -- Its owner may have to mend the rows that the change fails on.
+       OR current_setting('synapse.ddl', true) = 'alone' AND pg_has_role(synapse.session_role(), (SELECT relowner FROM pg_class WHERE oid = tg_relid), 'USAGE') THEN
         RETURN CASE tg_op WHEN 'DELETE' THEN old ELSE new END;
     END IF;
     RAISE serialization_failure USING MESSAGE = format('table %s is being changed on node %s', tg_relid::regclass, tg_argv[0]),

@@ -10,7 +10,7 @@ LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RETURN s.text IS NULL OR synapse.reads_clock(s)
-        OR s.shape ~ ' (current_(timestamp|date|time|catalog)|localtime(stamp)?|session_user|system_user|as identity|tableoid|ctid|xmin)( |$)'
+        OR s.shape ~ ' (current_(timestamp|date|time|catalog)|localtime(stamp)?|session_user|system_user|as identity|regclass|tableoid|ctid|xmin)( |$)'
         OR EXISTS (
             SELECT FROM unnest(s.words, s.words[2:]) AS u(word, next), synapse.bare(word) AS name
              WHERE name ~ '^(small|big)?serial[248]?$'
@@ -18,6 +18,23 @@ BEGIN
                 OR next = '(' AND EXISTS (
                    SELECT FROM pg_proc p WHERE proname = name
                       AND (provolatile = 'v' OR provolatile = 's' AND (p.oid >= 16384 OR pronargs = 0 OR name ~ '^(current_setting|age|pg_.*)$'))));
+END $$;
+
+-- The application's own settings, like app.tenant, that a statement or its functions read. No catalogue lists such settings.
+CREATE OR REPLACE FUNCTION synapse.own_settings(s synapse.statement, p_view oid) RETURNS jsonb
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_text text := concat_ws(' ', s.text, CASE WHEN s.words[1] = 'refresh' THEN pg_get_viewdef(p_view) END, (
+        SELECT string_agg(prosrc, ' ') FROM pg_proc WHERE proname = ANY (ARRAY(
+            SELECT synapse.bare(word) FROM unnest(s.words, s.words[2:]) AS u(word, next) WHERE next = '('))));
+BEGIN
+    IF strpos(lower(v_text COLLATE "C"), 'current_setting') = 0 THEN
+        RETURN '{}';
+    END IF;
+    RETURN (SELECT coalesce(jsonb_strip_nulls(jsonb_object_agg(m[1], current_setting(m[1], true))), '{}')
+              FROM regexp_matches(lower(v_text COLLATE "C"), 'current_setting *[(] *''([a-z0-9_]+[.][a-z0-9_.]+)''', 'g') AS m
+             WHERE m[1] NOT LIKE 'synapse.%' AND m[1] NOT IN (SELECT lower(name) COLLATE "C" FROM pg_settings));
 END $$;
 
 -- The table that CREATE TABLE AS has made. Its rows travel as rows.

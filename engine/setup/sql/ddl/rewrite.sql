@@ -30,6 +30,12 @@ BEGIN
         GET DIAGNOSTICS v_context = PG_CONTEXT;
         IF v_reason & 1 = 1 AND v_was = 'u' OR v_reason & 1 = 0 AND v_was = 'p' AND synapse.varies(synapse.present_ddl(tg_tag, v_context, false)) THEN
             PERFORM synapse.note_refill(pg_event_trigger_table_rewrite_oid());
+            IF v_was = 'u' THEN
+                RAISE NOTICE 'synapse: the rows of % replace those that other nodes have in it', pg_event_trigger_table_rewrite_oid()::regclass;
+            END IF;
+        ELSIF v_reason & 1 = 1 THEN
+            RAISE WARNING 'synapse: the other nodes keep the present rows of %, and get no further changes of them', pg_event_trigger_table_rewrite_oid()::regclass
+                USING HINT = 'SET LOGGED sends the rows again. Do that before you add a constraint.';
         END IF;
     END IF;
 END $$;
@@ -46,6 +52,36 @@ BEGIN
        FROM pg_class WHERE oid = p_table;
 END $$;
 
+-- The tables to send again. The note can be forged, and the locks cannot.
+CREATE OR REPLACE FUNCTION synapse.to_refill() RETURNS SETOF oid
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF synapse.noted('refill', NULL) IS NOT NULL THEN
+        RETURN QUERY SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock'
+                     INTERSECT SELECT unnest(synapse.noted('refill', NULL)::oid[]);
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.emit_refill(p_table oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.emit('refill', format('new rows of %s', p_table::regclass),
+                        jsonb_build_object('table', p_table::regclass, 'settings', synapse.noted('caller', NULL)::jsonb -> 'settings'), p_table);
+END $$;
+
+-- A peer that empties the table before the statement computes nothing that could fail there. It needs the rows if the statement
+-- checks a foreign key to them, or if its sequence has to pass the numbers that they get.
+CREATE OR REPLACE FUNCTION synapse.empty_first(s synapse.statement) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.emit_refill(t) FROM synapse.to_refill() AS t
+      WHERE s.shape ~ '^alter (table|type) ' AND s.text !~* 'serial|identity|nextval'
+        AND NOT EXISTS (SELECT FROM pg_constraint k WHERE confrelid = t AND conrelid <> t AND age(k.xmin) <= 0);
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.send_rows(s synapse.statement, p_altered oid) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
 AS $$
@@ -58,16 +94,10 @@ BEGIN
     PERFORM synapse.note_refill(attrelid) FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid JOIN pg_class c ON c.oid = attrelid
       WHERE s.shape ~ ' add ' AND attrelid = ANY (ARRAY(SELECT synapse.with_heirs(p_altered))) AND relpersistence = 'p' AND atthasmissing AND NOT atthasdef
         AND typdefaultbin::text !~ '^[{]CONST' AND typname IN (SELECT synapse.bare(unnest(s.words)));
-    IF synapse.noted('refill', NULL) IS NULL THEN
-        RETURN;
-    END IF;
-    FOR v_table IN SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock'
-                   INTERSECT SELECT unnest(synapse.noted('refill', NULL)::oid[])
-    LOOP
+    FOR v_table IN SELECT * FROM synapse.to_refill() LOOP
         SELECT string_agg(quote_ident(attname), ', ') INTO v_columns
           FROM pg_attribute WHERE attrelid = v_table AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
-        PERFORM synapse.adopt_table(v_table), synapse.emit('refill', format('new rows of %s', v_table::regclass),
-                                                           jsonb_build_object('table', v_table::regclass, 'settings', v_settings), v_table);
+        PERFORM synapse.adopt_table(v_table), synapse.emit_refill(v_table);
         BEGIN
             PERFORM synapse.on_all_rows(v_table, format('WITH old AS (DELETE FROM ONLY %1$s RETURNING %3$s) INSERT INTO %1$s %2$s OVERRIDING SYSTEM VALUE SELECT %4$s FROM old',
                                                         v_table::regclass, '(' || v_columns || ')', coalesce(v_columns, '1'), v_columns), v_settings);

@@ -118,5 +118,5 @@ CREATE OR REPLACE FUNCTION synapse.refuse_ddl(p_why text, p_hint text, p_code te
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RAISE EXCEPTION 'schema change refused: %', p_why USING ERRCODE = p_code, HINT = p_hint;
+    RAISE EXCEPTION 'schema change refused: %', p_why USING ERRCODE = p_code, HINT = concat_ws(' ', p_hint, synapse.noted('left', NULL));
 END $$;

@@ -30,6 +30,8 @@ BEGIN
                 coalesce(v_refusal ->> 'hint', 'After the rollback, SELECT synapse.last_refusal() says why.'), coalesce(v_refusal ->> 'code', '55P03'));
         ELSIF clock_timestamp() > v_limit THEN
             PERFORM synapse.refuse_ddl('the other nodes were not ready within lock_timeout', 'Run it again, or raise lock_timeout.', '55P03');
+        ELSIF v_round = 401 THEN
+            RAISE NOTICE 'synapse: this schema change waits for the other nodes' USING HINT = 'synapsectl status of each node says what lasts there.';
         ELSIF v_round % 20 = 0 THEN
             IF EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database AND d.datname = current_database()
                         WHERE (l.locktype, l.classid, l.objid) = ('advisory', 1400456200, 1)) THEN

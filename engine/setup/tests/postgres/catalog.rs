@@ -61,6 +61,7 @@ async fn every_table_is_replicated_or_says_why_not() {
                 "displaced",
                 "policies",
                 "rivals",
+                "schema_versions",
                 "Täble"
             ]
         );
