@@ -26,6 +26,7 @@ const DIVIDED: &[(&str, &[&str])] = &[
             "synapse_engine_policies",
             "synapse_engine_membership",
             "synapse_engine_join",
+            "synapse_engine_schema",
         ],
     ),
     ("synapse_engine_apply", &["synapse_engine_session"]),
@@ -45,6 +46,8 @@ pub fn start(format: Format) {
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
+        // That would print to stderr too, and panic in the task that logs while the disk is full.
+        .log_internal_errors(false)
         .with_target(false);
     match format {
         Format::Text => lines

@@ -1,4 +1,5 @@
-//! Every fault at every step of a change. `make soak-schema` runs all pairs; otherwise each fault and each step come up.
+//! Every fault at every step of a change. `make soak-schema` runs all pairs, as root. Otherwise each step meets one fault,
+//! and no disk is full.
 
 use tokio_postgres::Client;
 
@@ -23,7 +24,7 @@ enum Step {
 enum Fault {
     Kill(&'static str, What),
     Cut,
-    /// The daemon cannot write to any file.
+    /// Of the server and of the daemon.
     FullDisk(&'static str),
 }
 
@@ -49,7 +50,7 @@ impl Fault {
         match self {
             Fault::Kill(node, what) => cluster.kill(node, what).await,
             Fault::Cut => network.part("n2", &cluster.names()),
-            Fault::FullDisk(node) => cluster.limit_files(node),
+            Fault::FullDisk(node) => cluster.shell(node, "! cat /dev/zero >$1/filler 2>/dev/null"),
         }
     }
 
@@ -58,27 +59,21 @@ impl Fault {
             Fault::Kill(node, what) => cluster.start_again(node, what).await,
             Fault::Cut => network.heal(),
             Fault::FullDisk(node) => {
-                cluster.kill(node, What::Engine).await;
-                cluster.start_again(node, What::Engine).await;
+                cluster.shell(node, "rm $1/filler");
+                cluster.start_again(node, What::Both).await;
             }
         }
     }
 }
 
 impl Cluster {
-    /// Only a process of the same user may set this limit everywhere.
-    fn limit_files(&self, node: &str) {
-        use std::os::unix::{fs::MetadataExt, process::CommandExt};
-        let (pid, owner) = (
-            self.node(node).engine_pid.unwrap(),
-            self.data_dir(node).metadata().unwrap(),
-        );
-        let mut prlimit = std::process::Command::new("prlimit");
-        prlimit
-            .args(["--fsize=0", "--core=0", "--pid", &pid.to_string()])
-            .uid(owner.uid())
-            .gid(owner.gid());
-        assert!(prlimit.status().unwrap().success());
+    /// Runs a line whose $1 is the node's directory.
+    fn shell(&self, node: &str, line: &str) {
+        let mut shell = std::process::Command::new("sh");
+        shell
+            .args(["-ec", line, "sh"])
+            .arg(self.node(node).config.parent().unwrap());
+        assert!(shell.status().unwrap().success(), "{line}");
     }
 
     /// Each node writes a row if it is let.
@@ -144,14 +139,23 @@ async fn approach(cluster: &Cluster, step: Step, round: usize, blocker: &Client)
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fault_at_any_step_leaves_equal_schemas() {
     let mut cluster = start(&[Server::Own; 3]).await;
+    let (rounds, small_disks) = match std::env::var_os("SYNAPSE_EVERY_FAULT") {
+        Some(_) => (STEPS.len() * FAULTS.len(), &["n1", "n2"][..]),
+        None => (STEPS.len(), &[][..]),
+    };
+    for node in small_disks {
+        cluster.stop(node, What::Both).await;
+        cluster.shell(
+            node,
+            "mv $1 $1.old; mkdir $1; mount -t tmpfs -o size=400m disk $1; cp -a $1.old/. $1",
+        );
+        cluster.start_again(node, What::Both).await;
+    }
     let network = Network::of(&mut cluster).await;
-    cluster
-        .run(
-            "n1",
-            "CREATE TABLE t (id bigserial PRIMARY KEY, n int DEFAULT 1); CREATE TABLE log (round int)",
-        )
-        .await;
-    let rounds = FAULTS.len() * std::env::var_os("SYNAPSE_EVERY_FAULT").map_or(1, |_| STEPS.len());
+    // Each row needs new pages, in the table and in the journal.
+    let tables = "CREATE FUNCTION noise() RETURNS text RETURN (SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 400)); \
+        CREATE TABLE t (id bigserial PRIMARY KEY, n int DEFAULT 1, pad text DEFAULT noise()); CREATE TABLE log (round int)";
+    cluster.run("n1", tables).await;
     let mut written = 0;
     for round in 0..rounds {
         let (fault, step) = (FAULTS[round % FAULTS.len()], STEPS[round % STEPS.len()]);
@@ -172,6 +176,10 @@ async fn a_fault_at_any_step_leaves_equal_schemas() {
         let made = format!("SELECT count(*) FROM log, pg_attribute WHERE round = {round} AND attname = 'c{round}'");
         assert_eq!(cluster.number("n2", &made).await, i64::from(committed));
         assert_eq!(cluster.number("n2", "SELECT count(*) FROM t").await, written);
+    }
+    for node in small_disks {
+        cluster.stop(node, What::Both).await;
+        cluster.shell(node, "umount $1");
     }
 }
 

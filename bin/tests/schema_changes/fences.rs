@@ -94,6 +94,12 @@ async fn a_change_that_cannot_have_all_nodes_is_refused_with_the_reason() {
     has(&own, "synapsed does not run");
     let harmless = "CREATE TABLE IF NOT EXISTS t (); DROP TABLE IF EXISTS tmp; CREATE TEMP TABLE tmp AS TABLE t; CREATE INDEX ON tmp (v); DROP TABLE tmp";
     there.batch_execute(harmless).await.unwrap();
+
+    // A node that starts without a majority keeps its mode.
+    cluster.kill("n1", What::Engine).await;
+    cluster.start_again("n1", What::Engine).await;
+    cluster.until_status("n1", "streaming", "true").await;
+    has(&refusal(&here, "DROP TABLE t").await, "n2 does not answer");
 }
 
 #[tokio::test]

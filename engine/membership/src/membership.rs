@@ -232,6 +232,16 @@ impl Membership {
                 }
                 continue;
             };
+            if let Some(error) = log.failure() {
+                let _opening = self.opening.lock().await;
+                if self.open_log().is_some_and(|open| Arc::ptr_eq(&open, &log)) {
+                    tracing::warn!(error, "the metadata log has stopped; opening it again");
+                    self.log.send_replace(None);
+                    log.close().await;
+                    tokio::time::sleep(FOUND_EVERY).await;
+                }
+                continue;
+            }
             let mut states = log.watch();
             let state = Arc::clone(&states.borrow_and_update());
             self.follow(&state);

@@ -7,22 +7,45 @@ use synapse_engine_local::error::Error;
 use crate::membership::{Membership, PATIENCE};
 
 impl Membership {
+    /// A setting as a majority confirms it. What this node knows by itself may be older, most of all after a start.
+    ///
+    /// # Errors
+    /// When no majority answers.
+    pub fn setting<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        Box::pin(async move {
+            let state = self
+                .open_log()
+                .ok_or(Error::Stopping)?
+                .read(PATIENCE)
+                .await
+                .map_err(failed)?;
+            Ok(state.setting(name).map(str::to_owned))
+        })
+    }
+
     /// Changes a setting, unless it is not `was` any more. This node knows the result when it returns.
     ///
     /// # Errors
     /// When no majority answers.
     pub fn set<'a>(&'a self, name: &'a str, was: Option<&'a str>, value: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            let failed = |error: synapse_engine_metadata::Error| Error::TryAgain(error.to_string());
-            let log = self.open_log().ok_or(Error::Stopping)?;
-            if log.read(PATIENCE).await.map_err(failed)?.setting(name) == was {
-                let (name, value) = (name.to_owned(), Some(value.to_owned()));
-                log.propose(vec![Command::Set { name, value }], PATIENCE)
+            if self.setting(name).await?.as_deref() == was {
+                let set = Command::Set {
+                    name: name.to_owned(),
+                    value: Some(value.to_owned()),
+                };
+                self.open_log()
+                    .ok_or(Error::Stopping)?
+                    .propose(vec![set], PATIENCE)
                     .await
                     .map_err(failed)?;
-                log.read(PATIENCE).await.map_err(failed)?;
+                self.setting(name).await?;
             }
             Ok(())
         })
     }
+}
+
+fn failed(error: synapse_engine_metadata::Error) -> Error {
+    Error::TryAgain(error.to_string())
 }

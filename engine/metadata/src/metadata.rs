@@ -170,6 +170,18 @@ impl Metadata {
         }
     }
 
+    /// Why the log has stopped, if it has. Raft does so when its disk fails.
+    #[must_use]
+    pub fn failure(&self) -> Option<String> {
+        self.raft
+            .metrics()
+            .borrow()
+            .running_state
+            .as_ref()
+            .err()
+            .map(ToString::to_string)
+    }
+
     /// What is agreed now: all that was agreed before the call is in it.
     ///
     /// # Errors

@@ -89,6 +89,8 @@ impl Changes {
                 // Its schema is brought up to date by hand.
                 self.take(wish.filter(|wish| *wish == Mode::Manual)).await?;
                 began = Instant::now();
+            } else if self.may_be_outdated(state.is_some(), agreed).await? {
+                began = Instant::now();
             } else if agreed.is_some() && wish.or(agreed) == agreed {
                 let was = self.take(agreed).await?;
                 if was != agreed || self.notes().mode.is_some() && due <= Instant::now() {
@@ -117,6 +119,14 @@ impl Changes {
             }
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// A node that left `replicate` on old knowledge would keep schema changes to itself, and nobody would notice.
+    async fn may_be_outdated(&self, has_log: bool, agreed: Option<Mode>) -> Result<bool, Error> {
+        if !self.shared.schema.replicates() || agreed == Some(Mode::Replicate) {
+            return Ok(!has_log && self.shared.members_are_agreed());
+        }
+        Ok(!has_log || self.membership.setting(SETTING).await?.as_deref() != agreed.map(Mode::name))
     }
 
     pub(crate) fn is_member(&self) -> bool {

@@ -20,3 +20,18 @@ fn a_filter_of_version_0_1_0_shows_what_it_did() {
         "openraft=off,foca=off,synapse_engine_session=off,synapse_engine_apply=off"
     );
 }
+
+/// The test runs itself once more, with such a disk.
+#[test]
+fn a_log_on_a_full_disk_ends_no_task() {
+    if std::env::var_os("SYNAPSE_TEST_FULL_LOG").is_some() {
+        super::start(super::Format::Text);
+        return tracing::error!("no room for this");
+    }
+    let again = std::process::Command::new(std::env::current_exe().unwrap())
+        .args(["--nocapture", "a_log_on_a_full_disk"])
+        .env("SYNAPSE_TEST_FULL_LOG", "1")
+        .stderr(std::fs::File::options().write(true).open("/dev/full").unwrap())
+        .output();
+    assert!(String::from_utf8_lossy(&again.unwrap().stdout).contains("1 passed"));
+}
