@@ -57,6 +57,8 @@ SET TimeZone = 'Asia/Tokyo'; SET DateStyle = 'SQL, DMY'; CREATE SCHEMA shop CREA
 CREATE TABLE events (at timestamptz) PARTITION BY RANGE (at); CREATE TABLE rest PARTITION OF events DEFAULT;
 CREATE TABLE recent PARTITION OF events FOR VALUES FROM (now()) TO ('01/02/2100') WITH (fillfactor = 90); INSERT INTO events VALUES (now())
 
+ALTER TABLE shop.events ADD k int REFERENCES narrowed; TRUNCATE narrowed CASCADE
+
 DROP TABLE shop.rest; ALTER SCHEMA shop RENAME TO store; INSERT INTO store.inside DEFAULT VALUES
 
 ALTER TABLE store.events DETACH PARTITION store.recent CONCURRENTLY

@@ -12,6 +12,11 @@ use crate::render;
 use crate::rows::arrays;
 use crate::transaction::Transaction;
 
+/// The stream names only partitions, and TRUNCATE insists on a partitioned table that has a foreign key to one of its tables.
+const REFERRED_BY_PARTITIONED: &str = "SELECT FROM pg_partitioned_table p JOIN pg_constraint k ON k.conrelid = p.partrelid \
+    JOIN pg_class c ON c.oid = k.confrelid JOIN pg_namespace n ON n.oid = c.relnamespace \
+    WHERE (n.nspname::text, c.relname::text) IN (SELECT * FROM unnest($1::text[], $2::text[])) LIMIT 1";
+
 impl<'a> Transaction<'_> {
     /// Empties the tables except for the survivors. If a single row survives, all of the tables are emptied by DELETE.
     /// Foreign keys between them do not prevent that in apply sessions. No sequence is restarted either way.
@@ -24,7 +29,12 @@ impl<'a> Transaction<'_> {
         let client = Arc::clone(&self.session.client);
         let doing = || Error::doing("truncate tables");
         self.see_as_usual().await?;
-        if tables.iter().all(|table| table.survivors.is_empty()) {
+        let (schemas, names): (Vec<_>, Vec<_>) = tables.iter().map(|t| (&t.table.schema, &t.table.name)).unzip();
+        let referred = client
+            .query(REFERRED_BY_PARTITIONED, &[&schemas, &names])
+            .await
+            .map_err(doing())?;
+        if referred.is_empty() && tables.iter().all(|table| table.survivors.is_empty()) {
             let tables = tables.iter().map(|t| &*t.table);
             let sql = match self.session.may_act {
                 true => render::truncate_by_function(tables),

@@ -38,6 +38,9 @@ pub(crate) fn send_old_rows(schema: &str, table: &str) -> String {
 
 /// Deletes every row whose key is not among those sent.
 pub(crate) fn delete_others(table: &Table, shape: &Shape) -> String {
+    if !table.has_key() {
+        return format!("DELETE FROM ONLY {}", relation(table));
+    }
     format!(
         "DELETE FROM ONLY {} AS t WHERE NOT EXISTS (SELECT FROM {} WHERE {})",
         relation(table),
