@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check rings sim sim-mutants upgrade test-upgrade soak soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-install deb check rings sim sim-mutants upgrade test-upgrade soak soak-schema regress soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -14,6 +14,7 @@ MINUTES ?= 60
 TARGETS ?= 1000
 LIVES ?= 100
 KILLS ?= 150
+MAJORS ?= 15 16 17 18
 # The release that users have.
 RELEASE := f56b5d0
 RELEASED := target/released
@@ -89,6 +90,16 @@ soak: ## Random kills in a cluster under load (MINUTES=60, or ROUNDS=200; SEED=s
 	@SYNAPSE_FAULT_$(if $(ROUNDS),ROUNDS=$(ROUNDS),MINUTES=$(MINUTES)) $(if $(SEED),SYNAPSE_FAULT_SEED=$(SEED)) \
 	  cargo test --quiet --release -p synapse-bin --test faults_on_postgres -- --nocapture \
 	  --exact kills::faults_on_two_nodes_at_once_lose_and_double_nothing
+
+soak-schema: ## Every fault at every step of a schema change, full disks too (as root)
+	@.ci/prerequisites test
+	@SYNAPSE_EVERY_FAULT=1 unshare --mount cargo test --quiet --workspace --test schema_changes -- --nocapture a_fault_at_any_step
+
+regress: ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
+	@.ci/prerequisites test
+	@cargo build --quiet --release -p synapse-bin
+	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 bin/tests/regress/run.py target/release/synapsectl \
+	  $$major "$$(realpath .servers/$${major/16/vector}/bin)" $(FILES); done
 
 soak-archive: ## Receiver, store and server killed (KILLS=150): what was acknowledged is in the archive
 	@.ci/prerequisites test

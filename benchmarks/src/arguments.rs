@@ -34,6 +34,8 @@ pub(crate) enum Command {
     Tables(Options),
     /// How soon the death of a node is seen, and what idle daemons cost
     Members(Options),
+    /// What a schema change costs its transaction, and the writers of other nodes
+    Schema(Options),
     /// Archiving WAL, against pgBackRest and pg_receivewal
     Archive(Options),
     /// Reading WAL record by record, against pg_waldump

@@ -6,6 +6,7 @@ mod copy;
 mod latency;
 mod members;
 mod overhead;
+mod schema;
 mod steady;
 mod tables;
 
@@ -40,6 +41,8 @@ pub enum Name {
     Tables,
     /// Who is alive.
     Members,
+    /// What a schema change costs.
+    Schema,
     /// Archiving WAL.
     Archive,
     /// Reading WAL.
@@ -52,7 +55,7 @@ pub enum Name {
 
 impl Name {
     /// All benchmarks, in the order in which `all` runs them.
-    pub const ALL: [Name; 12] = [
+    pub const ALL: [Name; 13] = [
         Name::Capture,
         Name::Catchup,
         Name::Steady,
@@ -61,6 +64,7 @@ impl Name {
         Name::Copy,
         Name::Tables,
         Name::Members,
+        Name::Schema,
         Name::Archive,
         Name::Walparse,
         Name::Backup,
@@ -79,6 +83,7 @@ impl Name {
             Name::Copy => "copy",
             Name::Tables => "tables",
             Name::Members => "members",
+            Name::Schema => "schema",
             Name::Archive => "archive",
             Name::Walparse => "walparse",
             Name::Backup => "backup",
@@ -95,6 +100,7 @@ impl Name {
             Name::Overhead => overhead::measure(session).await,
             Name::Copy => copy::measure(session).await,
             Name::Tables => tables::measure(session).await,
+            Name::Schema => schema::measure(session).await,
             Name::Members => members::measure(session).await,
             Name::Archive => archive::measure(session).await,
             Name::Walparse => walparse::measure(session).await,

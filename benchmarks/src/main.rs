@@ -19,6 +19,7 @@ fn main() -> ExitCode {
         Command::Overhead(options) => measure(&[Name::Overhead], &options),
         Command::Copy(options) => measure(&[Name::Copy], &options),
         Command::Tables(options) => measure(&[Name::Tables], &options),
+        Command::Schema(options) => measure(&[Name::Schema], &options),
         Command::Members(options) => measure(&[Name::Members], &options),
         Command::Archive(options) => measure(&[Name::Archive], &options),
         Command::Walparse(options) => measure(&[Name::Walparse], &options),
