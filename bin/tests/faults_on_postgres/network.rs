@@ -8,6 +8,11 @@ use crate::proxy::{Proxy, Way};
 /// Nothing listens there.
 const NOWHERE: &str = "127.0.0.1:1";
 
+/// Peers dial a node's earlier address while it restarts. Such a link would go around the proxy, so the node moves.
+fn moved(address: &str) -> String {
+    address.replace("127.0.0.1", "127.0.0.2")
+}
+
 /// Every link of a cluster.
 pub(crate) struct Network {
     /// The proxies, by the node that connects and the node that it connects to.
@@ -19,10 +24,11 @@ impl Network {
     pub(crate) async fn of(cluster: &mut Cluster) -> Network {
         let mut links = BTreeMap::new();
         for node in cluster.names() {
-            let mut changes = Vec::new();
+            let own = cluster.node(&node).link.clone();
+            let mut changes = vec![(own.clone(), moved(&own))];
             for peer in cluster.names().into_iter().filter(|peer| *peer != node) {
                 let link = cluster.node(&peer).link.clone();
-                let proxy = Proxy::start(link.clone()).await;
+                let proxy = Proxy::start(moved(&link)).await;
                 changes.push((link, proxy.address.to_string()));
                 links.insert((node.clone(), peer), proxy);
             }
