@@ -148,3 +148,25 @@ async fn a_conflict_right_after_a_change_brings_back_no_value_of_the_old_form() 
     );
     assert_eq!(cluster.number("n2", "SELECT n FROM c").await, 211);
 }
+
+#[tokio::test]
+async fn a_change_waits_for_its_turn_while_an_index_waits_for_its_snapshot() {
+    let cluster = start(&[Server::Own; 2]).await;
+    cluster
+        .run("n1", "CREATE TABLE t (a int); CREATE TABLE u (a int)")
+        .await;
+    cluster.settle().await;
+    let (here, there) = (cluster.app("n1").await, cluster.app("n2").await);
+    // It is older than the index, and asks for the turn once the gate of u is shut.
+    let waits = "DO $$ BEGIN LOCK synapse.ddl_key IN SHARE UPDATE EXCLUSIVE MODE; \
+        WHILE NOT EXISTS (SELECT FROM synapse.fences()) LOOP PERFORM pg_sleep(0.05); END LOOP; CREATE TABLE v (); END $$";
+    there.batch_execute("RESET SESSION AUTHORIZATION").await.unwrap();
+    let (waited, ()) = tokio::join!(there.batch_execute(waits), async {
+        here.batch_execute("CREATE INDEX CONCURRENTLY ON t (a)").await.unwrap();
+        here.batch_execute("ALTER TABLE u ADD b int; SELECT pg_sleep(4)")
+            .await
+            .unwrap();
+    });
+    waited.unwrap();
+    cluster.all_equal().await;
+}

@@ -23,10 +23,14 @@ const REQUEST: &str = "SELECT digest, pid, xid, first, \
     (SELECT coalesce(json_agg(ARRAY[rolname::text, format('CREATE ROLE %I%s;', rolname, CASE WHEN rolcanlogin THEN ' LOGIN' END)]), '[]')::text \
        FROM pg_roles WHERE oid = ANY (roles)) FROM synapse.ddl_request() WHERE xid IS NOT NULL";
 /// Whether the request still waits, and whether a session of the daemon waits for it, also by way of others.
-const WATCH: &str = "WITH RECURSIVE awaited(pid) AS ( \
-        SELECT pid FROM pg_stat_activity WHERE application_name LIKE 'synapsed %' AND wait_event_type = 'Lock' \
-           AND (application_name <> 'synapsed job' OR wait_event <> 'virtualxid' OR (SELECT count(*) FROM synapse.ddl_jobs) > 1) \
-        UNION SELECT unnest(pg_blocking_pids(pid)) FROM awaited) \
+/// Two waits mean nothing: a gate's anchor waits for all sessions of the daemon, and a turn does not wait for a job's last step.
+const WATCH: &str = "WITH RECURSIVE waiting AS ( \
+        SELECT pid, application_name AS name FROM pg_stat_activity WHERE wait_event_type = 'Lock' \
+           AND (application_name, wait_event) <> ('synapsed gate', 'advisory') \
+           AND ((application_name, wait_event) <> ('synapsed job', 'virtualxid') OR (SELECT count(*) FROM synapse.ddl_jobs) > 1)), \
+    awaited(pid) AS ( \
+        SELECT pid FROM waiting WHERE name LIKE 'synapsed %' \
+        UNION SELECT unnest(pg_blocking_pids(pid)) FROM awaited JOIN waiting USING (pid)) \
     SELECT pid IN (TABLE awaited) FROM synapse.ddl_request() WHERE digest = $1";
 const WATCH_EVERY: Duration = Duration::from_millis(100);
 /// A transaction gives way when the daemon has waited for it this long.
