@@ -156,7 +156,7 @@ class Page(unittest.TestCase):
         page = self.open(360, color_scheme="dark", is_mobile=True)
         name = "<img src=x>_and_a_name_that_is_longer_than_a_phone_is_wide"
         conflict(f'"{name}"', "id int PRIMARY KEY, mail text UNIQUE", "(1, 'a'), (2, 'same')", "(1, 'b'), (3, 'same')")
-        sql("pg1", "ALTER TABLE visits ADD CONSTRAINT here CHECK (place <> 'refused')")
+        sql("pg1", "SET synapse.ddl TO alone; ALTER TABLE visits ADD CONSTRAINT here CHECK (place <> 'refused')")
         sql("pg2", "INSERT INTO visits (place) VALUES ('refused')")
         until(lambda: sql("pg3", "UPDATE visits SET place = 'seen' WHERE place = 'refused' RETURNING id"))
         expect(page.locator("#conflicts")).to_contain_text(name)
@@ -165,7 +165,7 @@ class Page(unittest.TestCase):
         expect(page.locator("#links")).to_contain_text("n1 waits for n2")
         self.assertEqual(page.evaluate("document.documentElement.scrollWidth"), 360)
         page.screenshot(path=PICTURES / "phone.png", full_page=True)
-        sql("pg1", f'ALTER TABLE visits DROP CONSTRAINT here; TRUNCATE "{name}"')
+        sql("pg1", f'SET synapse.ddl TO alone; ALTER TABLE visits DROP CONSTRAINT here; TRUNCATE "{name}"')
         equal()
         expect(page.get_by_role("status")).to_have_text("All is well")
 
