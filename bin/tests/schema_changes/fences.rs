@@ -21,6 +21,7 @@ async fn writers_of_all_nodes_wait_for_changes_from_all_nodes() {
     let write = async |node: &String| {
         let session = cluster.app(node).await;
         while !done.get() {
+            // The pause only paces the load.
             let sql = "BEGIN; SELECT max(id) FROM t; INSERT INTO t DEFAULT VALUES; COMMIT; SELECT pg_sleep(0.01)";
             match session.batch_execute(sql).await {
                 Ok(()) => written.set(written.get() + 1),
@@ -163,9 +164,11 @@ async fn a_change_waits_for_its_turn_while_an_index_waits_for_its_snapshot() {
     there.batch_execute("RESET SESSION AUTHORIZATION").await.unwrap();
     let (waited, ()) = tokio::join!(there.batch_execute(waits), async {
         here.batch_execute("CREATE INDEX CONCURRENTLY ON t (a)").await.unwrap();
-        here.batch_execute("ALTER TABLE u ADD b int; SELECT pg_sleep(4)")
-            .await
-            .unwrap();
+        here.batch_execute("BEGIN; ALTER TABLE u ADD b int").await.unwrap();
+        cluster
+            .until_status("n1", "warnings", "has been changing the schema")
+            .await;
+        here.batch_execute("COMMIT").await.unwrap();
     });
     waited.unwrap();
     cluster.all_equal().await;

@@ -76,6 +76,7 @@ impl Tool {
         let write = async |other: String| {
             let (session, mut written) = (cluster.app(&other).await, 0);
             while !done.get() || written == 0 {
+                // The pause only paces the load.
                 match session
                     .batch_execute(&format!("SELECT pg_sleep(0.1); {}", self.write))
                     .await
