@@ -4,7 +4,7 @@
 //!
 //! *The picture.* directory -> `files` -> `plan` <- `database` -> one node, from which the changes travel.
 //!
-//! *The laws.* A migration runs once in a cluster, whoever starts it where. It commits together with its row. Nothing runs
+//! *The laws.* A migration runs once in a cluster, even with several clients. It commits together with its row. Nothing runs
 //! while an applied file is changed or missing.
 //!
 //! *What it is not.* It is an ordinary client, and has the rights of its role only.

@@ -84,7 +84,7 @@ EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
     RETURN false;
 END $$;
 
--- A gate is a request for a table's lock that is never granted: whoever comes later queues behind it, and holds nothing. One session,
+-- A gate is a request for a table's lock that is never granted: later sessions queue behind it, and hold nothing. One session,
 -- the anchor, holds a weak lock that keeps it waiting. The anchor in turn waits for the daemon's other sessions. So if one of those
 -- queues at the gate, the deadlock detector sees a cycle, and ends it by moving that session to the front (storage/lmgr/README).
 --

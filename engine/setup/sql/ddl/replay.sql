@@ -22,7 +22,7 @@ BEGIN
     END IF;
 END $$;
 
--- After SET ROLE a function could say RESET ROLE. In a SECURITY DEFINER function it cannot. That function is defined anew each time,
+-- After SET ROLE a function could say RESET ROLE. In a SECURITY DEFINER function it cannot. That function is redefined each time,
 -- because its owner could alter it, and it takes no text, because other roles' code could call it.
 -- The SET clauses undo the statement's settings, and give it the planner that an ordinary session has.
 CREATE OR REPLACE FUNCTION synapse.run_as(p_role name, p_settings jsonb, p_text text) RETURNS void
@@ -81,7 +81,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- This node may count in a window that a sequence's new bounds leave out, and the server would refuse them. It begins anew then,
+-- This node may count in a window that a sequence's new bounds leave out, and the server would refuse them. The sequence restarts then,
 -- and the statement's own event finds it another window (sequence.sql).
 CREATE OR REPLACE FUNCTION synapse.fit_sequences(p_sequences jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
