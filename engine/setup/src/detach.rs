@@ -1,9 +1,16 @@
+use std::time::Duration;
+
 use synapse_wal_types::SlotName;
+use tokio::time::{Instant, sleep};
 use tokio_postgres::Client;
 
 use crate::session::run;
 use crate::sweep::{Change, Pass, sweep};
 use crate::{Error, Result, drop_origin, drop_slot, origins};
+
+/// How long a session may outlive its daemon. The server notices a closed connection only at the end of a statement.
+const LINGER_MAX: Duration = Duration::from_secs(5);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// What [`detach`] removes.
 #[derive(Debug, Clone)]
@@ -85,13 +92,19 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
 async fn refuse_living(client: &Client) -> Result<()> {
     let sql = "SELECT n.node::text, a.pid FROM synapse.node n, pg_stat_activity a WHERE a.datname = current_database() \
                  AND a.application_name LIKE 'synapsed %' AND a.application_name <> 'synapsed detach' LIMIT 1";
-    let found = client.query_opt(sql, &[]).await;
-    match found.map_err(Error::doing("look who works on the database"))? {
-        Some(row) => Err(Error::Living {
-            node: row.get(0),
-            pid: row.get(1),
-        }),
-        None => Ok(()),
+    let began = Instant::now();
+    loop {
+        let found = client.query_opt(sql, &[]).await;
+        match found.map_err(Error::doing("look who works on the database"))? {
+            None => return Ok(()),
+            Some(_) if began.elapsed() < LINGER_MAX => sleep(LOOK_EVERY).await,
+            Some(row) => {
+                return Err(Error::Living {
+                    node: row.get(0),
+                    pid: row.get(1),
+                });
+            }
+        }
     }
 }
 
