@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check rings sim sim-mutants upgrade test-upgrade soak soak-schema regress soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-install deb check rings sim sim-mutants upgrade test-upgrade soak soak-schema soak-failover regress suites soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -63,6 +63,7 @@ test-install: ## Image, Compose files, chart, package, page and alerts on a real
 	@docker/tests/run $(or $(PROGRAMS),target/debug)
 
 deb: ## The Debian package, in target/debian
+	@.ci/prerequisites build
 	@cargo build --profile dist --locked -p synapse-bin -p synapse-bin-backup
 	@rm -f target/debian/*.deb
 	@bin/debian/build target/dist target/debian
@@ -94,6 +95,15 @@ soak: ## Random kills in a cluster under load (MINUTES=60, or ROUNDS=200; SEED=s
 soak-schema: ## Every fault at every step of a schema change, full disks too (as root)
 	@.ci/prerequisites test
 	@SYNAPSE_EVERY_FAULT=1 unshare --mount cargo test --quiet --workspace --test schema_changes -- --nocapture a_fault_at_any_step
+
+soak-failover: ## The writer is killed, frozen and cut off under load (ROUNDS=50); prints the time without writes
+	@.ci/prerequisites test
+	@SYNAPSE_FAULT_ROUNDS=$(or $(ROUNDS),50) cargo test --quiet --release -p synapse-bin --test endpoint -- --nocapture a_lost_writer
+
+suites: ## The test suites of PostgreSQL and of five drivers, directly and through the endpoint (Debian; SUITES=asyncpg)
+	@.ci/prerequisites test
+	@cargo build --quiet --release -p synapse-bin
+	@python3 bin/tests/suites/run.py target/release/synapsectl $(SUITES)
 
 regress: ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
 	@.ci/prerequisites test

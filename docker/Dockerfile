@@ -2,6 +2,7 @@
 #   docker build --file docker/Dockerfile --tag synapsedb .
 # With programs that are built and stripped already, add: --build-context programs=DIRECTORY
 FROM rust:1.95-bookworm AS programs
+RUN apt-get update && apt-get install --yes --no-install-recommends libclang1-14 libclang-common-14-dev
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/source/target --mount=type=cache,target=/usr/local/cargo/registry \

@@ -3,7 +3,8 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::{
-    api, apply, backup, cert, conflict, demo, health, link, node, sandbox, schema, status, table, verify, wait,
+    api, apply, backup, cert, conflict, demo, health, link, node, sandbox, schema, status, table, upgrade, verify,
+    wait, writer,
 };
 use synapse_bin_console::Output;
 
@@ -30,6 +31,10 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Node(node::Node),
     #[command(subcommand)]
+    Writer(writer::Writer),
+    #[command(subcommand)]
+    Upgrade(upgrade::Upgrade),
+    #[command(subcommand)]
     Backup(backup::Backup),
     /// Run a local cluster
     #[command(subcommand)]
@@ -54,6 +59,8 @@ impl Command {
             Command::Link(command) => command.run(reach, output),
             Command::Cert(command) => command.run(reach, output),
             Command::Node(command) => command.run(reach, output).await,
+            Command::Writer(command) => command.run(reach, output),
+            Command::Upgrade(command) => command.run(reach, output).await,
             Command::Sandbox(command) => command.run(output).await,
             Command::Demo(command) => command.run(output).await,
         }

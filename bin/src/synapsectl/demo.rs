@@ -61,10 +61,12 @@ impl Demo {
         };
         let report = demo::run(&options, &narrate).await?;
         output.print(&report, || report.to_string())?;
-        Ok(if report.equal {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(
+            if report.equal && report.failover.is_none_or(|it| it.found == it.acknowledged) {
+                ExitCode::SUCCESS
+            } else {
+                ExitCode::FAILURE
+            },
+        )
     }
 }

@@ -18,8 +18,10 @@ mod sandbox;
 mod schema;
 mod status;
 mod table;
+mod upgrade;
 mod verify;
 mod wait;
+mod writer;
 
 use std::process::ExitCode;
 

@@ -26,7 +26,7 @@ pub(crate) enum Node {
     List,
     Add(add::AddOptions),
     Join(JoinOptions),
-    /// Have a node refuse writes, and wait until all others have what it committed: then it can be stopped for good
+    /// Send a node's clients elsewhere, have it refuse writes, and wait until all others have what it committed: then it can be stopped for good
     Drain(OneNode),
     /// Have a drained node take writes again
     Resume(OneNode),

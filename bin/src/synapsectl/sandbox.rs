@@ -66,6 +66,9 @@ pub(crate) struct Up {
     /// Whether schema changes travel [default: replicate]
     #[arg(long, value_name = "MODE", value_parser = ["replicate", "manual"])]
     schema_changes: Option<String>,
+    /// Give each node an endpoint with quorum commit: writer port at + 3, reader port at + 4. KEYS is like 'pool-size = 5, split = true'
+    #[arg(long, value_name = "KEYS", num_args = 0..=1, default_missing_value = "")]
+    endpoint: Option<String>,
     /// The daemon; by default synapsed beside this program
     #[arg(long)]
     synapsed: Option<PathBuf>,
@@ -219,6 +222,7 @@ impl From<Up> for library::Options {
             database: up.database,
             synapsed: up.synapsed,
             schema_changes: up.schema_changes,
+            endpoint: up.endpoint,
             ..library::Options::new(up.dir)
         }
     }

@@ -25,6 +25,7 @@ struct Status {
     conflicts: Conflicts,
     displaced: u64,
     schema_changes: Option<String>,
+    writer: Option<crate::writer::Status>,
     archive: Option<Archive>,
     membership: Option<crate::node::Members>,
     problems: Vec<String>,
@@ -116,6 +117,9 @@ fn text(status: &Status) -> String {
     } = &status.slot;
     if let Some(members) = &status.membership {
         line(format_args!("members    {}", members.line()));
+    }
+    if let Some(writer) = &status.writer {
+        line(format_args!("writer     {writer}"));
     }
     line(format_args!("captured   {}", status.captured_lsn));
     line(format_args!(

@@ -1,16 +1,18 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use synapse_engine_node::{Config, ErrorClass};
+use synapse_engine_node::{Error, ErrorClass};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// Runs the node until it is told to stop. Exit codes: 0 stopped, 2 configuration, 1 failed.
-pub(crate) async fn run(config: Config) -> ExitCode {
+/// Runs a node or an endpoint until it is told to stop. Exit codes: 0 stopped, 2 configuration, 1 failed.
+pub(crate) async fn run<F: Future<Output = Result<(), Error>>>(
+    start: impl FnOnce(CancellationToken, Arc<Notify>) -> F,
+) -> ExitCode {
     let (shutdown, reload) = (CancellationToken::new(), Arc::new(Notify::new()));
     tokio::spawn(signals(shutdown.clone(), Arc::clone(&reload)));
-    match synapse_engine_node::run(config, shutdown, reload).await {
+    match start(shutdown, reload).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "the daemon ends");

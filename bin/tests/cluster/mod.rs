@@ -49,6 +49,8 @@ pub(crate) struct Programs {
     pub(crate) synapsed: PathBuf,
     /// `[schema] changes`; `None` leaves it out.
     pub(crate) schema_changes: Option<&'static str>,
+    /// Further keys of `[endpoint]`; `None` leaves the section out.
+    pub(crate) endpoint: Option<String>,
 }
 
 impl Cluster {
@@ -67,6 +69,7 @@ impl Cluster {
             servers: bins.collect(),
             synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
             schema_changes,
+            endpoint: None,
         };
         Cluster::start_with(servers, |_| programs).await
     }
@@ -81,6 +84,7 @@ impl Cluster {
             pg_bin: PgBin::PerNode(programs.servers),
             synapsed: Some(programs.synapsed),
             schema_changes: programs.schema_changes.map(str::to_owned),
+            endpoint: programs.endpoint,
             initialized: Some(Path::new(env!("CARGO_TARGET_TMPDIR")).join("initialized")),
             ..Options::new(dir.path().join("c"))
         };

@@ -38,6 +38,12 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-join", 8),
     ("synapse-engine-policies", 8),
     ("synapse-engine-schema", 8),
+    ("synapse-engine-writer", 8),
+    ("synapse-shard-route", 1),
+    ("synapse-shard-relay", 2),
+    ("synapse-shard-pool", 3),
+    ("synapse-shard-gate", 3),
+    ("synapse-shard-endpoint", 6),
     ("synapse-engine-node", 9),
     ("synapse-engine-sandbox", 10),
     ("synapse-bin-console", 0),
@@ -58,6 +64,8 @@ const PURE: &[&str] = &[
     "synapse-engine-plan",
     "synapse-engine-cluster",
     "synapse-engine-sim",
+    "synapse-shard-route",
+    "synapse-shard-relay",
 ];
 
 /// Dependencies that a pure package must not have.

@@ -80,6 +80,7 @@ async fn a_released_cluster_is_upgraded_node_by_node() {
             .map(|(node, server)| (format!("n{node}"), server.bin()));
         Programs {
             schema_changes: None,
+            endpoint: None,
             servers: bins.collect(),
             synapsed: synapsed(dir),
         }

@@ -10,6 +10,7 @@ mod relations;
 mod stream;
 
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -126,6 +127,8 @@ impl Capture {
                         if assembler.open_streams() == 0 {
                             self.settle().await?;
                             lock(&self.kernel).nothing_up_to(wal_end);
+                        } else {
+                            self.shared.stream.sent.send_replace(wal_end);
                         }
                     }
                     Some(Event::XLogData { data, .. }) => {
@@ -154,7 +157,8 @@ impl Capture {
                 self.open = ChangeSet::new();
                 self.contentions.abort(Streams::COMMITTED, Streams::COMMITTED);
                 self.ours = false;
-                self.pace = Pace::of(pace::age(begin.commit_ts), &self.last_read, Instant::now());
+                let awaited = self.shared.stream.synchronous.load(Ordering::Relaxed);
+                self.pace = Pace::of(pace::age(begin.commit_ts), &self.last_read, Instant::now()).hurried_if(awaited);
                 Ok(())
             }
             Step::Change(Change::Message { .. }) => {

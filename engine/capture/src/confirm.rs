@@ -21,9 +21,13 @@ const LOOK: (Duration, Duration) = (Duration::from_millis(10), Duration::from_mi
 /// started.
 ///
 /// The server shows them in `pg_stat_replication`, like those of a standby: read, durable in the journal, and applied by all
-/// other nodes. `synapse.wait_for_peers()` waits for the last one, and so can a commit.
+/// other nodes. `synapse.wait_for_peers()` waits for the last one, and so can a commit. On a node with `[endpoint]` the
+/// first and the last are what a quorum has.
 pub fn run(shared: Arc<Shared>, mut writer: StreamWriter, floor: Lsn) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
+        if shared.config.endpoint.is_some() {
+            return for_quorum(&shared, writer, floor).await;
+        }
         let mut confirmed = shared.stream.confirmed.subscribe();
         let mut captured = shared.stream.captured.subscribe();
         let mut apply = Lsn::ZERO;
@@ -45,6 +49,39 @@ pub fn run(shared: Arc<Shared>, mut writer: StreamWriter, floor: Lsn) -> BoxFutu
             }
         }
     })
+}
+
+async fn for_quorum(shared: &Shared, mut writer: StreamWriter, floor: Lsn) -> Result<(), Error> {
+    let stream = &shared.stream;
+    let (mut confirmed, mut captured) = (stream.confirmed.subscribe(), stream.captured.subscribe());
+    let (mut sent, mut quorum) = (stream.sent.subscribe(), stream.quorum.subscribe());
+    let mut is_due = true;
+    loop {
+        // This is read before the last transaction, so no transaction lies between the two unseen.
+        let read = Lsn::max(*captured.borrow_and_update(), *sent.borrow_and_update());
+        let last = stream
+            .kernel()
+            .map_or(Lsn::MAX, |kernel| lock(&kernel).stamper().state().last_txn);
+        // Commits that publish nothing wait too, and no peer ever hears of them.
+        let reach = |held: Lsn| if held >= last { read } else { held };
+        let (held, before) = (*quorum.borrow_and_update(), writer.last());
+        let feedback = Feedback {
+            write: reach(held.durable).max(before.write),
+            flush: (*confirmed.borrow_and_update()).max(floor),
+            apply: reach(held.applied).max(before.apply),
+        };
+        if is_due || feedback != before {
+            writer.status(feedback, clock::now(), Reply::NotNeeded).await?;
+        }
+        is_due = tokio::select! {
+            () = writer.reply_wanted() => true,
+            () = tokio::time::sleep(STATUS) => true,
+            _ = confirmed.changed() => false,
+            _ = captured.changed() => false,
+            _ = sent.changed() => false,
+            _ = quorum.changed() => false,
+        };
+    }
 }
 
 /// Up to where all other nodes have applied this node's stream. Drained ones may be stopped, so nobody waits for them. Nothing is known while the kernel is being rebuilt.

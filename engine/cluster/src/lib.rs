@@ -19,6 +19,7 @@ mod lease;
 mod refusal;
 mod round;
 mod state;
+pub mod succession;
 mod token;
 mod trust;
 

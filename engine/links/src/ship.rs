@@ -14,7 +14,7 @@ use synapse_engine_local::messages::{self, Beat, Subscribe};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::state::State;
 use synapse_engine_local::stream::lock;
-use synapse_engine_transport::{Accepted, Acceptor, FromReceiver, IncomingLink, Sender};
+use synapse_engine_transport::{Accepted, Acceptor, FromReceiver, IncomingLink, Sender, Tunnel};
 use synapse_wal_types::Lsn;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -31,7 +31,12 @@ const BEAT_MIN: Duration = Duration::from_millis(20);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
 /// Accepts links until the daemon stops.
-pub fn run(shared: Arc<Shared>, post: Arc<Post>, mut acceptor: Acceptor) -> BoxFuture<'static, Result<(), Error>> {
+pub fn run(
+    shared: Arc<Shared>,
+    post: Arc<Post>,
+    mut acceptor: Acceptor,
+    tunnels: Box<dyn Fn(Tunnel) + Send>,
+) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
         let links = TaskTracker::new();
         loop {
@@ -45,6 +50,7 @@ pub fn run(shared: Arc<Shared>, post: Arc<Post>, mut acceptor: Acceptor) -> BoxF
                     tracing::info!(address = %applicant.address, "a node asks for a certificate");
                     links.spawn(Arc::clone(&post).answer_applicant(*applicant));
                 }
+                Ok(Some(Accepted::Tunnel(tunnel))) => tunnels(*tunnel),
                 Ok(Some(Accepted::Refused { address, error })) => {
                     tracing::warn!(%address, %error, "refused a link");
                 }

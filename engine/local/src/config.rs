@@ -2,6 +2,7 @@
 
 mod archive;
 mod conflicts;
+pub mod endpoint;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -39,6 +40,9 @@ pub struct Config {
     /// `[schema]`
     #[serde(default)]
     pub schema: SchemaSection,
+    /// `[endpoint]`. With it, the node serves the clients of all endpoints.
+    #[serde(default)]
+    pub endpoint: Option<endpoint::EndpointSection>,
     /// `[archive]`
     #[serde(default)]
     pub archive: Option<ArchiveSection>,
@@ -186,20 +190,24 @@ pub enum ConfigError {
     },
 }
 
+fn load<T>(path: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, ConfigError> {
+    let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
+        path: path.to_owned(),
+        source,
+    })?;
+    parse(&text).map_err(|what| ConfigError::Invalid {
+        path: path.to_owned(),
+        what,
+    })
+}
+
 impl Config {
     /// Reads and checks the file.
     ///
     /// # Errors
     /// [`ConfigError`], which names the place in the file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
-            path: path.to_owned(),
-            source,
-        })?;
-        Self::parse(&text).map_err(|what| ConfigError::Invalid {
-            path: path.to_owned(),
-            what,
-        })
+        load(path, Self::parse)
     }
 
     /// Checks a configuration's text.
@@ -228,6 +236,10 @@ impl Config {
             ));
         }
         config.conflicts.check()?;
+        config
+            .endpoint
+            .as_ref()
+            .map_or(Ok(()), endpoint::EndpointSection::check)?;
         config.archive.as_ref().map_or(Ok(()), ArchiveSection::check)?;
         for pattern in &config.replication.exclude {
             pattern

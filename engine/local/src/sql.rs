@@ -45,6 +45,14 @@ pub fn wal_end(shared: &Shared) -> BoxFuture<'_, Result<Lsn, Error>> {
     })
 }
 
+/// When the server has started or last recovered from a crash, in microseconds since 1970. A crash leaves the postmaster
+/// running, but not these two. 0 if the role lacks `pg_monitor`.
+pub fn server_run(client: &Client) -> BoxFuture<'_, Result<u64, Error>> {
+    let sql = "SELECT coalesce(extract(epoch FROM min(backend_start)) * 1000000, 0)::int8 FROM pg_stat_activity \
+               WHERE backend_type IN ('checkpointer', 'background writer')";
+    Box::pin(async move { Ok(client.query_one(sql, &[]).await?.try_get::<_, i64>(0)?.cast_unsigned()) })
+}
+
 /// As [`connect`], before there is anything to share.
 pub fn open<'a>(dsn: &'a Dsn, application: &'a str) -> BoxFuture<'a, Result<Client, Error>> {
     Box::pin(async move {

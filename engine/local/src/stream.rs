@@ -1,5 +1,6 @@
 //! This node's own stream, as far as it has been read.
 
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock};
 
 use synapse_engine_journal::DiskOverflow;
@@ -23,9 +24,26 @@ pub struct Stream {
     pub barrier: watch::Sender<u64>,
     /// How far the slot may be confirmed.
     pub confirmed: watch::Sender<Lsn>,
+    /// How far the server has sent all commits. It passes `captured` while a large transaction is being streamed.
+    pub sent: watch::Sender<Lsn>,
+    /// What a quorum has of this node's transactions. It moves only on a node with `[endpoint]`.
+    pub quorum: watch::Sender<AtQuorum>,
+    /// Whether commits on the server can wait for that.
+    pub synchronous: AtomicBool,
+    /// When the server that capture reads has started, or recovered from a crash. It is set before capture connects.
+    pub server_run: AtomicU64,
     /// The clock that measures pauses.
     pub clock: Clock,
     kernel: RwLock<Option<Arc<Mutex<NodeKernel>>>>,
+}
+
+/// The last transactions of this node that a quorum has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AtQuorum {
+    /// On disk.
+    pub durable: Lsn,
+    /// On disk, and applied.
+    pub applied: Lsn,
 }
 
 impl Stream {
@@ -34,6 +52,10 @@ impl Stream {
             captured: watch::Sender::new(Lsn::ZERO),
             barrier: watch::Sender::new(0),
             confirmed: watch::Sender::new(Lsn::ZERO),
+            sent: watch::Sender::default(),
+            quorum: watch::Sender::default(),
+            synchronous: AtomicBool::new(false),
+            server_run: AtomicU64::new(0),
             clock: Clock::start(),
             kernel: RwLock::default(),
         }

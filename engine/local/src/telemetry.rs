@@ -83,6 +83,36 @@ pub const CAPTURED_TRANSACTIONS: &str = "synapse_captured_transactions_total";
 pub const APPLY_BATCHES: &str = "synapse_apply_batches_total";
 /// Attempts of the applier that failed for a passing reason and were repeated.
 pub const APPLY_RETRIES: &str = "synapse_apply_retries_total";
+/// Whether this node holds the writer lease.
+pub const WRITER: &str = "synapse_writer";
+/// The epoch of the writer lease.
+pub const WRITER_EPOCH: &str = "synapse_writer_epoch";
+/// Whether commits go on without a quorum.
+pub const QUORUM_DEGRADED: &str = "synapse_quorum_degraded";
+/// How often `remote_apply` was weakened to end a deadlock between nodes.
+pub const QUORUM_DEADLOCKS: &str = "synapse_quorum_deadlocks_total";
+/// Clients of the endpoint, by port and state.
+pub const ENDPOINT_CLIENTS: &str = "synapse_endpoint_clients";
+/// Its server connections.
+pub const ENDPOINT_SERVERS: &str = "synapse_endpoint_servers";
+/// Bytes from and to its clients.
+pub const ENDPOINT_BYTES: &str = "synapse_endpoint_bytes_total";
+/// Their queries.
+pub const ENDPOINT_QUERIES: &str = "synapse_endpoint_queries_total";
+/// How long a transaction has a server connection.
+pub const ENDPOINT_TRANSACTION: &str = "synapse_endpoint_transaction_seconds";
+/// How long it waits for one.
+pub const ENDPOINT_WAIT: &str = "synapse_endpoint_wait_seconds";
+/// Whether a transaction finds a node.
+pub const ENDPOINT_READY: &str = "synapse_endpoint_ready";
+/// Transactions that lost their server, by outcome.
+pub const ENDPOINT_INTERRUPTED: &str = "synapse_endpoint_interrupted_total";
+/// Clients that waited in vain.
+pub const ENDPOINT_TIMEOUTS: &str = "synapse_endpoint_timeouts_total";
+/// Logins that were refused.
+pub const ENDPOINT_REFUSED: &str = "synapse_endpoint_refused_total";
+/// Texts that the grammar has read.
+pub const ENDPOINT_PARSED: &str = "synapse_endpoint_parsed_total";
 
 /// A number that only grows.
 #[derive(Debug, Default)]

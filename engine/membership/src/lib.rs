@@ -33,6 +33,7 @@ mod removing;
 mod settings;
 mod token;
 mod view;
+mod writer;
 
 pub use admitting::{Newcomer, NotAdmitted, fetch_certificate};
 pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked};
@@ -42,3 +43,4 @@ pub use messages::Removal;
 pub use removing::NotChanged;
 pub use token::{InvalidToken, JoinToken};
 pub use view::{LogView, MemberView, View};
+pub use writer::WriterAnswers;

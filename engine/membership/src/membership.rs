@@ -6,7 +6,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -59,6 +59,7 @@ pub struct Membership {
     pub(crate) complaints: Mutex<BTreeMap<&'static str, String>>,
     /// Since when members do not answer anybody.
     pub(crate) away: Mutex<BTreeMap<NodeId, Instant>>,
+    pub(crate) writer: OnceLock<Weak<dyn crate::WriterAnswers>>,
 }
 
 impl fmt::Debug for Membership {
@@ -84,6 +85,7 @@ impl Membership {
             majority: AtomicBool::new(false),
             complaints: Mutex::default(),
             away: Mutex::default(),
+            writer: OnceLock::new(),
             shared,
             keys,
         })
@@ -175,7 +177,8 @@ impl Membership {
     }
 
     /// The node that orders the decisions of the cluster, if a majority can follow it.
-    pub(crate) fn leader(&self) -> Option<Origin> {
+    #[must_use]
+    pub fn leader(&self) -> Option<Origin> {
         let leader = self.open_log()?.leader();
         leader.filter(|_| self.majority.load(Ordering::Relaxed))
     }
@@ -416,6 +419,7 @@ impl Addressee for Membership {
                 },
                 Some(Question::Standing) => Reply::Standing(self.standing(from)),
                 Some(Question::Enter(entrant)) => self.admit(from, entrant).await,
+                Some(Question::Writer(question)) => self.answer_about_writer(from, question).await,
                 None => Reply::Unknown,
             };
             encode(&reply)

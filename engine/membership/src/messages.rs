@@ -14,12 +14,14 @@ pub(crate) enum Question {
     Standing,
     /// Make me a member. My earlier incarnations are lost.
     Enter(Entrant),
+    /// A question about the writer. It is answered with [`Reply::Log`].
+    Writer(Vec<u8>),
 }
 
 /// The answer to a question.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// The answer of the metadata log.
+    /// The answer of the metadata log, or about the writer.
     Log(Vec<u8>),
     /// Its place in the cluster.
     Standing(Standing),

@@ -215,7 +215,14 @@ impl Metadata {
                     if leader == self.me {
                         Ok(self.perform(message.clone()).await)
                     } else {
-                        self.peers.ask(leader, message.clone()).await
+                        // A leader that is frozen never answers.
+                        let mut metrics = self.raft.metrics();
+                        let is_replaced =
+                            |now: &RaftMetrics<Voter, EmptyNode>| now.current_leader.is_some_and(|now| now != leader);
+                        tokio::select! {
+                            answer = self.peers.ask(leader, message.clone()) => answer,
+                            _ = metrics.wait_for(is_replaced) => Ok(Answer::NotLeader),
+                        }
                     }
                 };
                 why = match timeout_at(deadline, asked).await {

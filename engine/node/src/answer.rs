@@ -88,7 +88,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
             policies::agree::given(Box::pin(policies::foreign_keys::give(shared, &schema, &table, rule)).await)
         }
         Request::Drops { schema, table } => Answer::Drops(drops::drops(shared, &schema, &table).await?),
-        Request::Writes { allowed } => hold::writes(shared, allowed).await?,
+        Request::Writes { allowed } => hold::writes(daemon, allowed).await?,
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,
         Request::SchemaChange(question) => Answer::SchemaChange(daemon.schema.answer(question).await?),

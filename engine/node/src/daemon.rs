@@ -5,11 +5,14 @@ use std::sync::{Arc, Mutex};
 
 use synapse_engine_apply::applying::Applying;
 use synapse_engine_capture::Heard;
+use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::Answers;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_membership::Membership;
 use synapse_engine_policies::sequences::Sequences;
 use synapse_engine_transport::Keys;
+use synapse_engine_writer::Writer;
+use synapse_shard_endpoint::{Cluster, Endpoint};
 use tokio::sync::watch;
 
 use crate::answer::OpenCopy;
@@ -25,6 +28,9 @@ pub(crate) struct Daemon {
     pub(crate) sequences: Arc<Sequences>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) schema: Arc<synapse_engine_schema::Changes>,
+    pub(crate) writer: Arc<Writer>,
+    /// The address for applications, if this node has one.
+    pub(crate) endpoint: Option<Arc<Endpoint>>,
     /// The certificates and the key for the links.
     pub(crate) keys: Arc<Keys>,
     /// How far the server's WAL is archived, if it is.
@@ -40,7 +46,20 @@ impl Daemon {
     pub(crate) fn new(shared: Arc<Shared>, keys: Arc<Keys>) -> Arc<Daemon> {
         let heard = Arc::new(Heard::default());
         let membership = Membership::new(Arc::clone(&shared), Arc::clone(&keys));
+        let writer = Writer::new(Arc::clone(&shared), Arc::clone(&membership));
+        let cluster = Cluster {
+            keys: Arc::clone(&keys),
+            addresses: shared.config.cluster.join.clone(),
+            own: Some(Arc::clone(&writer) as _),
+        };
+        let listens = shared
+            .config
+            .endpoint
+            .clone()
+            .filter(|it| it.listen.or(it.read_listen).is_some());
         let daemon = Arc::new(Daemon {
+            endpoint: listens.map(|config| Endpoint::new(config, cluster)),
+            writer,
             applying: Arc::new(Applying::new(Arc::clone(&shared))),
             sequences: Arc::new(Sequences::new(Arc::clone(&shared), Arc::clone(&heard))),
             schema: Arc::new(synapse_engine_schema::Changes::new(
@@ -59,5 +78,17 @@ impl Daemon {
         let answers: Arc<dyn Answers> = Arc::clone(&daemon) as _;
         daemon.shared.answered_by(Arc::downgrade(&answers));
         daemon
+    }
+
+    /// Sends the clients of endpoints elsewhere, and then refuses all other writes.
+    pub(crate) async fn refuse_writes(&self) -> Result<(), Error> {
+        self.writer.empty().await;
+        synapse_engine_join::refuse_writes(&self.shared).await
+    }
+
+    pub(crate) async fn allow_writes(&self) -> Result<(), Error> {
+        synapse_engine_join::allow_writes(&self.shared).await?;
+        self.writer.admit();
+        Ok(())
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_join::{allow_writes, refuse_writes};
 use synapse_engine_local::error::Error;
 
 use crate::daemon::Daemon;
@@ -23,9 +22,9 @@ pub(crate) fn run(daemon: Arc<Daemon>) -> BoxFuture<'static, Result<(), Error>> 
             let wanted = *drained.borrow_and_update();
             if wanted != refuses {
                 let done = if wanted {
-                    refuse_writes(shared).await
+                    daemon.refuse_writes().await
                 } else {
-                    allow_writes(shared).await
+                    daemon.allow_writes().await
                 };
                 match done {
                     Ok(()) => refuses = wanted,

@@ -301,9 +301,9 @@ async fn stream(shared: &Shared, confirmed: Lsn, client_encoding: String) -> Res
         two_phase: false,
         origin: OriginFilter::Any,
         feedback: Feedback {
-            write: confirmed,
+            write: Lsn::ZERO,
             flush: confirmed,
-            // What the other nodes have applied is not known yet.
+            // What the other nodes have is not known yet.
             apply: Lsn::ZERO,
         },
     };

@@ -9,7 +9,7 @@ mod join;
 mod links;
 mod members;
 mod metrics;
-mod monitoring;
+pub(crate) mod monitoring;
 mod page;
 mod policies;
 mod queries;
@@ -17,6 +17,7 @@ mod routes;
 mod stops;
 mod token;
 mod verify;
+mod writer;
 
 use std::future::IntoFuture;
 use std::sync::Arc;
@@ -91,6 +92,7 @@ fn routes() -> Vec<Route> {
         changes_of_the_cluster(),
         changes_of_the_data(),
         of_backups(),
+        of_the_writer(),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -117,6 +119,17 @@ fn about_the_node() -> Vec<Route> {
             "Authorities, the nodes' certificates, and what is revoked",
             certificates::list,
         ),
+    ]
+}
+
+fn of_the_writer() -> Vec<Route> {
+    vec![
+        get(
+            "/v1/writer",
+            "Who gets the writes of endpoints, and who could",
+            writer::show,
+        ),
+        change("/v1/writer/move", "Makes another node the writer", writer::move_to),
     ]
 }
 

@@ -14,7 +14,7 @@ use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
 
 /// How long a new node looks for a member that answers.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Where the certificate is that the cluster has issued.
 fn issued(config: &Config) -> Issued {

@@ -34,13 +34,16 @@ mod members_table;
 mod prepare;
 mod removed;
 mod run;
+mod standalone;
 mod status;
 
 pub use admin::{admin_script, run_admin_script};
 pub use detach::{Detached, Discard, detach};
 pub use identity::{begin_cluster, fetch_identity, issue_identity};
 pub use run::run;
+pub use standalone::run_endpoint;
 pub use synapse_engine_local::check::{Checked, check};
+pub use synapse_engine_local::config::endpoint::Standalone;
 pub use synapse_engine_local::config::{
     ApiSection, ArchiveSection, Bytes, ClusterSection, Config, ConfigError, ConflictsSection, NodeSection,
     PostgresSection, ReplicationSection, TlsSection,

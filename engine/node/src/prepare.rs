@@ -1,6 +1,7 @@
 //! Prepares the server: checks it, sets it up and makes the slot.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use synapse_engine_capture::slot::make_slot;
 use synapse_engine_identity::VersionVector;
@@ -89,6 +90,10 @@ pub(crate) async fn same_server(shared: &Arc<Shared>, client: &Client, known: Ls
     };
     let slot = Some(shared.server.slot.clone());
     synapse_engine_setup::identity_check(client, &Recorded { slot, ..recorded }).await?;
+    shared
+        .stream
+        .server_run
+        .store(sql::server_run(client).await?, Ordering::SeqCst);
     let end = sql::wal_end(shared).await?;
     if end < known {
         return Err(Error::Refused(format!(

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture, join};
 use synapse_engine_apply::conflicts;
 use synapse_engine_apply::left_behind;
 use synapse_engine_apply::orphans;
@@ -50,6 +50,8 @@ const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_
 /// How long to wait for a journal that is locked. The tasks of a run that has just ended may need that long to release
 /// it.
 const JOURNAL_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a stop waits for clients to leave. Docker kills after ten seconds.
+const LEAVE_MAX: Duration = Duration::from_secs(8);
 
 /// Runs a node until `shutdown`. Each notification of `reload` reads the certificate, the key and the authority again
 /// from their files; existing links go on. The API's token is read at each use and needs no notification.
@@ -66,7 +68,7 @@ pub fn run(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> 
 
 async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> Result<(), Error> {
     loop {
-        let again = run_once(config.clone(), shutdown.child_token(), Arc::clone(&reload)).await?;
+        let again = run_once(config.clone(), &shutdown, Arc::clone(&reload)).await?;
         if !again || shutdown.is_cancelled() {
             return Ok(());
         }
@@ -74,8 +76,9 @@ async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload:
     }
 }
 
-/// Runs a node until `shutdown`, or until an operator has it join anew. Returns whether it has to join anew.
-async fn run_once(mut config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> Result<bool, Error> {
+/// Runs a node until `stop`, or until an operator has it join again. Returns whether it has to join again.
+async fn run_once(mut config: Config, stop: &CancellationToken, reload: Arc<Notify>) -> Result<bool, Error> {
+    let shutdown = CancellationToken::new();
     // This is checked before anything is made under a name that may be wrong.
     let keys = Arc::new(identity::load(&mut config)?);
     let data_dir = config.node.data_dir.clone();
@@ -118,6 +121,18 @@ async fn run_once(mut config: Config, shutdown: CancellationToken, reload: Arc<N
     tasks.spawn(http::run(Arc::clone(&daemon), api, monitoring));
     tasks.spawn(reload_keys(Arc::clone(&keys), reload, shutdown.clone()));
     let (failed, mut failure) = tokio::sync::mpsc::channel::<Error>(4);
+    if let Some(endpoint) = &daemon.endpoint {
+        report_failure(
+            &tasks,
+            &failed,
+            tokio::spawn(Arc::clone(endpoint).run(shutdown.clone())),
+        );
+    }
+    tasks.spawn(
+        shutdown
+            .clone()
+            .run_until_cancelled_owned(leave(Arc::clone(&daemon), stop.clone())),
+    );
     let ended = tokio::select! {
         ended = live(&daemon, &keys, &tasks, &failed) => ended,
         Some(error) = failure.recv() => Err(error),
@@ -127,6 +142,19 @@ async fn run_once(mut config: Config, shutdown: CancellationToken, reload: Arc<N
     tasks.wait().await;
     tracing::info!("stopped");
     ended.map(|()| matches!(shared.state().join, Join::Replacing { .. }))
+}
+
+/// When the daemon is told to stop, its clients go first: a handover needs the links.
+async fn leave(daemon: Arc<Daemon>, stop: CancellationToken) {
+    stop.cancelled().await;
+    let clients = OptionFuture::from(daemon.endpoint.as_ref().map(|endpoint| endpoint.empty()));
+    if tokio::time::timeout(LEAVE_MAX, join(daemon.writer.empty(), clients))
+        .await
+        .is_err()
+    {
+        tracing::warn!("the daemon stops before it has handed over");
+    }
+    daemon.shared.shutdown.cancel();
 }
 
 /// Opens the journal. Tasks of the previous run that are still ending may hold its lock for a moment.
@@ -148,7 +176,7 @@ async fn open_journal(dir: &Path, options: Options) -> Result<Journal, Error> {
     }
 }
 
-async fn reload_keys(keys: Arc<Keys>, reload: Arc<Notify>, shutdown: CancellationToken) {
+pub(crate) async fn reload_keys(keys: Arc<Keys>, reload: Arc<Notify>, shutdown: CancellationToken) {
     loop {
         tokio::select! {
             () = shutdown.cancelled() => return,
@@ -182,7 +210,10 @@ async fn live(
     };
     membership.open().await?;
     links(daemon, keys, tasks, major).await?;
+    let of_daemon = Arc::clone(daemon);
+    let unusable = Box::new(move || crate::status::unusable(&of_daemon));
     for task in [
+        tokio::spawn(Arc::clone(&daemon.writer).run(unusable)),
         tokio::spawn(sync::run(Arc::clone(shared))),
         tokio::spawn(prune::run(Arc::clone(shared))),
         tokio::spawn(journal_recovery::run(Arc::clone(shared))),
@@ -291,12 +322,14 @@ async fn links(daemon: &Daemon, keys: &Arc<Keys>, tasks: &TaskTracker, pg_major:
     let options = synapse_engine_transport::Options::default();
     let endpoint = Endpoint::new(hello, Arc::clone(keys), options, shared.shutdown.clone())?;
     let acceptor = Acceptor::bind(shared.config.cluster.listen, endpoint.clone()).await?;
-    tasks.spawn(ship::run(Arc::clone(shared), Arc::clone(post), acceptor));
+    let writer = Arc::clone(&daemon.writer);
+    let tunnels = Box::new(move |tunnel| Arc::clone(&writer).serve(tunnel));
+    tasks.spawn(ship::run(Arc::clone(shared), Arc::clone(post), acceptor, tunnels));
     tasks.spawn(dial::run(Arc::clone(shared), Arc::clone(post), endpoint));
     Ok(())
 }
 
-async fn bind(key: &str, address: SocketAddr) -> Result<TcpListener, Error> {
+pub(crate) async fn bind(key: &str, address: SocketAddr) -> Result<TcpListener, Error> {
     TcpListener::bind(address)
         .await
         .map_err(|error| Error::Refused(format!("[api] {key} {address}: {error}; hint: choose a free port")))

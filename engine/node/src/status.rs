@@ -27,7 +27,7 @@ use crate::archive::{self, Archived};
 use crate::daemon::Daemon;
 pub(crate) use certificates::Certificates;
 pub(crate) use peers::{PeerState, PeerStatus};
-pub(crate) use problems::not_ready;
+pub(crate) use problems::{not_ready, unusable};
 pub(crate) use reports::{Reports, report};
 pub(crate) use slot::SlotWatch;
 
@@ -53,6 +53,8 @@ pub(crate) struct Status {
     pub(crate) rows: Rows,
     /// Whether schema changes travel; null until the nodes have agreed on it.
     pub(crate) schema_changes: Option<synapse_engine_local::schema::Mode>,
+    /// Who gets the writes of endpoints; null in a cluster without any.
+    pub(crate) writer: Option<synapse_engine_writer::WriterStatus>,
     /// Rows of `synapse.displaced`.
     pub(crate) displaced: u64,
     /// Where the server's WAL is archived, and how far; null when the daemon archives nothing.
@@ -213,6 +215,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
             rechecked: counters.rows_rechecked.get(),
         },
         schema_changes: *shared.schema.mode.borrow(),
+        writer: daemon.writer.status(),
         displaced: displaced as u64,
         archive: archive::archived(daemon),
         certificates: Certificates::of(expiry, now),
@@ -242,6 +245,7 @@ fn warnings(
     warnings.extend(slot.advice().into_iter().map(str::to_owned));
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
+    warnings.extend(daemon.writer.warning());
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();

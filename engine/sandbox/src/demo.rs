@@ -2,8 +2,9 @@
 //! nodes.
 //!
 //! All nodes run the same TPC-B-like load on the same few branches and tellers, so that writes of different nodes
-//! collide all the time. Afterwards every node must hold the same rows.
+//! collide all the time. Then the load goes through one endpoint, and the writer is killed. Afterwards every node must hold the same rows.
 
+mod failover;
 mod load;
 mod report;
 mod status;
@@ -21,6 +22,7 @@ use crate::sandbox::Sandbox;
 use crate::servers::PgBin;
 use crate::{files, up};
 
+pub use failover::Failover;
 pub use report::{NodeReport, Report};
 
 /// The demo's directory if the servers' user cannot enter the current directory.
@@ -70,6 +72,8 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
         pg_bin: options.pg_bin.clone(),
         synapsed: options.synapsed.clone(),
         demo: true,
+        // A commit in doubt waits until the killed node is back.
+        endpoint: Some("wait-timeout = '3m'".to_owned()),
         ..up::Options::new(options.dir.clone())
     };
     // The sandbox is unlocked at once, so that a user who watches can stop and kill nodes while the load runs.
@@ -86,10 +90,15 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
     let loads = pgbench.run(&record, seconds, narrate).await?;
     narrate("waiting for convergence");
     verdict::wait(&options.synapsectl, &record, narrate).await?;
+    // A node that is killed forgets its counts.
+    let statuses = status::of_all(&record).await?;
+    let failover = failover::run(options, &record, &pgbench, narrate).await?;
     narrate("comparing the nodes' contents");
     let equal = verdict::verify(&options.synapsectl, &record).await?;
-    let statuses = status::of_all(&record).await?;
-    Ok(report::make(&record, &options.dir, seconds, &loads, &statuses, equal))
+    Ok(Report {
+        failover,
+        ..report::make(&record, &options.dir, seconds, &loads, &statuses, equal)
+    })
 }
 
 /// Stops a demo's sandbox and removes it. It is no error if there is none.

@@ -164,6 +164,7 @@ pub(crate) struct Configuration<'a> {
     pub(crate) cluster: ClusterSection<'a>,
     pub(crate) api: ApiSection<'a>,
     pub(crate) schema: Option<SchemaSection<'a>>,
+    pub(crate) endpoint: Option<toml::Table>,
     pub(crate) tls: TlsSection<'a>,
 }
 

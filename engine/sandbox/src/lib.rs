@@ -19,6 +19,7 @@
 mod certificates;
 mod control;
 pub mod demo;
+mod endpoint;
 mod engine;
 mod error;
 mod files;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::certificates;
+use crate::endpoint;
 use crate::engine::{
     ApiSection, ClusterSection, Configuration, Engine, NodeSection, PostgresSection, SchemaSection, TlsSection,
     socket_dsn,
@@ -29,7 +30,8 @@ impl Node<'_> {
         owner.make_dir(&self.dir().join("data"), 0o700)?;
         certificates::make_certificate(&self.sandbox.ca_dir(), &self.tls_dir(), &self.record.name, owner)?;
         self.configure()?;
-        self.with_postgres(async |postgres| postgres.prepare(initialized).await)
+        let more = self.sandbox.record.endpoint.as_ref().map_or("", |_| endpoint::SETTINGS);
+        self.with_postgres(async |postgres| postgres.prepare(initialized, more).await)
             .await
     }
 
@@ -71,6 +73,13 @@ impl Node<'_> {
                 .schema_changes
                 .as_deref()
                 .map(|changes| SchemaSection { changes }),
+            endpoint: self
+                .sandbox
+                .record
+                .endpoint
+                .as_ref()
+                .map(|more| endpoint::section(self.record, more))
+                .transpose()?,
             tls: TlsSection {
                 ca: &tls.ca,
                 certificate: &tls.certificate,

@@ -46,7 +46,7 @@ pub(crate) struct Postgres<'a> {
 
 impl Postgres<'_> {
     /// Runs initdb if that has not been done, and writes the sandbox's settings.
-    pub(crate) async fn prepare(&self, initialized: Option<&Path>) -> Result<()> {
+    pub(crate) async fn prepare(&self, initialized: Option<&Path>, more: &str) -> Result<()> {
         // The settings file is written last. If it is missing, an earlier initdb did not finish.
         if !self.data_dir.join(SETTINGS_FILE).is_file() {
             if self.data_dir.exists() {
@@ -62,7 +62,7 @@ impl Postgres<'_> {
                 .map_err(Error::io("write", &path))?;
         }
         let path = self.data_dir.join(SETTINGS_FILE);
-        files::replace(&path, settings(self.port, self.socket_dir).as_bytes(), 0o600)?;
+        files::replace(&path, (settings(self.port, self.socket_dir) + more).as_bytes(), 0o600)?;
         self.owner.give(&path)
     }
 

@@ -29,6 +29,9 @@ pub struct Record {
     /// `[schema] changes` of all nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schema_changes: Option<String>,
+    /// Further keys of `[endpoint]`, if the nodes have one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub endpoint: Option<String>,
     /// In the order of their ports.
     pub nodes: Vec<NodeRecord>,
 }

@@ -43,6 +43,8 @@ pub struct Options {
     pub synapsed: Option<PathBuf>,
     /// `[schema] changes` of all nodes; `None` leaves it out.
     pub schema_changes: Option<String>,
+    /// Gives each node an endpoint with quorum commit, and with these further keys: `a = 1, b = 2`.
+    pub endpoint: Option<String>,
     /// Whether the demo makes the sandbox.
     pub demo: bool,
     /// A directory that keeps data directories as initdb makes them, one for each version. Each is made once and copied
@@ -63,6 +65,7 @@ impl Options {
             database: "app".to_owned(),
             synapsed: None,
             schema_changes: None,
+            endpoint: None,
             demo: false,
             initialized: None,
         }
@@ -102,6 +105,9 @@ impl Sandbox {
         for node in &record.nodes {
             owner.check_can_enter(&node.pg_bin.join("postgres"))?;
             NodePorts::above(node.postgres_port).check_free(&node.name)?;
+            if let Some(more) = &record.endpoint {
+                crate::endpoint::check(node, more)?;
+            }
         }
         fs::create_dir_all(&dir).map_err(Error::io("create", &dir))?;
         owner.check_can_enter(&dir)?;
@@ -196,6 +202,7 @@ fn fresh(dir: &Path, options: &Options) -> Result<Record> {
         database: options.database.clone(),
         synapsed: synapsed(options)?,
         demo: options.demo,
+        endpoint: options.endpoint.clone(),
         schema_changes: options.schema_changes.clone(),
         nodes: names.iter().enumerate().map(node).collect::<Result<_>>()?,
     })

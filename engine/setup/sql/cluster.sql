@@ -10,13 +10,22 @@ CREATE TABLE IF NOT EXISTS synapse.members (
     leads       boolean NOT NULL
 );
 
+-- On a node with [endpoint] the daemon reports to the server what a quorum has. What all nodes have applied stands in the name of
+-- one of its sessions, which costs no WAL. Null on other nodes.
+CREATE OR REPLACE FUNCTION synapse.applied_by_all(p_walsender integer) RETURNS pg_lsn
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT max(substring(a.application_name FROM '^synapsed quorum ([0-9A-F]{1,8}/[0-9A-F]{1,8})$')::pg_lsn)
+      FROM pg_stat_get_activity(p_walsender) w JOIN pg_stat_get_activity(NULL) a USING (usesysid, datid)
+$$;
+
 -- How far this node's own stream is read, durable in the journal, and applied by all other nodes. No row while the daemon
 -- does not read it.
 CREATE OR REPLACE FUNCTION synapse.own_stream(OUT captured pg_lsn, OUT durable pg_lsn, OUT applied pg_lsn, OUT applied_lag interval)
 RETURNS SETOF record
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT w.write_lsn, w.flush_lsn, w.replay_lsn, w.replay_lag
+    SELECT w.write_lsn, w.flush_lsn, coalesce(synapse.applied_by_all(w.pid), w.replay_lsn), w.replay_lag
       FROM pg_replication_slots s JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid
      WHERE s.database = current_database()
        -- A daemon that hangs keeps its connection for a while. It reports every five seconds.
@@ -70,7 +79,7 @@ BEGIN
                 USING HINT = '`synapsectl wait` says which node is behind, and why.';
             RETURN false;
         END IF;
-        PERFORM pg_sleep(0.01);
+        PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
     END LOOP;
 END $$;
 COMMENT ON FUNCTION synapse.wait_for_peers(interval) IS

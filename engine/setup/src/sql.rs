@@ -26,6 +26,8 @@ pub(crate) const FENCE: &str = include_str!("../sql/fence.sql");
 pub(crate) const POLICY: &str = include_str!("../sql/policy.sql");
 /// What is seen of the cluster in SQL.
 pub(crate) const CLUSTER: &str = include_str!("../sql/cluster.sql");
+/// What endpoints and their clients need.
+const ENDPOINT: &str = include_str!("../sql/endpoint.sql");
 /// The publication.
 pub(crate) const PUBLICATION: &str = include_str!("../sql/publication.sql");
 /// Reads all tables and what is known about them, one JSON text in each row. `{version}` stands for [`VERSION`].
@@ -55,10 +57,10 @@ const DDL: [&str; 13] = [
 ];
 /// Their event triggers, and what everybody may call.
 const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
-/// What the daemon calls of them.
+/// What the daemon calls of them, and for passwords.
 pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
     synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
-    synapse.lower_fences, synapse.gate, synapse.let_daemon_pass";
+    synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.follow_password";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {
@@ -84,6 +86,7 @@ pub(crate) fn objects() -> String {
         TABLES,
         POLICY,
         CLUSTER,
+        ENDPOINT,
         DDL_TRIGGERS,
     ]
     .join("\n")

@@ -36,6 +36,8 @@ mod steward;
 mod violation;
 mod workload;
 mod world;
+#[cfg(test)]
+mod writer;
 
 pub use options::{Options, Report, WrongFlag};
 pub use postgres::Table;

@@ -38,7 +38,7 @@ pub use hello::{Hello, PROTOCOLS, Protocols, Refusal};
 pub use link::{
     ANSWER_WINDOW, Accepted, Acceptor, Applicant, BLOCK_MAX, Endpoint, FromReceiver, FromSender, HANDSHAKES_MAX,
     Incoming, IncomingLink, MESSAGE_MAX, Options, OutgoingLink, REQUESTS_MAX, Receiver, Responder, ResponseStream,
-    Sender, WINDOW, apply,
+    Sender, Tunnel, WINDOW, apply,
 };
 pub use synapse_wal_types::ErrorClass;
 pub use tls::{Credentials, Expiry, Keys, TlsFiles, TlsMaterial, Trust};

@@ -3,6 +3,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream, tcp, unix};
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -34,6 +35,26 @@ pub(crate) enum Link {
         /// `tls-server-end-point` of the server's certificate, when it has one.
         end_point: Option<Vec<u8>>,
     },
+}
+
+/// Bytes in both directions.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+/// Connects to the first endpoint of `dsn` that answers, for a caller that signs in by itself.
+///
+/// # Errors
+/// Why each endpoint has failed.
+pub async fn connect_raw(dsn: &Dsn) -> Result<Box<dyn Duplex>, Error> {
+    let mut tried = Vec::new();
+    for endpoint in dsn.endpoints() {
+        match connect(dsn, &endpoint, dsn.ssl_mode().ways()[0]).await {
+            Ok(socket) => return Ok(Box::new(tokio::io::join(socket.reader, socket.writer))),
+            Err(error) => tried.push(error),
+        }
+    }
+    Err(Error::Tried { tried })
 }
 
 /// Connects to one endpoint, with or without TLS as `way` says. Unix sockets never use TLS.

@@ -26,6 +26,7 @@ impl Cluster {
                 servers,
                 synapsed,
                 schema_changes: Some("manual"),
+                endpoint: None,
             }
         })
         .await

@@ -44,6 +44,15 @@ impl Pace {
         }
     }
 
+    /// Nothing gathers while commits may be waiting for a quorum.
+    pub(super) fn hurried_if(self, awaited: bool) -> Pace {
+        if awaited && self == Pace::Gather {
+            Pace::Wait
+        } else {
+            self
+        }
+    }
+
     /// Pauses so that more can arrive. The whole thread sleeps: a runtime that waits for the socket would be woken by
     /// each row.
     #[expect(

@@ -104,3 +104,38 @@ fn a_password_never_shows() {
     let config = Config::parse(&text).unwrap();
     assert!(!format!("{config:?}").contains("geheim"));
 }
+
+#[test]
+fn the_example_shows_the_defaults_of_an_endpoint_and_unsafe_ones_are_refused() {
+    let parse = |keys: &str| {
+        Config::parse(&format!("{EXAMPLE}[endpoint]\n{keys}")).map(|config| format!("{:?}", config.endpoint))
+    };
+    let section = EXAMPLE
+        .split("# [endpoint]")
+        .nth(1)
+        .unwrap()
+        .split("\n\n")
+        .next()
+        .unwrap();
+    let keys: Vec<&str> = section
+        .lines()
+        .filter(|line| line.contains(" = "))
+        .map(|line| &line[2..])
+        .collect();
+    let examples = keys
+        .iter()
+        .copied()
+        .filter(|line| ["listen", "quorum-", "/etc"].iter().any(|part| line.contains(part)));
+    assert_eq!(
+        parse(&keys.join("\n")).unwrap(),
+        parse(&examples.collect::<Vec<_>>().join("\n")).unwrap()
+    );
+    for wrong in [
+        "auth = 'trust'\nlisten = '0.0.0.0:1'",
+        "require-tls = true",
+        "failover-after = '1ms'",
+        "pool-size = 0",
+    ] {
+        assert!(parse(wrong).is_err(), "{wrong}");
+    }
+}

@@ -3,12 +3,14 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::Answer;
 use synapse_engine_local::shared::Shared;
 
+use crate::daemon::Daemon;
+
 /// Refuses the application's writes to this node, or takes them again.
-pub(super) async fn writes(shared: &Shared, allowed: bool) -> Result<Answer, Error> {
+pub(super) async fn writes(daemon: &Daemon, allowed: bool) -> Result<Answer, Error> {
     if allowed {
-        synapse_engine_join::allow_writes(shared).await?;
+        daemon.allow_writes().await?;
     } else {
-        synapse_engine_join::refuse_writes(shared).await?;
+        daemon.refuse_writes().await?;
     }
     Ok(Answer::Done)
 }

@@ -16,11 +16,16 @@ use super::queries::built;
 use crate::archive::Archived;
 use crate::status::{Orphans, PeerState, PeerStatus, Status};
 
-const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(crate) const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let status = built(Arc::clone(&api)).await;
     let page = render(&status, &api.daemon.shared.counters, &api.daemon.applying.conflicts);
+    let page = api
+        .daemon
+        .endpoint
+        .iter()
+        .fold(page, |page, endpoint| page + &endpoint.metrics());
     ([(CONTENT_TYPE, FORMAT)], page).into_response()
 }
 
@@ -42,6 +47,7 @@ fn render(status: &Status, counters: &Counters, conflicts: &Conflicts) -> String
     }
     page.members(&status.membership);
     page.health(status);
+    page.writer(status);
     let name = telemetry::CERTIFICATE_SECONDS;
     page.family(
         name,
@@ -159,6 +165,39 @@ impl Page {
             format!("{{{}}}", labels.join(","))
         };
         self.line(format_args!("{name}{labels} {value}"));
+    }
+
+    fn writer(&mut self, status: &Status) {
+        let Some(writer) = &status.writer else { return };
+        for (name, kind, help, value) in [
+            (
+                telemetry::WRITER,
+                "gauge",
+                "Whether this node holds the writer lease",
+                u64::from(writer.node == Some(status.node)),
+            ),
+            (
+                telemetry::WRITER_EPOCH,
+                "gauge",
+                "Grows with each change of the writer",
+                writer.epoch,
+            ),
+            (
+                telemetry::QUORUM_DEGRADED,
+                "gauge",
+                "Whether commits go on without a quorum",
+                writer.degraded.into(),
+            ),
+            (
+                telemetry::QUORUM_DEADLOCKS,
+                "counter",
+                "How often remote_apply was weakened to end a deadlock",
+                writer.deadlocks,
+            ),
+        ] {
+            self.family(name, kind, help);
+            self.sample(name, &[], value);
+        }
     }
 
     fn archive(&mut self, archive: &Archived) {

@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
 use axum::routing::get;
 use axum::{Json, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use synapse_shard_endpoint::Endpoint;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
@@ -26,7 +29,7 @@ const CONNECTION_MAX: Duration = Duration::from_secs(30);
 const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 /// Answers until it is dropped.
-pub(super) async fn serve(api: Arc<Api>, mut listener: TcpListener) {
+pub(super) async fn serve(api: Arc<Api>, listener: TcpListener) {
     let router = Router::new()
         .route("/", get(page::page))
         .route("/healthz", get(queries::healthz))
@@ -37,6 +40,24 @@ pub(super) async fn serve(api: Arc<Api>, mut listener: TcpListener) {
             Failure::unknown("this address serves monitoring only").hint("ask [api] listen, on the node itself")
         })
         .with_state(api);
+    serve_routes(router, listener).await;
+}
+
+/// The same address of an endpoint that has no node.
+pub(crate) async fn serve_endpoint(endpoint: Arc<Endpoint>, listener: TcpListener) {
+    let ready = async |State(endpoint): State<Arc<Endpoint>>| match endpoint.not_ready() {
+        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n"),
+        None => (StatusCode::OK, "ok\n".to_owned()),
+    };
+    let metrics = async |State(endpoint): State<Arc<Endpoint>>| ([(CONTENT_TYPE, metrics::FORMAT)], endpoint.metrics());
+    let router = Router::new()
+        .route("/healthz", get("ok\n"))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(metrics));
+    serve_routes(router.with_state(endpoint), listener).await;
+}
+
+async fn serve_routes(router: Router, mut listener: TcpListener) {
     let mut http = http1::Builder::new();
     http.keep_alive(false)
         .timer(TokioTimer::new())

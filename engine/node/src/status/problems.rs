@@ -51,6 +51,7 @@ pub(super) fn problems(
     problems.extend(peers.iter().filter_map(of_clock));
     problems.extend(of_archive(daemon));
     problems.extend(daemon.schema.problems());
+    problems.extend(daemon.writer.problems());
     problems
 }
 
@@ -219,11 +220,15 @@ pub(crate) fn not_ready(daemon: &Daemon) -> Vec<String> {
     reasons.extend(daemon.sequences.not_ready());
     reasons.extend(damage::unrepaired(shared));
     reasons.extend(daemon.schema.not_ready().filter(|_| reasons.is_empty()));
+    if reasons.is_empty() && !*daemon.membership.drained().borrow() {
+        let why = daemon.endpoint.as_ref().and_then(|endpoint| endpoint.not_ready());
+        reasons.extend(why.map(|why| format!("the endpoint has no node for its clients: {why}")));
+    }
     reasons
 }
 
 /// Why applications should not use this node, whatever its peers do.
-pub(super) fn unusable(daemon: &Daemon) -> Option<String> {
+pub(crate) fn unusable(daemon: &Daemon) -> Option<String> {
     let shared = &daemon.shared;
     let drained = *daemon.membership.drained().borrow();
     let trouble = shared.server.trouble.lock().expect(UNPOISONED).clone();

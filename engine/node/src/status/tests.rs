@@ -69,6 +69,7 @@ fn sample() -> Status {
             rechecked: 4,
         },
         displaced: 5,
+        writer: None,
         schema_changes: None,
         archive: None,
         certificates: Certificates {

@@ -109,7 +109,7 @@ impl Pgbench {
             .nodes
             .iter()
             .zip(senders)
-            .map(|(node, tps)| self.run_on(record, node, seconds, tps));
+            .map(|(node, tps)| self.run_on(record, node.postgres_port, seconds, tps));
         let all = try_join_all(runs);
         tokio::pin!(all);
         let mut every_second = interval(Duration::from_secs(1));
@@ -128,7 +128,13 @@ impl Pgbench {
         }
     }
 
-    async fn run_on(&self, record: &Record, node: &NodeRecord, seconds: u64, tps: watch::Sender<f64>) -> Result<Load> {
+    pub(super) async fn run_on(
+        &self,
+        record: &Record,
+        port: u16,
+        seconds: u64,
+        tps: watch::Sender<f64>,
+    ) -> Result<Load> {
         let mut command = Command::new(&self.program);
         command.args([
             "-h",
@@ -143,7 +149,7 @@ impl Pgbench {
             "-c",
             CLIENTS,
         ]);
-        command.args(["-p", &node.postgres_port.to_string(), "-T", &seconds.to_string()]);
+        command.args(["-p", &port.to_string(), "-T", &seconds.to_string()]);
         if self.retries {
             command.arg("--max-tries=100");
         }
@@ -166,7 +172,7 @@ impl Pgbench {
         match parse_summary(&summary) {
             Some(load) if status.success() => Ok(load),
             Some(_) | None => Err(Error::Program {
-                program: format!("{} on {}", self.program.display(), node.name),
+                program: format!("{} on port {port}", self.program.display()),
                 status: status.to_string(),
                 output: format!("{said}{summary}"),
             }),

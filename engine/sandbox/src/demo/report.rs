@@ -26,6 +26,8 @@ pub struct Report {
     pub tables: usize,
     /// The tables that differ, each with its number of differences.
     pub differing: BTreeMap<String, u64>,
+    /// What the loss of the writer did; null with fewer than three nodes.
+    pub failover: Option<super::Failover>,
     /// The sandbox's directory.
     pub dir: String,
 }
@@ -84,6 +86,7 @@ pub(super) fn make(
             .filter(|table| !table.equal)
             .map(|table| (table.table, table.differences_total))
             .collect(),
+        failover: None,
         dir: dir.display().to_string(),
     }
 }
@@ -111,6 +114,9 @@ impl fmt::Display for Report {
         for (kind, count) in &self.conflicts {
             writeln!(f, "conflicts, {kind}: {count}")?;
         }
+        if let Some(failover) = &self.failover {
+            writeln!(f, "{failover}")?;
+        }
         if self.equal {
             writeln!(f, "equal: yes ({} tables on {} nodes)", self.tables, self.nodes.len())?;
         } else {
@@ -122,6 +128,9 @@ impl fmt::Display for Report {
         writeln!(f, "\nThe cluster is up. Connect to any node, write anywhere:")?;
         for node in &self.nodes {
             writeln!(f, "  psql '{}'", node.dsn)?;
+        }
+        if let Some(failover) = &self.failover {
+            writeln!(f, "Or use one address for all:\n  psql '{}'", failover.dsn)?;
         }
         writeln!(f, "It lies in {}; make demo-down removes it.", self.dir)
     }

@@ -20,6 +20,7 @@ fn the_configuration_has_the_documented_keys() {
             token_file: Path::new("/d/token"),
         },
         schema: None,
+        endpoint: None,
         tls: TlsSection {
             ca: Path::new("/d/ca.crt"),
             certificate: Path::new("/d/c"),

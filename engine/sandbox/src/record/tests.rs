@@ -28,6 +28,7 @@ pub(crate) fn sample() -> Record {
         synapsed: PathBuf::from("/usr/bin/synapsed"),
         demo: false,
         schema_changes: None,
+        endpoint: None,
         nodes: vec![node],
     }
 }

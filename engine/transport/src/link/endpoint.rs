@@ -13,11 +13,12 @@ use super::incoming::IncomingLink;
 use super::options::{HANDSHAKES_MAX, Options};
 use super::outgoing::OutgoingLink;
 use super::shared::Shared;
+use super::tunnel::Tunnel;
 use super::wire::Wire;
 use super::{credentials, handshake};
 use crate::cert::PeerName;
 use crate::hello::Hello;
-use crate::tls::{APPLYING, Credentials, Keys};
+use crate::tls::{APPLYING, Credentials, Keys, TUNNEL};
 use crate::{Error, Result};
 
 /// What both dialing and accepting need: this node's identity, its keys, and the shutdown signal.
@@ -98,7 +99,15 @@ impl Endpoint {
             let start = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp);
             let start = start.await.map_err(within_tls)?;
             let hello = start.client_hello();
-            let applies = hello.alpn().is_some_and(|mut spoken| spoken.any(|one| one == APPLYING));
+            let speaks = |protocol| hello.alpn().is_some_and(|mut spoken| spoken.any(|one| one == protocol));
+            let applies = speaks(APPLYING);
+            if speaks(TUNNEL) {
+                let tls = start
+                    .into_stream(Arc::clone(&keys.tunnel_server))
+                    .await
+                    .map_err(within_tls)?;
+                return Ok(Accepted::Tunnel(Box::new(Tunnel::new(tls.into(), &self.keys))));
+            }
             let config = if applies { &keys.for_applicants } else { &keys.server };
             let tls = start.into_stream(Arc::clone(config)).await.map_err(within_tls)?;
             let wire = Wire::new(TlsStream::from(tls));
@@ -125,6 +134,8 @@ pub enum Accepted {
     Link(Box<IncomingLink>),
     /// A node without a certificate asks for one.
     Applicant(Box<Applicant>),
+    /// An endpoint has connected.
+    Tunnel(Box<Tunnel>),
     /// The connection was refused, or did not come from a peer. The acceptor goes on. The caller should log this.
     Refused {
         /// The address that it came from.
@@ -197,7 +208,7 @@ impl Acceptor {
     }
 }
 
-fn no_delay(tcp: &TcpStream) -> Result<()> {
+pub(super) fn no_delay(tcp: &TcpStream) -> Result<()> {
     tcp.set_nodelay(true).map_err(|source| Error::Io {
         action: "set TCP_NODELAY",
         source,

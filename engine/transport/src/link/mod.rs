@@ -17,6 +17,7 @@ mod outgoing;
 mod reading;
 mod serving;
 mod shared;
+mod tunnel;
 mod wire;
 mod writing;
 
@@ -27,6 +28,7 @@ pub use incoming::{FromReceiver, IncomingLink, Sender};
 pub use options::{ANSWER_WINDOW, BLOCK_MAX, HANDSHAKES_MAX, MESSAGE_MAX, Options, REQUESTS_MAX, WINDOW};
 pub use outgoing::{FromSender, Incoming, OutgoingLink, Receiver};
 pub use serving::Responder;
+pub use tunnel::Tunnel;
 
 #[cfg(test)]
 mod tests;

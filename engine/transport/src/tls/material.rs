@@ -20,6 +20,8 @@ use crate::{Error, Result};
 const ALPN: &[u8] = b"synapse-link";
 /// The protocol in which a node without a certificate asks for one.
 pub(crate) const APPLYING: &[u8] = b"synapse-apply";
+/// The protocol of a [`Tunnel`](crate::Tunnel).
+pub(crate) const TUNNEL: &[u8] = b"synapse-tunnel-1";
 
 /// A node's keys, read and checked.
 #[derive(Clone, Debug)]
@@ -28,6 +30,8 @@ pub struct TlsMaterial {
     pub(crate) client: Arc<ClientConfig>,
     /// For nodes that have no certificate yet.
     pub(crate) for_applicants: Arc<ServerConfig>,
+    pub(crate) tunnel_server: Arc<ServerConfig>,
+    pub(crate) tunnel_client: Arc<ClientConfig>,
     roots: Vec<CertificateDer<'static>>,
     trust: Arc<Trust>,
     name: PeerName,
@@ -119,6 +123,8 @@ impl TlsMaterial {
             .with_client_auth_cert(chain, private)
             .map_err(wrong_key)?;
         Ok(TlsMaterial {
+            tunnel_server: speaking(server.clone(), TUNNEL),
+            tunnel_client: dialling(client.clone(), TUNNEL),
             server: speaking(server, ALPN),
             client: dialling(client, ALPN),
             for_applicants: speaking(for_applicants, APPLYING),

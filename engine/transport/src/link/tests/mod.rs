@@ -157,6 +157,7 @@ async fn accepted(acceptor: &mut Acceptor) -> Result<IncomingLink, Error> {
     match acceptor.accept().await.unwrap().unwrap() {
         Accepted::Link(link) => Ok(*link),
         Accepted::Refused { error, .. } => Err(error),
+        Accepted::Tunnel(tunnel) => panic!("{tunnel:?}"),
         Accepted::Applicant(applicant) => panic!("{applicant:?}"),
     }
 }

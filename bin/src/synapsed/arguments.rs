@@ -1,0 +1,48 @@
+//! The command line.
+
+use std::path::PathBuf;
+
+use clap::{Parser, Subcommand};
+use synapse_bin_console::logging;
+use synapse_engine_node::JoinToken;
+
+use crate::check;
+use crate::first::First;
+
+/// Runs beside one PostgreSQL node: captures its changes, ships them to peers, applies theirs.
+///
+/// Stops cleanly on SIGTERM and SIGINT; reads its certificate again on SIGHUP. Exit codes: 0 stopped or all met, 1
+/// requirements are not met or the daemon failed, 2 configuration, 3 cannot reach the server.
+#[derive(Debug, Parser)]
+#[command(name = "synapsed", version, args_conflicts_with_subcommands = false)]
+pub(crate) struct Arguments {
+    /// The configuration file; `docs/synapse.example.toml` shows every key
+    #[arg(long, global = true)]
+    pub(crate) config: Option<PathBuf>,
+    /// List every requirement that the server does not meet, with the statement to run, and end
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Print what an administrator runs once, as superuser and in the node's database, where the daemon's role is none
+    #[arg(long, conflicts_with = "check")]
+    pub(crate) admin_script: bool,
+    /// How to log to stderr
+    #[arg(long, value_enum, default_value_t = logging::Format::Text, global = true)]
+    pub(crate) log_format: logging::Format,
+    /// With --check: how to print the findings
+    #[arg(long, value_enum, default_value_t = check::Output::Text)]
+    pub(crate) output: check::Output,
+    #[command(subcommand)]
+    pub(crate) command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    #[command(flatten)]
+    First(First),
+    /// Run only an endpoint, without a server: beside an application
+    Endpoint {
+        /// At the first start without a certificate: the token that `synapsectl node add` has printed
+        #[arg(long, env = "SYNAPSE_JOIN_TOKEN", hide_env_values = true)]
+        token: Option<JoinToken>,
+    },
+}

@@ -1,0 +1,161 @@
+//! Planned changes under load: the writer moves, nodes are drained and restarted.
+
+use std::cell::Cell;
+
+use futures_util::future::join_all;
+
+use crate::cluster::{Cluster, What};
+use crate::raw::Raw;
+use crate::{THREE, has, start};
+
+/// Clients add to one row while `work` runs. None may see an error, and no addition may be lost.
+async fn under_load(cluster: &mut Cluster, ports: &[u16], work: impl AsyncFnOnce(&mut Cluster)) {
+    let (over, count, mut first) = (Cell::new(false), Cell::new(0), Raw::connect(ports[0], &[]).await);
+    first.value("INSERT INTO t VALUES (0, 0)").await;
+    let client = async |port: &u16| {
+        let mut client = Raw::connect(*port, &[]).await;
+        client.run("Pa UPDATE t SET v = v + 1 WHERE id = 0|S").await;
+        while !over.get() {
+            assert_eq!(
+                client.run("Q BEGIN|Ba|E|S|Q SELECT FROM pg_sleep(0.02)|Q COMMIT").await,
+                "BEGIN ZT 2 UPDATE 1 ZT T () SELECT 1 ZT COMMIT ZI",
+                "{}",
+                client.error
+            );
+            count.set(count.get() + 1);
+        }
+    };
+    tokio::join!(join_all(ports.iter().map(client)), async {
+        work(cluster).await;
+        over.set(true);
+    });
+    assert_eq!(
+        first.value("SELECT v FROM t WHERE id = 0").await,
+        count.get().to_string()
+    );
+    cluster.equal(&["t"]).await;
+    for node in cluster.names() {
+        assert_eq!(
+            cluster.number(&node, "SELECT count(*) FROM synapse.conflict_log").await,
+            0
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_writer_moves_without_a_failed_transaction() {
+    let mut cluster = start(&THREE, "wait-timeout = '3m'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let mut session = Raw::connect(cluster.port(a), &[("synapse.pool", "session")]).await;
+    session.run("Q SET work_mem = '9MB'|Pa SHOW work_mem|S").await;
+    let mut listener = cluster.client(a).await;
+    listener.value("LISTEN c").await;
+    // A restart of capture is no reason to move.
+    cluster
+        .sql(
+            writer,
+            "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_replication",
+        )
+        .await;
+    listener.value("INSERT INTO t VALUES (9); DELETE FROM t").await;
+    let ports = [writer, a, b].map(|node| cluster.port(node));
+    let moves = async |cluster: &mut Cluster| {
+        for to in [a, b, writer, b, a, writer] {
+            has(
+                &cluster
+                    .ctl(a, &["writer", "move", "--to", to, "--timeout", "20s"])
+                    .await,
+                &format!("exit 0: {to} is the writer"),
+            );
+        }
+    };
+    under_load(&mut cluster, &ports, moves).await;
+    assert_eq!(session.run("Ba|E|S").await, "2 (9MB) SHOW ZI");
+    assert_eq!(listener.read("Z").await, "E08006 closed");
+    has(&cluster.ctl(b, &["status"]).await, &format!("writer     {writer}"));
+    has(&cluster.ctl(b, &["writer", "move", "--to", "n9"]).await, "exit 2");
+
+    let (mut same, mut differs) = (cluster.client(a).await, cluster.client(writer).await);
+    same.run("Q BEGIN|Q INSERT INTO t VALUES (1) RETURNING id").await;
+    differs
+        .run("Q BEGIN|Q INSERT INTO t VALUES (2) RETURNING random()")
+        .await;
+    has(
+        &cluster.ctl(a, &["writer", "move", "--timeout", "100ms"]).await,
+        "exit 5: error: transactions are still open",
+    );
+    session.value("INSERT INTO t VALUES (3)").await;
+    has(
+        &cluster
+            .ctl(a, &["writer", "move", "--to", b, "--timeout", "100ms", "--force"])
+            .await,
+        "exit 0",
+    );
+    assert_eq!(same.query("COMMIT").await, "COMMIT ZI");
+    assert_eq!(
+        differs.run("Q SELECT|Q INSERT INTO t VALUES (4)|Q COMMIT").await,
+        "E40001 ZE E25P02 ZE ROLLBACK ZI"
+    );
+    assert_eq!(
+        differs.value("SELECT array_agg(id ORDER BY id) FROM t").await,
+        "{0,1,3}"
+    );
+
+    let mut idle = cluster.client(b).await;
+    has(&cluster.ctl(a, &["node", "drain", b]).await, "exit 0");
+    assert_eq!(idle.read("Z").await, "E57P01 closed");
+    has(&Raw::try_connect(cluster.port(b), &[]).await.err().unwrap(), "57P03");
+    has(&cluster.ctl(a, &["writer", "move", "--to", b]).await, "drained");
+    same.value("DELETE FROM t").await;
+    cluster
+        .until_value(b, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'", "0")
+        .await;
+}
+
+#[tokio::test]
+async fn an_upgrade_restarts_every_node_unseen_and_rolls_back_when_a_check_fails() {
+    let mut cluster = start(&THREE, "wait-timeout = '3m'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let (_endpoint, port) = cluster
+        .standalone(&[cluster.node("n1").link.clone()], "failover-after = '1m'")
+        .await;
+    let upgrades = async |cluster: &mut Cluster| {
+        has(
+            &cluster.ctl(a, &["upgrade", "run", "--command", "false"]).await,
+            "exit 5",
+        );
+        // The test owns the processes. The command makes a pipe, and waits at it for the restart.
+        let command = format!("cd {} && mkfifo $NODE && cat $NODE", cluster.dir().display());
+        let upgrade = tokio::spawn(cluster.ctl(
+            a,
+            &["upgrade", "run", "--confirm", "--canary", "1s", "--command", &command],
+        ));
+        for (node, what) in [(a, What::Engine), (b, What::Postgres), (writer, What::Both)] {
+            let pipe = cluster.dir().join(node);
+            cluster
+                .until("the node's turn", async || {
+                    (pipe.exists() || upgrade.is_finished()).then_some(())
+                })
+                .await;
+            cluster.stop(node, what).await;
+            cluster.start_again(node, what).await;
+            tokio::fs::write(pipe, "").await.unwrap();
+        }
+        has(
+            &upgrade.await.unwrap(),
+            &format!("exit 0: upgraded: {a}, {b}, {writer}\n"),
+        );
+        let run = |more: &[&str]| cluster.ctl(a, &[&["upgrade", "run", "--confirm", "--command"], more].concat());
+        let [_, first, second] = &cluster.by_role().await;
+        let fails = format!("[ $NODE != {second} ]");
+        let failed = run(&["true", "--check", &fails, "--rollback", "true"]).await;
+        has(&failed, &format!("exit 1: FAILED: {second}"));
+        has(&failed, &format!("rolled back: {second}, {first}\n"));
+        has(&run(&["false"]).await, &format!("{first} stays drained"));
+        has(
+            &cluster.ctl(a, &["upgrade", "plan"]).await,
+            &format!("IN THE WAY: {first} is drained"),
+        );
+    };
+    under_load(&mut cluster, &[port; 2], upgrades).await;
+}

@@ -1,0 +1,172 @@
+//! Commits that wait for a quorum, and commits in doubt.
+
+use crate::cluster::{Cluster, Server, What};
+use crate::raw::Raw;
+use crate::{THREE, has, start};
+
+impl Cluster {
+    async fn direct(&self, node: &str) -> Raw {
+        Raw::connect(self.node(node).postgres_port, &[]).await
+    }
+
+    async fn until_problem(&self, node: &str, wanted: &str) {
+        self.until(wanted, async || {
+            self.status(node).await["problems"]
+                .to_string()
+                .contains(wanted)
+                .then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_commit_returns_when_a_quorum_has_it_and_no_sooner() {
+    let mut cluster = start(&THREE, "wait-timeout = '3m'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let (mut client, mut direct) = (cluster.client(a).await, cluster.direct(writer).await);
+    let mut admin = Raw::connect(cluster.port(a), &[("user", "postgres")]).await;
+    let vacuums = "Q VACUUM FULL pg_class|P VACUUM FULL pg_class|B|E|P SHOW synchronous_commit|B|E|S";
+    assert_eq!(
+        admin.run(vacuums).await,
+        "VACUUM ZI 1 2 VACUUM 1 2 (remote_write) SHOW ZI"
+    );
+    cluster.hold(writer, a).await;
+    client
+        .value("SET synchronous_commit = remote_apply; INSERT INTO t VALUES (1)")
+        .await;
+    assert_eq!(cluster.number(b, "SELECT count(*) FROM t").await, 1);
+    assert_eq!(direct.value("SELECT synapse.wait_for_peers('300 ms')").await, "f");
+    cluster.hold(writer, b).await;
+    // It publishes nothing.
+    client.value("RESET synchronous_commit; SELECT FROM t FOR UPDATE").await;
+    client.send("Q INSERT INTO t VALUES (2)").await;
+    cluster.until_problem(writer, "has waited for a quorum").await;
+    cluster.until_waiting(writer, "SyncRep").await;
+    // The server now reports a commit that no other node has. The endpoint does not.
+    client.cancel().await;
+    cluster.until_console(a, "SHOW CLIENTS", "waiting").await;
+    direct.send(r#"Q SELECT synapse.execute_with_quorum('INSERT INTO t VALUES ($1, length($2[1]))', '{bigint,text[]}', ARRAY['3', '["a''b"]']::jsonb[])"#).await;
+    cluster.until_waiting(writer, "SyncRep").await;
+    has(&cluster.console(a, "SHOW CLIENTS").await, "waiting");
+    cluster.resume_all().await;
+    assert_eq!(client.read("Z").await, "INSERT 0 1 ZI");
+    assert_eq!(direct.read("Z").await, "T (1) SELECT 1 ZI");
+    assert_eq!(
+        direct
+            .value("SELECT synapse.wait_for_peers('90 s'), sum(v), current_setting('synchronous_commit') FROM t")
+            .await,
+        "t,3,local"
+    );
+    has(
+        &direct
+            .query("SELECT synapse.execute_with_quorum('TABLE pg_authid')")
+            .await,
+        "E42501",
+    );
+
+    // The server dies with a commit that only it has. Its client is told when it is back.
+    cluster.hold_all().await;
+    client.send("Q INSERT INTO t VALUES (4)").await;
+    cluster.until_waiting(writer, "SyncRep").await;
+    cluster.kill(writer, What::Postgres).await;
+    cluster.resume_all().await;
+    cluster.start_again(writer, What::Postgres).await;
+    has(&client.read("Z").await, "INSERT 0 1 ZI");
+    assert_eq!(client.value("SELECT count(*) FROM t").await, "4");
+    cluster.stop(writer, What::Engine).await;
+    has(
+        &cluster
+            .direct(writer)
+            .await
+            .query("SELECT synapse.execute_with_quorum('DELETE FROM t')")
+            .await,
+        "E55000",
+    );
+}
+
+#[tokio::test]
+async fn nodes_do_not_wait_for_each_other_for_ever() {
+    let mut cluster = start(&[Server::Own, Server::Eighteen], "pool-size = 1").await;
+    cluster.client("n1").await.value("INSERT INTO t VALUES (1, 0)").await;
+    cluster.settle().await;
+    cluster.hold_all().await;
+    let mut clients = [cluster.direct("n1").await, cluster.direct("n2").await];
+    for (node, client) in ["n1", "n2"].into_iter().zip(&mut clients) {
+        client
+            .send("Q SET synchronous_commit = remote_apply; UPDATE t SET v = pg_backend_pid()")
+            .await;
+        cluster.until_waiting(node, "SyncRep").await;
+    }
+    cluster.resume_all().await;
+    for client in &mut clients {
+        assert_eq!(client.read("Z").await, "SET UPDATE 1 ZI");
+    }
+    let deadlocks = async |node| cluster.metric(node, "synapse_quorum_deadlocks_total", "").await;
+    assert!(deadlocks("n1").await + deadlocks("n2").await > 0.0);
+
+    // A daemon that starts does not take its own journal for a quorum.
+    cluster.hold("n1", "n2").await;
+    clients[0]
+        .send("Q SET synchronous_commit = remote_write; DELETE FROM t")
+        .await;
+    cluster.until_problem("n1", "has waited for a quorum").await;
+    cluster.kill("n1", What::Engine).await;
+    cluster.start_again("n1", What::Engine).await;
+    cluster.until_problem("n1", "has waited for a quorum").await;
+    cluster.until_waiting("n1", "SyncRep").await;
+    cluster
+        .reconfigure("n1", |text| {
+            text.replace("pool-size = 1", "quorum-degrade-after = '500ms'")
+        })
+        .await;
+    assert_eq!(clients[0].read("Z").await, "SET DELETE 1 ZI");
+    cluster.until_problem("n1", "without a quorum").await;
+    cluster.resume("n1", "n2").await;
+    cluster
+        .until("the quorum is back", async || {
+            (cluster.status("n1").await["writer"]["degraded"] == false).then_some(())
+        })
+        .await;
+}
+
+/// After the crash the server gives the transaction's id to another one, and `pg_xact_status` says "committed".
+#[tokio::test]
+async fn an_id_that_was_given_out_twice_proves_no_commit() {
+    let mut cluster = start(&[Server::Own], "wait-timeout = '3m'").await;
+    // An unlogged table leaves no id in the WAL. Its trigger holds up the commit.
+    cluster.sql("n1", "SET ROLE app; CREATE UNLOGGED TABLE u (v int);
+        CREATE FUNCTION halt() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER halt AFTER INSERT ON u INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION halt()").await;
+    let (_endpoint, port) = cluster
+        .standalone(&[cluster.node("n1").link.clone()], "failover-after = '1m'")
+        .await;
+    let (mut client, mut blind, mut direct) = (
+        Raw::connect(port, &[]).await,
+        Raw::connect(port, &[]).await,
+        cluster.direct("n1").await,
+    );
+    direct.value("SELECT pg_advisory_lock(1)").await;
+    blind.send("Q DO 'BEGIN END'; SELECT pg_sleep(600)").await;
+    cluster.until_waiting("n1", "PgSleep").await;
+    client.send("Q INSERT INTO u VALUES (1)").await;
+    cluster.until_waiting("n1", "advisory").await;
+    // Before the lock's holder can go.
+    let pid = cluster
+        .number("n1", "SELECT pid FROM pg_stat_activity WHERE wait_event = 'advisory'")
+        .await;
+    cluster.kill("n1", What::Engine).await;
+    crate::rounds::signal(pid, rustix::process::Signal::KILL);
+    cluster.kill("n1", What::Postgres).await;
+    cluster.start_again("n1", What::Postgres).await;
+    cluster
+        .sql(
+            "n1",
+            "DO 'BEGIN FOR n IN 1..20 LOOP INSERT INTO t VALUES (n); COMMIT; END LOOP; END'",
+        )
+        .await;
+    cluster.start_again("n1", What::Engine).await;
+    assert_eq!(client.read("Z").await, "INSERT 0 1 ZI");
+    assert_eq!(client.value("SELECT count(*) FROM u").await, "1");
+    assert_eq!(blind.read("Z").await, "E08007 ZI");
+}

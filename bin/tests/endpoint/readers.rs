@@ -1,0 +1,89 @@
+//! The reader port, the read/write split, and writes to the nearest node.
+
+use crate::cluster::{Cluster, Server, What};
+use crate::raw::Raw;
+use crate::{THREE, has, start};
+
+const PORT: &str = "SELECT current_setting('port')";
+
+impl Cluster {
+    /// The node on which a query runs that returns its port.
+    async fn runs_on(&self, client: &mut Raw, sql: &str) -> String {
+        let port = client.value(sql).await;
+        self.names()
+            .into_iter()
+            .find(|node| self.node(node).postgres_port.to_string() == port)
+            .unwrap()
+    }
+
+    async fn until_on(&self, client: &mut Raw, node: &str) {
+        self.until(node, async || (self.runs_on(client, PORT).await == node).then_some(()))
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn readers_see_their_writes_and_leave_a_node_that_lags_or_dies() {
+    let mut cluster = start(&THREE, "split = true, max-lag = '3s'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let (client, reader) = (
+        &mut cluster.client(a).await,
+        &mut Raw::connect(cluster.port(b) + 1, &[]).await,
+    );
+    has(&reader.query("DELETE FROM t").await, "E25006");
+    // pgdog 823. The two clients use different endpoints.
+    client.value("SET synchronous_commit = off").await;
+    for n in 1..=60 {
+        client.value(&format!("INSERT INTO t VALUES ({n})")).await;
+        assert_eq!(
+            if n % 2 == 0 { &mut *reader } else { &mut *client }
+                .value("SELECT max(id) FROM t")
+                .await,
+            n.to_string()
+        );
+    }
+    for (held, free) in [(a, b), (b, a)] {
+        cluster.hold(writer, held).await;
+        let written = client
+            .value("INSERT INTO t SELECT max(id) + 1 FROM t RETURNING id")
+            .await;
+        assert_eq!(reader.value("SELECT max(id) FROM t").await, written);
+        cluster
+            .until_console(b, "SHOW NODES", &format!("({held},lagging"))
+            .await;
+        cluster.until_on(reader, free).await;
+        cluster.until_on(client, free).await;
+        cluster.resume(writer, held).await;
+        cluster.until_console(b, "SHOW NODES", &format!("({held},reader")).await;
+    }
+    for sql in [
+        format!("{PORT} FROM t LIMIT 1 FOR UPDATE"),
+        format!("BEGIN; {PORT}; END"),
+        format!("{PORT} FROM pg_class"),
+    ] {
+        assert_eq!(&cluster.runs_on(client, &sql).await, writer, "{sql}");
+    }
+    // The grammar cannot see this write. The reader refuses it, and the writer gets it.
+    cluster.sql_all("CREATE FUNCTION put(int) RETURNS int LANGUAGE sql AS 'INSERT INTO t VALUES ($1) RETURNING 1'; CREATE OPERATOR ### (function = put, rightarg = int)").await;
+    assert_eq!(client.value("SELECT ### 1000").await, "1");
+    assert_eq!(client.reported["default_transaction_read_only"], "off");
+    cluster.settle().await;
+    assert_eq!(
+        reader.query("BEGIN; SELECT max(id) FROM t").await,
+        "BEGIN T (1000) SELECT 1 ZT"
+    );
+    cluster.kill(a, What::Both).await;
+    assert_ne!(&cluster.runs_on(reader, PORT).await, a);
+}
+
+#[tokio::test]
+async fn the_nearest_node_writes_while_it_can() {
+    let mut cluster = start(&[Server::Own; 2], "writes = 'nearest', quorum = 'off'").await;
+    let [writer, other] = &cluster.by_role().await;
+    let client = &mut cluster.client(other).await;
+    cluster.until_on(client, other).await;
+    cluster.stop(other, What::Postgres).await;
+    assert_eq!(&cluster.runs_on(client, PORT).await, writer);
+    cluster.start_again(other, What::Postgres).await;
+    cluster.until_on(client, other).await;
+}

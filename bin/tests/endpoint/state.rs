@@ -1,0 +1,121 @@
+//! Session state in transaction pooling: a client keeps its own, and never sees another's.
+
+use crate::cluster::{Cluster, Server};
+use crate::raw::Raw;
+use crate::{has, start};
+
+const SCHEMA: &str = "CREATE ROLE clerk; GRANT clerk TO app; SET ROLE app; CREATE SEQUENCE s;
+    CREATE FUNCTION enter(t text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.shop', t, false) $$;
+    CREATE FUNCTION hidden(q text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN EXECUTE q; END $$";
+
+#[tokio::test]
+async fn a_client_keeps_its_state_and_sees_nobody_elses() {
+    for server in [Server::Own, Server::Eighteen] {
+        let cluster = start(&[server], "pool-size = 1").await;
+        cluster.sql("n1", SCHEMA).await;
+        let one = &mut Raw::connect(
+            cluster.port("n1"),
+            &[("options", "-c work_mem=7MB"), ("TimeZone", "Asia/Tokyo")],
+        )
+        .await;
+        let other = &mut cluster.client("n1").await;
+        settings(&cluster, one, other).await;
+        pins(&cluster, one).await;
+        other
+            .value("SELECT hidden('SET lock_timeout = 5; CREATE TEMP TABLE x (); SELECT pg_advisory_lock(9)')")
+            .await;
+        let left =
+            "SELECT current_setting('lock_timeout'), to_regclass('x'), (SELECT count(*) FROM pg_locks WHERE objid = 9)";
+        assert_eq!(cluster.client("n1").await.value(left).await, "0,,0");
+        assert_eq!(
+            one.value("SELECT nextval('s')").await,
+            one.value("SELECT lastval()").await
+        );
+        has(&other.query("SELECT lastval()").await, "E55000");
+        other_modes(&cluster, other).await;
+    }
+}
+
+async fn settings(cluster: &Cluster, one: &mut Raw, other: &mut Raw) {
+    for (change, name, value) in [
+        ("SET search_path = 'a b', public", "search_path", "\"a b\", public"),
+        (r"SELECT set_config('app.tenant', 'ü''\', false)", "app.tenant", r"ü'\"),
+        ("SELECT hidden('SET datestyle = German')", "datestyle", "German, DMY"),
+        (
+            "BEGIN; SET work_mem = '8MB'; SAVEPOINT a; SET work_mem = '9MB'; ROLLBACK TO a; COMMIT",
+            "work_mem",
+            "8MB",
+        ),
+        ("RESET work_mem", "work_mem", "7MB"),
+        (
+            "SET SESSION CHARACTERISTICS AS TRANSACTION READ ONLY",
+            "default_transaction_read_only",
+            "on",
+        ),
+        ("SET ROLE clerk", "role", "clerk"),
+        ("RESET ALL", "role", "clerk"),
+        ("DISCARD ALL", "timezone", "Asia/Tokyo"),
+    ] {
+        let show = format!("SELECT current_setting('{name}', true)");
+        one.value(change).await;
+        assert_ne!(other.value(&show).await, value, "{change}");
+        assert_eq!(one.value(&show).await, value, "{change}");
+    }
+    has(&one.run("Q BEGIN|Q RESET ALL|Q SHOW work_mem|Q END").await, "(7MB)");
+    has(&one.query("SET log_statement = 'all'").await, "E42501");
+    let kept = async || {
+        one.value("SELECT enter('7')").await;
+        assert_eq!(other.value("SELECT current_setting('app.shop', true)").await, "");
+        (one.value("SELECT current_user, current_setting('app.shop', true)")
+            .await
+            == "app,7")
+            .then_some(())
+    };
+    cluster.until("the endpoint knows what the function sets", kept).await;
+    let midnight = "Pa SELECT extract(epoch FROM '1970-01-02'::timestamptz)::int|S";
+    one.run(midnight).await;
+    other.run(midnight).await;
+    has(&one.run("Ba|E|S").await, "(54000)");
+}
+
+async fn pins(cluster: &Cluster, one: &mut Raw) {
+    for (take, give) in [
+        ("LISTEN c", "UNLISTEN *"),
+        ("SELECT pg_advisory_lock(1)", "SELECT pg_advisory_unlock(1)"),
+        ("SELECT 1 INTO TEMP x", "DROP TABLE x"),
+        ("DO 'BEGIN CREATE TEMP TABLE x (); END'", "DISCARD TEMP"),
+        ("DECLARE c CURSOR WITH HOLD FOR SELECT", "CLOSE c"),
+        ("PREPARE p AS SELECT", "DEALLOCATE p"),
+    ] {
+        one.value(take).await;
+        has(&cluster.console("n1", "SHOW SERVERS").await, "pinned");
+        if take == "LISTEN c" {
+            cluster.sql("n1", "NOTIFY c").await;
+            assert_eq!(one.read("A").await, "A");
+        }
+        one.value(give).await;
+        one.value("CREATE TEMP TABLE y () ON COMMIT DROP").await;
+        has(&cluster.console("n1", "SHOW SERVERS").await, "idle");
+    }
+}
+
+async fn other_modes(cluster: &Cluster, other: &mut Raw) {
+    let mut session = Raw::connect(cluster.port("n1"), &[("synapse.pool", "session")]).await;
+    let pid = session
+        .value("SELECT pg_backend_pid(); SELECT hidden('CREATE TEMP TABLE z ()')")
+        .await;
+    other.send("Q SELECT pg_backend_pid(), to_regclass('z')").await;
+    cluster.until_console("n1", "SHOW CLIENTS", "waiting").await;
+    session.value("TABLE z").await;
+    drop(session);
+    has(&other.read("Z").await, &format!("({pid},)"));
+    let mut statement = Raw::connect(cluster.port("n1"), &[("synapse.pool", "statement")]).await;
+    assert_eq!(statement.query("BEGIN").await, "E0A000 closed");
+    // Nothing cleans a seed away.
+    let pid = cluster
+        .client("n1")
+        .await
+        .value("SELECT pg_backend_pid() FROM setseed(0)")
+        .await;
+    assert_ne!(other.value("SELECT pg_backend_pid()").await, pid);
+}

@@ -1,0 +1,240 @@
+//! `[endpoint]`, and the file of an endpoint that runs without a server.
+
+use std::net::SocketAddr;
+use std::num::{NonZeroU8, NonZeroU16, NonZeroU32};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde::{Deserialize, Deserializer};
+use synapse_engine_transport::ClusterName;
+
+use super::{ConfigError, NodeSection, ReplicationSection, TlsSection, duration, parsed};
+
+/// `[endpoint]`: the address for applications.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
+pub struct EndpointSection {
+    /// The port that leads to the writer.
+    pub listen: Option<SocketAddr>,
+    /// The port that leads to nodes that read.
+    pub read_listen: Option<SocketAddr>,
+    /// For how long a client has a server connection.
+    pub pool: Pool,
+    /// Server connections for each role, node and port.
+    pub pool_size: NonZeroU16,
+    /// Clients of both ports together.
+    pub max_clients: NonZeroU32,
+    /// How long a client waits for a server connection, and for the outcome of a commit.
+    #[serde(deserialize_with = "duration")]
+    pub wait_timeout: Duration,
+    /// Threads that serve clients.
+    pub threads: NonZeroU8,
+    /// Which node gets writes.
+    pub writes: Writes,
+    /// What commits wait for.
+    pub quorum: Quorum,
+    /// How many nodes make a quorum, if more than a majority.
+    pub quorum_size: Option<NonZeroU8>,
+    /// After this wait commits go on without a quorum.
+    #[serde(deserialize_with = "some_duration")]
+    pub quorum_degrade_after: Option<Duration>,
+    /// For how long the writer may be silent.
+    #[serde(deserialize_with = "duration")]
+    pub failover_after: Duration,
+    /// Whether lone reads on the writer port go to other nodes.
+    pub split: bool,
+    /// How a reader's node is chosen.
+    pub balance: Balance,
+    /// This node's share with [`Balance::Weighted`].
+    pub weight: NonZeroU16,
+    /// A node that is further behind gets no readers.
+    #[serde(deserialize_with = "duration")]
+    pub max_lag: Duration,
+    /// Whether a read sees all that the writer had committed when it began.
+    pub read_your_writes: bool,
+    /// How clients sign in.
+    pub auth: Auth,
+    /// Whether superusers may sign in from other machines.
+    pub superusers: bool,
+    /// Whether this node takes the passwords of ordinary roles from the writer.
+    pub follow_passwords: bool,
+    /// The certificate for clients, with its chain.
+    pub certificate: Option<PathBuf>,
+    /// Its key.
+    pub key: Option<PathBuf>,
+    /// Whether clients without TLS are refused.
+    pub require_tls: bool,
+}
+
+/// `pool`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "PgBouncer's words")]
+pub enum Pool {
+    Session,
+    Transaction,
+    Statement,
+}
+
+/// `writes`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Writes {
+    /// The holder of the writer lease.
+    One,
+    /// The endpoint's own node, as long as it can be used.
+    Nearest,
+}
+
+/// `quorum`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Quorum {
+    /// The server's `synchronous_commit` decides.
+    Off,
+    /// A quorum has the transaction on disk.
+    Durable,
+    /// A quorum has applied it, too.
+    Applied,
+}
+
+/// `balance`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Balance {
+    /// The node with the fewest clients of this endpoint.
+    LeastConnections,
+    /// Each in turn.
+    RoundRobin,
+    /// In turn, as often as its weight says.
+    Weighted,
+    /// The same node for the same role, `application_name` and client address.
+    ConsistentHash,
+}
+
+/// `auth`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Auth {
+    /// With the role's password.
+    Scram,
+    /// Without a password.
+    Trust,
+}
+
+impl Default for EndpointSection {
+    fn default() -> Self {
+        EndpointSection {
+            listen: None,
+            read_listen: None,
+            pool: Pool::Transaction,
+            pool_size: NonZeroU16::new(20).expect("it is not 0"),
+            max_clients: NonZeroU32::new(10_000).expect("it is not 0"),
+            wait_timeout: Duration::from_secs(30),
+            threads: NonZeroU8::MIN,
+            writes: Writes::One,
+            quorum: Quorum::Off,
+            quorum_size: None,
+            quorum_degrade_after: None,
+            failover_after: Duration::from_secs(1),
+            split: false,
+            balance: Balance::LeastConnections,
+            weight: NonZeroU16::MIN,
+            max_lag: Duration::from_secs(5),
+            read_your_writes: true,
+            auth: Auth::Scram,
+            superusers: false,
+            follow_passwords: true,
+            certificate: None,
+            key: None,
+            require_tls: false,
+        }
+    }
+}
+
+impl EndpointSection {
+    pub(super) fn check(&self) -> Result<(), String> {
+        let on_network = self
+            .listen
+            .iter()
+            .chain(&self.read_listen)
+            .any(|address| !address.ip().is_loopback());
+        if self.auth == Auth::Trust && on_network {
+            return Err("[endpoint] auth = \"trust\": expected loopback addresses only".to_owned());
+        }
+        if self.certificate.is_some() != self.key.is_some() || self.require_tls && self.key.is_none() {
+            return Err("[endpoint] TLS needs both certificate and key".to_owned());
+        }
+        for (key, time) in [
+            ("failover-after", self.failover_after),
+            ("wait-timeout", self.wait_timeout),
+            ("max-lag", self.max_lag),
+        ] {
+            if !(Duration::from_millis(500)..=Duration::from_secs(3600)).contains(&time) {
+                return Err(format!("[endpoint] {key}: expected \"500ms\" to \"1h\""));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn some_duration<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
+    duration(deserializer).map(Some)
+}
+
+/// The configuration of `synapsed endpoint`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Standalone {
+    /// `[node]`: the name in its certificate, and where that is kept.
+    pub node: NodeSection,
+    /// `[cluster]`
+    pub cluster: Nodes,
+    /// `[endpoint]`
+    pub endpoint: EndpointSection,
+    /// `[api]`
+    pub api: Option<Monitoring>,
+    /// `[replication]`: only `max-nodes` counts, when a token is used.
+    #[serde(default)]
+    pub replication: ReplicationSection,
+    /// `[tls]`. Without it, the cluster issues the certificate.
+    pub tls: Option<TlsSection>,
+}
+
+/// `[cluster]` of `synapsed endpoint`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Nodes {
+    /// The cluster's name.
+    #[serde(deserialize_with = "parsed")]
+    pub name: ClusterName,
+    /// Link addresses of nodes, the nearest first. They tell of the others.
+    pub join: Vec<String>,
+}
+
+/// `[api]` of `synapsed endpoint`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub struct Monitoring {
+    /// The address for metrics and health.
+    pub metrics_listen: SocketAddr,
+}
+
+impl Standalone {
+    /// Reads and checks the file.
+    ///
+    /// # Errors
+    /// [`ConfigError`], which names the place in the file.
+    pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        super::load(path, |text| {
+            let config: Standalone = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+            if config.cluster.join.is_empty() || config.cluster.join.iter().any(|node| !node.contains(':')) {
+                return Err("[cluster] join: expected one or more addresses as \"host:port\"".to_owned());
+            }
+            if config.endpoint.listen.or(config.endpoint.read_listen).is_none() {
+                return Err("[endpoint]: expected listen or read-listen".to_owned());
+            }
+            config.endpoint.check().map(|()| config)
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! An endpoint without a server, beside an application. Its clients keep their connections whichever node is lost.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_identity::{Incarnation, Origin};
+use synapse_engine_local::config::endpoint::Standalone;
+use synapse_engine_local::error::Error;
+use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate};
+use synapse_engine_transport::cert::Issued;
+use synapse_engine_transport::{Keys, PeerName, TlsFiles};
+use synapse_shard_endpoint::{Cluster, Endpoint};
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+use crate::http::monitoring::serve_endpoint;
+use crate::identity::PATIENCE;
+use crate::run::{bind, reload_keys};
+
+/// Runs an endpoint until `stop`. With a token it first fetches a certificate, unless it has one.
+///
+/// # Errors
+/// When it has no certificate, or a port is taken.
+pub fn run_endpoint(
+    config: Standalone,
+    token: Option<JoinToken>,
+    stop: CancellationToken,
+    reload: Arc<Notify>,
+) -> BoxFuture<'static, Result<(), Error>> {
+    Box::pin(async move {
+        let Some(keys) = stop.run_until_cancelled(keys(&config, token)).await.transpose()? else {
+            return Ok(());
+        };
+        let shutdown = CancellationToken::new();
+        tokio::spawn(reload_keys(Arc::clone(&keys), reload, shutdown.clone()));
+        let endpoint = Endpoint::new(
+            config.endpoint,
+            Cluster {
+                keys,
+                addresses: config.cluster.join,
+                own: None,
+            },
+        );
+        if let Some(api) = config.api {
+            tokio::spawn(serve_endpoint(
+                Arc::clone(&endpoint),
+                bind("metrics-listen", api.metrics_listen).await?,
+            ));
+        }
+        let running = Arc::clone(&endpoint).run(shutdown.clone());
+        tokio::spawn(async move {
+            stop.cancelled().await;
+            endpoint.empty().await;
+            shutdown.cancel();
+        });
+        running.await
+    })
+}
+
+async fn keys(config: &Standalone, token: Option<JoinToken>) -> Result<Arc<Keys>, Error> {
+    let (node, dir) = (config.node.name, &config.node.data_dir);
+    let issued = Issued::at(dir.join("certificates"));
+    if config.tls.is_none() && !issued.exists() {
+        let lacks = format!(
+            "this endpoint has no certificate; hint: add --token with what `synapsectl node add {node}` prints, or name files in [tls]"
+        );
+        let token = token.ok_or(Error::Refused(lacks))?;
+        std::fs::create_dir_all(dir).map_err(|source| Error::File {
+            action: "create",
+            path: dir.clone(),
+            source,
+        })?;
+        let newcomer = Newcomer {
+            node: Origin {
+                node,
+                incarnation: Incarnation(rand::random()),
+            },
+            places: config.replication.max_nodes,
+        };
+        fetch_certificate(&token, newcomer, &issued, PATIENCE)
+            .await
+            .map_err(|error| Error::Refused(error.to_string()))?;
+    }
+    let keys = Keys::load(
+        config.tls.clone().map(|tls| TlsFiles {
+            ca: tls.ca,
+            certificate: tls.certificate,
+            key: tls.key,
+        }),
+        issued,
+    )?;
+    keys.speak_for(&PeerName {
+        cluster: config.cluster.name.clone(),
+        node,
+    })?;
+    Ok(Arc::new(keys))
+}

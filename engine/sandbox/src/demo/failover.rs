@@ -1,0 +1,133 @@
+//! The second half of the demo: a load through one address, while the writer is killed.
+
+use std::fmt;
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::load::Pgbench;
+use super::{Options, verdict};
+use crate::error::{Error, Result};
+use crate::query::{connect, statement_error};
+use crate::record::{NodeRecord, Record};
+use crate::{Narrator, Sandbox, What, http};
+
+const WRITER_MAX: Duration = Duration::from_secs(60);
+const ASK_EVERY: Duration = Duration::from_millis(20);
+
+/// What the loss of the writer did.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+pub struct Failover {
+    /// The writer that was killed.
+    pub killed: String,
+    /// The next one.
+    pub successor: String,
+    /// From the kill until that node took transactions.
+    pub seconds: f64,
+    /// Transactions that pgbench was told were committed.
+    pub acknowledged: u64,
+    /// Transactions that the database has.
+    pub found: u64,
+    /// Transactions that failed in pgbench.
+    pub failed: u64,
+    /// The one address.
+    pub dsn: String,
+}
+
+impl fmt::Display for Failover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Failover {
+            killed,
+            successor,
+            seconds,
+            acknowledged,
+            found,
+            failed,
+            dsn: _,
+        } = self;
+        write!(
+            f,
+            "failover: {killed} killed, {successor} wrote after {seconds:.1} s; {acknowledged} acknowledged, {found} found, {failed} failed"
+        )
+    }
+}
+
+/// `None` if the nodes that are left would be no majority.
+pub(super) async fn run(
+    options: &Options,
+    record: &Record,
+    pgbench: &Pgbench,
+    narrate: Narrator<'_>,
+) -> Result<Option<Failover>> {
+    let [first, second, _, ..] = &record.nodes[..] else {
+        return Ok(None);
+    };
+    let killed = writer(first).await?;
+    let entry = if first.name == killed { second } else { first };
+    let (before, half) = (history(record, entry).await?, (options.duration.as_secs() / 4).max(3));
+    narrate(&format!(
+        "running pgbench through the endpoint of {}; {killed} is the writer",
+        entry.name
+    ));
+    let fault = async {
+        // The middle of the load.
+        sleep(Duration::from_secs(half)).await;
+        let (mut sandbox, began) = (Sandbox::open(&options.dir)?, Instant::now());
+        sandbox.kill(&killed, What::Both, narrate).await?;
+        let (successor, took) = (writer(entry).await?, began.elapsed());
+        narrate(&format!("{successor} is the writer"));
+        sandbox
+            .start(&killed, What::Both, narrate)
+            .await
+            .map(|()| (successor, took))
+    };
+    let load = pgbench.run_on(record, entry.endpoint_ports()[0], 2 * half, watch::Sender::default());
+    let (load, (successor, took)) = tokio::try_join!(load, fault)?;
+    verdict::wait(&options.synapsectl, record, narrate).await?;
+    let hosts: Vec<String> = record
+        .nodes
+        .iter()
+        .map(|node| format!("127.0.0.1:{}", node.endpoint_ports()[0]))
+        .collect();
+    Ok(Some(Failover {
+        killed,
+        successor,
+        seconds: took.as_secs_f64(),
+        acknowledged: load.transactions,
+        found: history(record, entry).await?.saturating_sub(before),
+        failed: load.failed,
+        dsn: format!("postgresql://postgres@{}/{}", hosts.join(","), record.database),
+    }))
+}
+
+/// Waits until a node takes transactions.
+async fn writer(asked: &NodeRecord) -> Result<String> {
+    let began = Instant::now();
+    loop {
+        let body = http::get(format!("{}/v1/writer", asked.api)).await?.body;
+        let answer: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
+        match answer["writer"]["node"].as_str() {
+            Some(node) if answer["nodes"][node]["writes"] == true => return Ok(node.to_owned()),
+            _ if began.elapsed() > WRITER_MAX => {
+                return Err(Error::BadAnswer {
+                    who: format!("synapsed of {}", asked.name),
+                    problem: format!("no writer: {body}"),
+                });
+            }
+            _ => sleep(ASK_EVERY).await,
+        }
+    }
+}
+
+/// Each transaction of pgbench leaves one row.
+async fn history(record: &Record, node: &NodeRecord) -> Result<u64> {
+    let row = connect(node.postgres_port, &record.database, &node.name)
+        .await?
+        .query_one("SELECT count(*) FROM pgbench_history", &[])
+        .await;
+    row.and_then(|row| row.try_get(0))
+        .map(i64::unsigned_abs)
+        .map_err(|error| statement_error(&node.name, error))
+}

@@ -1,0 +1,48 @@
+//! `[endpoint]` of a sandbox's nodes.
+
+use std::net::{Ipv4Addr, TcpListener};
+
+use crate::error::{Error, Result};
+use crate::record::NodeRecord;
+
+/// What their servers need for quorum commit.
+pub(crate) const SETTINGS: &str = "synchronous_commit = local\nsynchronous_standby_names = '\"synapsed capture\"'\n";
+
+impl NodeRecord {
+    /// The writer port and the reader port, in a sandbox that has endpoints.
+    #[must_use]
+    pub fn endpoint_ports(&self) -> [u16; 2] {
+        [3, 4].map(|offset| self.postgres_port.saturating_add(offset))
+    }
+}
+
+/// The section of a node. `more` has further keys, as in an inline table of TOML.
+pub(crate) fn section(node: &NodeRecord, more: &str) -> Result<toml::Table> {
+    let [writer, reader] = node.endpoint_ports();
+    let text = format!(
+        "listen = '127.0.0.1:{writer}'\nread-listen = '127.0.0.1:{reader}'\nauth = 'trust'\nquorum = 'durable'\nmore = {{{more}}}"
+    );
+    let mut section: toml::Table = text.parse().map_err(|_| Error::Usage {
+        what: format!("--endpoint {more:?}: expected keys like 'pool-size = 5, pool = \"session\"'"),
+    })?;
+    if let Some(toml::Value::Table(more)) = section.remove("more") {
+        section.extend(more);
+    }
+    Ok(section)
+}
+
+/// Fails if the section cannot be made, or one of its ports is taken.
+pub(crate) fn check(node: &NodeRecord, more: &str) -> Result<()> {
+    section(node, more)?;
+    let busy = node
+        .endpoint_ports()
+        .into_iter()
+        .find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_err());
+    busy.map_or(Ok(()), |port| {
+        Err(Error::PortBusy {
+            port,
+            node: node.name.clone(),
+            role: "endpoint",
+        })
+    })
+}

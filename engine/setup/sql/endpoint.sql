@@ -1,0 +1,64 @@
+-- Quorum commit for one statement, and passwords that follow the writer.
+
+CREATE OR REPLACE FUNCTION synapse.require_quorum() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM pg_replication_slots s JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid
+                    WHERE s.database = current_database() AND w.sync_state IN ('sync', 'quorum')
+                      AND synapse.applied_by_all(w.pid) IS NOT NULL) THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'commits on this node cannot wait for a quorum',
+            HINT = 'synapsed must run with an [endpoint] section, and the server needs synchronous_standby_names = ''"synapsed capture"''.';
+    END IF;
+    IF NOT synapse.check_quorum() THEN
+        RAISE object_not_in_prerequisite_state USING MESSAGE = 'this node reaches no majority of the members',
+            HINT = 'Nothing was executed. `synapsectl node list` shows who is missing.';
+    END IF;
+END $$;
+
+-- It runs with the caller's rights and search path.
+CREATE OR REPLACE FUNCTION synapse.execute_with_quorum(sql text, types text[] DEFAULT '{}', arguments jsonb[] DEFAULT '{}') RETURNS bigint
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    v_using text;
+BEGIN
+    IF sql IS NULL OR cardinality(types) IS DISTINCT FROM cardinality(arguments) THEN
+        RAISE invalid_parameter_value USING MESSAGE = 'expected a statement, and as many types as arguments';
+    END IF;
+    PERFORM synapse.require_quorum();
+    -- USING takes a fixed number of values, so the block is made for this call.
+    SELECT ' USING ' || string_agg(format('(SELECT v FROM pg_catalog.jsonb_to_record(%L) AS r (v %s))',
+                                          jsonb_build_object('v', a.value), format_type(a.type::regtype, -1)), ', ' ORDER BY a.n)
+      INTO v_using FROM unnest(types, arguments) WITH ORDINALITY a (type, value, n);
+    EXECUTE format('DO %L', format('DECLARE n bigint; BEGIN EXECUTE %L%s; GET DIAGNOSTICS n = ROW_COUNT; '
+                                   'PERFORM pg_catalog.set_config(''synapse.rows'', n::text, true); END', sql, v_using));
+    IF current_setting('synchronous_commit') <> 'remote_apply' THEN
+        SET LOCAL synchronous_commit = remote_write;
+    END IF;
+    RETURN current_setting('synapse.rows');
+END $$;
+COMMENT ON FUNCTION synapse.execute_with_quorum(text, text[], jsonb[]) IS
+    'SynapseDB: runs a statement and returns its number of rows; the commit of the transaction waits for a quorum';
+
+-- False for a role that is missing, or that can reach more than its own data: the daemon must not be able to become such a one.
+CREATE OR REPLACE FUNCTION synapse.follow_password(p_key bytea, p_role text, p_secret text, p_until text, p_login boolean) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_role oid := (SELECT oid FROM pg_roles WHERE rolname = p_role);
+BEGIN
+    PERFORM synapse.require_key(p_key);
+    IF v_role IS NULL OR EXISTS (
+        SELECT FROM pg_roles r WHERE pg_has_role(v_role, r.oid, 'MEMBER')
+           AND (r.rolsuper OR r.rolreplication OR r.rolcreaterole OR r.rolname LIKE 'pg\_%\_server\_%')) THEN
+        RETURN false;
+    END IF;
+    EXECUTE format('ALTER ROLE %I %s PASSWORD %L', p_role, CASE WHEN p_login THEN 'LOGIN' ELSE 'NOLOGIN' END, p_secret)
+        || (SELECT CASE WHEN coalesce(rolvaliduntil, 'infinity') = p_until::timestamptz THEN '' ELSE format(' VALID UNTIL %L', p_until) END
+              FROM pg_roles WHERE oid = v_role);
+    RETURN true;
+END $$;
+
+REVOKE ALL ON FUNCTION synapse.follow_password, synapse.applied_by_all FROM PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.require_quorum, synapse.execute_with_quorum TO PUBLIC;

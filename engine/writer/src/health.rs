@@ -1,0 +1,135 @@
+//! Whether this node's server can take clients.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use synapse_engine_local::config::endpoint::Quorum;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::server::Phase;
+use synapse_engine_local::sql;
+use synapse_engine_local::stream::lock;
+use synapse_shard_gate::Gate;
+use synapse_wal_types::Lsn;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Writer;
+use crate::writer::GIVE_UP;
+
+/// Whether commits can wait for capture. The session's name is read by `synapse.applied_by_all`.
+const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum'), set_config('application_name', $2, false) \
+    FROM pg_get_replication_slots() s JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid \
+    WHERE s.slot_name = $1 AND w.state = 'streaming' AND w.flush_lsn IS NOT NULL";
+/// Capture starts again after many a passing error. Clients stay for this long meanwhile.
+const RECAPTURE_MAX: Duration = Duration::from_secs(15);
+pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits cannot wait for it; hint: set synchronous_commit = local and synchronous_standby_names = '\"synapsed capture\"' on its server";
+
+#[derive(Clone, Debug)]
+pub(crate) enum Health {
+    /// The server has answered at this moment.
+    Up(Instant),
+    Down(String),
+}
+
+impl Writer {
+    /// Keeps the general gate open as long as the server answers and is being captured.
+    pub(crate) async fn watch_server(&self, unusable: &(dyn Fn() -> Option<String> + Send + Sync)) {
+        loop {
+            let Err(why) = self.ping(unusable).await;
+            self.state().health = Health::Down(why.to_string());
+            self.shut_gates();
+            sleep(self.tick()).await;
+        }
+    }
+
+    async fn ping(
+        &self,
+        unusable: &(dyn Fn() -> Option<String> + Send + Sync),
+    ) -> Result<std::convert::Infallible, Error> {
+        let shared = &self.shared;
+        let kernel = || {
+            shared
+                .stream
+                .kernel()
+                .filter(|_| shared.server.phase() == Phase::Streaming)
+        };
+        let not_captured = || Error::TryAgain(unusable().unwrap_or_else(|| "it starts".to_owned()));
+        kernel().ok_or_else(not_captured)?;
+        self.state().has_streamed = true;
+        // As long as this session lives, the server has not restarted.
+        let client = sql::connect(shared, "quorum 0/0").await?;
+        let server_run = match sql::server_run(&client).await? {
+            0 => return Err(Error::Refused("the daemon's role lacks pg_monitor".to_owned())),
+            run if run != self.server_run() => return Err(not_captured()),
+            run => run,
+        };
+        client.batch_execute("SET lock_timeout = 0").await?;
+        let (ping, slot) = (client.prepare(PING).await?, shared.server.slot.to_string());
+        let (mut captured, mut applied) = (Instant::now(), Lsn::ZERO);
+        loop {
+            if let Some(kernel) = kernel() {
+                (captured, applied) = (
+                    Instant::now(),
+                    lock(&kernel).applied_elsewhere(&shared.drained.borrow()),
+                );
+            } else if captured.elapsed() > RECAPTURE_MAX || matches!(shared.server.phase(), Phase::Stopped(_)) {
+                return Err(not_captured());
+            }
+            let name = format!("synapsed quorum {applied}");
+            let row = timeout(
+                self.config.failover_after * GIVE_UP,
+                client.query_opt(&ping, &[&slot, &name]),
+            )
+            .await;
+            if let Some(row) = row.map_err(|_| Error::TryAgain("its server does not answer".to_owned()))?? {
+                shared.stream.synchronous.store(row.try_get(0)?, Ordering::Relaxed);
+            }
+            self.answered(server_run, unusable());
+            sleep(self.tick()).await;
+        }
+    }
+
+    fn answered(&self, server_run: u64, unusable: Option<String>) {
+        let mut state = self.state();
+        // A gate that is open is closed in order, by `Writer::empty`.
+        if state.general.is_none() {
+            if let Some(why) = unusable.or_else(|| state.leaving.then(|| "it is drained".to_owned())) {
+                state.health = Health::Down(why);
+                return;
+            }
+            state.general = Some(Gate::new(rand::random(), server_run));
+            self.notify();
+        }
+        state.health = Health::Up(Instant::now());
+    }
+
+    /// Why this node cannot go on as the writer.
+    pub(crate) fn unable(&self) -> Option<String> {
+        let waits = self.config.quorum == Quorum::Off || self.shared.stream.synchronous.load(Ordering::Relaxed);
+        match &self.state().health {
+            _ if self.shared.config.endpoint.is_none() => Some("its configuration has no [endpoint]".to_owned()),
+            Health::Down(why) => Some(why.clone()),
+            Health::Up(_) => (!waits).then(|| NOT_SYNCHRONOUS.to_owned()),
+        }
+    }
+
+    /// Whether the server has missed a few pings. It may be frozen.
+    pub(crate) fn is_silent(&self) -> bool {
+        matches!(self.state().health, Health::Up(at) if at.elapsed() > self.config.failover_after / 3)
+    }
+
+    /// Why this node should not become the writer.
+    pub(crate) fn unfit(&self) -> Option<String> {
+        let leaving = self.state().leaving;
+        let stopped = self
+            .shared
+            .peers()
+            .iter()
+            .find(|(_, peer)| peer.stop.is_some())
+            .map(|(node, _)| *node);
+        self.unable()
+            .or_else(|| leaving.then(|| "it is drained".to_owned()))
+            .or_else(|| self.is_silent().then(|| "its server does not answer".to_owned()))
+            .or_else(|| (self.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
+            .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
+    }
+}

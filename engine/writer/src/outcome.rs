@@ -1,0 +1,73 @@
+//! What became of a commit whose answer was lost.
+//!
+//! A transaction's id alone proves nothing: after a crash the server gives an id that has not reached the WAL to another one.
+
+use synapse_engine_journal::Log;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql;
+use synapse_shard_gate::{Doubt, Outcome};
+use synapse_wal_types::Lsn;
+use tokio_postgres::error::SqlState;
+
+use crate::Writer;
+
+/// The status, and whether the commit came after a moment.
+const STATUS: &str = "SELECT pg_xact_status($1::text::xid8), \
+    extract(epoch FROM pg_xact_commit_timestamp($1::text::xid8::xid)) * 1000000 > $2::int8";
+
+impl Writer {
+    pub(crate) async fn outcome(&self, doubt: Doubt) -> Result<Outcome, Error> {
+        if doubt.origin == self.shared.me {
+            return self.own_outcome(doubt).await;
+        }
+        let vouched = self.state().vouched.get(&doubt.origin).copied();
+        match vouched {
+            Some((server_run, until)) if server_run == doubt.server_run => self.search(doubt, until).await,
+            Some(_) | None => Ok(Outcome::Unknown),
+        }
+    }
+
+    async fn own_outcome(&self, doubt: Doubt) -> Result<Outcome, Error> {
+        let session = self.session().await?;
+        let run = sql::server_run(&session).await?.cast_signed();
+        let restarted = run.cast_unsigned() != doubt.server_run;
+        let row = match session.query_one(STATUS, &[&doubt.xid.to_string(), &run]).await {
+            // "transaction ID is in the future"
+            Err(error) if error.code() == Some(&SqlState::INVALID_PARAMETER_VALUE) => return Ok(Outcome::Aborted),
+            row => row?,
+        };
+        match (row.try_get(0)?, restarted, row.try_get(1)?) {
+            (Some("aborted"), _, _) | (Some("committed"), true, Some(true)) => return Ok(Outcome::Aborted),
+            (Some("committed"), _, Some(_)) => {}
+            _ => return Ok(Outcome::Unknown),
+        }
+        let last = self.position().await?.get(doubt.origin);
+        // After two crashes the time misleads. The id has then gone to a transaction of the daemon, which the journal lacks.
+        Ok(match self.search(doubt, last).await? {
+            Outcome::Unknown if !restarted => Outcome::Committed(last),
+            found @ (Outcome::Committed(_) | Outcome::Aborted | Outcome::Unknown) => found,
+        })
+    }
+
+    async fn search(&self, doubt: Doubt, until: Lsn) -> Result<Outcome, Error> {
+        let log = self.shared.logs.journal.log(doubt.origin)?;
+        tokio::task::spawn_blocking(move || search(&log, doubt, until))
+            .await
+            .map_err(|_| Error::Stopping)?
+    }
+}
+
+fn search(log: &Log, doubt: Doubt, until: Lsn) -> Result<Outcome, Error> {
+    let mut reader = log.read_after(doubt.after.max(log.begin()))?;
+    while let Some(block) = reader.next_block()?.filter(|block| block.header().first <= until) {
+        let mut within = block
+            .decode()?
+            .transactions
+            .into_iter()
+            .filter(|it| doubt.after < it.lsn && it.lsn <= until);
+        if let Some(found) = within.find(|it| u64::from(it.xid.0) == doubt.xid & u64::from(u32::MAX)) {
+            return Ok(Outcome::Committed(found.lsn));
+        }
+    }
+    Ok(Outcome::Unknown)
+}

@@ -1,0 +1,121 @@
+//! What this node holds and has applied, and how it gets more.
+
+use std::time::Duration;
+
+use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_engine_journal::EncodedBlock;
+use synapse_engine_links::peer_rpc;
+use synapse_engine_local::captured;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::{Answer, Request};
+use synapse_engine_local::stream::lock;
+use synapse_wal_types::Lsn;
+use tokio::time::timeout;
+
+use crate::Writer;
+use crate::lease::PATIENCE;
+
+/// A link that still ships brings a block within this time. Fetching it as well would only disturb.
+const SHIPPING: Duration = Duration::from_millis(30);
+
+impl Writer {
+    /// What a query here sees, with this node's own transactions as far as they are captured.
+    pub(crate) fn applied(&self) -> VersionVector {
+        self.known_applied().unwrap_or_default()
+    }
+
+    fn known_applied(&self) -> Option<VersionVector> {
+        self.shared.stream.kernel().map(|kernel| {
+            let kernel = lock(&kernel);
+            let mut applied = kernel.frontier().clone();
+            applied.advance(self.shared.me, kernel.stamper().state().last_txn);
+            applied
+        })
+    }
+
+    /// All that has committed here by now.
+    pub(crate) async fn position(&self) -> Result<VersionVector, Error> {
+        let session = self.session().await?;
+        let rows = session
+            .query_typed("SELECT (pg_current_wal_insert_lsn() - '0/0')::int8", &[])
+            .await?;
+        let end = rows.first().map_or(Ok(i64::MAX), |row| row.try_get(0))?;
+        if *self.shared.stream.captured.borrow() < Lsn(end.cast_unsigned()) {
+            captured::last(&self.shared, &session).await?;
+        }
+        let applied = self
+            .known_applied()
+            .ok_or_else(|| Error::TryAgain("capture starts again".to_owned()))?;
+        Ok(self.of_members(applied.iter()))
+    }
+
+    /// The last transaction of each member in the journal. What is pruned, all have applied.
+    pub(crate) fn holds(&self) -> VersionVector {
+        let logs = self.shared.logs.journal.open_logs().into_iter();
+        self.of_members(
+            logs.filter(|(_, log)| log.end() > log.begin())
+                .map(|(origin, log)| (origin, log.end())),
+        )
+    }
+
+    pub(crate) fn of_members(&self, positions: impl Iterator<Item = (Origin, Lsn)>) -> VersionVector {
+        let members = self.shared.members();
+        positions.filter(|(origin, _)| members.contains(*origin)).collect()
+    }
+
+    pub(crate) async fn has_applied(&self, wanted: &VersionVector, patience: Duration) -> bool {
+        let mut moved = self.shared.applier_wakeup.subscribe();
+        let applied = async { while !self.applied().covers_all(wanted) && moved.changed().await.is_ok() {} };
+        timeout(patience, applied).await.is_ok()
+    }
+
+    /// Brings into the journal what `from` holds.
+    pub(crate) async fn catch_up(&self, from: NodeId, wanted: &VersionVector) -> Result<(), String> {
+        for (origin, until) in wanted
+            .iter()
+            .filter(|(origin, _)| *origin != self.shared.me && origin.node != from)
+        {
+            let fetched = timeout(PATIENCE, self.fetch(from, origin, until)).await;
+            fetched
+                .map_err(|_| format!("it fetches transactions of {} from {from}", origin.node))?
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(())
+    }
+
+    async fn fetch(&self, from: NodeId, origin: Origin, until: Lsn) -> Result<(), Error> {
+        let (log, mut grown) = (
+            self.shared.logs.journal.log(origin)?,
+            self.shared.logs.growth.of(origin),
+        );
+        let failed = |error: synapse_engine_local::error::AskError| Error::TryAgain(error.to_string());
+        while log.end() < until {
+            if timeout(SHIPPING, grown.changed()).await.is_ok() {
+                continue;
+            }
+            let mut asked = peer_rpc::ask(
+                &self.shared,
+                from,
+                Request::Blocks {
+                    origin,
+                    after: log.end(),
+                    until,
+                },
+            )
+            .await
+            .map_err(failed)?;
+            while let Some(part) = asked.next().await.map_err(failed)? {
+                if matches!(part, Answer::Held { begin, .. } if begin > log.end()) {
+                    return Err(Error::TryAgain(format!(
+                        "{from} no longer has all that is missing of {origin}"
+                    )));
+                }
+                if let Answer::Block(bytes) = part {
+                    log.append(&EncodedBlock::from_bytes(bytes)?)?;
+                    self.shared.logs.log_appended(origin);
+                }
+            }
+        }
+        Ok(())
+    }
+}

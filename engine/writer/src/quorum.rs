@@ -1,0 +1,171 @@
+//! Counts which of this node's transactions a quorum has. Capture tells the server, which lets the commits return.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use synapse_engine_cluster::succession::{quorum, reached_by};
+use synapse_engine_identity::Origin;
+use synapse_engine_local::config::endpoint::Quorum;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::stream::AtQuorum;
+use synapse_wal_types::Lsn;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::Writer;
+use crate::lease::PATIENCE;
+use crate::messages::Question;
+
+/// Questions that are open to one peer. A commit need not wait for the answer about an earlier one.
+const OPEN_MAX: usize = 8;
+/// A commit that waits keeps its row locks. The applier may need them, while a commit on its origin waits for the applier.
+const BLOCKS_APPLIER: &str = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep') AND EXISTS (SELECT FROM pg_stat_activity \
+    WHERE usename = session_user AND datname = current_database() AND application_name LIKE 'synapsed %' AND wait_event_type = 'Lock')";
+
+#[derive(Debug, Default)]
+pub(crate) struct Count {
+    peers: BTreeMap<Origin, AtQuorum>,
+    held: AtQuorum,
+    /// Up to here `remote_apply` is content with what is durable.
+    excused: Lsn,
+    /// Since when a transaction waits, while nothing has moved.
+    pub(crate) stuck: Option<Instant>,
+    /// Commits do not wait.
+    pub(crate) degraded: bool,
+}
+
+impl Writer {
+    /// How many nodes make a quorum now.
+    pub(crate) fn quorum_size(&self) -> usize {
+        let wanted = self.config.quorum_size.map_or(0, |size| size.get().into());
+        quorum(
+            self.shared.members().count(),
+            self.shared.drained.borrow().len(),
+            wanted,
+        )
+    }
+
+    pub(crate) async fn count_quorum(self: &Arc<Self>) {
+        loop {
+            let members: Vec<Origin> = self.shared.members().origins().collect();
+            self.state().quorum.peers.retain(|peer, _| members.contains(peer));
+            let mut tasks = JoinSet::new();
+            for peer in members.iter().filter(|peer| **peer != self.shared.me) {
+                tasks.spawn(Arc::clone(self).ask_durable(*peer));
+                tasks.spawn(Arc::clone(self).ask_applied(*peer));
+            }
+            while self.shared.members().origins().eq(members.iter().copied()) {
+                if let Err(error) = self.watch_waits().await {
+                    tracing::debug!(%error, "cannot look for commits that block the applier");
+                }
+            }
+        }
+    }
+
+    fn count(&self, change: impl FnOnce(&mut Count)) {
+        let size = self.quorum_size();
+        let count = &mut self.state().quorum;
+        change(count);
+        // This node's own server has flushed all that capture reads.
+        let reached = |of: fn(&AtQuorum) -> Lsn| {
+            reached_by(count.peers.values().map(of).chain([Lsn::MAX]), size).unwrap_or_default()
+        };
+        let (durable, applied) = (reached(|it| it.durable), reached(|it| it.applied));
+        count.held = AtQuorum {
+            durable,
+            applied: applied.max(count.excused).min(durable),
+        };
+        let told = if count.degraded {
+            AtQuorum {
+                durable: Lsn::MAX,
+                applied: Lsn::MAX,
+            }
+        } else {
+            count.held
+        };
+        self.shared
+            .stream
+            .quorum
+            .send_if_modified(|before| std::mem::replace(before, told) != told);
+    }
+
+    fn is_synchronous(&self) -> bool {
+        self.shared.stream.synchronous.load(Ordering::Relaxed)
+    }
+
+    async fn ask_durable(self: Arc<Self>, peer: Origin) {
+        let (mut shippable, mut open) = (self.shared.logs.shippable.subscribe(), FuturesUnordered::new());
+        let (this, mut held, mut asked) = (&*self, Lsn::ZERO, Lsn::ZERO);
+        loop {
+            let until = *shippable.borrow_and_update();
+            let has_room = open.len() < if self.is_synchronous() { OPEN_MAX } else { 1 };
+            if has_room && until > held.max(self.shared.state().start) && (until > asked || open.is_empty()) {
+                let question = Question::Hold {
+                    server_run: self.server_run(),
+                    until,
+                };
+                open.push(async move { this.ask::<Lsn>(peer, &question, PATIENCE).await });
+                asked = until;
+            }
+            tokio::select! {
+                _ = shippable.changed() => {}
+                Some(answer) = open.next() => {
+                    held = held.max(answer.clone().unwrap_or_default());
+                    self.count(|count| count.peers.entry(peer).or_default().durable = held);
+                    if answer.is_err() && open.is_empty() || !self.is_synchronous() {
+                        sleep(self.tick()).await;
+                    }
+                }
+            }
+        }
+    }
+
+    async fn ask_applied(self: Arc<Self>, peer: Origin) {
+        let (mut shippable, mut applied) = (self.shared.logs.shippable.subscribe(), Lsn::ZERO);
+        while shippable.wait_for(|until| *until > applied).await.is_ok() {
+            let answer = self.ask(peer, &Question::Applied(Lsn(applied.0 + 1)), PATIENCE).await;
+            applied = applied.max(answer.clone().unwrap_or_default());
+            self.count(|count| count.peers.entry(peer).or_default().applied = applied);
+            if answer.is_err() || !self.is_synchronous() {
+                sleep(self.tick()).await;
+            }
+        }
+    }
+
+    /// Watches for one tick whether the quorum moves.
+    async fn watch_waits(&self) -> Result<(), Error> {
+        let (last, before) = (self.applied().get(self.shared.me), self.state().quorum.held);
+        sleep(self.tick()).await;
+        let held = self.state().quorum.held;
+        let awaited = |at: AtQuorum| {
+            if self.config.quorum == Quorum::Applied {
+                at.applied
+            } else {
+                at.durable
+            }
+        };
+        let waits = self.is_synchronous() && awaited(held) < last;
+        self.count(|count| {
+            count.stuck = (waits && awaited(held) == awaited(before)).then(|| count.stuck.unwrap_or_else(Instant::now));
+            let too_long = count
+                .stuck
+                .zip(self.config.quorum_degrade_after)
+                .is_some_and(|(since, limit)| since.elapsed() >= limit);
+            let degraded = too_long || count.degraded && waits;
+            match (std::mem::replace(&mut count.degraded, degraded), degraded) {
+                (false, true) => tracing::warn!("commits no longer wait for a quorum: quorum-degrade-after has passed"),
+                (true, false) => tracing::info!("commits wait for a quorum again"),
+                (false, false) | (true, true) => {}
+            }
+        });
+        let lags = self.is_synchronous() && held.applied == before.applied && held.applied < before.durable;
+        if lags && self.session().await?.query_one(BLOCKS_APPLIER, &[]).await?.try_get(0)? {
+            self.deadlocks.fetch_add(1, Ordering::Relaxed);
+            self.count(|count| count.excused = held.durable);
+        }
+        Ok(())
+    }
+}

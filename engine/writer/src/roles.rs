@@ -1,0 +1,128 @@
+//! Roles: how they sign in, and passwords that follow the writer.
+//!
+//! An endpoint signs in with a key that fits one stored secret. The same password with another salt would fail after a failover.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::time::Duration;
+
+use synapse_engine_identity::Origin;
+use synapse_engine_local::error::Error;
+use synapse_shard_gate::Role;
+use tokio_postgres::types::Type;
+
+use crate::Writer;
+use crate::lease::PATIENCE;
+use crate::messages::Question;
+
+/// `ALTER ROLE` fires no event.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN rolpassword END, \
+    rolcanlogin AND has_database_privilege(oid, current_database(), 'CONNECT'), rolsuper, \
+    pg_has_role(oid, 'pg_monitor', 'USAGE'), pg_has_role(oid, 'pg_signal_backend', 'USAGE'), \
+    concat(oid, rolsuper, array(SELECT s.xmin FROM pg_db_role_setting s WHERE setrole IN (0, a.oid) ORDER BY setdatabase, setrole)) \
+    FROM pg_authid a WHERE rolname = $1";
+const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin FROM pg_authid \
+    WHERE rolname !~ '^pg_' AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
+
+/// By role: the secret, until when it is valid, and whether the role may sign in.
+pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
+
+/// Another build may compute another digest. It then only sends the list each time.
+pub(crate) fn digest(value: &impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+impl Writer {
+    pub(crate) async fn role(&self, name: &str) -> Result<Option<Role>, Error> {
+        let Some(row) = self
+            .session()
+            .await?
+            .query_typed(ROLE, &[(&name, Type::TEXT)])
+            .await?
+            .pop()
+        else {
+            return Ok(None);
+        };
+        Ok(Some(Role {
+            secret: row.try_get(0)?,
+            may_connect: row.try_get(1)?,
+            superuser: row.try_get(2)?,
+            monitors: row.try_get(3)?,
+            signals: row.try_get(4)?,
+            revision: row.try_get(5)?,
+        }))
+    }
+
+    async fn passwords(&self) -> Result<Passwords, Error> {
+        let rows = self
+            .session()
+            .await?
+            .query_typed(PASSWORDS, &[(&self.config.superusers, Type::BOOL)])
+            .await?;
+        rows.iter()
+            .map(|row| Ok((row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?))))
+            .collect()
+    }
+
+    pub(crate) async fn passwords_unless(&self, known: u64) -> Result<Option<Passwords>, Error> {
+        if self.lease().and_then(|lease| lease.holder) != Some(self.shared.me) {
+            return Err(Error::TryAgain("it is not the writer".to_owned()));
+        }
+        Ok(Some(self.passwords().await?).filter(|passwords| digest(passwords) != known))
+    }
+
+    pub(crate) async fn follow_passwords(&self) {
+        loop {
+            if let Some(writer) = self.lease().and_then(|lease| lease.holder) {
+                self.take_passwords(writer).await;
+            }
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+
+    pub(crate) async fn take_passwords(&self, writer: Origin) {
+        match self.compare_passwords(writer).await {
+            Ok(odd) => self.state().odd_roles = odd,
+            Err(error) => tracing::debug!(%error, "cannot compare the passwords with the writer's"),
+        }
+    }
+
+    /// Returns the roles that still differ.
+    async fn compare_passwords(&self, writer: Origin) -> Result<Vec<String>, Error> {
+        let mut odd = Vec::new();
+        if writer == self.shared.me || self.shared.config.endpoint.is_none() {
+            return Ok(odd);
+        }
+        let (session, own) = (self.session().await?, self.passwords().await?);
+        let theirs: Option<Passwords> = self
+            .ask(writer, &Question::Passwords(digest(&own)), PATIENCE)
+            .await
+            .map_err(Error::TryAgain)?;
+        for (role, (secret, until, login)) in theirs
+            .into_iter()
+            .flatten()
+            .filter(|(role, password)| own.get(role) != Some(password))
+        {
+            let follow = async {
+                let row = session
+                    .query_one(
+                        "SELECT synapse.follow_password($1, $2, $3, $4, $5)",
+                        &[&&self.shared.schema.key[..], &role, &secret, &until, &login],
+                    )
+                    .await;
+                // `status` names the role.
+                row.and_then(|row| row.try_get(0))
+                    .inspect_err(|error| tracing::debug!(%error, role, "cannot set a password"))
+                    .unwrap_or(false)
+            };
+            if self.config.follow_passwords && own.contains_key(&role) && follow.await {
+                tracing::info!(role, writer = %writer.node, "took a role's password from the writer");
+            } else if login {
+                odd.push(role.clone());
+            }
+        }
+        Ok(odd)
+    }
+}

@@ -1,0 +1,178 @@
+//! Serves endpoints: reports, answers, and the way to the server.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql;
+use synapse_engine_transport::Tunnel;
+use synapse_shard_gate::{Answer, FromNode, Gate, GateState, Node, Opening, Question, Report, receive, send};
+use synapse_wal_client::{Duplex, connect_raw};
+use tokio::io::{copy_bidirectional, duplex, split};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::Writer;
+use crate::lease::PATIENCE;
+use crate::writer::GIVE_UP;
+
+/// Questions of one endpoint that are answered at once.
+const ANSWERING_MAX: usize = 256;
+/// How long a read waits for this node to catch up, before it goes to the writer.
+const CATCH_UP_MAX: Duration = Duration::from_millis(50);
+const NO_GATE: &str = "the node takes no clients at the moment";
+
+impl Node for Writer {
+    fn control(self: Arc<Self>) -> Box<dyn Duplex> {
+        let (near, far) = duplex(64 << 10);
+        self.runtime
+            .clone()
+            .spawn(async move { self.converse(Box::new(far)).await });
+        Box::new(near)
+    }
+
+    fn enter(&self, gate: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>> {
+        Box::pin(async move {
+            if self.shared.config.endpoint.is_none() {
+                return Err(NO_GATE.to_owned());
+            }
+            let server = connect_raw(&self.shared.config.postgres.dsn)
+                .await
+                .map_err(|error| error.to_string())?;
+            match gate {
+                Some(id) => self
+                    .gate(id)
+                    .and_then(|gate| gate.admit(server))
+                    .ok_or_else(|| NO_GATE.to_owned()),
+                None => Ok(server),
+            }
+        })
+    }
+}
+
+impl Writer {
+    /// Serves a tunnel of an endpoint until it ends.
+    pub fn serve(self: Arc<Self>, tunnel: Tunnel) {
+        tokio::spawn(async move {
+            tokio::select! {
+                () = self.shared.shutdown.cancelled() => {}
+                () = tunnel.revoked() => {}
+                ended = self.open(Box::new(tunnel.stream)) => tracing::debug!(?ended, "a tunnel has ended"),
+            }
+        });
+    }
+
+    fn gate(&self, id: u64) -> Option<Arc<Gate>> {
+        self.gates()
+            .into_iter()
+            .find(|gate| gate.state().is_some_and(|state| state.id == id))
+    }
+
+    async fn open(&self, mut tunnel: Box<dyn Duplex>) -> io::Result<()> {
+        match timeout(PATIENCE, receive(&mut tunnel)).await?? {
+            Opening::Control(number) => {
+                self.state().controls.insert(number, watch::Sender::default());
+                let ended = self.converse(tunnel).await;
+                self.state().controls.remove(&number);
+                ended
+            }
+            Opening::Cancel => timeout(PATIENCE, self.pass(tunnel, None)).await?,
+            Opening::Session { control, gate: id } => {
+                let control = self.state().controls.get(&control).map(watch::Sender::subscribe);
+                let (Some(mut control), Some(gate)) = (control, self.gate(id)) else {
+                    return send(&mut tunnel, &Err::<(), _>(NO_GATE)).await;
+                };
+                tokio::select! {
+                    passed = self.pass(tunnel, Some(id)) => passed,
+                    _ = control.changed() => Ok(()),
+                    () = gate.is_shut() => Ok(()),
+                }
+            }
+        }
+    }
+
+    async fn pass(&self, mut tunnel: Box<dyn Duplex>, gate: Option<u64>) -> io::Result<()> {
+        let server = self.enter(gate).await;
+        let outcome = server.as_ref().map(drop).map_err(String::clone);
+        send(&mut tunnel, &outcome).await?;
+        copy_bidirectional(&mut tunnel, &mut server.map_err(io::Error::other)?)
+            .await
+            .map(drop)
+    }
+
+    async fn converse(&self, connection: Box<dyn Duplex>) -> io::Result<()> {
+        let ((from, mut to), silence) = (split(connection), self.config.failover_after * GIVE_UP);
+        let questions = stream::try_unfold(from, |mut from| async move {
+            let question: (u64, Question) = timeout(silence, receive(&mut from)).await??;
+            io::Result::Ok(Some((question, from)))
+        });
+        let answer = |(number, question)| async move {
+            let answer = timeout(PATIENCE, self.answer_endpoint(question)).await;
+            let answer = answer.unwrap_or_else(|_| Err(Error::TryAgain("its server does not answer".to_owned())));
+            Ok(answer
+                .map_err(|error| error.to_string())
+                .transpose()
+                .map(|answer| FromNode::Answer(number, answer)))
+        };
+        let mut answers = questions.map_ok(answer).try_buffer_unordered(ANSWERING_MAX).boxed();
+        let (mut changed, mut ticks) = (self.changed.subscribe(), tokio::time::interval(self.tick()));
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            let message = tokio::select! {
+                Some(answer) = answers.next() => answer?,
+                _ = changed.changed() => Some(self.report()),
+                _ = ticks.tick() => Some(self.report()),
+            };
+            if let Some(message) = message {
+                timeout(silence, send(&mut to, &message)).await??;
+            }
+        }
+    }
+
+    fn report(&self) -> FromNode {
+        let shared = &self.shared;
+        let members = shared.members();
+        let (unfit, quorum, applied) = (self.unfit(), self.quorum_size(), self.of_members(self.applied().iter()));
+        let durable = shared.logs.durable.borrow().clone();
+        let state = self.state();
+        let of = |gate: &Option<Arc<Gate>>| -> Option<GateState> { gate.as_ref()?.state() };
+        FromNode::Report(Box::new(Report {
+            origin: shared.me,
+            database: shared.config.postgres.dsn.database().to_owned(),
+            peers: members
+                .iter()
+                .filter_map(|(node, member)| Some((node, member.address.clone()?)))
+                .collect(),
+            epoch: state.witness.epoch(),
+            writer: of(&state.term),
+            general: of(&state.general),
+            unfit: unfit.or_else(|| state.delayed.clone()),
+            leaving: state.leaving,
+            synchronous: shared.stream.synchronous.load(Ordering::Relaxed),
+            quorum: if state.quorum.degraded { 1 } else { quorum },
+            weight: self.config.weight.get(),
+            inherited: state.inherited.clone(),
+            catalog: state.catalog,
+            applied,
+            durable,
+        }))
+    }
+
+    async fn answer_endpoint(&self, question: Question) -> Result<Option<Answer>, Error> {
+        Ok(Some(match question {
+            Question::Ping => return Ok(None),
+            Question::Role(name) => Answer::Role(self.role(&name).await?),
+            Question::Catalog => Answer::Catalog(self.catalog().await?),
+            Question::Position => Answer::Position(self.position().await?),
+            Question::Applied(wanted) => Answer::Whether(self.has_applied(&wanted, CATCH_UP_MAX).await),
+            Question::Lives(server_run) => {
+                Answer::Whether(server_run == sql::server_run(&sql::connect(&self.shared, "probe").await?).await?)
+            }
+            Question::Outcome(doubt) => Answer::Outcome(self.outcome(doubt).await?),
+        }))
+    }
+}

@@ -1,0 +1,244 @@
+//! The tables of `SHOW`. Columns have PgBouncer's names where it has the same thing.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synapse_shard_relay::wire::put;
+
+use super::{Console, HELP};
+use crate::clients::Activity;
+use crate::door::Access;
+use crate::lock;
+
+/// The names of the columns, with `#` before those that are numbers, and the rows.
+type Table = (&'static str, Vec<Vec<String>>);
+
+macro_rules! row {
+    ($($value:expr),* $(,)?) => { vec![$($value.to_string()),*] };
+}
+
+#[derive(Default)]
+struct Use {
+    clients: usize,
+    waiting: usize,
+    active: usize,
+    pinned: usize,
+    idle: usize,
+    longest_wait: Duration,
+}
+
+impl Console<'_> {
+    pub(super) fn show(&mut self, what: &str) -> Option<()> {
+        let (columns, rows) = match what {
+            "POOLS" => self.pools(),
+            "CLIENTS" => self.clients(),
+            "SERVERS" => self.servers(),
+            "STATS" => self.stats(),
+            "NODES" => self.nodes(),
+            "CONFIG" => self.config(),
+            "VERSION" => ("version", vec![row![concat!("SynapseDB ", env!("CARGO_PKG_VERSION"))]]),
+            "HELP" => ("command", HELP.split(", ").map(|command| row![command]).collect()),
+            _ => return None,
+        };
+        let count = u16::try_from(columns.split(' ').count()).ok()?.to_be_bytes();
+        let describe = |column: &str| {
+            // `int8` and `text`
+            let (name, oid) = column.strip_prefix('#').map_or((column, 25), |name| (name, 20));
+            [name.as_bytes(), &[0; 10], &[oid], &[0xff; 6], &[0; 2]].concat()
+        };
+        put(
+            &mut self.out,
+            b'T',
+            &[&count, &columns.split(' ').flat_map(describe).collect::<Vec<u8>>()],
+        );
+        for row in rows {
+            let mut values = Vec::new();
+            for value in row {
+                values.extend(
+                    u32::try_from(value.len())
+                        .ok()?
+                        .to_be_bytes()
+                        .into_iter()
+                        .chain(value.bytes()),
+                );
+            }
+            put(&mut self.out, b'D', &[&count, &values]);
+        }
+        Some(())
+    }
+
+    fn pools(&self) -> Table {
+        let mut pools = BTreeMap::<_, Use>::new();
+        for (name, pool) in lock(&self.endpoint.directory)
+            .doors()
+            .iter()
+            .flat_map(|door| door.pools())
+        {
+            pools.entry(name).or_default().idle += pool.idle_pids().len();
+        }
+        for (client, activity, time) in self.endpoint.clients.all() {
+            let it = pools.entry((client.who.port, client.who.role.clone())).or_default();
+            it.clients += 1;
+            match activity {
+                Activity::Idle => {}
+                Activity::Waiting(_) => (it.waiting, it.longest_wait) = (it.waiting + 1, it.longest_wait.max(time)),
+                Activity::Active { pinned, .. } => {
+                    (it.active, it.pinned) = (it.active + 1, it.pinned + usize::from(pinned))
+                }
+            }
+        }
+        let mode = word(self.endpoint.config.pool);
+        let rows = pools.into_iter().map(|((port, role), it)| {
+            row![
+                self.database,
+                role,
+                port.name(),
+                it.clients - it.waiting,
+                it.waiting,
+                it.active,
+                it.pinned,
+                it.idle,
+                it.longest_wait.as_secs(),
+                it.longest_wait.subsec_micros(),
+                mode
+            ]
+        });
+        (
+            "database user endpoint #cl_active #cl_waiting #sv_active #sv_pinned #sv_idle #maxwait #maxwait_us pool_mode",
+            rows.collect(),
+        )
+    }
+
+    fn clients(&self) -> Table {
+        let rows = self.endpoint.clients.all().into_iter().map(|(client, activity, time)| {
+            let who = &client.who;
+            row![
+                client.id,
+                who.role,
+                who.port.name(),
+                activity.name(),
+                time.as_millis(),
+                who.address.ip(),
+                who.address.port(),
+                who.application
+            ]
+        });
+        (
+            "#id user endpoint state #state_ms addr #port application_name",
+            rows.collect(),
+        )
+    }
+
+    fn servers(&self) -> Table {
+        let mut rows = Vec::new();
+        for (client, activity, time) in self.endpoint.clients.all() {
+            if let Activity::Active {
+                pool: (node, port),
+                server,
+                ..
+            } = activity
+            {
+                rows.push(row![
+                    node,
+                    client.who.role,
+                    port.name(),
+                    activity.name(),
+                    server,
+                    client.id,
+                    time.as_millis(),
+                    client.who.application
+                ]);
+            }
+        }
+        for door in lock(&self.endpoint.directory).doors() {
+            for ((port, role), pool) in door.pools() {
+                rows.extend(
+                    pool.idle_pids()
+                        .into_iter()
+                        .map(|pid| row![door.origin.node, role, port.name(), "idle", pid, "", 0, ""]),
+                );
+            }
+        }
+        (
+            "node user endpoint state #remote_pid client #held_ms application_name",
+            rows,
+        )
+    }
+
+    fn stats(&self) -> Table {
+        let rows = [Access::Write, Access::Read].map(|port| {
+            let it = self.endpoint.metrics.port(port);
+            row![
+                self.database,
+                port.name(),
+                it.transactions.count(),
+                it.queries.get(),
+                it.received.get(),
+                it.sent.get(),
+                it.transactions.micros.get(),
+                it.waits.micros.get()
+            ]
+        });
+        (
+            "database endpoint #total_xact_count #total_query_count #total_received #total_sent #total_xact_time #total_wait_time",
+            rows.into(),
+        )
+    }
+
+    fn nodes(&self) -> Table {
+        let directory = lock(&self.endpoint.directory);
+        let rows = directory.nodes.iter().map(|(node, known)| {
+            let state = if directory.writes(known) {
+                "writer"
+            } else {
+                known.excluded.unwrap_or("reader")
+            };
+            row![
+                node,
+                state,
+                known.readers(),
+                known.report.weight,
+                known.contact.address().unwrap_or("local"),
+                known.report.unfit.as_deref().unwrap_or_default()
+            ]
+        });
+        let unreachable = directory
+            .unreachable
+            .iter()
+            .map(|(address, why)| row!["", "unreachable", 0, 0, address, why]);
+        (
+            "node state #readers #weight address note",
+            rows.chain(unreachable).collect(),
+        )
+    }
+
+    fn config(&self) -> Table {
+        let it = &self.endpoint.config;
+        let rows = vec![
+            row!["paused", lock(&self.endpoint.directory).paused],
+            row!["pool", word(it.pool)],
+            row!["pool-size", it.pool_size],
+            row!["max-clients", it.max_clients],
+            row!["wait-timeout", word(it.wait_timeout)],
+            row!["writes", word(it.writes)],
+            row!["quorum", word(it.quorum)],
+            row!["failover-after", word(it.failover_after)],
+            row!["split", it.split],
+            row!["balance", word(it.balance)],
+            row!["max-lag", word(it.max_lag)],
+            row!["read-your-writes", it.read_your_writes],
+        ];
+        ("key value", rows)
+    }
+}
+
+/// A value as the configuration file spells it.
+fn word(value: impl std::fmt::Debug) -> String {
+    let letter = |(at, letter): (usize, char)| {
+        (at > 0 && letter.is_uppercase())
+            .then_some('-')
+            .into_iter()
+            .chain(letter.to_lowercase())
+    };
+    format!("{value:?}").char_indices().flat_map(letter).collect()
+}

@@ -1,0 +1,218 @@
+//! The control connection to each node.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synapse_engine_transport::{Keys, Tunnel};
+use synapse_shard_gate::{Answer, FromNode, Node, Opening, Question, receive, send};
+use synapse_wal_client::Duplex;
+use tokio::io::split;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::{Endpoint, lock};
+
+/// The pause between two pings, and between two attempts to connect.
+const PAUSE: Duration = Duration::from_millis(200);
+/// A node that is silent for so many times `failover-after` is given up, with all connections to it.
+const GIVE_UP: u32 = 4;
+/// Questions that wait to be sent.
+const QUEUED_MAX: usize = 256;
+
+type Asker = oneshot::Sender<Result<Answer, String>>;
+
+#[derive(Clone)]
+enum Way {
+    Own(Arc<dyn Node>),
+    Tunnel(Arc<Keys>, String),
+}
+
+/// One control connection.
+pub(crate) struct Contact {
+    way: Way,
+    pub(crate) number: u64,
+    /// Whether its node is the one of `writes = "nearest"`.
+    pub(crate) nearest: bool,
+    questions: mpsc::Sender<(u64, Question)>,
+    asked: Mutex<HashMap<u64, Asker>>,
+    next: AtomicU64,
+    ended: CancellationToken,
+}
+
+impl Contact {
+    pub(crate) fn address(&self) -> Option<&str> {
+        match &self.way {
+            Way::Own(_) => None,
+            Way::Tunnel(_, address) => Some(address),
+        }
+    }
+
+    pub(crate) async fn ask(&self, question: Question) -> Result<Answer, String> {
+        let ((asker, answer), number) = (oneshot::channel(), self.next.fetch_add(1, Ordering::Relaxed));
+        let asked = async {
+            let room = self.questions.reserve().await.ok()?;
+            lock(&self.asked).insert(number, asker);
+            room.send((number, question));
+            answer.await.ok()
+        };
+        self.ended
+            .run_until_cancelled(asked)
+            .await
+            .flatten()
+            .ok_or("the node is gone")?
+    }
+
+    /// Connects to the node's server through a gate, or without one for a cancel request.
+    pub(crate) async fn enter(&self, gate: Option<u64>) -> io::Result<Box<dyn Duplex>> {
+        match &self.way {
+            Way::Own(node) => node.enter(gate).await.map_err(io::Error::other),
+            Way::Tunnel(keys, address) => {
+                let mut tunnel = dial(
+                    keys,
+                    address,
+                    gate.map_or(Opening::Cancel, |gate| Opening::Session {
+                        control: self.number,
+                        gate,
+                    }),
+                )
+                .await?;
+                receive::<Result<(), String>>(&mut tunnel)
+                    .await?
+                    .map_err(io::Error::other)?;
+                Ok(tunnel)
+            }
+        }
+    }
+
+    async fn converse(
+        self: &Arc<Self>,
+        endpoint: &Endpoint,
+        mut questions: mpsc::Receiver<(u64, Question)>,
+    ) -> io::Result<std::convert::Infallible> {
+        let silence = endpoint.config.failover_after * GIVE_UP;
+        let (mut from, mut to) = split(match &self.way {
+            Way::Own(node) => Arc::clone(node).control(),
+            Way::Tunnel(keys, address) => {
+                timeout(silence, dial(keys, address, Opening::Control(self.number))).await??
+            }
+        });
+        let asking = async {
+            loop {
+                send(
+                    &mut to,
+                    &timeout(PAUSE, questions.recv())
+                        .await
+                        .ok()
+                        .flatten()
+                        .unwrap_or((0, Question::Ping)),
+                )
+                .await?;
+            }
+        };
+        let hearing = async {
+            loop {
+                match timeout(silence, receive(&mut from))
+                    .await
+                    .map_err(|_| io::Error::other("it is silent"))??
+                {
+                    FromNode::Report(report) => endpoint.update(|directory| directory.hear(self, *report)),
+                    // The asker may have given up.
+                    FromNode::Answer(number, answer) => {
+                        drop(lock(&self.asked).remove(&number).map(|asker| asker.send(answer)))
+                    }
+                }
+            }
+        };
+        tokio::select! {
+            ended = asking => ended,
+            ended = hearing => ended,
+        }
+    }
+}
+
+async fn dial(keys: &Arc<Keys>, address: &str, opening: Opening) -> io::Result<Box<dyn Duplex>> {
+    let mut stream = Tunnel::dial(keys, address).await.map_err(io::Error::other)?.stream;
+    send(&mut stream, &opening).await?;
+    Ok(Box::new(stream))
+}
+
+/// Stays in contact with the configured addresses, and with the members that none of them leads to.
+pub(crate) async fn keep_all(endpoint: Arc<Endpoint>) {
+    let cluster = &endpoint.cluster;
+    let tunnel = |address: &String| Way::Tunnel(Arc::clone(&cluster.keys), address.clone());
+    for (at, way) in cluster
+        .own
+        .clone()
+        .map(Way::Own)
+        .into_iter()
+        .chain(cluster.addresses.iter().map(tunnel))
+        .enumerate()
+    {
+        let endpoint = Arc::clone(&endpoint);
+        tokio::spawn(async move {
+            loop {
+                keep(Arc::clone(&endpoint), way.clone(), at == 0).await;
+            }
+        });
+    }
+    let mut learnt = BTreeMap::<String, tokio::task::JoinHandle<()>>::new();
+    loop {
+        sleep(PAUSE).await;
+        learnt.retain(|_, task| !task.is_finished());
+        let missing = lock(&endpoint.directory).missing();
+        for address in missing
+            .into_iter()
+            .filter(|address| !cluster.addresses.contains(address))
+        {
+            learnt
+                .entry(address)
+                .or_insert_with_key(|address| tokio::spawn(keep(Arc::clone(&endpoint), tunnel(address), false)));
+        }
+    }
+}
+
+/// One connection, from the dial to the pause after its end.
+async fn keep(endpoint: Arc<Endpoint>, way: Way, nearest: bool) {
+    let (questions, queued) = mpsc::channel(QUEUED_MAX);
+    let contact = Arc::new(Contact {
+        way,
+        number: rand::random(),
+        nearest,
+        questions,
+        asked: Mutex::default(),
+        next: AtomicU64::new(1),
+        ended: CancellationToken::new(),
+    });
+    let Err(error) = contact.converse(&endpoint, queued).await;
+    contact.ended.cancel();
+    endpoint.update(|directory| directory.lose(&contact, &error));
+    sleep(PAUSE).await;
+}
+
+/// Fetches the catalogue whenever it has changed.
+pub(crate) async fn follow_catalog(endpoint: Arc<Endpoint>) {
+    let mut changed = endpoint.changed.subscribe();
+    while changed.changed().await.is_ok() {
+        let Some((contact, report)) = lock(&endpoint.directory).informant() else {
+            continue;
+        };
+        if [0, endpoint.catalog_version.load(Ordering::Acquire)].contains(&report.catalog) {
+            continue;
+        }
+        let answer = contact.ask(Question::Catalog).await;
+        if let Ok(Answer::Catalog(catalog)) = answer {
+            *lock(&endpoint.catalog) = Arc::new(catalog);
+            endpoint.catalog_version.store(report.catalog, Ordering::Release);
+        } else {
+            tracing::warn!(
+                why = answer.err(),
+                "the endpoint cannot read which functions write; retrying"
+            );
+            sleep(5 * PAUSE).await;
+        }
+    }
+}

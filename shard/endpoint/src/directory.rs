@@ -1,0 +1,300 @@
+//! What the nodes have reported, and where a transaction goes.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use synapse_engine_identity::{NodeId, VersionVector};
+use synapse_engine_local::config::endpoint::{EndpointSection, Quorum, Writes};
+use synapse_shard_gate::Report;
+use tokio::time::Instant;
+
+use crate::balance::{Breaker, Candidate, choose};
+use crate::contact::Contact;
+use crate::door::{Access, Door, PoolName};
+
+/// How many positions are kept over `max-lag`.
+const SAMPLES: u32 = 20;
+
+/// A reader's claim on its node. The node counts them.
+pub(crate) type Seat = Arc<NodeId>;
+
+pub(crate) struct Known {
+    pub(crate) contact: Arc<Contact>,
+    pub(crate) report: Arc<Report>,
+    heard: Instant,
+    writer: Option<Arc<Door>>,
+    general: Option<Arc<Door>>,
+    pub(crate) breaker: Breaker,
+    seat: Seat,
+    /// Why it gets no readers.
+    pub(crate) excluded: Option<&'static str>,
+}
+
+impl Known {
+    pub(crate) fn readers(&self) -> usize {
+        Arc::strong_count(&self.seat) - 1
+    }
+
+    pub(crate) fn general(&self) -> Option<&Arc<Door>> {
+        self.general.as_ref().filter(|door| !door.is_closing())
+    }
+}
+
+pub(crate) struct Directory {
+    config: EndpointSection,
+    pub(crate) nodes: BTreeMap<NodeId, Known>,
+    /// Why there is no contact, by address.
+    pub(crate) unreachable: BTreeMap<String, String>,
+    /// Where writes go now.
+    pub(crate) writer: Option<Arc<Door>>,
+    /// What any node had applied, at moments back to `max-lag` ago.
+    history: VecDeque<(Instant, VersionVector)>,
+    choices: usize,
+    /// Whether clients have to look at their doors and pools.
+    stirred: bool,
+    pub(crate) paused: bool,
+    pub(crate) stopping: bool,
+}
+
+impl Directory {
+    pub(crate) fn new(config: EndpointSection) -> Self {
+        Directory {
+            config,
+            nodes: BTreeMap::new(),
+            unreachable: BTreeMap::new(),
+            writer: None,
+            history: VecDeque::new(),
+            choices: 0,
+            stirred: false,
+            paused: false,
+            stopping: false,
+        }
+    }
+
+    /// Of two addresses of one node the first to answer counts.
+    pub(crate) fn hear(&mut self, contact: &Arc<Contact>, report: Report) {
+        let (node, report, heard) = (report.origin.node, Arc::new(report), Instant::now());
+        self.unreachable.remove(contact.address().unwrap_or_default());
+        let new = || Known {
+            contact: Arc::clone(contact),
+            report: Arc::clone(&report),
+            heard,
+            writer: None,
+            general: None,
+            breaker: Breaker::default(),
+            seat: Arc::new(node),
+            excluded: None,
+        };
+        let known = self.nodes.entry(node).or_insert_with(new);
+        if known.contact.number == contact.number {
+            (known.report, known.heard) = (report, heard);
+        }
+    }
+
+    pub(crate) fn lose(&mut self, contact: &Contact, error: &std::io::Error) {
+        for (_, known) in self
+            .nodes
+            .extract_if(.., |_, known| known.contact.number == contact.number)
+        {
+            known
+                .writer
+                .iter()
+                .chain(&known.general)
+                .for_each(|door| self.stirred |= door.follow(None));
+        }
+        if let Some(address) = contact.address()
+            && self.unreachable.insert(address.to_owned(), error.to_string()).is_none()
+        {
+            tracing::warn!(address, %error, "the endpoint does not reach a node; retrying");
+        }
+    }
+
+    /// The addresses of members that it is not in contact with. Its own node knows best how they are reached from here.
+    pub(crate) fn missing(&self) -> Vec<String> {
+        let informants = self
+            .nodes
+            .values()
+            .filter(|known| self.own().is_none() || known.contact.address().is_none());
+        let peers = informants.flat_map(|known| &known.report.peers);
+        peers
+            .filter(|(node, _)| !self.nodes.contains_key(node))
+            .map(|(_, address)| address.clone())
+            .collect()
+    }
+
+    fn own(&self) -> Option<&Known> {
+        self.nodes.values().find(|known| known.contact.address().is_none())
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.stopping || self.own().is_some_and(|known| known.report.leaving)
+    }
+
+    /// Opens and shuts doors by the reports. Returns whether the clients have to be woken.
+    pub(crate) fn review(&mut self) -> bool {
+        let epoch = self.nodes.values().map(|known| known.report.epoch).max();
+        for known in self.nodes.values_mut() {
+            let report = &known.report;
+            // A frozen writer does not say that it has lost the lease. The others do.
+            let term = report.writer.filter(|_| Some(report.epoch) == epoch);
+            for (door, gate) in [(&mut known.writer, term), (&mut known.general, report.general)] {
+                self.stirred |= door.as_ref().is_some_and(|door| door.follow(gate));
+                *door = door
+                    .take()
+                    .filter(|door| !door.is_shut())
+                    .or_else(|| Some(Door::new(report.origin, gate?, Arc::clone(&known.contact))));
+            }
+        }
+        self.review_readers();
+        self.review_writer();
+        std::mem::take(&mut self.stirred)
+    }
+
+    fn review_readers(&mut self) {
+        let (now, max_lag) = (Instant::now(), self.config.max_lag);
+        if self.history.back().is_none_or(|(at, _)| now - *at >= max_lag / SAMPLES) {
+            let mut newest = VersionVector::new();
+            self.nodes
+                .values()
+                .filter(|known| known.general.is_some())
+                .for_each(|known| newest.join(&known.report.applied));
+            self.history.push_back((now, newest));
+        }
+        while self.history.get(1).is_some_and(|(at, _)| now - *at >= max_lag) {
+            self.history.pop_front();
+        }
+        let due = self.history.front().filter(|(at, _)| now - *at >= max_lag);
+        for known in self.nodes.values_mut() {
+            let reasons = [
+                (known.general().is_none(), "closed"),
+                (now - known.heard > self.config.failover_after, "silent"),
+                (known.breaker.is_open(now), "failing"),
+                (
+                    due.is_some_and(|(_, due)| !known.report.applied.covers_all(due)),
+                    "lagging",
+                ),
+            ];
+            known.excluded = reasons.into_iter().find_map(|(holds, why)| holds.then_some(why));
+        }
+    }
+
+    fn review_writer(&mut self) {
+        let able = || {
+            self.nodes
+                .values()
+                .filter(|known| self.config.quorum == Quorum::Off || known.report.synchronous)
+        };
+        // A node that has come back catches up first. One that writes is not left for its lag.
+        let fits = |known: &Known| known.excluded.is_none() || known.excluded == Some("lagging") && self.writes(known);
+        let nearest =
+            able().find(|known| self.config.writes == Writes::Nearest && known.contact.nearest && fits(known));
+        let door = nearest
+            .and_then(Known::general)
+            .or_else(|| able().find_map(|known| known.writer.as_ref()));
+        let door = door.filter(|door| !door.is_closing()).cloned();
+        if door.as_ref().map(Arc::as_ptr) != self.writer.as_ref().map(Arc::as_ptr) {
+            self.close_pools(|(access, _)| *access == Access::Write);
+            self.writer =
+                door.inspect(|door| tracing::info!(node = %door.origin.node, "the endpoint sends writes to this node"));
+        }
+    }
+
+    pub(crate) fn writes(&self, known: &Known) -> bool {
+        self.writer
+            .as_ref()
+            .is_some_and(|door| door.origin == known.report.origin)
+    }
+
+    pub(crate) fn writing(&self) -> Option<&Known> {
+        self.nodes.get(&self.writer.as_ref()?.origin.node)
+    }
+
+    pub(crate) fn serves(&self, access: Access) -> bool {
+        !self.paused
+            && (self.writer.is_some()
+                || access == Access::Read && self.nodes.values().any(|known| known.excluded.is_none()))
+    }
+
+    /// A reader stays with its node while it can: its reads never go back in time, and its types keep their numbers.
+    pub(crate) fn reader(&mut self, seat: &mut Option<Seat>, key: impl FnOnce() -> String) -> Option<&Known> {
+        let takes = |known: &Known| known.excluded.is_none() && !self.writes(known);
+        if !seat.as_ref().is_some_and(|seat| {
+            self.nodes
+                .get(seat)
+                .is_some_and(|known| takes(known) && Arc::ptr_eq(seat, &known.seat))
+        }) {
+            let candidate = |known: &Known| Candidate {
+                node: *known.seat,
+                readers: known.readers(),
+                weight: known.report.weight,
+            };
+            let candidates: Vec<_> = self
+                .nodes
+                .values()
+                .filter(|known| takes(known))
+                .map(candidate)
+                .collect();
+            *seat = choose(self.config.balance, &candidates, self.choices, &key())
+                .map(|node| Arc::clone(&self.nodes[&node].seat));
+            self.choices += 1;
+        }
+        seat.as_ref().map_or(self.writing(), |seat| self.nodes.get(seat))
+    }
+
+    /// The node to ask about roles and functions: the writer, or else any that answers.
+    pub(crate) fn informant(&self) -> Option<(Arc<Contact>, Arc<Report>)> {
+        let other = || {
+            self.nodes
+                .values()
+                .filter(|known| known.general.is_some())
+                .max_by_key(|known| known.excluded.is_none())
+        };
+        self.writing()
+            .or_else(other)
+            .map(|known| (Arc::clone(&known.contact), Arc::clone(&known.report)))
+    }
+
+    pub(crate) fn doors(&self) -> Vec<Arc<Door>> {
+        self.nodes
+            .values()
+            .flat_map(|known| known.writer.iter().chain(&known.general))
+            .cloned()
+            .collect()
+    }
+
+    pub(crate) fn close_pools(&mut self, which: impl Fn(&PoolName) -> bool) {
+        self.doors().iter().for_each(|door| door.close_pools(&which));
+        self.stirred = true;
+    }
+
+    /// Each node in a sentence, for a client that has waited in vain.
+    pub(crate) fn describe(&self) -> String {
+        let nodes = self
+            .nodes
+            .iter()
+            .map(|(node, Known { report, .. })| match (&report.unfit, report.writer) {
+                (Some(why), _) => format!("{node}: {why}."),
+                (None, _) if self.config.quorum != Quorum::Off && !report.synchronous => {
+                    format!("{node} lacks synchronous_standby_names for quorum commit.")
+                }
+                (None, Some(gate)) if gate.closing => format!("{node} hands over."),
+                (None, Some(_)) => format!("{node} is the writer."),
+                (None, None) => format!("{node} is not the writer."),
+            });
+        let unreachable = self
+            .unreachable
+            .iter()
+            .map(|(address, why)| format!("{address}: {why}."));
+        let own = [
+            (self.paused, "The endpoint is paused."),
+            (self.stopping, "The endpoint stops."),
+        ];
+        own.into_iter()
+            .filter(|(is, _)| *is)
+            .map(|(_, text)| text.to_owned())
+            .chain(nodes)
+            .chain(unreachable)
+            .collect::<Vec<_>>()
+            .join(" ")
+    }
+}

@@ -1,0 +1,98 @@
+//! The endpoint's side of a node's gate: the pools behind it.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use synapse_engine_identity::Origin;
+use synapse_shard_gate::GateState;
+use synapse_shard_pool::Pool;
+use tokio_util::sync::CancellationToken;
+
+use crate::contact::Contact;
+use crate::lock;
+
+/// A port, and the kind of its server connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Access {
+    Write,
+    Read,
+}
+
+impl Access {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Access::Write => "writer",
+            Access::Read => "reader",
+        }
+    }
+}
+
+/// A pool's kind and role.
+pub(crate) type PoolName = (Access, Arc<str>);
+
+pub(crate) struct Door {
+    pub(crate) origin: Origin,
+    pub(crate) gate: GateState,
+    pub(crate) contact: Arc<Contact>,
+    closing: AtomicBool,
+    shut: AtomicBool,
+    /// For tasks that wait. Sessions read the flag.
+    pub(crate) gone: CancellationToken,
+    pools: Mutex<BTreeMap<PoolName, Arc<Pool>>>,
+}
+
+impl Door {
+    pub(crate) fn new(origin: Origin, gate: GateState, contact: Arc<Contact>) -> Arc<Self> {
+        Arc::new(Door {
+            origin,
+            gate,
+            contact,
+            closing: AtomicBool::new(gate.closing),
+            shut: AtomicBool::new(false),
+            gone: CancellationToken::new(),
+            pools: Mutex::default(),
+        })
+    }
+
+    /// No transaction begins behind it.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.closing.load(Relaxed)
+    }
+
+    /// Nobody waits for an answer from behind it.
+    pub(crate) fn is_shut(&self) -> bool {
+        self.shut.load(Relaxed)
+    }
+
+    /// Follows what its node reports of the gate. Returns whether that has changed anything.
+    pub(crate) fn follow(&self, gate: Option<GateState>) -> bool {
+        let gate = gate.filter(|gate| gate.id == self.gate.id);
+        let closing = gate.is_none_or(|gate| gate.closing);
+        let changed = self.closing.swap(closing, Relaxed) != closing;
+        if closing {
+            self.close_pools(|_| true);
+        }
+        if gate.is_none() {
+            self.shut.store(true, Relaxed);
+            self.gone.cancel();
+        }
+        changed || gate.is_none()
+    }
+
+    /// The caller holds the directory, so the door does not close meanwhile.
+    pub(crate) fn pool(&self, name: PoolName, size: usize) -> Arc<Pool> {
+        Arc::clone(lock(&self.pools).entry(name).or_insert_with(|| Pool::new(size)))
+    }
+
+    pub(crate) fn pools(&self) -> BTreeMap<PoolName, Arc<Pool>> {
+        lock(&self.pools).clone()
+    }
+
+    /// Their clients ask the directory again.
+    pub(crate) fn close_pools(&self, which: impl Fn(&PoolName) -> bool) {
+        lock(&self.pools)
+            .extract_if(.., |name, _| which(name))
+            .for_each(|(_, pool)| pool.close());
+    }
+}

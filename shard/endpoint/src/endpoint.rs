@@ -1,0 +1,191 @@
+//! What the tasks of an endpoint share, and the threads on which they run.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_identity::VersionVector;
+use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_engine_local::error::Error;
+use synapse_engine_transport::Keys;
+use synapse_shard_gate::Node;
+use synapse_shard_route::Catalog;
+use tokio::runtime::Builder;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::clients::Clients;
+use crate::directory::Directory;
+use crate::door::Access;
+use crate::login::User;
+use crate::metrics::Metrics;
+use crate::tls::Tls;
+use crate::{contact, listen, lock};
+
+/// PostgreSQL's grammar recurses in places, and the library has no guard against that. Pages that are not used cost nothing.
+const STACK_BYTES: usize = 128 << 20;
+/// How long open transactions may take when the endpoint stops.
+const GRACE: Duration = Duration::from_secs(5);
+/// How often idle connections expire, and the certificate is read again.
+const TIDY_EVERY: Duration = Duration::from_secs(5);
+
+/// How an endpoint reaches the nodes.
+pub struct Cluster {
+    /// Its certificate of the cluster.
+    pub keys: Arc<Keys>,
+    /// Link addresses to begin with.
+    pub addresses: Vec<String>,
+    /// The node in this process.
+    pub own: Option<Arc<dyn Node>>,
+}
+
+/// An address for applications.
+pub struct Endpoint {
+    pub(crate) config: EndpointSection,
+    pub(crate) cluster: Cluster,
+    pub(crate) directory: Mutex<Directory>,
+    /// Changes with each report of a node.
+    pub(crate) changed: watch::Sender<()>,
+    /// Clients that wait for a writer stand in line here.
+    pub(crate) line: tokio::sync::Mutex<()>,
+    /// What the writer had committed, and when it was asked.
+    pub(crate) floor: tokio::sync::Mutex<Option<(Instant, Arc<VersionVector>)>>,
+    pub(crate) clients: Clients,
+    pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
+    pub(crate) catalog: Mutex<Arc<Catalog>>,
+    pub(crate) catalog_version: AtomicU64,
+    pub(crate) tls: Mutex<Option<Tls>>,
+    /// New clients are refused, and the others leave between two transactions.
+    pub(crate) leaving: AtomicBool,
+    pub(crate) metrics: Metrics,
+    pub(crate) seed: [u8; 32],
+}
+
+impl std::fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Endpoint")
+            .field("config", &self.config)
+            .finish_non_exhaustive()
+    }
+}
+
+impl Endpoint {
+    /// An endpoint that does not listen yet.
+    #[must_use]
+    pub fn new(config: EndpointSection, cluster: Cluster) -> Arc<Self> {
+        Arc::new(Endpoint {
+            directory: Mutex::new(Directory::new(config.clone())),
+            changed: watch::Sender::default(),
+            line: tokio::sync::Mutex::default(),
+            floor: tokio::sync::Mutex::default(),
+            clients: Clients::default(),
+            users: Mutex::default(),
+            catalog: Mutex::default(),
+            catalog_version: AtomicU64::new(0),
+            tls: Mutex::default(),
+            leaving: AtomicBool::new(false),
+            metrics: Metrics::default(),
+            seed: rand::random(),
+            config,
+            cluster,
+        })
+    }
+
+    /// Serves clients until `shutdown`.
+    ///
+    /// # Errors
+    /// When a port is taken, or the certificate cannot be used.
+    pub fn run(self: Arc<Self>, shutdown: CancellationToken) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let failed = |error| Error::TryAgain(format!("cannot start the threads of the endpoint: {error}"));
+            let (done, ended) = oneshot::channel();
+            let work = move || {
+                let threads = usize::from(self.config.threads.get());
+                let mut runtime = if threads == 1 {
+                    Builder::new_current_thread()
+                } else {
+                    Builder::new_multi_thread()
+                };
+                let runtime = runtime
+                    .worker_threads(threads)
+                    .thread_name("endpoint")
+                    .thread_stack_size(STACK_BYTES)
+                    .enable_all()
+                    .build();
+                let served = runtime.map_err(failed).and_then(|runtime| {
+                    runtime
+                        .block_on(shutdown.run_until_cancelled(self.serve()))
+                        .unwrap_or(Ok(()))
+                });
+                // Connections that stay would keep the node's state alive, and with it the lock on its journal.
+                *lock(&self.directory) = Directory::new(self.config.clone());
+                drop(self);
+                done.send(served).is_ok()
+            };
+            std::thread::Builder::new()
+                .name("endpoint".to_owned())
+                .stack_size(STACK_BYTES)
+                .spawn(work)
+                .map_err(failed)?;
+            ended
+                .await
+                .map_err(|_| Error::TryAgain("the thread of the endpoint has ended".to_owned()))?
+        })
+    }
+
+    async fn serve(self: &Arc<Self>) -> Result<(), Error> {
+        *lock(&self.tls) = Tls::load(&self.config).map_err(Error::Refused)?;
+        listen::start(self)?;
+        tokio::spawn(contact::keep_all(Arc::clone(self)));
+        tokio::spawn(contact::follow_catalog(Arc::clone(self)));
+        loop {
+            sleep(TIDY_EVERY).await;
+            let doors = lock(&self.directory).doors();
+            doors
+                .iter()
+                .flat_map(|door| door.pools())
+                .for_each(|(_, pool)| pool.expire());
+            match Tls::load(&self.config) {
+                Ok(tls) => *lock(&self.tls) = tls,
+                Err(why) => tracing::warn!(why, "the endpoint keeps the certificate that it has"),
+            }
+        }
+    }
+
+    /// Changes the directory, and tells those whom it concerns.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Directory)) {
+        let mut directory = lock(&self.directory);
+        change(&mut directory);
+        let leaving = directory.is_leaving();
+        if directory.review() | (self.leaving.swap(leaving, Ordering::Relaxed) != leaving) {
+            self.clients.wake_all();
+        }
+        self.changed.send_replace(());
+    }
+
+    /// Refuses new clients, and waits a few seconds for the others to end their transactions.
+    pub fn empty(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.update(|directory| directory.stopping = true);
+            let began = Instant::now();
+            while !self.clients.all().is_empty() && began.elapsed() < GRACE {
+                sleep(Duration::from_millis(10)).await;
+            }
+        })
+    }
+
+    /// Why a transaction would have to wait now.
+    #[must_use]
+    pub fn not_ready(&self) -> Option<String> {
+        let directory = lock(&self.directory);
+        let port = if self.config.listen.is_some() {
+            Access::Write
+        } else {
+            Access::Read
+        };
+        (!directory.serves(port) || directory.is_leaving()).then(|| directory.describe())
+    }
+}

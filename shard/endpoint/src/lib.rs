@@ -1,0 +1,42 @@
+//! One address for applications.
+//!
+//! *What it is.* An [`Endpoint`] listens like a PostgreSQL server, and gives each transaction a pooled connection to the right node.
+//!
+//! *The picture.* Floor 6. It runs on threads of its own, within a node's daemon or without one.
+//!
+//! ```text
+//! listen -> startup -> login -> session -> borrow -> turn -> (recover)        console
+//!                                            ^
+//!             nodes -> contact -> directory -+-> door -> pool
+//! ```
+//!
+//! *The laws.* A client is told of a commit only what a node has proven. A connection goes to no other client while a cancel
+//! request for it is under way. Every wait for a server connection is bounded.
+//!
+//! *What it is not.* It does not choose the writer: it follows what the nodes report. It reads no message of a session: the relay does.
+//!
+//! *Where to start.* `session`.
+
+mod balance;
+mod borrow;
+mod clients;
+mod console;
+mod contact;
+mod directory;
+mod door;
+mod endpoint;
+mod listen;
+mod login;
+mod metrics;
+mod pump;
+mod recover;
+mod session;
+mod startup;
+mod tls;
+
+pub use endpoint::{Cluster, Endpoint};
+
+/// Locks for a moment.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().expect(synapse_engine_local::shared::UNPOISONED)
+}

@@ -1,0 +1,232 @@
+//! Signs a client in, with the secret that the server has.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synapse_engine_local::config::endpoint::Auth;
+use synapse_shard_gate::{Answer, Question, Role};
+use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
+use synapse_shard_pool::{Error, read_message, write_all};
+use synapse_shard_relay::wire::{put, text};
+use synapse_shard_relay::{Problem, Settings};
+use synapse_wal_client::Duplex;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::clients::Who;
+use crate::door::Access;
+use crate::session::Session;
+use crate::startup::{Arrival, Startup, arrive};
+use crate::tls::Tls;
+use crate::{Endpoint, console, lock};
+
+/// How long a client may take for each half of its login.
+const LOGIN_MAX: Duration = Duration::from_secs(15);
+/// A failover is over within so many times `failover-after`. After that a new client had better try its next host.
+const FAILOVER: u32 = 5;
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// A role that has signed in.
+#[derive(Default)]
+pub(crate) struct User {
+    /// That of its latest login.
+    pub(crate) key: Mutex<Option<Key>>,
+    revision: Mutex<String>,
+    /// What servers have reported, by the startup message and the settings of a client.
+    pub(crate) greetings: Mutex<Vec<([Settings; 2], Settings)>>,
+}
+
+struct Login<'a> {
+    endpoint: &'a Arc<Endpoint>,
+    socket: Box<dyn Duplex>,
+    tls: Option<Tls>,
+    address: SocketAddr,
+}
+
+/// Returns the session of a client that has signed in, unless it has used the console.
+pub(crate) async fn admit(
+    endpoint: Arc<Endpoint>,
+    socket: TcpStream,
+    address: SocketAddr,
+    port: Access,
+    max: usize,
+) -> io::Result<Option<Box<Session>>> {
+    let Some(Arrival { socket, tls, startup }) = timeout(LOGIN_MAX, arrive(&endpoint, socket)).await?? else {
+        return Ok(None);
+    };
+    let mut login = Login {
+        endpoint: &endpoint,
+        socket,
+        tls,
+        address,
+    };
+    let admitted = async {
+        let startup = startup?;
+        let Some(user) = login.check(&startup, port).await? else {
+            return Ok(None);
+        };
+        let application =
+            String::from_utf8_lossy(startup.settings.get("application_name").unwrap_or_default()).into_owned();
+        let who = Who {
+            role: startup.role.as_str().into(),
+            application,
+            address,
+            port,
+        };
+        let full = || {
+            Problem::new("53300", format!("the endpoint has {max} clients already"))
+                .hint("Raise [endpoint] max-clients.")
+        };
+        Ok(Some((endpoint.clients.add(who, max).ok_or_else(full)?, user, startup)))
+    };
+    match admitted.await {
+        Ok(None) => Ok(None),
+        Ok(Some((client, user, startup))) => {
+            let mut key = Vec::new();
+            put(
+                &mut key,
+                b'K',
+                &[&client.pid.to_be_bytes(), &client.secret.to_be_bytes()],
+            );
+            let mut session = Session::new(Arc::clone(&endpoint), login.socket, client, user, startup);
+            write_all(&mut session.socket, &key).await.map(|()| Some(session))
+        }
+        Err(Error::Io(error)) => Err(error),
+        Err(Error::Refused(problem)) => {
+            tracing::info!(%address, why = problem.message, "the endpoint has refused a client");
+            endpoint.metrics.refused.add(1);
+            login.say(b'E', &[&problem.body("FATAL")]).await.map(|()| None)
+        }
+    }
+}
+
+impl Login<'_> {
+    async fn say(&mut self, tag: u8, parts: &[&[u8]]) -> io::Result<()> {
+        let mut message = Vec::new();
+        put(&mut message, tag, parts);
+        write_all(&mut self.socket, &message).await
+    }
+
+    async fn check(&mut self, startup: &Startup, port: Access) -> Result<Option<Arc<User>>, Error> {
+        let (endpoint, name) = (self.endpoint, &startup.role);
+        let (config, is_console) = (&endpoint.config, console::NAMES.contains(&startup.database.as_str()));
+        write_all(&mut self.socket, &startup.negotiation).await?;
+        if config.require_tls && self.tls.is_none() {
+            return Err(Problem::new("28000", "the endpoint requires TLS")
+                .hint("Connect with sslmode=verify-full.")
+                .into());
+        }
+        // With this SQLSTATE, before the password, libpq goes on to its next host.
+        let not_now =
+            |why| Problem::new("57P03", why).hint("Use another endpoint. `synapsectl writer show` says more.");
+        if endpoint.leaving.load(Ordering::Relaxed) && !is_console {
+            return Err(not_now("this endpoint is drained, or stops").into());
+        }
+        let found = timeout(
+            config.wait_timeout.min(config.failover_after * FAILOVER),
+            look_up(endpoint, name, (!is_console).then_some(port)),
+        )
+        .await;
+        let (database, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
+        let key = match config.auth {
+            Auth::Trust => None,
+            Auth::Scram => Some(
+                timeout(LOGIN_MAX, self.verify(name, role.as_ref()))
+                    .await
+                    .map_err(io::Error::from)??,
+            ),
+        };
+        let role = role
+            .filter(|role| role.may_connect)
+            .ok_or_else(|| Problem::new("28000", format!("role \"{name}\" is not permitted to log in")))?;
+        if role.superuser && !config.superusers && !self.address.ip().to_canonical().is_loopback() {
+            return Err(
+                Problem::new("28000", "superusers cannot use the endpoint from another machine")
+                    .hint("Use another role, or set [endpoint] superusers = true.")
+                    .into(),
+            );
+        }
+        self.say(b'R', &[&[0; 4]]).await?;
+        if is_console {
+            return console::run(endpoint, &mut self.socket, name, &role, &database)
+                .await
+                .map(|()| None);
+        }
+        if startup.database != database {
+            let problem = Problem::new(
+                "3D000",
+                format!("database \"{}\" is not behind this endpoint", startup.database),
+            );
+            return Err(problem
+                .hint(&format!("The cluster's database is \"{database}\"."))
+                .into());
+        }
+        let user = Arc::clone(lock(&endpoint.users).entry(name.clone()).or_default());
+        *lock(&user.key) = key;
+        let before = std::mem::replace(&mut *lock(&user.revision), role.revision.clone());
+        if !before.is_empty() && before != role.revision {
+            lock(&user.greetings).clear();
+            endpoint.update(|directory| directory.close_pools(|(_, role)| **role == **name));
+        }
+        Ok(Some(user))
+    }
+
+    async fn verify(&mut self, name: &str, role: Option<&Role>) -> Result<Key, Error> {
+        let secret = role
+            .and_then(|role| Secret::parse(role.secret.as_ref()?))
+            .unwrap_or_else(|| {
+                tracing::info!(
+                    role = name,
+                    "the role does not exist, or its password is missing, expired or stored as MD5"
+                );
+                Secret::mock(&self.endpoint.seed, name)
+            });
+        let end_point = self.tls.as_ref().and_then(|tls| tls.end_point.clone());
+        let offer = if end_point.is_some() {
+            format!("{BOUND}\0{MECHANISM}\0\0")
+        } else {
+            format!("{MECHANISM}\0\0")
+        };
+        let failed = || Problem::new("28P01", format!("password authentication failed for user \"{name}\""));
+        self.say(b'R', &[&[0, 0, 0, 10], offer.as_bytes()]).await?;
+        let (_, first) = read_message(&mut self.socket).await?;
+        let (mechanism, first) = text(&first);
+        let [mechanism, first] = [mechanism, first.get(4..).unwrap_or_default()].map(String::from_utf8_lossy);
+        let verifying = Verifying::new(secret, &mechanism, &first, end_point.as_deref()).ok_or_else(failed)?;
+        self.say(b'R', &[&[0, 0, 0, 11], verifying.challenge.as_bytes()])
+            .await?;
+        let (_, last) = read_message(&mut self.socket).await?;
+        let (key, proof) = verifying.verify(&String::from_utf8_lossy(&last)).ok_or_else(failed)?;
+        self.say(b'R', &[&[0, 0, 0, 12], proof.as_bytes()]).await?;
+        Ok(key)
+    }
+}
+
+/// The cluster's database and the role, once `port` has a node. Nothing is cached, so a changed password counts at once.
+async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (String, Option<Role>) {
+    loop {
+        let informant = {
+            let directory = lock(&endpoint.directory);
+            let moves = directory
+                .nodes
+                .values()
+                .any(|known| known.report.writer.is_some_and(|gate| gate.closing));
+            directory
+                .informant()
+                .filter(|_| directory.paused || moves || port.is_none_or(|port| directory.serves(port)))
+        };
+        if let Some((contact, report)) = informant
+            && let Ok(Ok(Answer::Role(role))) = timeout(
+                endpoint.config.failover_after * 2,
+                contact.ask(Question::Role(name.to_owned())),
+            )
+            .await
+        {
+            return (report.database.clone(), role);
+        }
+        sleep(ASK_AGAIN).await;
+    }
+}

@@ -1,0 +1,198 @@
+//! What an endpoint counts, in Prometheus' text format.
+
+use std::time::Duration;
+
+use synapse_engine_local::telemetry::{self as names, Counter};
+
+use crate::clients::Activity;
+use crate::door::Access;
+use crate::{Endpoint, lock};
+
+/// The upper ends of the buckets, in microseconds.
+const BOUNDS: [u32; 12] = [
+    100, 300, 1_000, 3_000, 10_000, 30_000, 100_000, 300_000, 1_000_000, 3_000_000, 10_000_000, 30_000_000,
+];
+
+#[derive(Default)]
+pub(crate) struct Histogram {
+    buckets: [Counter; BOUNDS.len() + 1],
+    pub(crate) micros: Counter,
+}
+
+impl Histogram {
+    pub(crate) fn observe(&self, time: Duration) {
+        let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.buckets[BOUNDS.partition_point(|bound| u64::from(*bound) < micros)].add(1);
+        self.micros.add(micros);
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.buckets.iter().map(Counter::get).sum()
+    }
+
+    fn samples(&self, port: &str) -> Vec<String> {
+        let (mut samples, mut count) = (Vec::new(), 0);
+        for (at, bucket) in self.buckets.iter().enumerate() {
+            let bound = BOUNDS
+                .get(at)
+                .map_or("+Inf".to_owned(), |bound| (f64::from(*bound) / 1e6).to_string());
+            count += bucket.get();
+            samples.push(format!("_bucket{{{port},le=\"{bound}\"}} {count}"));
+        }
+        samples.push(format!(
+            "_sum{{{port}}} {}",
+            Duration::from_micros(self.micros.get()).as_secs_f64()
+        ));
+        samples.push(format!("_count{{{port}}} {count}"));
+        samples
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Port {
+    pub(crate) transactions: Histogram,
+    pub(crate) waits: Histogram,
+    pub(crate) queries: Counter,
+    pub(crate) received: Counter,
+    pub(crate) sent: Counter,
+}
+
+#[derive(Default)]
+pub(crate) struct Metrics {
+    ports: [Port; 2],
+    pub(crate) parsed: Counter,
+    pub(crate) refused: Counter,
+    pub(crate) timeouts: Counter,
+    // What became of transactions that lost their server.
+    pub(crate) repeated: Counter,
+    pub(crate) committed: Counter,
+    pub(crate) late: Counter,
+    pub(crate) rolled_back: Counter,
+    pub(crate) unknown: Counter,
+}
+
+impl Metrics {
+    pub(crate) fn port(&self, port: Access) -> &Port {
+        &self.ports[port as usize]
+    }
+}
+
+impl Activity {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Activity::Idle => "idle",
+            Activity::Waiting(_) => "waiting",
+            Activity::Active { pinned: true, .. } => "pinned",
+            Activity::Active { pinned: false, .. } => "active",
+        }
+    }
+}
+
+/// The name of a metric, its kind, what it means, and its samples without the name.
+type Family = (&'static str, &'static str, &'static str, Vec<String>);
+
+impl Endpoint {
+    /// All its metrics.
+    #[must_use]
+    pub fn metrics(&self) -> String {
+        let text = |(name, kind, help, samples): Family| {
+            samples.iter().fold(
+                format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"),
+                |text, sample| text + name + sample + "\n",
+            )
+        };
+        self.of_ports().into_iter().chain(self.of_all()).map(text).collect()
+    }
+
+    fn of_ports(&self) -> [Family; 6] {
+        let (clients, doors) = (self.clients.all(), lock(&self.directory).doors());
+        let each = |samples: &dyn Fn(Access, &Port, &str) -> Vec<String>| {
+            [Access::Write, Access::Read]
+                .map(|port| samples(port, self.metrics.port(port), &format!("port=\"{}\"", port.name())))
+                .concat()
+        };
+        let by_state = each(&|port, _, label| {
+            let count = |state| {
+                clients
+                    .iter()
+                    .filter(|(client, it, _)| client.who.port == port && it.name() == state)
+                    .count()
+            };
+            ["idle", "waiting", "active", "pinned"]
+                .map(|state| format!("{{{label},state=\"{state}\"}} {}", count(state)))
+                .into()
+        });
+        let servers = each(&|port, _, label| {
+            let pools = doors
+                .iter()
+                .flat_map(|door| door.pools())
+                .filter(|(name, _)| name.0 == port);
+            vec![format!(
+                "{{{label}}} {}",
+                pools
+                    .map(|(_, pool)| pool.active() + pool.idle_pids().len())
+                    .sum::<usize>()
+            )]
+        });
+        let bytes = each(&|_, it, label| {
+            [("received", &it.received), ("sent", &it.sent)]
+                .map(|(way, count)| format!("{{{label},direction=\"{way}\"}} {}", count.get()))
+                .into()
+        });
+        let queries = each(&|_, it, label| vec![format!("{{{label}}} {}", it.queries.get())]);
+        let times = each(&|_, it, label| it.transactions.samples(label));
+        let waits = each(&|_, it, label| it.waits.samples(label));
+        [
+            (names::ENDPOINT_CLIENTS, "gauge", "Clients", by_state),
+            (names::ENDPOINT_SERVERS, "gauge", "Server connections", servers),
+            (names::ENDPOINT_BYTES, "counter", "Bytes from and to clients", bytes),
+            (names::ENDPOINT_QUERIES, "counter", "Queries", queries),
+            (names::ENDPOINT_TRANSACTION, "histogram", "Time on a server", times),
+            (names::ENDPOINT_WAIT, "histogram", "Wait for a server connection", waits),
+        ]
+    }
+
+    fn of_all(&self) -> [Family; 5] {
+        let (it, one) = (&self.metrics, |value: u64| vec![format!(" {value}")]);
+        let outcomes = [
+            ("repeated", &it.repeated),
+            ("committed", &it.committed),
+            ("committed_late", &it.late),
+            ("rolled_back", &it.rolled_back),
+            ("unknown", &it.unknown),
+        ];
+        let outcomes = outcomes.map(|(outcome, count)| format!("{{outcome=\"{outcome}\"}} {}", count.get()));
+        [
+            (
+                names::ENDPOINT_READY,
+                "gauge",
+                "Whether a transaction finds a node",
+                one(self.not_ready().is_none().into()),
+            ),
+            (
+                names::ENDPOINT_INTERRUPTED,
+                "counter",
+                "Transactions that lost their server",
+                outcomes.into(),
+            ),
+            (
+                names::ENDPOINT_TIMEOUTS,
+                "counter",
+                "Clients that waited in vain",
+                one(it.timeouts.get()),
+            ),
+            (
+                names::ENDPOINT_REFUSED,
+                "counter",
+                "Logins that were refused",
+                one(it.refused.get()),
+            ),
+            (
+                names::ENDPOINT_PARSED,
+                "counter",
+                "Texts that the grammar has read",
+                one(it.parsed.get()),
+            ),
+        ]
+    }
+}

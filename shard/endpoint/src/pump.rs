@@ -1,0 +1,187 @@
+//! Moves bytes between the sockets and the relay. A session has no read buffer: it uses that of its thread.
+
+use std::cell::RefCell;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+
+use synapse_shard_relay::{Need, Problem, Step, Turn};
+use synapse_shard_route::Cache;
+use synapse_wal_client::Duplex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Instant;
+
+use crate::session::{Lent, Over, Session};
+use crate::{Endpoint, lock};
+
+const BUFFER_BYTES: usize = 64 << 10;
+
+thread_local! {
+    static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER_BYTES]);
+    static CACHE: RefCell<Cache> = RefCell::default();
+}
+
+pub(crate) enum Event {
+    Step(Step),
+    Cancel,
+}
+
+impl Endpoint {
+    pub(crate) fn with_cache<T>(&self, work: impl FnOnce(&mut Cache) -> T) -> T {
+        CACHE.with_borrow_mut(|cache| {
+            cache.follow(self.catalog_version.load(Ordering::Acquire), || {
+                Arc::clone(&lock(&self.catalog))
+            });
+            let done = work(cache);
+            if let parsed @ 1.. = cache.take_parsed() {
+                self.metrics.parsed.add(parsed);
+            }
+            done
+        })
+    }
+}
+
+/// Returns how many bytes have come. With 0 the task is woken when there are some.
+fn read(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, take: impl FnOnce(&[u8])) -> io::Result<usize> {
+    BUFFER.with_borrow_mut(|buffer| {
+        let mut buffer = ReadBuf::new(buffer);
+        match (Pin::new(socket).poll_read(context, &mut buffer)?, buffer.filled()) {
+            (Poll::Pending, _) => Ok(0),
+            (Poll::Ready(()), []) => Err(io::ErrorKind::UnexpectedEof.into()),
+            (Poll::Ready(()), bytes) => {
+                take(bytes);
+                Ok(bytes.len())
+            }
+        }
+    })
+}
+
+/// Returns how many bytes the socket has taken. If that is not all, the task is woken when it takes more.
+fn write(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, bytes: &[u8]) -> io::Result<usize> {
+    let mut count = 0;
+    while count < bytes.len() {
+        match Pin::new(&mut *socket).poll_write(context, &bytes[count..])? {
+            Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Poll::Ready(more) => count += more,
+            Poll::Pending => return Ok(count),
+        }
+    }
+    // TLS may have kept a rest. Each poll of the session comes by here.
+    match Pin::new(socket).poll_flush(context)? {
+        Poll::Ready(()) | Poll::Pending => Ok(count),
+    }
+}
+
+impl Session {
+    /// Returns whether the relay has something new to do.
+    fn pump_client(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
+        let had_room = self.relay.has_room();
+        if let sent @ 1.. = write(&mut self.socket, context, self.relay.output())? {
+            self.relay.sent(sent);
+            self.metrics().sent.add(sent as u64);
+        }
+        if self.relay.has_room()
+            && self.relay.wants_input()
+            && let received @ 1.. = read(&mut self.socket, context, |bytes| self.relay.receive(bytes))?
+        {
+            self.metrics().received.add(received as u64);
+            return Ok(true);
+        }
+        Ok(self.relay.has_room() && !had_room)
+    }
+
+    /// Why the endpoint ends this session now.
+    pub(crate) fn dismissal(&self) -> Option<Problem> {
+        if self.client.killed.load(Ordering::Relaxed) {
+            return Some(Problem::new(
+                "57P01",
+                "terminating connection due to administrator command",
+            ));
+        }
+        let leaves = self.endpoint.leaving.load(Ordering::Relaxed) && self.relay.is_idle();
+        leaves.then(|| {
+            Problem::new(
+                "57P01",
+                "terminating connection because this endpoint is drained, or stops",
+            )
+            .hint("No transaction was open. Connect again, to another endpoint.")
+        })
+    }
+
+    /// Waits until the session needs a server connection.
+    pub(crate) fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Over>> {
+        loop {
+            if let Some(problem) = self.dismissal() {
+                return Poll::Ready(Err(self.end(&problem)));
+            }
+            let need = self.endpoint.with_cache(|cache| self.relay.need(cache));
+            let is_due = |relay: &synapse_shard_relay::Relay| need == Need::Server && relay.output().is_empty();
+            if need == Need::End {
+                return Poll::Ready(Err(Over));
+            }
+            let moved = !is_due(&self.relay) && self.pump_client(context).map_err(|_| Over)?;
+            // A client that does not read its answers gets no connection.
+            if is_due(&self.relay) {
+                return Poll::Ready(Ok(()));
+            }
+            if !moved {
+                if self.client.wants_cancel() {
+                    self.client.cancel_done();
+                }
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// Relays until something happens to the turn. `began` follows the start of the transaction.
+    pub(crate) fn poll_turn(&mut self, lent: &mut Lent, began: &mut Instant, context: &mut Context<'_>) -> Poll<Event> {
+        let step = |step| Poll::Ready(Event::Step(step));
+        loop {
+            let server = &mut *lent.server;
+            let mut turn = Turn {
+                relay: &mut self.relay,
+                backend: &mut server.backend,
+            };
+            if let Some(next) = self.endpoint.with_cache(|cache| turn.advance(cache)) {
+                return step(next);
+            }
+            let is_kept = turn.relay.is_idle() && !turn.backend.is_busy();
+            let must_move = is_kept && (lent.door.is_closing() || lent.place.pool.is_closed() && !turn.is_bound());
+            if lent.door.is_shut() || must_move {
+                return step(Step::Lost(None));
+            }
+            let (queued, sent) = (
+                turn.backend.outgoing.len(),
+                write(&mut server.socket, context, &turn.backend.outgoing),
+            );
+            // After a failed write the server's last words may still be there.
+            turn.backend.outgoing.drain(..*sent.as_ref().unwrap_or(&queued));
+            turn.backend.outgoing.shrink_to(2 * BUFFER_BYTES);
+            let heard = if turn.relay.has_room() {
+                read(&mut server.socket, context, |bytes| turn.hear(bytes))
+            } else {
+                Ok(0)
+            };
+            let drained = match (sent, heard) {
+                (Ok(_), Ok(1..)) => continue,
+                (Ok(sent), Ok(0)) => sent > 0 && !turn.relay.wants_input() && turn.relay.takes_messages(),
+                (Err(_), _) | (_, Err(_)) => return step(turn.last_words()),
+            };
+            if let Some(problem) = self.dismissal() {
+                self.end(&problem);
+                return step(Step::End);
+            }
+            match self.pump_client(context) {
+                Err(_) => return step(Step::End),
+                Ok(true) if is_kept => *began = Instant::now(),
+                Ok(moved) if moved || drained => {}
+                Ok(_) if self.client.wants_cancel() && !self.turn(lent).is_preparing() => {
+                    return Poll::Ready(Event::Cancel);
+                }
+                Ok(_) => return Poll::Pending,
+            }
+        }
+    }
+}

@@ -1,0 +1,203 @@
+//! Cancel requests, lost connections, and commits in doubt.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use synapse_engine_identity::TxnId;
+use synapse_shard_gate::{Answer, Doubt, Outcome, Question};
+use synapse_shard_pool::write_all;
+use synapse_shard_relay::{Loss, Problem, Ticket};
+use synapse_wal_types::Lsn;
+use tokio::io::{AsyncReadExt, empty};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::clients::{Activity, CANCEL_MAX};
+use crate::directory::Directory;
+use crate::door::Door;
+use crate::session::{Lent, Over, Session};
+use crate::{Endpoint, lock};
+
+/// The pause between two questions about a commit.
+const ASK_EVERY: Duration = Duration::from_millis(100);
+const LOOK_UP: &str =
+    "Look whether its changes are there before you run it again. They can still arrive when that node returns.";
+
+enum Resolved {
+    Aborted,
+    Committed,
+    /// The next writer had begun without it.
+    CommittedLate,
+}
+
+impl Session {
+    /// The server closes the request's connection after it has signalled its process.
+    pub(crate) async fn cancel(&mut self, lent: &mut Lent) {
+        if self.turn(lent).is_running() {
+            let (request, door) = (lent.server.cancel_request(), &lent.door);
+            let cancelled = async {
+                let mut socket = door.contact.enter(None).await?;
+                write_all(&mut socket, &request).await?;
+                socket.read(&mut [0]).await
+            };
+            if !matches!(
+                timeout(CANCEL_MAX, door.gone.run_until_cancelled(cancelled)).await,
+                Ok(Some(Ok(_)))
+            ) {
+                // It may still arrive, so nobody else must get this connection.
+                lent.server.socket = Box::new(empty());
+                self.relay.forbid_repeat();
+            }
+        }
+        self.client.cancel_done();
+    }
+
+    pub(crate) async fn recover(&mut self, mut lent: Lent, last_words: Option<Box<Problem>>) -> Result<(), Over> {
+        let (loss, door, endpoint) = (
+            self.turn(&mut lent).lose(),
+            Arc::clone(&lent.door),
+            Arc::clone(&self.endpoint),
+        );
+        let node = door.origin.node;
+        drop(lent);
+        self.is(Activity::Waiting(None), Instant::now());
+        if loss == Loss::Torn {
+            return Err(Over);
+        }
+        let lives = !(door.is_closing() && self.relay.is_idle()) && endpoint.lives(&door).await;
+        if let Some(problem) = last_words.filter(|_| lives && !matches!(loss, Loss::InDoubt(_))) {
+            // `pg_terminate_backend` or a timeout: it was meant for this session.
+            return Err(self.end(&problem));
+        }
+        match loss {
+            Loss::Nothing | Loss::Torn => {}
+            Loss::RolledBack => self.repeat(),
+            Loss::InDoubt(ticket) => self.resolve(&door, ticket).await,
+            Loss::Unknown => self.unknown(
+                &door,
+                "A statement of this kind commits by itself, so the endpoint has no id to ask for.",
+            ),
+            Loss::State => {
+                let problem = Problem::new(
+                    "08006",
+                    format!("terminating connection because its server connection to {node} is gone"),
+                );
+                return Err(self.end(&problem.detail("The session had state that cannot move, such as LISTEN, an advisory lock or a temporary table.").hint("Connect again.")));
+            }
+        }
+        Ok(())
+    }
+
+    fn repeat(&mut self) {
+        let metrics = &self.endpoint.metrics;
+        if self.relay.repeat() {
+            &metrics.repeated
+        } else {
+            &metrics.rolled_back
+        }
+        .add(1);
+    }
+
+    fn unknown(&mut self, door: &Door, detail: &str) {
+        let node = door.origin.node;
+        tracing::warn!(%node, client = %self.client.who.address, detail, "the outcome of a transaction is unknown");
+        self.endpoint.metrics.unknown.add(1);
+        self.relay.fail(
+            Problem::new(
+                "08007",
+                format!("the connection to {node} was lost, and the transaction may have committed"),
+            )
+            .detail(detail)
+            .hint(LOOK_UP),
+        );
+    }
+
+    async fn resolve(&mut self, door: &Door, Ticket { xid, lsn }: Ticket) {
+        let (endpoint, node) = (Arc::clone(&self.endpoint), door.origin.node);
+        let doubt = Doubt {
+            origin: door.origin,
+            server_run: door.gate.server_run,
+            xid,
+            after: Lsn(lsn),
+        };
+        let patience = endpoint.config.wait_timeout;
+        match timeout(patience, endpoint.resolve(doubt)).await {
+            Ok(Resolved::Aborted) => self.repeat(),
+            Ok(Resolved::Committed) => {
+                endpoint.metrics.committed.add(1);
+                self.relay.committed(None);
+            }
+            Ok(Resolved::CommittedLate) => {
+                endpoint.metrics.late.add(1);
+                let warning = Problem::new("01000", format!("the transaction has committed on {node}, and has reached the new writer late"));
+                self.relay.committed(Some(&warning.hint("If the new writer had changed the same rows, synapse.conflict_log shows what stands.")));
+            }
+            Err(_) => self.unknown(door, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum.")),
+        }
+    }
+}
+
+impl Endpoint {
+    /// Whether only one connection has failed. If not, this waits a moment for the node to say so: the pool's others are dead too.
+    async fn lives(&self, door: &Door) -> bool {
+        let asked = async {
+            let lives = matches!(
+                door.contact.ask(Question::Lives(door.gate.server_run)).await,
+                Ok(Answer::Whether(true))
+            );
+            if !lives {
+                sleep(5 * ASK_EVERY).await;
+            }
+            lives
+        };
+        door.gone.run_until_cancelled(asked).await == Some(true)
+    }
+
+    async fn resolve(&self, doubt: Doubt) -> Resolved {
+        let Some(lsn) = self.outcome(doubt).await else {
+            return Resolved::Aborted;
+        };
+        let txn = TxnId {
+            origin: doubt.origin,
+            lsn,
+        };
+        // The client is told only what a commit would have waited for, and what its next statement will see.
+        let is_safe = |directory: &mut Directory| {
+            let writer = &directory.writing()?.report;
+            let holders = directory
+                .nodes
+                .values()
+                .filter(|known| known.report.origin != txn.origin && known.report.durable.covers(txn));
+            let is_held = !writer.synchronous || 1 + holders.count() >= writer.quorum;
+            let in_time = writer.origin == txn.origin || writer.inherited.covers(txn);
+            (is_held && writer.applied.covers(txn)).then_some(if in_time {
+                Resolved::Committed
+            } else {
+                Resolved::CommittedLate
+            })
+        };
+        self.watch(is_safe).await
+    }
+
+    /// Asks every node again and again. One that is frozen holds up no other.
+    async fn outcome(&self, doubt: Doubt) -> Option<Lsn> {
+        let (mut open, mut asked) = (FuturesUnordered::new(), Vec::new());
+        let mut ticks = tokio::time::interval(ASK_EVERY);
+        loop {
+            tokio::select! {
+                _ = ticks.tick() => for contact in lock(&self.directory).nodes.values().map(|known| Arc::clone(&known.contact)) {
+                    if !asked.contains(&contact.number) {
+                        asked.push(contact.number);
+                        open.push(async move { (contact.number, contact.ask(Question::Outcome(doubt)).await) });
+                    }
+                },
+                Some((number, answer)) = open.next() => match answer {
+                    Ok(Answer::Outcome(Outcome::Committed(lsn))) => return Some(lsn),
+                    Ok(Answer::Outcome(Outcome::Aborted)) => return None,
+                    Ok(_) | Err(_) => asked.retain(|other| *other != number),
+                },
+            }
+        }
+    }
+}

@@ -1,0 +1,219 @@
+//! The life of a client that has signed in.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
+use synapse_shard_pool::{Place, Pool, Server, write_all};
+use synapse_shard_relay::{Pooling, Problem, Relay, Settings, Step, Turn};
+use synapse_wal_client::Duplex;
+use tokio::time::{Instant, timeout};
+
+use crate::clients::{Activity, Client};
+use crate::directory::Seat;
+use crate::door::{Access, Door};
+use crate::login::User;
+use crate::pump::Event;
+use crate::startup::Startup;
+use crate::{Endpoint, lock};
+
+/// How long a last message to the client, or the cleaning of its connection, may take.
+const GOODBYE_MAX: Duration = Duration::from_secs(5);
+/// How many greetings are kept for a role.
+const GREETINGS_MAX: usize = 32;
+
+pub(crate) struct Session {
+    pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) socket: Box<dyn Duplex>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) user: Arc<User>,
+    pub(crate) relay: Relay,
+    pub(crate) pooling: Pooling,
+    /// The startup message of its server connections.
+    pub(crate) opening: Settings,
+    /// The settings that it has connected with, until it is greeted.
+    ungreeted: Option<Settings>,
+    /// Where its last write went. That holds until the pool is closed.
+    pub(crate) route: Option<(Arc<Door>, Arc<Pool>)>,
+    pub(crate) seat: Option<Seat>,
+}
+
+/// A server connection in the hands of a session.
+pub(crate) struct Lent {
+    pub(crate) server: Box<Server>,
+    pub(crate) place: Place,
+    pub(crate) door: Arc<Door>,
+    pub(crate) access: Access,
+}
+
+/// The session is over when its output is sent.
+pub(crate) struct Over;
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.endpoint.clients.remove(&self.client);
+    }
+}
+
+impl Session {
+    pub(crate) fn new(
+        endpoint: Arc<Endpoint>,
+        socket: Box<dyn Duplex>,
+        client: Arc<Client>,
+        user: Arc<User>,
+        startup: Startup,
+    ) -> Box<Self> {
+        let pooling = startup.pooling.unwrap_or(match endpoint.config.pool {
+            PoolMode::Session => Pooling::Session,
+            PoolMode::Transaction => Pooling::Transaction,
+            PoolMode::Statement => Pooling::Statement,
+        });
+        let (mut opening, mut settings) = (Settings::default(), startup.settings);
+        if pooling == Pooling::Session {
+            std::mem::swap(&mut opening, &mut settings);
+        }
+        // These come last, so that no option of the client takes their place.
+        opening.set("user", startup.role.as_bytes());
+        opening.set("database", startup.database.as_bytes());
+        match endpoint.config.quorum {
+            _ if opening.get("synchronous_commit").is_some() => {}
+            Quorum::Off => {}
+            Quorum::Durable => opening.set("synchronous_commit", b"remote_write"),
+            Quorum::Applied => opening.set("synchronous_commit", b"remote_apply"),
+        }
+        if client.who.port == Access::Read {
+            opening = read_only(opening);
+        }
+        // Equal clients share one copy of all three.
+        let key = [opening, settings];
+        let known = lock(&user.greetings).iter().find(|(of, _)| *of == key).cloned();
+        let ([opening, settings], reported) = known.map_or((key, None), |(key, reported)| (key, Some(reported)));
+        let mut relay = Relay::new(client.id, pooling, settings.clone());
+        let ungreeted = reported
+            .inspect(|reported| relay.greet(reported))
+            .is_none()
+            .then_some(settings);
+        Box::new(Session {
+            endpoint,
+            socket,
+            client,
+            user,
+            relay,
+            pooling,
+            opening,
+            ungreeted,
+            route: None,
+            seat: None,
+        })
+    }
+
+    pub(crate) async fn run(&mut self) {
+        let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
+        self.client.waker.get_or_init(|| waker);
+        while self.transaction().await.is_ok() {}
+        let said = Box::pin(timeout(GOODBYE_MAX, write_all(&mut self.socket, self.relay.output()))).await;
+        tracing::debug!(address = %self.client.who.address, ?said, "a client's session has ended");
+    }
+
+    /// From the client's next message until it has no server connection again.
+    async fn transaction(&mut self) -> Result<(), Over> {
+        poll_fn(|context| self.poll_idle(context)).await?;
+        let asked = Instant::now();
+        let Some(mut lent) = self.borrow(asked).await? else {
+            self.is(Activity::Idle, Instant::now());
+            return Ok(());
+        };
+        let mut began = Instant::now();
+        self.metrics().waits.observe(began - asked);
+        self.turn(&mut lent).begin();
+        self.is(lent.activity(), began);
+        loop {
+            match poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)).await {
+                Event::Cancel => Box::pin(self.cancel(&mut lent)).await,
+                Event::Step(Step::Idle) => {
+                    let now = Instant::now();
+                    self.ended(&lent, now - began);
+                    if self.pooling != Pooling::Session && !lent.server.backend.is_pinned() {
+                        lent.place.give_back(lent.server, now);
+                        self.is(Activity::Idle, now);
+                        return Ok(());
+                    }
+                    self.is(lent.activity(), now);
+                }
+                Event::Step(Step::End) => return Err(Box::pin(self.leave(lent)).await),
+                Event::Step(Step::Abandoned) => break self.endpoint.metrics.rolled_back.add(1),
+                Event::Step(Step::Lost(last_words)) => break Box::pin(self.recover(lent, last_words)).await?,
+            }
+        }
+        self.is(Activity::Idle, Instant::now());
+        Ok(())
+    }
+
+    fn ended(&mut self, lent: &Lent, took: Duration) {
+        let Some(settings) = self.ungreeted.take() else {
+            let exchanges = self.relay.take_exchanges();
+            self.metrics().queries.add(exchanges);
+            return self.metrics().transactions.observe(took);
+        };
+        let (key, mut greetings) = ([self.opening.clone(), settings], lock(&self.user.greetings));
+        greetings.retain(|(of, _)| *of != key);
+        greetings.insert(0, (key, lent.server.backend.reported.clone()));
+        greetings.truncate(GREETINGS_MAX);
+    }
+
+    /// Cleans the connection of a client that has left between two transactions. Any other is closed, which rolls back.
+    async fn leave(&mut self, mut lent: Lent) -> Over {
+        // The server would notice the closed connection only at the end of the statement.
+        self.cancel(&mut lent).await;
+        if self.relay.output().is_empty() && self.turn(&mut lent).leave() {
+            let mut began = Instant::now();
+            let cleaned = timeout(
+                GOODBYE_MAX,
+                poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)),
+            )
+            .await;
+            self.relay.sent(self.relay.output().len());
+            if matches!(cleaned, Ok(Event::Step(Step::Idle))) {
+                lent.place.give_back(lent.server, Instant::now());
+            }
+        }
+        Over
+    }
+
+    pub(crate) fn turn<'a>(&'a mut self, lent: &'a mut Lent) -> Turn<'a> {
+        Turn {
+            relay: &mut self.relay,
+            backend: &mut lent.server.backend,
+        }
+    }
+
+    pub(crate) fn is(&self, activity: Activity, since: Instant) {
+        *lock(&self.client.activity) = (activity, since);
+    }
+
+    pub(crate) fn metrics(&self) -> &crate::metrics::Port {
+        self.endpoint.metrics.port(self.client.who.port)
+    }
+
+    pub(crate) fn end(&mut self, problem: &Problem) -> Over {
+        self.relay.end(problem);
+        Over
+    }
+}
+
+impl Lent {
+    fn activity(&self) -> Activity {
+        Activity::Active {
+            pool: (self.door.origin.node, self.access),
+            server: self.server.pid(),
+            pinned: self.server.backend.is_pinned(),
+        }
+    }
+}
+
+pub(crate) fn read_only(mut opening: Settings) -> Settings {
+    opening.set("default_transaction_read_only", b"on");
+    opening
+}

@@ -1,0 +1,36 @@
+//! A length and a message in postcard.
+
+use std::io;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
+/// A catalogue of several hundred thousand functions fits.
+const FRAME_BYTES_MAX: u32 = 16 << 20;
+
+/// Sends a message.
+///
+/// # Errors
+/// When the connection has ended.
+pub async fn send<T: Serialize>(to: &mut (impl AsyncWrite + Unpin), message: &T) -> io::Result<()> {
+    let mut frame = postcard::to_extend(message, vec![0; 4]).map_err(io::Error::other)?;
+    let length = u32::try_from(frame.len() - 4).map_err(io::Error::other)?;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+    to.write_all(&frame).await?;
+    to.flush().await
+}
+
+/// Reads a message, and not a byte more. It is not cancel-safe.
+///
+/// # Errors
+/// When the connection has ended, or has brought something else.
+pub async fn receive<T: DeserializeOwned>(from: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
+    let length = from.read_u32().await?;
+    if length > FRAME_BYTES_MAX {
+        return Err(io::Error::other(format!("a message of {length} bytes is too long")));
+    }
+    let mut frame = vec![0; length as usize];
+    from.read_exact(&mut frame).await?;
+    postcard::from_bytes(&frame).map_err(io::Error::other)
+}

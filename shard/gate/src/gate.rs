@@ -1,0 +1,193 @@
+//! The fence between pooled connections and a server.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_wal_client::Duplex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::watch;
+use tokio::time::{Instant, Sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::GateState;
+
+/// How often a connection looks whether a lapsed tenure has been renewed.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// A node in the endpoint's own process.
+pub trait Node: Send + Sync {
+    /// Opens a control connection.
+    fn control(self: Arc<Self>) -> Box<dyn Duplex>;
+
+    /// Connects to the server through a gate, or without one for a cancel request.
+    fn enter(&self, gate: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>>;
+}
+
+/// A way to the server that its node can close. One that was shut never opens again.
+#[derive(Debug)]
+pub struct Gate {
+    id: u64,
+    server_run: u64,
+    closing: AtomicBool,
+    shut: CancellationToken,
+    opened: Instant,
+    /// In microseconds after `opened`.
+    tenure: AtomicU64,
+    connections: watch::Sender<usize>,
+}
+
+impl Gate {
+    /// An open gate, without a limit in time.
+    #[must_use]
+    pub fn new(id: u64, server_run: u64) -> Arc<Self> {
+        Arc::new(Gate {
+            id,
+            server_run,
+            closing: AtomicBool::new(false),
+            shut: CancellationToken::new(),
+            opened: Instant::now(),
+            tenure: AtomicU64::new(u64::MAX),
+            connections: watch::Sender::new(0),
+        })
+    }
+
+    /// What endpoints are told. `None` once it is shut.
+    #[must_use]
+    pub fn state(&self) -> Option<GateState> {
+        (!self.shut.is_cancelled()).then(|| GateState {
+            id: self.id,
+            server_run: self.server_run,
+            closing: self.closing.load(SeqCst),
+        })
+    }
+
+    /// Refuses new connections, or takes them again.
+    pub fn set_closing(&self, closing: bool) {
+        self.closing.store(closing, SeqCst);
+    }
+
+    /// From now on nothing passes, in either direction.
+    pub fn shut(&self) {
+        self.shut.cancel();
+    }
+
+    /// Ends when it is shut.
+    pub async fn is_shut(&self) {
+        self.shut.cancelled().await;
+    }
+
+    /// After this moment bytes for the server wait.
+    pub fn hold_until(&self, until: Instant) {
+        self.tenure.store(
+            u64::try_from((until - self.opened).as_micros()).unwrap_or(u64::MAX),
+            SeqCst,
+        );
+    }
+
+    /// How many connections go through it.
+    #[must_use]
+    pub fn connections(&self) -> watch::Receiver<usize> {
+        self.connections.subscribe()
+    }
+
+    /// Lets a connection through, unless it is closing.
+    #[must_use]
+    pub fn admit(self: Arc<Self>, server: Box<dyn Duplex>) -> Option<Box<dyn Duplex>> {
+        // It counts first. So the node that closes the gate either sees this connection, or is seen by it.
+        self.connections.send_modify(|count| *count += 1);
+        let guarded = Guarded {
+            gate: self,
+            server,
+            pause: None,
+        };
+        guarded
+            .gate
+            .state()
+            .filter(|state| !state.closing)
+            .map(|_| Box::new(guarded) as _)
+    }
+
+    fn check(&self) -> io::Result<()> {
+        if self.shut.is_cancelled() {
+            Err(io::Error::other("the node has shut its gate"))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+struct Guarded {
+    gate: Arc<Gate>,
+    server: Box<dyn Duplex>,
+    pause: Option<Pin<Box<Sleep>>>,
+}
+
+impl Drop for Guarded {
+    fn drop(&mut self) {
+        self.gate.connections.send_modify(|count| *count -= 1);
+    }
+}
+
+impl AsyncRead for Guarded {
+    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let before = into.filled().len();
+        ready!(Pin::new(&mut self.server).poll_read(context, into))?;
+        // After the read: the server may have acknowledged a commit only because the gate was shut first.
+        Poll::Ready(self.gate.check().inspect_err(|_| into.set_filled(before)))
+    }
+}
+
+impl AsyncWrite for Guarded {
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        loop {
+            self.gate.check()?;
+            if self.gate.opened.elapsed() < Duration::from_micros(self.gate.tenure.load(SeqCst)) {
+                return Pin::new(&mut self.server).poll_write(context, bytes);
+            }
+            ready!(
+                self.pause
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(LOOK_EVERY)))
+                    .as_mut()
+                    .poll(context)
+            );
+            self.pause = None;
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.server).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.server).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_lapsed_gate_holds_requests_and_a_shut_one_drops_answers() {
+        let (gate, (near, mut server)) = (Gate::new(1, 1), duplex(8));
+        let mut client = Arc::clone(&gate).admit(Box::new(near)).unwrap();
+        gate.hold_until(Instant::now());
+        assert!(client.write_u8(1).now_or_never().is_none());
+        gate.hold_until(Instant::now() + Duration::from_secs(3600));
+        client.write_u8(2).await.unwrap();
+        assert_eq!(server.read_u8().await.unwrap(), 2);
+        server.write_u8(3).await.unwrap();
+        gate.shut();
+        assert!(client.read_u8().await.is_err());
+        drop(client);
+        assert_eq!(*gate.connections().borrow(), 0);
+    }
+}

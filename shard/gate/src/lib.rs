@@ -1,0 +1,26 @@
+//! What stands between an endpoint and a node's server.
+//!
+//! *What it is.* The messages between the two, and the [`Gate`] through which every pooled connection to a server goes.
+//!
+//! *The picture.*
+//!
+//! ```text
+//! endpoint -- one control connection: Report, Question, Answer --> node
+//! endpoint -- one connection for each server connection --> Gate --> PostgreSQL
+//! ```
+//!
+//! Both are tunnels, or stay within the process if the node is the endpoint's own ([`Node`]).
+//!
+//! *The laws.* Nothing comes back through a gate that is shut. Nothing goes in while its tenure has lapsed.
+//!
+//! *What it is not.* It does not read what passes.
+//!
+//! *Where to start.* [`Report`].
+
+mod frames;
+mod gate;
+mod messages;
+
+pub use frames::{receive, send};
+pub use gate::{Gate, Node};
+pub use messages::{Answer, Doubt, FromNode, GateState, Opening, Outcome, Question, Report, Role};

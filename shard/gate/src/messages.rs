@@ -1,0 +1,154 @@
+//! The messages of tunnel protocol 1.
+
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_shard_route::Catalog;
+use synapse_wal_types::Lsn;
+
+/// The first message of a tunnel. The node answers the last two with a `Result<(), String>`, and then passes bytes on.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Opening {
+    /// A control connection, with a random number.
+    Control(u64),
+    /// A connection to the server. It ends with its control connection, so that a lost endpoint keeps no locks.
+    Session {
+        /// The number of the control connection.
+        control: u64,
+        /// [`GateState::id`].
+        gate: u64,
+    },
+    /// A connection to the server for a cancel request.
+    Cancel,
+}
+
+/// What a node sends on a control connection. The endpoint sends numbered questions.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromNode {
+    /// It comes at each change, and several times a second.
+    Report(Box<Report>),
+    /// The answer to the question with this number, or why there is none.
+    Answer(u64, Result<Answer, String>),
+}
+
+/// What a node offers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Report {
+    /// The node.
+    pub origin: Origin,
+    /// The database that is replicated.
+    pub database: String,
+    /// Where it reaches the other members.
+    pub peers: Vec<(NodeId, String)>,
+    /// The latest epoch of the writer lease that it knows.
+    pub epoch: u64,
+    /// The gate of the writer, if it is the writer of that epoch.
+    pub writer: Option<GateState>,
+    /// The gate for all else, if its server can be used.
+    pub general: Option<GateState>,
+    /// Why it takes no new clients.
+    pub unfit: Option<String>,
+    /// Whether it is drained, or about to stop.
+    pub leaving: bool,
+    /// Whether commits on its server can wait for a quorum.
+    pub synchronous: bool,
+    /// How many nodes make a quorum.
+    pub quorum: usize,
+    /// Its share of the readers.
+    pub weight: u16,
+    /// What a query there sees.
+    pub applied: VersionVector,
+    /// What its journal holds durably.
+    pub durable: VersionVector,
+    /// What it had applied when it became the writer.
+    pub inherited: VersionVector,
+    /// Changes with its [`Catalog`]; 0 while it has none.
+    pub catalog: u64,
+}
+
+/// A gate that is not shut.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GateState {
+    /// No other gate has it.
+    pub id: u64,
+    /// Changes when the server starts, or recovers from a crash.
+    pub server_run: u64,
+    /// Transactions may end, and none may begin.
+    pub closing: bool,
+}
+
+/// What an endpoint asks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// The endpoint lives. It gets no answer.
+    Ping,
+    /// How may this role sign in?
+    Role(String),
+    /// What do functions and relations do?
+    Catalog,
+    /// What does a query there see now?
+    Position,
+    /// Is this applied there? The node waits a moment for it.
+    Applied(VersionVector),
+    /// Does this run of the server still take connections?
+    Lives(u64),
+    /// What became of this commit?
+    Outcome(Doubt),
+}
+
+/// What a node answers.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "each answers the question of its name")]
+pub enum Answer {
+    Role(Option<Role>),
+    Catalog(Catalog),
+    Position(VersionVector),
+    Whether(bool),
+    Outcome(Outcome),
+}
+
+/// A role of the server.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Role {
+    /// `rolpassword`, unless it has expired.
+    pub secret: Option<String>,
+    /// It has `LOGIN`, and `CONNECT` on the database.
+    pub may_connect: bool,
+    /// It is a superuser.
+    pub superuser: bool,
+    /// It is a member of `pg_monitor`.
+    pub monitors: bool,
+    /// It is a member of `pg_signal_backend`.
+    pub signals: bool,
+    /// Changes when its open connections are outdated.
+    pub revision: String,
+}
+
+impl std::fmt::Debug for Role {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Role").finish_non_exhaustive()
+    }
+}
+
+/// A commit that was sent and not answered.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Doubt {
+    /// The node.
+    pub origin: Origin,
+    /// [`GateState::server_run`].
+    pub server_run: u64,
+    /// The transaction's id, with its epoch.
+    pub xid: u64,
+    /// A position before the commit.
+    pub after: Lsn,
+}
+
+/// What one node knows of a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// It has happened, at this position of its node's stream or before.
+    Committed(Lsn),
+    /// It never will. Only its own node can say that.
+    Aborted,
+    /// This node cannot tell, or not yet.
+    Unknown,
+}

@@ -1,0 +1,169 @@
+//! One connection to a server.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Waker};
+
+use synapse_shard_relay::wire::{HEADER, Message, header, put, text};
+use synapse_shard_relay::{Backend, Problem, Settings};
+use synapse_wal_client::Duplex;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
+use tokio::time::Instant;
+
+use crate::scram::{Key, MECHANISM, Proving};
+
+/// What a cancel request has in place of the protocol's version.
+pub const CANCEL_REQUEST: u32 = 80_877_102;
+/// The longest message outside of a relayed session.
+const MESSAGE_BYTES_MAX: usize = 64 << 10;
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The other side has gone, or does not speak the protocol.
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    /// The login was refused.
+    #[error("{}", .0.message)]
+    Refused(Problem),
+}
+
+impl From<Problem> for Error {
+    fn from(problem: Problem) -> Self {
+        Error::Refused(problem)
+    }
+}
+
+/// A connection that has signed in.
+pub struct Server {
+    /// Its socket.
+    pub socket: Box<dyn Duplex>,
+    /// What it has.
+    pub backend: Backend,
+    /// The parameters of its startup message. `RESET` goes back to them.
+    pub startup: Settings,
+    pub(crate) opened: Instant,
+    /// The body of `BackendKeyData`.
+    key: Vec<u8>,
+}
+
+impl Server {
+    /// Signs in.
+    ///
+    /// # Errors
+    /// [`Error::Refused`] also when the server asks for anything but SCRAM.
+    pub async fn sign_in(socket: Box<dyn Duplex>, startup: Settings, key: Option<Key>) -> Result<Box<Self>, Error> {
+        let mut server = Box::new(Server {
+            socket,
+            backend: Backend::default(),
+            startup,
+            opened: Instant::now(),
+            key: Vec::new(),
+        });
+        let pairs = server
+            .startup
+            .iter()
+            .flat_map(|(name, value)| [name.as_bytes(), b"\0", value, b"\0"].concat());
+        let message = untagged(&[&[0, 3, 0, 0], &pairs.collect::<Vec<u8>>(), b"\0"]);
+        write_all(&mut server.socket, &message).await?;
+        loop {
+            let (tag, body) = server.next().await?;
+            match (tag, &body[..], &key) {
+                (b'R', [0, 0, 0, 0], _) | (b'N', ..) => {}
+                (b'R', [0, 0, 0, 10, ..], Some(key)) => server.prove(key).await?,
+                (b'S', ..) => {
+                    let (name, value) = text(&body);
+                    server
+                        .backend
+                        .reported
+                        .set(&String::from_utf8_lossy(name), text(value).0);
+                }
+                (b'K', ..) => server.key = body,
+                (b'Z', ..) => return Ok(server),
+                _ => {
+                    return Err(Problem::new(
+                        "28000",
+                        "the server asks the endpoint for a kind of login that it cannot give",
+                    )
+                    .into());
+                }
+            }
+        }
+    }
+
+    async fn next(&mut self) -> Result<(u8, Vec<u8>), Error> {
+        match read_message(&mut self.socket).await? {
+            (tag @ b'E', body) => Err(Problem::of(Message { tag, body: &body }).into()),
+            message => Ok(message),
+        }
+    }
+
+    async fn prove(&mut self, key: &Key) -> Result<(), Error> {
+        let mut say = async |parts: &[&[u8]]| {
+            let mut message = Vec::new();
+            put(&mut message, b'p', parts);
+            write_all(&mut self.socket, &message).await?;
+            Ok::<_, Error>(String::from_utf8_lossy(self.next().await?.1.get(4..).unwrap_or_default()).into_owned())
+        };
+        let unproven = || Problem::new("28000", "the server has not proven that it has the role's secret");
+        let proving = Proving::new();
+        let length = u32::try_from(proving.first.len())
+            .map_err(io::Error::other)?
+            .to_be_bytes();
+        let challenge = say(&[MECHANISM.as_bytes(), b"\0", &length, proving.first.as_bytes()]).await?;
+        let (proof, expected) = proving.answer(key, &challenge).ok_or_else(unproven)?;
+        if say(&[proof.as_bytes()]).await? == expected {
+            Ok(())
+        } else {
+            Err(unproven().into())
+        }
+    }
+
+    /// The id of its process.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.key.first_chunk().map_or(0, |pid| u32::from_be_bytes(*pid))
+    }
+
+    /// What cancels its statement, on another connection.
+    #[must_use]
+    pub fn cancel_request(&self) -> Vec<u8> {
+        untagged(&[&CANCEL_REQUEST.to_be_bytes(), &self.key])
+    }
+
+    /// An idle server speaks only to say goodbye. The runtime knows whether it has, so this needs no system call.
+    pub(crate) fn is_quiet(&mut self) -> bool {
+        Pin::new(&mut self.socket)
+            .poll_read(&mut Context::from_waker(Waker::noop()), &mut ReadBuf::new(&mut [0]))
+            .is_pending()
+    }
+}
+
+fn untagged(parts: &[&[u8]]) -> Vec<u8> {
+    let mut message = Vec::new();
+    put(&mut message, 0, parts);
+    message.split_off(1)
+}
+
+/// Reads the tag and the body of one short message, and not a byte more.
+///
+/// # Errors
+/// When the connection ends, or the message is above 64 kB.
+pub async fn read_message(socket: &mut Box<dyn Duplex>) -> io::Result<(u8, Vec<u8>)> {
+    let mut head = [0; HEADER];
+    socket.read_exact(&mut head).await?;
+    let fits = header(&head).filter(|(_, size)| (HEADER..MESSAGE_BYTES_MAX).contains(size));
+    let (tag, size) = fits.ok_or_else(|| io::Error::other("invalid message length"))?;
+    let mut body = vec![0; size - HEADER];
+    socket.read_exact(&mut body).await?;
+    Ok((tag, body))
+}
+
+/// Writes and flushes.
+///
+/// # Errors
+/// When the connection ends.
+pub async fn write_all(socket: &mut Box<dyn Duplex>, bytes: &[u8]) -> io::Result<()> {
+    socket.write_all(bytes).await?;
+    socket.flush().await
+}

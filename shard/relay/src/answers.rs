@@ -1,0 +1,184 @@
+//! From the server to the client.
+
+use crate::backend::{Answer, Expected};
+use crate::commit::Commit;
+use crate::output::HELD_BYTES_MAX;
+use crate::relay::Phase;
+use crate::wire::{HEADER, Message, header, text};
+use crate::{Problem, Step, Turn};
+
+/// A longer row is passed on in pieces.
+const WHOLE_BYTES_MAX: usize = 64 << 10;
+
+impl Turn<'_> {
+    /// Takes bytes of the server. [`Turn::advance`] comes next.
+    pub fn hear(&mut self, bytes: &[u8]) {
+        let mut partial = std::mem::take(&mut self.backend.partial);
+        if partial.is_empty() {
+            let used = self.messages(bytes);
+            partial = bytes[used..].to_vec();
+        } else {
+            partial.extend_from_slice(bytes);
+            let used = self.messages(&partial);
+            partial.drain(..used);
+        }
+        self.backend.partial = partial;
+        let exchange = &self.relay.exchange;
+        if exchange.eager || exchange.phase == Phase::None || self.relay.output.held() >= HELD_BYTES_MAX {
+            self.release();
+        }
+    }
+
+    /// Returns how many bytes it has used.
+    fn messages(&mut self, bytes: &[u8]) -> usize {
+        let mut rest = bytes;
+        while !rest.is_empty() && !self.relay.output.diverged && matches!(self.relay.step, None | Some(Step::Idle)) {
+            if self.backend.passing > 0 {
+                let (piece, later) = rest.split_at(self.backend.passing.min(rest.len()));
+                self.relay.output.stream(piece);
+                self.backend.passing -= piece.len();
+                rest = later;
+            } else if let Some(message) = Message::first(rest) {
+                self.answer(message);
+                rest = &rest[message.size()..];
+            } else {
+                let is_passed = matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready));
+                match header(rest) {
+                    Some((b'D' | b'd', size)) if size > WHOLE_BYTES_MAX && is_passed => self.backend.passing = size,
+                    Some((_, size)) if size < HEADER => self.relay.step = Some(Step::Lost(None)),
+                    Some(_) | None => break,
+                }
+            }
+        }
+        bytes.len() - rest.len()
+    }
+
+    fn front(&mut self) -> Option<&mut Answer> {
+        self.backend.expected.front_mut().map(|expected| &mut expected.answer)
+    }
+
+    /// Lets the client see what was held back.
+    pub(crate) fn release(&mut self) {
+        self.relay.output.release();
+        let now = self.relay.names.mark();
+        self.relay.exchange.mark = self
+            .backend
+            .expected
+            .front()
+            .map_or(now, |expected| expected.mark.min(now));
+    }
+
+    fn answer(&mut self, message: Message<'_>) {
+        let Message { tag, body } = message;
+        match (tag, self.front()) {
+            (b'S', _) => {
+                let (name, value) = text(body);
+                self.backend.reported.set(&String::from_utf8_lossy(name), text(value).0);
+            }
+            (b'A', _) => self.relay.output.push(tag, body),
+            (b'E', _) if message.field(b'V') != b"ERROR" => {
+                self.relay.step = Some(Step::Lost(Some(Box::new(Problem::of(message)))))
+            }
+            (_, Some(&mut Answer::Errand(errand))) => self.errand_answer(errand, message),
+            (b'N', _) => self.notice(message),
+            (b'E', Some(_)) => self.error(message),
+            (b'Z', Some(Answer::Ready)) => {
+                self.backend.expected.pop_front();
+                self.ready(body);
+            }
+            (b'Z', _) | (_, None) => self.relay.step = Some(Step::Lost(None)),
+            (_, Some(Answer::Ready)) => self.pass(message),
+            (_, Some(_)) => self.extended(message),
+        }
+    }
+
+    /// A part of the answer to one message of the extended protocol.
+    fn extended(&mut self, message: Message<'_>) {
+        match (message.tag, self.front()) {
+            (b't', Some(Answer::Shape(_, digest))) => *digest ^= message.shape(),
+            (_, Some(Answer::Shape(shape, digest))) => {
+                shape.get_or_init(|| *digest ^ message.shape());
+            }
+            (b'D', Some(Answer::Ticket)) => self.relay.transaction.commit = Commit::answered(message),
+            (b'C', Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
+            (b'T', Some(Answer::Columns)) | (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),
+            _ => {}
+        }
+        if matches!(message.tag, b'1' | b'2' | b'3' | b'T' | b'n' | b'C' | b'I' | b's') {
+            self.backend.expected.pop_front();
+        }
+    }
+
+    fn pass(&mut self, message: Message<'_>) {
+        self.relay.output.push(message.tag, message.body);
+        let exchange = &mut self.relay.exchange;
+        match message.tag {
+            b'C' => {
+                exchange.owed = None;
+                self.completed(text(message.body).0);
+            }
+            // The client would look the type up on the writer, where it has another number.
+            b'T' if self.relay.transaction.split => exchange.again |= message.has_user_type(),
+            b'G' => {
+                (exchange.copying, exchange.eager, self.relay.output.unrecorded) = (true, true, true);
+                // The server ignores a `Sync` that it reads during COPY. The client sends another.
+                if self.backend.expected.len() > 1 && exchange.phase == Phase::Closed {
+                    self.backend.expected.pop_back();
+                    exchange.phase = Phase::Open;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn notice(&mut self, message: Message<'_>) {
+        match message.field(b'R') {
+            // After the second the server would report a commit that no quorum has.
+            b"quickdie" | b"SyncRepWaitForLSN" => self.relay.step = Some(Step::Lost(None)),
+            _ => {
+                self.relay.output.push(message.tag, message.body);
+                self.release();
+            }
+        }
+    }
+
+    fn error(&mut self, message: Message<'_>) {
+        let Turn { relay, backend } = self;
+        match backend.expected.front() {
+            Some(Expected {
+                answer: Answer::Refusal(problem),
+                ..
+            }) => relay.output.push(b'E', &problem.body("ERROR")),
+            Some(_) | None => {
+                relay.output.push(b'E', message.body);
+                let is_lost = message.field(b'C') == b"26000"
+                    && String::from_utf8_lossy(message.field(b'M')).contains("synapse_");
+                let is_outdated = is_lost || message.field(b'R') == b"RevalidateCachedQuery";
+                if is_outdated {
+                    backend.prepared.values_mut().for_each(|prepared| prepared.shape = None);
+                }
+                relay.exchange.again = is_outdated || relay.transaction.split && message.field(b'C') != b"57014";
+            }
+        }
+        (relay.exchange.failed, relay.exchange.copying, relay.exchange.owed) = (true, false, None);
+        relay.transaction.undone = true;
+        if relay.transaction.commit != Commit::Blind {
+            relay.transaction.commit = Commit::NotSent;
+        }
+        // The server skips all up to `Sync`.
+        while let Some(skipped) = backend
+            .expected
+            .pop_front_if(|expected| !matches!(expected.answer, Answer::Ready))
+        {
+            relay.names.undo(skipped.mark);
+            backend.has_unnamed = false;
+        }
+        if relay.exchange.phase == Phase::Open {
+            relay.exchange.phase = Phase::Skipping;
+            // The client may wait for the error before it sends `Sync`.
+            if !Message::all(&relay.input[relay.cursor..]).any(|next| matches!(next.tag, b'S' | b'Q')) {
+                self.release();
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! What one server connection has, and which answers it owes.
+
+use std::collections::{HashMap, VecDeque};
+
+use crate::names::Shape;
+use crate::wire::put;
+use crate::{Problem, Settings};
+
+/// The state of a server connection. It outlives its clients.
+#[derive(Debug, Default)]
+pub struct Backend {
+    /// What is to be sent to the server.
+    pub outgoing: Vec<u8>,
+    /// The server's latest `ParameterStatus` for each setting.
+    pub reported: Settings,
+    /// What it had reported when `settings` was last known to be complete.
+    pub(crate) baseline: Settings,
+    /// What was set since it was opened.
+    pub(crate) settings: Settings,
+    pub(crate) prepared: HashMap<Box<[u8]>, Prepared>,
+    /// Those of them that only occupy a name of a client.
+    pub(crate) stand_ins: Vec<Box<[u8]>>,
+    /// Counts uses of statements.
+    pub(crate) uses: u64,
+    /// Whether the unnamed statement is that of the present client.
+    pub(crate) has_unnamed: bool,
+    pub(crate) expected: VecDeque<Expected>,
+    /// Whether the server has been told to send all that it owes.
+    pub(crate) flushed: bool,
+    /// The beginning of a message.
+    pub(crate) partial: Vec<u8>,
+    /// How many bytes of a large message are still to be passed on.
+    pub(crate) passing: usize,
+    pub(crate) last_client: u64,
+    /// The last client that may have drawn from a sequence.
+    pub(crate) last_writer: u64,
+    pub(crate) tainted: bool,
+    pub(crate) pin: Pin,
+}
+
+#[derive(Debug)]
+pub(crate) struct Prepared {
+    /// `None` if the server may lack it, or has it in an outdated form.
+    pub(crate) shape: Option<Shape>,
+    pub(crate) used: u64,
+}
+
+/// Whether a connection holds something for its client that no other connection could.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Pin {
+    #[default]
+    Free,
+    /// Until the client gives it up.
+    Held,
+    /// Until the client leaves.
+    Lasting,
+}
+
+#[derive(Debug)]
+pub(crate) struct Expected {
+    pub(crate) answer: Answer,
+    /// The client's names go back to this mark if the message fails.
+    pub(crate) mark: usize,
+}
+
+/// What to do with the answer to one message.
+#[derive(Debug)]
+pub(crate) enum Answer {
+    /// It goes to the client.
+    Passed,
+    /// Only an error goes to the client.
+    Hidden,
+    /// The description of a statement, with the digest so far.
+    Shape(Shape, u64),
+    /// The description of a `Query` that was sent in the extended form.
+    Columns,
+    /// Its rows. The command tag waits for the commit.
+    Rows,
+    /// The transaction's id.
+    Ticket,
+    /// An error that was provoked. The client gets this one in its place.
+    Refusal(Box<Problem>),
+    /// All up to `ReadyForQuery` goes to the client.
+    Ready,
+    /// All up to `ReadyForQuery` answers a query of ours.
+    Errand(Errand),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Errand {
+    /// Puts the client's settings in force.
+    Apply,
+    /// Changes a setting that the client has not asked to change, or changes it back.
+    Restore,
+    /// Reads what a transaction has left.
+    ReadBack,
+    /// Opens a failed transaction in place of one that was lost.
+    Abort,
+}
+
+impl Backend {
+    /// Whether only its present client can use it.
+    #[must_use]
+    pub fn is_pinned(&self) -> bool {
+        self.pin != Pin::Free
+    }
+
+    /// Whether the server owes an answer.
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        !self.expected.is_empty() || !self.partial.is_empty()
+    }
+
+    pub(crate) fn flush(&mut self) {
+        if !std::mem::replace(&mut self.flushed, true) {
+            put(&mut self.outgoing, b'H', &[]);
+        }
+    }
+
+    /// Whether all answers are in. If not, they are asked for.
+    pub(crate) fn is_drained(&mut self) -> bool {
+        if self.is_busy() {
+            self.flush();
+        }
+        !self.is_busy()
+    }
+
+    pub(crate) fn errand(&mut self, errand: Errand, sql: &str) {
+        put(&mut self.outgoing, b'Q', &[sql.as_bytes(), b"\0"]);
+        self.expected.push_back(Expected {
+            answer: Answer::Errand(errand),
+            mark: usize::MAX,
+        });
+        self.has_unnamed = false;
+    }
+}

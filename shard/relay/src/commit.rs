@@ -1,0 +1,132 @@
+//! What is known of a transaction's commit.
+
+use synapse_shard_route::Effect;
+
+use crate::Turn;
+use crate::backend::Answer;
+use crate::relay::Status;
+use crate::requests::{Sent, Stalled};
+use crate::wire::Message;
+
+/// No setting of the session changes the form of these values.
+const TICKET: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
+
+/// By this a transaction is found again after its connection is lost. A server that has crashed may give the id to another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ticket {
+    /// Its id, with the epoch.
+    pub xid: u64,
+    /// A position in the WAL before its commit.
+    pub lsn: u64,
+}
+
+impl Ticket {
+    fn read(row: Message<'_>) -> Option<Self> {
+        let mut values = row.values();
+        let (xid, (high, low)) = (values.next()??, values.next()??.split_once('/')?);
+        Some(Ticket {
+            xid: xid.parse().ok()?,
+            lsn: u64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()?,
+        })
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Commit {
+    /// Nothing has been sent that could commit a change.
+    #[default]
+    NotSent,
+    /// The ticket has been asked for.
+    Asked,
+    /// The server has answered. A transaction without a ticket has changed nothing.
+    Cleared(Option<Ticket>),
+    /// The commit is on its way.
+    Sent(Ticket),
+    /// Something may have committed that no ticket names.
+    Blind,
+}
+
+impl Commit {
+    pub(crate) fn answered(row: Message<'_>) -> Self {
+        match Ticket::read(row) {
+            None if row.values().next() != Some(None) => Commit::Blind,
+            ticket => Commit::Cleared(ticket),
+        }
+    }
+
+    pub(crate) fn may_have_happened(self) -> bool {
+        matches!(self, Commit::Sent(_) | Commit::Blind)
+    }
+}
+
+impl Turn<'_> {
+    /// A statement is about to be sent.
+    pub(crate) fn runs(&mut self, effect: Effect) -> Sent {
+        let (block, is_first) = (self.relay.exchange.block, self.relay.exchange.last.is_none());
+        match (effect, block) {
+            (Effect::Read | Effect::Local, _) | (Effect::Begin, Status::Failed) => {}
+            (Effect::Begin, _) => self.relay.exchange.block = Status::InBlock,
+            (Effect::Commit, Status::Failed) if is_first => self.ends_block(),
+            (Effect::Rollback, _) => self.ends_block(),
+            (Effect::Unknown, _) | (Effect::Utility, Status::Idle) | (Effect::Commit, Status::Failed) => {
+                self.has_same_answers()?;
+                self.relay.transaction.commit = Commit::Blind;
+                self.relay.exchange.block = Status::Idle;
+                self.writes();
+            }
+            (Effect::Write | Effect::Utility, _) => self.writes(),
+            (Effect::Commit, _) => {
+                self.before_commit()?;
+                self.relay.exchange.owed =
+                    matches!(self.relay.transaction.commit, Commit::Sent(_)).then(|| b"COMMIT\0".to_vec());
+                self.ends_block();
+            }
+        }
+        self.relay.exchange.last = Some(effect);
+        Ok(())
+    }
+
+    fn writes(&mut self) {
+        (self.relay.transaction.wrote, self.backend.last_writer) = (true, self.relay.id);
+    }
+
+    fn ends_block(&mut self) {
+        (self.relay.transaction.wrote, self.relay.exchange.block) = (false, Status::Idle);
+    }
+
+    /// The law **ticket first**. It costs a round trip. In return, what was sent to a frozen server has surely not committed.
+    pub(crate) fn before_commit(&mut self) -> Sent {
+        match self.relay.transaction.commit {
+            Commit::NotSent if self.relay.transaction.wrote => {
+                self.insert(TICKET, Answer::Ticket);
+                self.relay.transaction.commit = Commit::Asked;
+                self.drain()
+            }
+            Commit::Asked => Err(Stalled),
+            Commit::Cleared(ticket) => {
+                self.drain()?;
+                self.has_same_answers()?;
+                self.relay.transaction.commit = ticket.map_or(Commit::NotSent, Commit::Sent);
+                Ok(())
+            }
+            Commit::NotSent | Commit::Sent(_) | Commit::Blind => Ok(()),
+        }
+    }
+
+    /// The law **same answers**.
+    fn has_same_answers(&mut self) -> Sent {
+        if self.relay.output.is_repeating() {
+            self.drain()?;
+            self.relay.output.diverged = true;
+            return Err(Stalled);
+        }
+        Ok(())
+    }
+
+    /// One ticket cannot tell how far an exchange has got behind its commit.
+    pub(crate) fn goes_on_after_commit(&mut self) {
+        if self.relay.transaction.commit.may_have_happened() {
+            self.relay.transaction.commit = Commit::Blind;
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! One client's session on changing server connections, without IO.
+//!
+//! *What it is.* A [`Relay`] is what a client believes of its session. A [`Backend`] is what one server connection really has. A
+//! [`Turn`] joins the two for a transaction, and rewrites the messages between them.
+//!
+//! *The picture.* An *exchange* is what a client sends up to `Sync` or `Query`, and the answers up to `ReadyForQuery`. One exchange
+//! runs at a time.
+//!
+//! ```text
+//! client -> input -> requests -> Backend::outgoing -> server
+//!             | kept for a repeat     | expected answers
+//! client <- output <- answers <-------+-------------- server
+//! ```
+//!
+//! *The laws.*
+//! - **Clean release.** A connection is given back only after `ReadyForQuery` outside of a transaction, with nothing sent since.
+//! - **Ticket first.** A commit that the grammar sees is sent only after the transaction's id has come back.
+//! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
+//!
+//! *What it is not.* It chooses no server, and does not find out what became of a commit.
+//!
+//! *Where to start.* [`Turn::advance`], then [`Turn::hear`], then [`Turn::lose`].
+
+mod answers;
+mod backend;
+mod commit;
+mod loss;
+mod names;
+mod output;
+mod relay;
+mod requests;
+mod settings;
+mod settle;
+mod statements;
+pub mod wire;
+
+pub use backend::Backend;
+pub use commit::Ticket;
+pub use loss::Loss;
+pub use relay::{Need, Pooling, Relay, Step, Turn};
+pub use settings::Settings;
+pub use wire::Problem;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,241 @@
+//! What becomes of a session when its server connection is lost.
+
+use synapse_shard_route::{Cache, Effect};
+
+use crate::commit::Commit;
+use crate::names::Names;
+use crate::relay::{Exchange, Phase, Status, Transaction, effect};
+use crate::wire::Message;
+use crate::{Pooling, Problem, Relay, Step, Ticket, Turn};
+
+/// A statement may be what brings its server down.
+const REPEATS_MAX: u8 = 2;
+
+/// What is known after a connection is lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// No transaction was open.
+    Nothing,
+    /// The transaction has not committed, and never will: [`Relay::repeat`].
+    RolledBack,
+    /// The commit was sent: [`Relay::committed`], [`Relay::repeat`] or [`Relay::fail`].
+    InDoubt(Ticket),
+    /// It may have committed, and nobody can be asked: [`Relay::fail`].
+    Unknown,
+    /// The connection held state that no other one has: [`Relay::end`].
+    State,
+    /// The client has a part of a row, and can be told nothing more.
+    Torn,
+}
+
+/// Where the client stood when its transaction was begun again.
+#[derive(Debug)]
+pub(crate) struct Interrupted {
+    cursor: usize,
+    names: Names,
+    status: Status,
+    exchange: Exchange,
+}
+
+impl Turn<'_> {
+    /// Whether the session cannot go on with another connection. Session pooling promises to keep what nobody can see, too.
+    #[must_use]
+    pub fn is_bound(&self) -> bool {
+        self.backend.is_pinned() || self.relay.pooling == Pooling::Session && self.backend.tainted
+    }
+
+    /// Whether the server works on a statement of the client.
+    #[must_use]
+    pub fn is_running(&self) -> bool {
+        self.backend.is_busy() && matches!(self.relay.exchange.phase, Phase::Open | Phase::Closed)
+    }
+
+    /// Whether the client's statement waits while the connection gets its settings.
+    #[must_use]
+    pub fn is_preparing(&self) -> bool {
+        self.backend.is_busy() && self.relay.exchange.phase == Phase::None
+    }
+
+    /// The step after the socket has failed.
+    pub fn last_words(&mut self) -> Step {
+        self.relay
+            .step
+            .take()
+            .filter(|step| *step != Step::Idle)
+            .unwrap_or(Step::Lost(None))
+    }
+
+    /// What follows from the loss of this connection.
+    #[must_use]
+    pub fn lose(&self) -> Loss {
+        let relay = &*self.relay;
+        let leaves_state = !relay.transaction.changes.is_empty()
+            || !relay.exchange.traces.is_empty()
+            || relay.transaction.pin_in_doubt;
+        match relay.transaction.commit {
+            _ if self.backend.passing > 0 => Loss::Torn,
+            _ if self.is_bound() => Loss::State,
+            Commit::Sent(_) if leaves_state => Loss::State,
+            Commit::Blind if !relay.transaction.changes.is_empty() => Loss::State,
+            Commit::Sent(ticket) => Loss::InDoubt(ticket),
+            Commit::Blind => Loss::Unknown,
+            _ if relay.is_idle() || relay.exchange.phase == Phase::Settling && !leaves_state => Loss::Nothing,
+            Commit::NotSent | Commit::Asked | Commit::Cleared(_) => Loss::RolledBack,
+        }
+    }
+}
+
+impl Relay {
+    /// Sends the transaction again in the next turn. If that cannot be done, it fails with SQLSTATE 40001, and this returns false.
+    pub fn repeat(&mut self) -> bool {
+        let why = if self.output.unrecorded {
+            "It cannot be repeated: it is above 1 MB, has a large row or COPY, or was chained to another."
+        } else if self.transaction.repeats >= REPEATS_MAX {
+            "It was being cancelled, or has lost its server several times."
+        } else {
+            self.rewind();
+            return true;
+        };
+        self.fail(rolled_back(why));
+        false
+    }
+
+    /// The transaction under way must not be sent again.
+    pub fn forbid_repeat(&mut self) {
+        self.transaction.repeats = REPEATS_MAX;
+    }
+
+    pub(crate) fn rewind(&mut self) {
+        if !self.output.is_repeating() {
+            self.interrupted = Some(Box::new(Interrupted {
+                cursor: self.cursor,
+                names: self.names.clone(),
+                status: self.status,
+                exchange: self.exchange.clone(),
+            }));
+        }
+        self.output.rewind();
+        self.names.undo(0);
+        let Transaction { from, repeats, .. } = self.transaction;
+        (self.cursor, self.status, self.exchange) = (0, from, Exchange::default());
+        self.transaction = Transaction {
+            from,
+            repeats: repeats + 1,
+            ..Transaction::default()
+        };
+    }
+
+    pub(crate) fn diverge(&mut self) {
+        self.fail(rolled_back(
+            "It was repeated, and gave other results than the client has seen.",
+        ));
+    }
+
+    /// The commit that was in doubt has happened. The client gets the answers that were lost.
+    pub fn committed(&mut self, warning: Option<&Problem>) {
+        if let Some(warning) = warning {
+            self.output.push(b'N', &warning.body("WARNING"));
+        }
+        let exchange = std::mem::take(&mut self.exchange);
+        if let Some(tag) = exchange.owed {
+            self.output.push(b'C', &tag);
+        }
+        if exchange.phase == Phase::Open {
+            self.begin_record(Status::Idle);
+        } else {
+            self.finish(Status::Idle);
+        }
+    }
+
+    /// Fails the exchange under way, or else the next one. The session has no server connection, and goes on.
+    pub fn fail(&mut self, problem: Problem) {
+        if let Some(at) = self.interrupted.take().filter(|_| self.output.is_repeating()) {
+            (self.cursor, self.names, self.status, self.exchange) = (at.cursor, at.names, at.status, at.exchange);
+        }
+        if self.exchange.phase == Phase::None {
+            self.exchange.block = self.status;
+        } else {
+            self.names.undo(self.exchange.mark);
+        }
+        self.output.rewind();
+        self.begin_record(if self.exchange.block == Status::Idle {
+            Status::Idle
+        } else {
+            Status::Failed
+        });
+        match self.exchange.phase {
+            Phase::None => self.failure = Some(Box::new(problem)),
+            Phase::Open | Phase::Skipping => self.skip(&problem),
+            Phase::Closed | Phase::Settling => {
+                self.skip(&problem);
+                self.finish(self.status);
+            }
+        }
+    }
+
+    fn skip(&mut self, problem: &Problem) {
+        self.output.push(b'E', &problem.body("ERROR"));
+        self.output.finish();
+        self.exchange = Exchange {
+            phase: Phase::Skipping,
+            ..Exchange::default()
+        };
+    }
+
+    /// Drops the next message of an exchange that fails.
+    pub(crate) fn refuse_next(&mut self, cache: &mut Cache) {
+        let Some(message) = Message::first(&self.input[self.cursor..]) else {
+            return;
+        };
+        let (tag, size, effect) = (
+            message.tag,
+            message.size(),
+            effect(message, &mut self.names, cache, self.lexing),
+        );
+        match self.failure.take() {
+            // The client wants what has happened.
+            Some(_) if effect == Some(Effect::Rollback) => return,
+            // Drivers close statements on their own, and drop errors of that. The next COMMIT would seem to succeed.
+            Some(problem) if matches!(tag, b'C' | b'S') && self.status == Status::Failed => {
+                self.failure = Some(problem);
+                if let (b'C', [b'S', name @ .., 0]) = (tag, message.body) {
+                    self.names.set(name, None);
+                }
+                self.output.push(
+                    if tag == b'C' { b'3' } else { b'Z' },
+                    if tag == b'C' { b"" } else { b"T" },
+                );
+                self.cursor += size;
+                return self.begin_record(Status::Failed);
+            }
+            Some(problem) => self.skip(&problem),
+            None => {}
+        }
+        self.cursor += size;
+        let status = if matches!(effect, Some(Effect::Commit | Effect::Rollback)) {
+            Status::Idle
+        } else {
+            self.status
+        };
+        if matches!(tag, b'S' | b'Q' | b'F') {
+            self.finish(status);
+        } else {
+            self.begin_record(status);
+        }
+    }
+
+    /// Gives the client its last message.
+    pub fn end(&mut self, problem: &Problem) {
+        self.output.rewind();
+        self.output.finish();
+        self.output.push(b'E', &problem.body("FATAL"));
+        self.output.finish();
+        self.exchange.phase = Phase::Closed;
+    }
+}
+
+fn rolled_back(why: &str) -> Problem {
+    Problem::new("40001", "the transaction was rolled back because its server was lost")
+        .detail(why)
+        .hint("Run it again.")
+}

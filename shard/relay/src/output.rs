@@ -1,0 +1,108 @@
+//! What goes to the client. Answers are held back while that is harmless: what the client has not seen may differ in a repeat.
+
+use crate::wire::{Message, put};
+
+/// More than this is not held back.
+pub(crate) const HELD_BYTES_MAX: usize = 32 << 10;
+/// A transaction that has sent or been shown more than this cannot be repeated.
+pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
+/// What an idle session keeps of a buffer.
+pub(crate) const IDLE_BYTES_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(crate) struct Output {
+    bytes: Vec<u8>,
+    /// The bytes before this may be sent.
+    released: usize,
+    /// The answers that the client has got in this transaction.
+    shown: Vec<u8>,
+    /// How much of `shown` the present attempt has given.
+    matched: usize,
+    /// Whether the record of this transaction has been given up.
+    pub(crate) unrecorded: bool,
+    /// Whether the present attempt has given another answer than the client has seen.
+    pub(crate) diverged: bool,
+}
+
+/// Notices, settings and notifications are no answers.
+fn is_answer(message: &Message<'_>) -> bool {
+    !matches!(message.tag, b'N' | b'S' | b'A')
+}
+
+fn is_same(one: Message<'_>, other: Message<'_>) -> bool {
+    match (one.tag, other.tag) {
+        (b'T', b'T') | (b't', b't') => one.shape() == other.shape(),
+        (b'E', b'E') => one.field(b'C') == other.field(b'C'),
+        _ => one == other,
+    }
+}
+
+impl Output {
+    pub(crate) fn push(&mut self, tag: u8, body: &[u8]) {
+        let message = Message { tag, body };
+        match Message::first(&self.shown[self.matched..]) {
+            None => put(&mut self.bytes, tag, &[body]),
+            Some(_) if !is_answer(&message) => {}
+            Some(shown) if !self.diverged && is_same(shown, message) => self.matched += shown.size(),
+            Some(_) => self.diverged = true,
+        }
+    }
+
+    /// Passes on a part of a large message.
+    pub(crate) fn stream(&mut self, bytes: &[u8]) {
+        self.diverged |= self.is_repeating();
+        if !self.diverged {
+            self.unrecorded = true;
+            self.bytes.extend_from_slice(bytes);
+            self.release();
+        }
+    }
+
+    pub(crate) fn held(&self) -> usize {
+        self.bytes.len() - self.released
+    }
+
+    /// Lets the client see everything, while its transaction goes on.
+    pub(crate) fn release(&mut self) {
+        self.unrecorded |= self.shown.len() > RECORD_BYTES_MAX;
+        if !self.unrecorded {
+            for message in Message::all(&self.bytes[self.released..]).filter(is_answer) {
+                put(&mut self.shown, message.tag, &[message.body]);
+                self.matched += message.size();
+            }
+        }
+        self.released = self.bytes.len();
+    }
+
+    /// Lets the client see everything, and begins a new record.
+    pub(crate) fn finish(&mut self) {
+        (self.released, self.matched, self.unrecorded, self.diverged) = (self.bytes.len(), 0, false, false);
+        self.shown = Vec::new();
+    }
+
+    /// Drops what the client has not seen. The rest has to come again.
+    pub(crate) fn rewind(&mut self) {
+        self.bytes.truncate(self.released);
+        self.matched = 0;
+    }
+
+    pub(crate) fn is_repeating(&self) -> bool {
+        self.matched < self.shown.len()
+    }
+
+    pub(crate) fn has_shown(&self) -> bool {
+        self.unrecorded || !self.shown.is_empty()
+    }
+
+    pub(crate) fn ready(&self) -> &[u8] {
+        &self.bytes[..self.released]
+    }
+
+    pub(crate) fn sent(&mut self, count: usize) {
+        self.bytes.drain(..count);
+        self.released -= count;
+        if self.bytes.is_empty() && !self.has_shown() {
+            self.bytes.shrink_to(IDLE_BYTES_MAX);
+        }
+    }
+}

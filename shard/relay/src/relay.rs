@@ -1,0 +1,369 @@
+//! The state of a client's session.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use synapse_shard_route::{Cache, Effect, Lexing, Trace, Verdict};
+
+use crate::backend::Backend;
+use crate::commit::Commit;
+use crate::loss::Interrupted;
+use crate::names::{Named, Names, Shape};
+use crate::output::{HELD_BYTES_MAX, IDLE_BYTES_MAX, Output};
+use crate::settle::Change;
+use crate::wire::{HEADER, Message, header, text};
+use crate::{Problem, Settings};
+
+/// The longest message of a client. It is held in memory as a whole.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
+
+/// For how long a client has a server connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Pooling {
+    /// Until it leaves.
+    Session,
+    /// For a transaction.
+    #[default]
+    Transaction,
+    /// For a statement. Transaction blocks are refused.
+    Statement,
+}
+
+/// A client's session.
+#[derive(Debug, Default)]
+pub struct Relay {
+    pub(crate) id: u64,
+    pub(crate) pooling: Pooling,
+    /// The client's messages from the start of its transaction, unless the record was given up.
+    pub(crate) input: Vec<u8>,
+    /// The messages before this have gone to the server.
+    pub(crate) cursor: usize,
+    pub(crate) output: Output,
+    pub(crate) names: Names,
+    /// What the client asked for when it connected.
+    pub(crate) startup: Settings,
+    /// That, and what it has set since.
+    pub(crate) settings: Settings,
+    /// The `ParameterStatus` that it has been told.
+    pub(crate) told: Settings,
+    pub(crate) lexing: Lexing,
+    pub(crate) status: Status,
+    pub(crate) transaction: Transaction,
+    pub(crate) exchange: Exchange,
+    /// Where the client stands, while a repeat has not got that far.
+    pub(crate) interrupted: Option<Box<Interrupted>>,
+    /// The answer to the next exchange.
+    pub(crate) failure: Option<Box<Problem>>,
+    pub(crate) step: Option<Step>,
+    pub(crate) exchanges: u64,
+}
+
+/// What `ReadyForQuery` says.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[repr(u8)]
+pub(crate) enum Status {
+    #[default]
+    Idle = b'I',
+    InBlock = b'T',
+    Failed = b'E',
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Transaction {
+    /// The status before its first message.
+    pub(crate) from: Status,
+    pub(crate) repeats: u8,
+    pub(crate) wrote: bool,
+    pub(crate) commit: Commit,
+    /// Whether it runs on a node that only reads, although the client has asked for the writer.
+    pub(crate) split: bool,
+    /// Whether a part of it was rolled back.
+    pub(crate) undone: bool,
+    pub(crate) changes: BTreeMap<String, Change>,
+    /// Whether the server has to be asked what the connection holds.
+    pub(crate) pin_in_doubt: bool,
+    pub(crate) unnamed_portal: Option<Arc<Verdict>>,
+    pub(crate) portals: HashMap<Box<[u8]>, Arc<Verdict>>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Exchange {
+    pub(crate) phase: Phase,
+    /// The status that its statements lead to if none fails.
+    pub(crate) block: Status,
+    /// The effect of the last statement that it has executed.
+    pub(crate) last: Option<Effect>,
+    pub(crate) traces: Vec<Trace>,
+    /// The client knows of the changes of its names up to this mark.
+    pub(crate) mark: usize,
+    /// The `Query` at the cursor has been sent in the extended form, and lacks only its `Sync`.
+    pub(crate) converted: bool,
+    /// The shape of a statement that was prepared for the message at the cursor.
+    pub(crate) fresh: Option<Shape>,
+    /// The client waits for answers before its `Sync`.
+    pub(crate) eager: bool,
+    /// The server reads `CopyData`.
+    pub(crate) copying: bool,
+    /// Not all of it may be undone if it fails: it has passed a commit or a savepoint.
+    pub(crate) keeps_a_part: bool,
+    /// Its commits wait for no quorum.
+    pub(crate) maintains: bool,
+    pub(crate) failed: bool,
+    /// Another attempt may go better.
+    pub(crate) again: bool,
+    /// The command tag that the client gets if the commit succeeds.
+    pub(crate) owed: Option<Vec<u8>>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The client has begun none.
+    #[default]
+    None,
+    /// More messages of the client belong to it.
+    Open,
+    /// It has failed. Messages are dropped up to its end.
+    Skipping,
+    /// Its last message is sent.
+    Closed,
+    /// The transaction is over, and the session's state is being read.
+    Settling,
+}
+
+/// What a session without a server connection needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// More bytes of the client.
+    Input,
+    /// A server connection.
+    Server,
+    /// Nothing: it is over when its output is sent.
+    End,
+}
+
+/// What has become of a turn.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// The transaction is over. The connection may go back unless it is pinned.
+    Idle,
+    /// The session is over when its output is sent.
+    End,
+    /// The connection is of no more use, perhaps with the server's last words. [`Turn::lose`] says what follows.
+    Lost(Option<Box<Problem>>),
+    /// The connection has to be closed. The client has its error, and goes on.
+    Abandoned,
+}
+
+/// A session while it has a server connection.
+#[derive(Debug)]
+pub struct Turn<'a> {
+    /// The client's side.
+    pub relay: &'a mut Relay,
+    /// The server's side.
+    pub backend: &'a mut Backend,
+}
+
+impl Relay {
+    /// The session of a client that has signed in. `id` is above 0, and no other client has it. Its first turn greets the client.
+    #[must_use]
+    pub fn new(id: u64, pooling: Pooling, startup: Settings) -> Self {
+        let exchange = Exchange {
+            phase: Phase::Settling,
+            ..Exchange::default()
+        };
+        Relay {
+            id,
+            pooling,
+            settings: startup.clone(),
+            startup,
+            exchange,
+            ..Relay::default()
+        }
+    }
+
+    /// Greets the client without a server, as an earlier one with the same settings was greeted.
+    pub fn greet(&mut self, reported: &Settings) {
+        self.tell(reported);
+        self.finish(Status::Idle);
+    }
+
+    /// Takes bytes of the client.
+    pub fn receive(&mut self, bytes: &[u8]) {
+        self.input.extend_from_slice(bytes);
+    }
+
+    /// Whether it cannot go on without more bytes of the client.
+    #[must_use]
+    pub fn wants_input(&self) -> bool {
+        self.takes_messages() && Message::first(&self.input[self.cursor..]).is_none()
+    }
+
+    /// Whether the exchange under way takes more messages of the client.
+    #[must_use]
+    pub fn takes_messages(&self) -> bool {
+        self.exchange.copying || !matches!(self.exchange.phase, Phase::Closed | Phase::Settling)
+    }
+
+    /// What is to be sent to the client.
+    #[must_use]
+    pub fn output(&self) -> &[u8] {
+        self.output.ready()
+    }
+
+    /// So many bytes of it have been sent.
+    pub fn sent(&mut self, count: usize) {
+        self.output.sent(count);
+    }
+
+    /// Whether the client takes its answers fast enough for more to be made.
+    #[must_use]
+    pub fn has_room(&self) -> bool {
+        self.output().len() < HELD_BYTES_MAX
+    }
+
+    /// Whether the session is between two transactions.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.status == Status::Idle && self.exchange.phase == Phase::None && !self.output.is_repeating()
+    }
+
+    /// How many exchanges have ended since the last call.
+    pub fn take_exchanges(&mut self) -> u64 {
+        std::mem::take(&mut self.exchanges)
+    }
+
+    /// Whether this connection needs no preparation for this client.
+    #[must_use]
+    pub fn fits(&self, backend: &Backend) -> bool {
+        backend.settings == self.settings && (!backend.tainted || backend.last_client == self.id)
+    }
+
+    /// Does what needs no server.
+    pub fn need(&mut self, cache: &mut Cache) -> Need {
+        if self.exchange.phase == Phase::Settling {
+            return Need::Server;
+        }
+        loop {
+            if !self.check_input() {
+                return Need::End;
+            }
+            let Some(message) = Message::first(&self.input[self.cursor..]) else {
+                return Need::Input;
+            };
+            let (tag, size) = (message.tag, message.size());
+            match tag {
+                b'X' => return Need::End,
+                b'H' | b'd' | b'c' | b'f' => drop(self.input.drain(self.cursor..self.cursor + size)),
+                _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
+                b'P' if self.prepares_begin(cache) => {}
+                _ => return Need::Server,
+            }
+        }
+    }
+
+    /// Ends the session if the next message is none that a server would take.
+    pub(crate) fn check_input(&mut self) -> bool {
+        let problem = match header(&self.input[self.cursor..]) {
+            Some((tag, size)) if size < HEADER || !b"QPBEDCSHFXdcf".contains(&tag) => {
+                Problem::new("08P01", format!("invalid frontend message of type {tag}"))
+            }
+            Some((_, size)) if size > MESSAGE_BYTES_MAX => Problem::new(
+                "54000",
+                format!("a message of {size} bytes is above the endpoint's limit of 256 MB"),
+            )
+            .hint("Use COPY, or connect to a server directly."),
+            Some(_) | None => return true,
+        };
+        self.end(&problem);
+        false
+    }
+
+    /// Answers a lone `Parse` of `BEGIN`. pgbench waits for that in a thread whose other clients may hold the whole pool.
+    fn prepares_begin(&mut self, cache: &mut Cache) -> bool {
+        let next = |at| Message::all(&self.input[self.cursor..]).nth(at);
+        let (Some(parse), Some(sync @ Message { tag: b'S', .. })) = (next(0), next(1)) else {
+            return false;
+        };
+        let (name, definition) = text(parse.body);
+        let statement = cache.statement(definition, self.lexing);
+        if statement.verdict.effect != Effect::Begin || !self.is_idle() || self.names.count() > 0 {
+            return false;
+        }
+        self.names.set(
+            name,
+            Some(Named {
+                statement,
+                shape: Arc::default(),
+                described: false,
+            }),
+        );
+        self.cursor += parse.size() + sync.size();
+        self.output.push(b'1', &[]);
+        self.finish(Status::Idle);
+        true
+    }
+
+    /// Whether the next exchange is a whole transaction that any node can answer. If so, its turn should be on a node that reads.
+    pub fn split(&mut self, cache: &mut Cache) -> bool {
+        let (mut parsed, mut executes, mut whole) = (Vec::new(), false, false);
+        for message in Message::all(&self.input[self.cursor..]) {
+            let (first, rest) = text(message.body);
+            let reads = match message.tag {
+                b'B' if parsed.contains(&text(rest).0) => true,
+                b'Q' | b'P' | b'B' => effect(message, &mut self.names, cache, self.lexing) == Some(Effect::Read),
+                tag => b"DECS".contains(&tag),
+            };
+            parsed.extend((message.tag == b'P').then_some(first));
+            executes |= matches!(message.tag, b'Q' | b'E');
+            whole = reads && matches!(message.tag, b'Q' | b'S');
+            if whole || !reads {
+                break;
+            }
+        }
+        self.transaction.split = whole && executes && self.is_idle() && self.transaction.repeats == 0;
+        self.transaction.split
+    }
+
+    /// Tells the client the settings that have changed.
+    pub(crate) fn tell(&mut self, reported: &Settings) {
+        if *reported == self.told || self.transaction.split || self.output.is_repeating() {
+            return;
+        }
+        for (name, value) in reported.beyond(&self.told) {
+            self.output.push(b'S', &[name.as_bytes(), b"\0", value, b"\0"].concat());
+        }
+        (self.told, self.lexing) = (reported.clone(), reported.lexing());
+    }
+
+    /// Ends the exchange. Nothing before will be repeated.
+    pub(crate) fn finish(&mut self, status: Status) {
+        self.output.push(b'Z', &[status as u8]);
+        self.exchange = Exchange::default();
+        self.begin_record(status);
+    }
+
+    pub(crate) fn begin_record(&mut self, status: Status) {
+        self.output.finish();
+        self.input.drain(..std::mem::take(&mut self.cursor));
+        if self.input.is_empty() {
+            self.input.shrink_to(IDLE_BYTES_MAX);
+        }
+        self.names.settle(usize::MAX);
+        (self.status, self.interrupted) = (status, None);
+        self.transaction = Transaction {
+            from: status,
+            ..Transaction::default()
+        };
+    }
+}
+
+/// The effect of the statement that a message names.
+pub(crate) fn effect(message: Message<'_>, names: &mut Names, cache: &mut Cache, lexing: Lexing) -> Option<Effect> {
+    let (first, rest) = text(message.body);
+    match message.tag {
+        b'Q' => Some(cache.verdict(first, lexing).effect),
+        b'P' => Some(cache.statement(rest, lexing).verdict.effect),
+        b'B' => Some(names.get(text(rest).0)?.statement.verdict.effect),
+        _ => None,
+    }
+}

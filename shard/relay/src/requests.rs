@@ -1,0 +1,253 @@
+//! From the client to the server.
+
+use std::sync::Arc;
+
+use synapse_shard_route::{Cache, Effect, Trace, Verdict};
+
+use crate::backend::{Answer, Expected};
+use crate::output::RECORD_BYTES_MAX;
+use crate::relay::{Phase, Status};
+use crate::wire::{Message, parameter, put, text};
+use crate::{Step, Turn};
+
+/// No more messages are taken while the server has not taken this many bytes.
+const OUTGOING_BYTES_MAX: usize = 64 << 10;
+/// The rest of a `Bind` without parameters, with results in text.
+pub(crate) const NO_ARGUMENTS: &[u8] = &[0; 6];
+/// The rest of an `Execute` for all rows.
+pub(crate) const ALL_ROWS: &[u8] = &[0; 4];
+
+/// The message waits for an answer of the server. It is tried again after each.
+pub(crate) struct Stalled;
+
+pub(crate) type Sent = Result<(), Stalled>;
+
+impl Turn<'_> {
+    /// Passes on as many of the client's messages as may go now. `None`: it waits for one side or the other.
+    pub fn advance(&mut self, cache: &mut Cache) -> Option<Step> {
+        while self.relay.step.is_none() && !self.relay.output.diverged && self.takes_messages() {
+            if !self.relay.check_input() {
+                return Some(Step::End);
+            }
+            let input = std::mem::take(&mut self.relay.input);
+            let rest = &input[self.relay.cursor..];
+            let sent = Message::first(rest)
+                .filter(|message| self.request(*message, &rest[message.size()..], cache).is_ok())
+                .map(Message::size);
+            self.relay.input = input;
+            let Some(size) = sent else { break };
+            self.relay.cursor += size;
+        }
+        let relay = &mut *self.relay;
+        if relay.output.diverged {
+            relay.diverge();
+            return Some(Step::Abandoned);
+        }
+        if relay.cursor > RECORD_BYTES_MAX && !relay.output.is_repeating() {
+            relay.output.unrecorded = true;
+            relay.input.drain(..std::mem::take(&mut relay.cursor));
+            relay.names.settle(relay.exchange.mark);
+        }
+        relay.step.take()
+    }
+
+    fn takes_messages(&self) -> bool {
+        // A statement must not run if the role that it is meant for could not be set.
+        let errand = matches!(
+            self.backend.expected.front(),
+            Some(Expected {
+                answer: Answer::Errand(_),
+                ..
+            })
+        );
+        self.relay.takes_messages() && !errand && self.backend.outgoing.len() < OUTGOING_BYTES_MAX
+    }
+
+    fn request(&mut self, message: Message<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+        let exchange = &mut self.relay.exchange;
+        match (message.tag, exchange.phase) {
+            (b'X', _) => self.relay.step = Some(Step::End),
+            // The server ignores these during COPY.
+            (b'H' | b'S', _) if exchange.copying => {}
+            (tag, _) if exchange.copying => {
+                exchange.copying = tag == b'd';
+                self.backend.flushed = false;
+                put(&mut self.backend.outgoing, tag, &[message.body]);
+            }
+            // Either COPY has not begun yet, or it has failed.
+            (b'd' | b'c' | b'f', _) => self.drain()?,
+            (b'H', Phase::None) => {}
+            (b'H', _) => {
+                exchange.eager = true;
+                self.backend.flush();
+                self.release();
+            }
+            (b'S' | b'Q' | b'F', Phase::Skipping) => self.close_exchange(b'S', &[]),
+            (_, Phase::Skipping) => {}
+            (_, Phase::None) => {
+                (exchange.phase, exchange.block, exchange.mark) =
+                    (Phase::Open, self.relay.status, self.relay.names.mark());
+                self.evict();
+                return self.within_exchange(message, following, cache);
+            }
+            (_, Phase::Open | Phase::Closed | Phase::Settling) => {
+                return self.within_exchange(message, following, cache);
+            }
+        }
+        Ok(())
+    }
+
+    fn within_exchange(&mut self, message: Message<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+        if message.tag == b'S' || self.relay.exchange.converted {
+            return self.sync();
+        }
+        self.goes_on_after_commit();
+        if self.relay.exchange.maintains && self.relay.exchange.last.is_some() {
+            self.drain()?;
+            self.end_maintenance();
+            return Err(Stalled);
+        }
+        let deallocates = |trace: &Trace| matches!(trace, Trace::Deallocate(_) | Trace::DeallocateAll);
+        if self.relay.exchange.traces.iter().any(deallocates) {
+            self.drain()?;
+        }
+        let (first, rest) = text(message.body);
+        match (message.tag, first) {
+            (b'Q', _) => self.query(first, cache)?,
+            (b'P', _) => self.parse(first, rest, cache),
+            (b'B', _) => self.bind(first, rest, following, cache)?,
+            (b'E', _) => self.execute(first, message.body)?,
+            (b'D', [b'S', name @ ..]) => self.describe(name, cache)?,
+            (b'C', [b'S', name @ ..]) => self.close(name),
+            (b'C', [b'P', name @ ..]) => {
+                self.relay.transaction.portals.remove(name);
+                self.send(b'C', &[message.body], Answer::Passed);
+            }
+            (b'F', _) => {
+                self.drain()?;
+                self.runs(Effect::Utility)?;
+                self.close_exchange(b'F', &[message.body]);
+            }
+            (tag, _) => self.send(tag, &[message.body], Answer::Passed),
+        }
+        Ok(())
+    }
+
+    fn query(&mut self, sql: &[u8], cache: &mut Cache) -> Sent {
+        // After an error in the extended protocol the server would skip a `Query`, and never answer.
+        self.drain()?;
+        let verdict = cache.verdict(sql, self.relay.lexing);
+        self.provide_for(&verdict)?;
+        self.drain()?;
+        let commits = self.relay.exchange.block == Status::Idle
+            && (verdict.effect == Effect::Write || self.relay.transaction.wrote);
+        let converts = commits && verdict.effect == Effect::Write && !verdict.has_parameters;
+        self.runs(if commits && !converts {
+            Effect::Unknown
+        } else {
+            verdict.effect
+        })?;
+        self.leaves(&verdict.traces);
+        self.relay.names.set(b"", None);
+        self.backend.has_unnamed = false;
+        if !converts {
+            self.close_exchange(b'Q', &[sql, b"\0"]);
+            return Ok(());
+        }
+        // In this form the commit is a message of its own.
+        self.send(b'P', &[b"\0", sql, &[0; 3]], Answer::Hidden);
+        self.send(b'B', &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
+        self.send(b'D', &[b"P\0"], Answer::Columns);
+        self.send(b'E', &[b"\0", ALL_ROWS], Answer::Rows);
+        self.relay.exchange.converted = true;
+        self.sync()
+    }
+
+    fn bind(&mut self, portal: &[u8], rest: &[u8], following: &[u8], cache: &mut Cache) -> Sent {
+        let (name, arguments) = text(rest);
+        let (on_server, verdict) = self.ensure(name, following.first() == Some(&b'D'), cache)?;
+        let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
+        if let Some(verdict) = &verdict {
+            self.provide_for(verdict)?;
+        }
+        self.send(
+            b'B',
+            &[portal, b"\0", on_server.bytes(), b"\0", arguments],
+            Answer::Passed,
+        );
+        let transaction = &mut self.relay.transaction;
+        match verdict {
+            _ if portal.is_empty() => transaction.unnamed_portal = verdict,
+            Some(verdict) => drop(transaction.portals.insert(portal.into(), verdict)),
+            None => drop(transaction.portals.remove(portal)),
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, portal: &[u8], body: &[u8]) -> Sent {
+        let transaction = &self.relay.transaction;
+        let verdict = if portal.is_empty() {
+            transaction.unnamed_portal.clone()
+        } else {
+            transaction.portals.get(portal).cloned()
+        };
+        self.runs(verdict.as_ref().map_or(Effect::Utility, |verdict| verdict.effect))?;
+        self.leaves(verdict.as_ref().map_or(&[], |verdict| &verdict.traces));
+        self.send(b'E', &[body], Answer::Passed);
+        Ok(())
+    }
+
+    fn sync(&mut self) -> Sent {
+        if self.relay.exchange.block == Status::Idle {
+            self.before_commit()?;
+        }
+        self.close_exchange(b'S', &[]);
+        Ok(())
+    }
+
+    fn close_exchange(&mut self, tag: u8, parts: &[&[u8]]) {
+        self.send(tag, parts, Answer::Ready);
+        self.relay.exchange.phase = Phase::Closed;
+    }
+
+    pub(crate) fn drain(&mut self) -> Sent {
+        if self.backend.is_drained() {
+            Ok(())
+        } else {
+            Err(Stalled)
+        }
+    }
+
+    pub(crate) fn send(&mut self, tag: u8, parts: &[&[u8]], answer: Answer) {
+        put(&mut self.backend.outgoing, tag, parts);
+        self.backend.flushed = false;
+        self.backend.expected.push_back(Expected {
+            answer,
+            mark: self.relay.names.mark(),
+        });
+    }
+
+    /// Runs a statement of ours among the client's. It leaves the unnamed statement and portal alone.
+    pub(crate) fn insert(&mut self, sql: &str, answer: Answer) {
+        const OWN: &[u8] = b"synapse_own\0";
+        // An error may have left it behind.
+        self.send(b'C', &[b"S", OWN], Answer::Hidden);
+        self.send(b'P', &[OWN, sql.as_bytes(), &[0; 3]], Answer::Hidden);
+        self.send(b'B', &[OWN, OWN, NO_ARGUMENTS], Answer::Hidden);
+        self.send(b'E', &[OWN, ALL_ROWS], answer);
+        self.send(b'C', &[b"P", OWN], Answer::Hidden);
+        self.send(b'C', &[b"S", OWN], Answer::Hidden);
+    }
+}
+
+/// Fills in the names of settings that come as parameters.
+fn with_arguments(mut verdict: Arc<Verdict>, arguments: &[u8]) -> Arc<Verdict> {
+    for at in 0..verdict.traces.len() {
+        if let Trace::SetByParameter(number) = verdict.traces[at]
+            && let Some(name) = parameter(arguments, number)
+        {
+            Arc::make_mut(&mut verdict).traces[at] = Trace::Set(String::from_utf8_lossy(name).to_lowercase());
+        }
+    }
+    verdict
+}

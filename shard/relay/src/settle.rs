@@ -1,0 +1,345 @@
+//! Session state at both ends of a turn: put in force before, read back after.
+//!
+//! The grammar says which settings a transaction may have changed. The server says what they are now. So savepoints, rollbacks and
+//! `SET LOCAL` need no imitation.
+
+use synapse_shard_route::Trace;
+
+use crate::backend::{Errand, Pin};
+use crate::commit::Commit;
+use crate::relay::{Exchange, Phase, Status};
+use crate::requests::{Sent, Stalled};
+use crate::settings::{ROLES, as_hex, from_hex};
+use crate::wire::Message;
+use crate::{Pooling, Problem, Settings, Step, Turn};
+
+/// With the reset of the settings this is `DISCARD ALL`, but it keeps prepared statements.
+const CLEAN: &str =
+    "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES; ";
+/// Whether the connection holds something for its client.
+const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
+    OR EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE is_holdable) \
+    OR EXISTS (SELECT FROM pg_catalog.pg_prepared_statements WHERE from_sql) \
+    OR EXISTS (SELECT FROM pg_catalog.pg_depend WHERE refclassid = 2615 AND refobjid = pg_catalog.pg_my_temp_schema()) \
+    OR EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_catalog.pg_backend_pid())";
+/// The server's log shows the text in the error.
+const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that was lost with its node'::pg_catalog.int4";
+/// These cannot be set for a session.
+const NOT_KEPT: [&str; 5] = [
+    "is_superuser",
+    "in_hot_standby",
+    "transaction_isolation",
+    "transaction_read_only",
+    "transaction_deferrable",
+];
+
+/// The last thing that a transaction has done to a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Set,
+    Reset,
+}
+
+impl Turn<'_> {
+    /// Begins the turn: the connection gets the client's state.
+    pub fn begin(&mut self) {
+        assert!(!self.backend.is_busy() && !self.backend.is_pinned(), "clean release");
+        let Turn { relay, backend } = self;
+        (relay.step, backend.has_unnamed) = (None, false);
+        if backend.baseline != backend.reported {
+            backend.baseline = backend.reported.clone();
+        }
+        if !relay.fits(backend) {
+            let clean = if std::mem::take(&mut backend.tainted) {
+                CLEAN
+            } else {
+                ""
+            };
+            backend.errand(Errand::Apply, &(clean.to_owned() + &relay.settings.sql()));
+        }
+        backend.last_client = relay.id;
+        if relay.status == Status::Failed {
+            backend.errand(Errand::Abort, ABORT);
+        }
+        self.finish_if_settled();
+    }
+
+    /// The client has left. Returns whether the connection can serve another one; if so, after the next [`Step::Idle`].
+    pub fn leave(&mut self) -> bool {
+        let Turn { relay, backend } = self;
+        if !relay.is_idle() || backend.is_busy() || backend.pin == Pin::Lasting {
+            return false;
+        }
+        (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
+        (backend.pin, backend.tainted) = (Pin::Free, false);
+        backend.prepared.clear();
+        backend.errand(Errand::Apply, "DISCARD ALL");
+        true
+    }
+
+    /// Notes what a statement that is being sent may leave.
+    pub(crate) fn leaves(&mut self, traces: &[Trace]) {
+        for trace in traces {
+            match trace {
+                Trace::Taint => self.backend.tainted = true,
+                Trace::Takes => self.relay.transaction.pin_in_doubt = true,
+                Trace::Gives => self.relay.transaction.pin_in_doubt |= self.backend.pin == Pin::Held,
+                Trace::Lasting | Trace::SetByParameter(_) => self.backend.pin = Pin::Lasting,
+                Trace::Set(name) if name == "seed" => self.backend.pin = Pin::Lasting,
+                Trace::LastValue | Trace::Maintenance => {}
+                Trace::Set(_)
+                | Trace::Reset(_)
+                | Trace::ResetAll
+                | Trace::Deallocate(_)
+                | Trace::DeallocateAll
+                | Trace::Unparsed => {
+                    self.relay.exchange.traces.push(trace.clone());
+                }
+            }
+        }
+    }
+
+    /// Notes a command tag.
+    pub(crate) fn completed(&mut self, tag: &[u8]) {
+        let Turn { relay, backend } = self;
+        let traces = &mut relay.exchange.traces;
+        match tag {
+            b"COMMIT" | b"SAVEPOINT" => relay.exchange.keeps_a_part = true,
+            b"ROLLBACK" => relay.transaction.undone = true,
+            b"SET" | b"RESET" if traces.contains(&Trace::Unparsed) => backend.pin = Pin::Lasting,
+            b"DEALLOCATE ALL" | b"DISCARD ALL" => {
+                relay.names.clear();
+                backend.prepared.clear();
+            }
+            b"DEALLOCATE" => {
+                if let Some(Trace::Deallocate(name)) = traces
+                    .extract_if(.., |trace| matches!(trace, Trace::Deallocate(_)))
+                    .next()
+                {
+                    relay.names.set(name.as_bytes(), None);
+                    backend.prepared.remove(name.as_bytes());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// The server has ended the client's exchange.
+    pub(crate) fn ready(&mut self, status: &[u8]) {
+        let status = match status {
+            b"I" => Status::Idle,
+            b"T" => Status::InBlock,
+            _ => Status::Failed,
+        };
+        let reset = self.reset_startup();
+        if status == Status::InBlock && !reset.is_empty() {
+            let sql = Settings::from_iter(reset).calls();
+            self.backend.errand(Errand::Restore, &sql);
+        }
+        self.end_maintenance();
+        self.note_changes();
+        let Turn { relay, backend } = self;
+        let committed = relay.transaction.commit.may_have_happened();
+        relay.exchanges += 1;
+        if let Some(tag) = relay.exchange.owed.take() {
+            relay.output.push(b'C', &tag);
+        }
+        if status == Status::Idle {
+            let is_first = relay.transaction.repeats == 0 && !relay.output.has_shown();
+            if relay.output.is_repeating() {
+                relay.output.diverged = true;
+            } else if relay.exchange.again
+                && !backend.is_busy()
+                && is_first
+                && !committed
+                && !relay.transaction.pin_in_doubt
+            {
+                relay.rewind();
+                relay.step = Some(Step::Idle);
+            } else {
+                self.read_back();
+            }
+        } else if relay.pooling == Pooling::Statement {
+            relay.end(
+                &Problem::new("0A000", "transaction blocks are not allowed in statement pooling")
+                    .hint("Connect with options='-c synapse.pool=transaction'."),
+            );
+            relay.step = Some(Step::End);
+        } else {
+            // As after COMMIT AND CHAIN: the record begins with what must not happen twice.
+            relay.output.unrecorded |= committed;
+            (relay.transaction.commit, relay.transaction.wrote) =
+                (Commit::NotSent, relay.transaction.wrote || relay.exchange.failed);
+            relay.tell(&backend.reported);
+            relay.output.push(b'Z', &[status as u8]);
+            (relay.status, relay.exchange) = (status, Exchange::default());
+        }
+    }
+
+    /// `VACUUM FULL` commits with `pg_class` locked. If it waited for a quorum, capture would wait for the lock, for ever.
+    pub(crate) fn begin_maintenance(&mut self) -> Sent {
+        let exchange = &self.relay.exchange;
+        if exchange.maintains || exchange.block != Status::Idle || exchange.last.is_some() {
+            return Ok(());
+        }
+        self.drain()?;
+        self.relay.exchange.maintains = true;
+        self.backend.errand(Errand::Restore, "SET synchronous_commit = local");
+        Err(Stalled)
+    }
+
+    pub(crate) fn end_maintenance(&mut self) {
+        if std::mem::take(&mut self.relay.exchange.maintains) {
+            let own = Settings::from_iter(
+                self.relay
+                    .settings
+                    .iter()
+                    .filter(|(name, _)| *name == "synchronous_commit"),
+            );
+            self.backend
+                .errand(Errand::Restore, &format!("RESET synchronous_commit; {}", own.calls()));
+        }
+    }
+
+    /// The settings of the client's startup message that this exchange has reset last.
+    fn reset_startup(&self) -> Vec<(&str, &[u8])> {
+        let is_reset = |name: &str| {
+            let concerns = |trace: &&Trace| {
+                matches!(trace, Trace::Set(it) | Trace::Reset(it) if it == name)
+                    || **trace == Trace::ResetAll && !ROLES.contains(&name)
+            };
+            self.relay
+                .exchange
+                .traces
+                .iter()
+                .rfind(concerns)
+                .is_some_and(|last| !matches!(last, Trace::Set(_)))
+        };
+        self.relay.startup.iter().filter(|(name, _)| is_reset(name)).collect()
+    }
+
+    fn note_changes(&mut self) {
+        let Turn { relay, backend } = self;
+        for trace in std::mem::take(&mut relay.exchange.traces) {
+            let changes = &mut relay.transaction.changes;
+            match trace {
+                // The error may be that this role must not set it. Then it must not be set at the next turn either.
+                Trace::Set(_) if relay.exchange.failed => {
+                    if relay.exchange.keeps_a_part {
+                        backend.pin = Pin::Lasting;
+                    }
+                }
+                Trace::Set(name) => drop(changes.insert(name, Change::Set)),
+                Trace::Reset(name) if !relay.exchange.failed || backend.settings.get(&name).is_some() => {
+                    changes.insert(name, Change::Reset);
+                }
+                Trace::ResetAll => {
+                    let set = backend.settings.iter().map(|(name, _)| name.to_owned());
+                    let names: Vec<String> = set
+                        .chain(changes.keys().cloned())
+                        .filter(|name| !ROLES.contains(&name.as_str()))
+                        .collect();
+                    changes.extend(names.into_iter().map(|name| (name, Change::Reset)));
+                }
+                Trace::Reset(_)
+                | Trace::SetByParameter(_)
+                | Trace::Takes
+                | Trace::Gives
+                | Trace::Deallocate(_)
+                | Trace::DeallocateAll
+                | Trace::LastValue
+                | Trace::Maintenance
+                | Trace::Taint
+                | Trace::Lasting
+                | Trace::Unparsed => {}
+            }
+        }
+    }
+
+    fn read_back(&mut self) {
+        let Turn { relay, backend } = self;
+        relay.exchange.phase = Phase::Settling;
+        let transaction = &mut relay.transaction;
+        if backend.reported != backend.baseline {
+            for (name, _) in backend.reported.beyond(&backend.baseline) {
+                transaction.changes.entry(name.to_lowercase()).or_insert(Change::Set);
+            }
+        }
+        if transaction.pin_in_doubt || !transaction.changes.is_empty() {
+            transaction.changes.retain(|name, _| !NOT_KEPT.contains(&name.as_str()));
+            if transaction.changes.contains_key(ROLES[0]) {
+                transaction.changes.entry(ROLES[1].to_owned()).or_insert(Change::Set);
+            }
+            let holds = if transaction.pin_in_doubt { HOLDS } else { "NULL" };
+            let values: String = transaction
+                .changes
+                .keys()
+                .map(|name| format!(", {}", as_hex(name)))
+                .collect();
+            backend.errand(Errand::ReadBack, &format!("SELECT {holds}{values}"));
+        }
+        self.finish_if_settled();
+    }
+
+    pub(crate) fn errand_answer(&mut self, errand: Errand, message: Message<'_>) {
+        match (message.tag, errand) {
+            (b'D', Errand::ReadBack) => self.take_state(message),
+            // What cannot be read stays where it is.
+            (b'E', Errand::ReadBack) => self.backend.pin = Pin::Lasting,
+            (b'E', Errand::Apply | Errand::Restore) => {
+                self.relay.end(
+                    &Problem::of(message)
+                        .hint("The endpoint could not give this session's settings to a server connection."),
+                );
+                self.relay.step = Some(Step::End);
+            }
+            (b'Z', Errand::Restore) => {
+                self.backend.expected.pop_front();
+                self.finish_if_settled();
+            }
+            (b'Z', _) => {
+                let Turn { relay, backend } = self;
+                backend.expected.pop_front();
+                backend.baseline = backend.reported.clone();
+                match errand {
+                    Errand::Apply => backend.settings = relay.settings.clone(),
+                    // `RESET` goes back to what the client asked for when it connected. The server does not know that.
+                    Errand::ReadBack if backend.settings != relay.settings => backend.errand(
+                        Errand::Apply,
+                        &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
+                    ),
+                    Errand::ReadBack | Errand::Restore | Errand::Abort => {}
+                }
+                self.finish_if_settled();
+            }
+            _ => {}
+        }
+    }
+
+    fn take_state(&mut self, row: Message<'_>) {
+        let Turn { relay, backend } = self;
+        let mut values = row.values();
+        if let Some(holds) = values.next().flatten().filter(|_| backend.pin != Pin::Lasting) {
+            backend.pin = if holds == "t" { Pin::Held } else { Pin::Free };
+        }
+        for ((name, change), value) in relay.transaction.changes.iter().zip(values) {
+            match value.and_then(from_hex) {
+                Some(value) if *change == Change::Set || relay.transaction.undone => backend.settings.set(name, &value),
+                Some(_) | None => drop(backend.settings.take(name)),
+            }
+        }
+        relay.settings = relay.startup.clone();
+        backend
+            .settings
+            .iter()
+            .for_each(|(name, value)| relay.settings.set(name, value));
+    }
+
+    fn finish_if_settled(&mut self) {
+        if self.relay.exchange.phase == Phase::Settling && !self.backend.is_busy() {
+            self.relay.tell(&self.backend.reported);
+            self.relay.finish(Status::Idle);
+            self.relay.step = Some(Step::Idle);
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Prepared statements: the client's names on one side, ours on the other.
+
+use std::sync::Arc;
+
+use synapse_shard_route::{Cache, Statement, Trace, Verdict};
+
+use crate::backend::{Answer, Prepared};
+use crate::names::{Named, Shape};
+use crate::requests::{Sent, Stalled};
+use crate::{Pooling, Problem, Turn};
+
+/// A shared server connection keeps about this many statements. Each takes tens of kilobytes there.
+const PREPARED_MAX: usize = 256;
+/// How many statements one client may have.
+const NAMED_MAX: usize = 100_000;
+/// An empty statement. Its shape equals that of no other, so it is never run.
+const STAND_IN: &[u8] = b"/* synapse */\0\0\0";
+/// No statement has this name.
+const NOTHING: &[u8] = b"synapse_none";
+
+/// The name of a statement on the server.
+pub(crate) enum ServerName<'a> {
+    Clients(&'a [u8]),
+    Shared([u8; 32]),
+}
+
+impl ServerName<'_> {
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            ServerName::Clients(name) => name,
+            ServerName::Shared(name) => name,
+        }
+    }
+}
+
+impl Turn<'_> {
+    /// The settings are part of a shared name: `'2020-01-01'::timestamptz` gets its value when it is prepared.
+    fn server_name<'a>(&self, name: &'a [u8], statement: &Statement) -> ServerName<'a> {
+        if name.is_empty() || self.relay.pooling == Pooling::Session {
+            return ServerName::Clients(name);
+        }
+        let digest = (statement.id ^ u128::from(self.relay.settings.meaning)).to_le_bytes();
+        let mut shared = *b"synapse_000000000000000000000000";
+        for (pair, byte) in shared[8..].as_chunks_mut().0.iter_mut().zip(digest) {
+            *pair = [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
+        }
+        ServerName::Shared(shared)
+    }
+
+    /// A `Parse` always reaches the server, so that it fails and is described as on a direct connection.
+    pub(crate) fn parse(&mut self, name: &[u8], definition: &[u8], cache: &mut Cache) {
+        if !name.is_empty() && self.relay.names.get(name).is_some() {
+            self.occupy(name);
+            return self.send(b'P', &[name, b"\0", definition], Answer::Passed);
+        }
+        if !name.is_empty() && self.relay.names.count() >= NAMED_MAX {
+            return self.refuse(
+                Problem::new("54000", format!("this session has {NAMED_MAX} prepared statements"))
+                    .hint("Close those that are no longer used."),
+            );
+        }
+        // The last unnamed statement goes even if this one fails.
+        self.relay.names.set(name, None);
+        let statement = cache.statement(definition, self.relay.lexing);
+        let shape = self.prepare(self.server_name(name, &statement).bytes(), definition, Answer::Passed);
+        self.relay.names.set(
+            name,
+            Some(Named {
+                statement,
+                shape,
+                described: false,
+            }),
+        );
+    }
+
+    fn prepare(&mut self, name: &[u8], definition: &[u8], answer: Answer) -> Shape {
+        let shape = Shape::default();
+        if name.is_empty() {
+            self.backend.has_unnamed = true;
+            self.send(b'P', &[b"\0", definition], answer);
+            return shape;
+        }
+        self.send(b'C', &[b"S", name, b"\0"], Answer::Hidden);
+        self.send(b'P', &[name, b"\0", definition], answer);
+        self.send(
+            b'D',
+            &[b"S", name, b"\0"],
+            Answer::Shape(Arc::clone(&shape), u64::from(definition == STAND_IN)),
+        );
+        self.backend.uses += 1;
+        self.backend.prepared.insert(
+            name.into(),
+            Prepared {
+                shape: Some(Arc::clone(&shape)),
+                used: self.backend.uses,
+            },
+        );
+        shape
+    }
+
+    /// Makes sure that the server has a statement in the shape that the client knows. `describes`: the client asks for the columns next.
+    pub(crate) fn ensure<'a>(
+        &mut self,
+        name: &'a [u8],
+        describes: bool,
+        cache: &mut Cache,
+    ) -> Result<(ServerName<'a>, Option<Arc<Verdict>>), Stalled> {
+        let Some(named) = self.relay.names.get(name) else {
+            if name.is_empty() {
+                self.refuse(Problem::new("26000", "unnamed prepared statement does not exist"));
+            }
+            // `PREPARE` may have made it. If not, the server says so.
+            return Ok((ServerName::Clients(name), None));
+        };
+        cache.refresh(&mut named.statement, self.relay.lexing);
+        let named = named.clone();
+        let on_server = self.server_name(name, &named.statement);
+        if !name.is_empty() {
+            self.ensure_shape(name, on_server.bytes(), &named, describes)?;
+        } else if !self.backend.has_unnamed {
+            self.prepare(b"", &named.statement.definition, Answer::Hidden);
+        }
+        Ok((on_server, Some(Arc::clone(&named.statement.verdict))))
+    }
+
+    fn ensure_shape(&mut self, name: &[u8], on_server: &[u8], named: &Named, describes: bool) -> Sent {
+        self.backend.uses += 1;
+        let prepared = self.backend.prepared.get_mut(on_server);
+        let shape = prepared.and_then(|prepared| {
+            prepared.used = self.backend.uses;
+            prepared.shape.as_ref()
+        });
+        let is_same =
+            |shape: &Shape| Arc::ptr_eq(shape, &named.shape) || shape.get().is_some() && *shape == named.shape;
+        if shape.is_some_and(is_same) {
+            self.relay.exchange.fresh = None;
+            return Ok(());
+        }
+        if self.relay.exchange.fresh.is_none() {
+            self.relay.exchange.fresh = Some(self.prepare(on_server, &named.statement.definition, Answer::Hidden));
+        }
+        self.drain()?;
+        let shape = self.relay.exchange.fresh.take().unwrap_or_default();
+        if named.shape.get().is_none() || describes && !named.described {
+            self.relay.names.set(name, Some(Named { shape, ..named.clone() }));
+        } else {
+            // The client would decode the rows by the old types. Drivers know this error by its routine, and prepare again.
+            self.refuse(
+                Problem::new("0A000", "cached plan must not change result type").with(b'R', "RevalidateCachedQuery"),
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) fn describe(&mut self, name: &[u8], cache: &mut Cache) -> Sent {
+        self.relay
+            .names
+            .get(name)
+            .into_iter()
+            .for_each(|named| named.described = false);
+        let ensured = self.ensure(name, true, cache);
+        self.relay
+            .names
+            .get(name)
+            .into_iter()
+            .for_each(|named| named.described = true);
+        self.send(b'D', &[b"S", ensured?.0.bytes(), b"\0"], Answer::Passed);
+        Ok(())
+    }
+
+    /// A shared statement stays: the server closes the client's name, which it does not know, and gives the same answer.
+    pub(crate) fn close(&mut self, name: &[u8]) {
+        self.send(b'C', &[b"S", name, b"\0"], Answer::Passed);
+        self.backend.prepared.remove(name);
+        self.relay.names.set(name, None);
+    }
+
+    /// Sends what a statement needs before it runs.
+    pub(crate) fn provide_for(&mut self, verdict: &Verdict) -> Sent {
+        if verdict.traces.contains(&Trace::Maintenance) {
+            return self.begin_maintenance();
+        }
+        for trace in &verdict.traces {
+            if let Trace::Deallocate(name) = trace
+                && self.relay.names.get(name.as_bytes()).is_some()
+            {
+                self.occupy(name.as_bytes());
+            }
+            // An error is better than the number that another client has drawn.
+            if *trace == Trace::LastValue && self.backend.last_writer != self.relay.id {
+                self.backend.last_writer = self.relay.id;
+                self.insert("DISCARD SEQUENCES", Answer::Hidden);
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the server know a name of the client, so that it can be deallocated, or be found taken.
+    fn occupy(&mut self, name: &[u8]) {
+        let is_coming = |shape| {
+            self.backend
+                .expected
+                .iter()
+                .any(|it| matches!(&it.answer, Answer::Shape(coming, _) if Arc::ptr_eq(coming, shape)))
+        };
+        let shape = self
+            .backend
+            .prepared
+            .get(name)
+            .and_then(|prepared| prepared.shape.as_ref());
+        if !shape.is_some_and(|shape| shape.get().is_some() || is_coming(shape)) {
+            self.prepare(name, STAND_IN, Answer::Hidden);
+            self.backend.stand_ins.push(name.into());
+        }
+    }
+
+    /// Closes stand-ins, and if need be the quarter that was used least. It goes first in an exchange, where no error can make the server skip it.
+    pub(crate) fn evict(&mut self) {
+        while let Some(name) = self.backend.stand_ins.pop() {
+            self.backend.prepared.remove(&name);
+            self.send(b'C', &[b"S", &name, b"\0"], Answer::Hidden);
+        }
+        if self.backend.prepared.len() <= PREPARED_MAX || self.relay.pooling == Pooling::Session {
+            return;
+        }
+        let mut all: Vec<_> = self.backend.prepared.drain().collect();
+        all.sort_by_key(|(_, prepared)| std::cmp::Reverse(prepared.used));
+        for (name, _) in all.split_off(PREPARED_MAX * 3 / 4) {
+            self.send(b'C', &[b"S", &name, b"\0"], Answer::Hidden);
+        }
+        self.backend.prepared.extend(all);
+    }
+
+    /// Has the server fail at this point, so that the transaction and the rest of the exchange end as after any error.
+    fn refuse(&mut self, problem: Problem) {
+        self.send(b'D', &[b"S", NOTHING, b"\0"], Answer::Refusal(Box::new(problem)));
+    }
+}

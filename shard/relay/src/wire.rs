@@ -1,0 +1,189 @@
+//! Messages of PostgreSQL's protocol, version 3, read in place.
+
+use std::hash::{DefaultHasher, Hasher};
+
+/// A tag and a length.
+pub const HEADER: usize = 5;
+/// `FirstNormalObjectId`: from here on each node numbers its types by itself.
+const FIRST_USER_OID: u32 = 16_384;
+
+/// One whole message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Message<'a> {
+    /// Its kind.
+    pub tag: u8,
+    /// What follows the length.
+    pub body: &'a [u8],
+}
+
+impl<'a> Message<'a> {
+    /// The first message, if all of it is there.
+    #[must_use]
+    pub fn first(bytes: &'a [u8]) -> Option<Self> {
+        let (tag, size) = header(bytes)?;
+        Some(Message {
+            tag,
+            body: bytes.get(HEADER..size)?,
+        })
+    }
+
+    /// All whole messages.
+    pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || Message::first(bytes).inspect(|message| bytes = &bytes[message.size()..]))
+    }
+
+    /// Its bytes, with the header.
+    #[must_use]
+    pub fn size(self) -> usize {
+        HEADER + self.body.len()
+    }
+
+    /// A field of an error or a notice. Empty if there is none.
+    #[must_use]
+    pub fn field(self, kind: u8) -> &'a [u8] {
+        self.body
+            .split(|byte| *byte == 0)
+            .find_map(|field| field.strip_prefix(&[kind]))
+            .unwrap_or_default()
+    }
+
+    /// The values of a `DataRow` in text.
+    pub(crate) fn values(self) -> impl Iterator<Item = Option<&'a str>> {
+        values(self.body).map(|value| str::from_utf8(value?).ok())
+    }
+
+    /// Name, type, and what follows the type, for each column of a `RowDescription`.
+    fn columns(self) -> impl Iterator<Item = (&'a [u8], u32, &'a [u8])> {
+        let mut rest = self.body.get(2..).unwrap_or_default();
+        std::iter::from_fn(move || {
+            let (name, after) = text(rest);
+            let (oid, form) = after.get(6..18)?.split_first_chunk()?;
+            rest = &after[18..];
+            Some((name, u32::from_be_bytes(*oid), form))
+        })
+    }
+
+    pub(crate) fn has_user_type(self) -> bool {
+        self.columns().any(|(_, oid, _)| oid >= FIRST_USER_OID)
+    }
+
+    /// A digest of a description of parameters or rows, without the numbers that differ between nodes.
+    pub(crate) fn shape(self) -> u64 {
+        let mut digest = DefaultHasher::new();
+        digest.write_u8(self.tag);
+        if self.tag == b't' {
+            for oid in self.body.get(2..).unwrap_or_default().as_chunks().0 {
+                digest.write_u32(u32::from_be_bytes(*oid).min(FIRST_USER_OID));
+            }
+        } else {
+            for (name, oid, form) in self.columns() {
+                digest.write(name);
+                digest.write_u32(oid.min(FIRST_USER_OID));
+                digest.write(form);
+            }
+        }
+        digest.finish()
+    }
+}
+
+/// The tag of the first message, and the size that it claims, with the header.
+#[must_use]
+pub fn header(bytes: &[u8]) -> Option<(u8, usize)> {
+    let [tag, length @ ..] = *bytes.first_chunk::<HEADER>()?;
+    Some((tag, (u32::from_be_bytes(length) as usize).saturating_add(1)))
+}
+
+/// A string, and what follows its terminator.
+#[must_use]
+pub fn text(bytes: &[u8]) -> (&[u8], &[u8]) {
+    let end = bytes.iter().position(|byte| *byte == 0);
+    end.map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
+}
+
+/// A count, and so many values with their lengths.
+fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+    let (count, mut rest) = bytes.split_first_chunk().unwrap_or((&[0; 2], &[]));
+    (0..u16::from_be_bytes(*count)).map_while(move |_| {
+        let (length, after) = rest.split_first_chunk()?;
+        let length = usize::try_from(i32::from_be_bytes(*length)).ok();
+        rest = after.get(length.unwrap_or(0)..)?;
+        Some(length.map(|length| &after[..length]))
+    })
+}
+
+/// One parameter of a `Bind`, from what follows its two names.
+pub(crate) fn parameter(arguments: &[u8], at: usize) -> Option<&[u8]> {
+    let (formats, rest) = arguments.split_first_chunk()?;
+    values(rest.get(2 * usize::from(u16::from_be_bytes(*formats))..)?).nth(at)?
+}
+
+/// Appends a message.
+///
+/// # Panics
+/// If it has 4 GB. No message that was received has.
+pub fn put(out: &mut Vec<u8>, tag: u8, parts: &[&[u8]]) {
+    let length = 4 + parts.iter().map(|part| part.len()).sum::<usize>();
+    out.reserve(length + 1);
+    out.push(tag);
+    out.extend_from_slice(&u32::try_from(length).expect("messages are bounded").to_be_bytes());
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
+/// An error or a warning for a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Problem {
+    /// The SQLSTATE.
+    pub code: String,
+    /// What happened.
+    pub message: String,
+    more: Vec<u8>,
+}
+
+impl Problem {
+    /// What happened.
+    pub fn new(code: &str, message: impl Into<String>) -> Self {
+        Problem {
+            code: code.to_owned(),
+            message: message.into(),
+            more: Vec::new(),
+        }
+    }
+
+    /// What a server has said.
+    #[must_use]
+    pub fn of(error: Message<'_>) -> Self {
+        let field = |kind| String::from_utf8_lossy(error.field(kind));
+        Problem::new(&field(b'C'), field(b'M')).detail(&field(b'D'))
+    }
+
+    /// Adds the circumstances.
+    #[must_use]
+    pub fn detail(self, detail: &str) -> Self {
+        self.with(b'D', detail)
+    }
+
+    /// Adds what to do.
+    #[must_use]
+    pub fn hint(self, hint: &str) -> Self {
+        self.with(b'H', hint)
+    }
+
+    pub(crate) fn with(mut self, field: u8, text: &str) -> Self {
+        if !text.is_empty() {
+            self.more.extend([field].into_iter().chain(text.bytes()).chain([0]));
+        }
+        self
+    }
+
+    /// The body of the message: `severity` is `WARNING`, `ERROR` or `FATAL`.
+    #[must_use]
+    pub fn body(&self, severity: &str) -> Vec<u8> {
+        let Problem { code, message, more } = self;
+        [
+            format!("S{severity}\0V{severity}\0C{code}\0M{message}\0").as_bytes(),
+            more,
+            &[0],
+        ]
+        .concat()
+    }
+}

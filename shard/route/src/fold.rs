@@ -1,0 +1,58 @@
+//! Takes literals and comments out of a text, so that texts which differ only in them are parsed once.
+
+/// No text of the protocol has this byte.
+const LITERAL: u8 = 0;
+
+/// Writes the key of a text. `None` where only PostgreSQL's scanner can tell where a literal ends.
+pub(crate) fn fold(mut text: &[u8], key: &mut Vec<u8>) -> Option<()> {
+    let until = |text: &[u8], end: fn(u8) -> bool| text.iter().position(|byte| end(*byte));
+    let word = |text: &[u8]| until(text, |byte| !is_of_word(byte)).unwrap_or(text.len());
+    key.clear();
+    loop {
+        let (length, kept) = match text {
+            [] => return Some(()),
+            [b'\'', rest @ ..] => {
+                let end = until(rest, |byte| byte == b'\'' || byte == b'\\').filter(|end| rest[*end] == b'\'')?;
+                literal(key);
+                (end + 2, 0)
+            }
+            [b'0'..=b'9', ..] => {
+                let length = until(text, |byte| !byte.is_ascii_digit()).unwrap_or(text.len());
+                literal(key);
+                (length, 0)
+            }
+            [b'-', b'-', ..] => {
+                key.push(b' ');
+                (
+                    until(text, |byte| byte == b'\n' || byte == b'\r').unwrap_or(text.len()),
+                    0,
+                )
+            }
+            [b'/', b'*', rest @ ..] => {
+                let end = rest.windows(2).position(|pair| pair == b"*/" || pair == b"/*");
+                key.push(b' ');
+                (end.filter(|end| rest[*end] == b'*')? + 4, 0)
+            }
+            // `UESCAPE` lets a literal change an identifier.
+            [b'&', b'"', ..] => return None,
+            [b'"', rest @ ..] => (0, until(rest, |byte| byte == b'"')? + 2),
+            [b'$', b'0'..=b'9', rest @ ..] => (0, 2 + until(rest, |byte| !byte.is_ascii_digit()).unwrap_or(rest.len())),
+            [b'$', ..] => return None,
+            _ => (0, word(text).max(1)),
+        };
+        key.extend_from_slice(&text[..kept]);
+        text = &text[length + kept..];
+    }
+}
+
+fn is_of_word(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
+}
+
+/// A list of literals becomes one, so that generated lists do not flood the cache.
+fn literal(key: &mut Vec<u8>) {
+    match key.trim_ascii_end() {
+        list @ [.., LITERAL, b','] => key.truncate(list.len() - 1),
+        _ => key.push(LITERAL),
+    }
+}

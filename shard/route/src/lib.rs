@@ -1,0 +1,26 @@
+//! What a text of SQL does, as far as a pool must know it.
+//!
+//! *What it is.* A [`Verdict`] says whether a text reads, writes or commits, and what it leaves in its session. PostgreSQL's own
+//! grammar reads the text. A [`Cache`] makes that happen once.
+//!
+//! *The picture.* `text -> fold -> cache -> (on a miss) grammar + catalogue -> verdict`. Floor 1.
+//!
+//! *The laws.* Only the grammar and the [`Catalog`] may call a text a read. A text that cannot be parsed may do anything. Two texts
+//! share a verdict only if they differ in literals and comments.
+//!
+//! *What it is not.* It refuses nothing: the server says what is wrong. It does not see triggers, operators or casts.
+//!
+//! *Where to start.* [`Verdict`], then `judge`.
+
+mod cache;
+mod catalog;
+mod fold;
+mod judge;
+mod verdict;
+
+pub use cache::{Cache, Lexing, Statement};
+pub use catalog::{Catalog, Function};
+pub use verdict::{Effect, Trace, Verdict};
+
+#[cfg(test)]
+mod tests;

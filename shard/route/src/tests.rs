@@ -1,0 +1,150 @@
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use crate::Effect::*;
+use crate::judge::judge;
+use crate::{Cache, Catalog, Function, Lexing, Trace};
+
+fn catalog() -> Catalog {
+    let functions = [
+        ("lower", Function::Stable),
+        ("nextval", Function::BuiltIn),
+        ("random", Function::BuiltIn),
+    ];
+    Catalog {
+        functions: functions.map(|(name, kind)| (name.to_owned(), kind)).into(),
+        relations: [("audited".to_owned(), Write)].into(),
+    }
+}
+
+#[test]
+fn only_what_surely_reads_is_a_read() {
+    for (text, effect) in [
+        ("SELECT lower(a), random() FROM t JOIN u USING (b)", Read),
+        ("TABLE t; VALUES (1)", Read),
+        ("SELECT FROM pg_class", Local),
+        ("SELECT FROM audited", Write),
+        ("SELECT FROM t ORDER BY (SELECT mine())", Write),
+        ("SELECT nextval('s')", Write),
+        ("SELECT FROM (SELECT FROM t FOR SHARE) s", Write),
+        ("WITH d AS (DELETE FROM t RETURNING WITH (OLD AS o) o.a) TABLE d", Write),
+        (
+            "EXPLAIN ANALYZE INSERT INTO t VALUES (1) ON CONFLICT (a) DO NOTHING",
+            Write,
+        ),
+        ("SELECT 1 INTO t", Utility),
+        ("SELECT 1; DELETE FROM t", Utility),
+        ("COPY t FROM STDIN", Utility),
+        ("CALL p()", Utility),
+        ("BEGIN; SET LOCAL ROLE a", Begin),
+        ("END", Commit),
+        ("ABORT", Rollback),
+        ("COMMIT AND CHAIN", Unknown),
+        ("SELECT 1; COMMIT", Unknown),
+        ("SELEKT", Unknown),
+    ] {
+        assert_eq!(judge(text, &catalog()).effect, effect, "{text}");
+    }
+}
+
+#[test]
+fn what_outlives_the_transaction_leaves_a_trace() {
+    for (text, trace) in [
+        ("SET TIME ZONE 'UTC'", Some(Trace::Set("timezone".to_owned()))),
+        (
+            "SELECT pg_catalog.set_config('App.T', '', false)",
+            Some(Trace::Set("app.t".to_owned())),
+        ),
+        ("SELECT set_config($2::text, $1, $3)", Some(Trace::SetByParameter(1))),
+        ("SELECT set_config(a, b, false) FROM t", Some(Trace::Lasting)),
+        ("SELECT set_config(a, b, true), pg_advisory_xact_lock(1) FROM t", None),
+        (
+            "SET LOCAL a.b = 1; SET TRANSACTION READ ONLY; DECLARE c CURSOR FOR SELECT",
+            None,
+        ),
+        ("SELECT pg_try_advisory_lock(1)", Some(Trace::Takes)),
+        ("SELECT 1 INTO TEMP t", Some(Trace::Takes)),
+        ("CREATE TABLE pg_temp.t AS SELECT", Some(Trace::Takes)),
+        ("DECLARE c CURSOR WITH HOLD FOR SELECT", Some(Trace::Takes)),
+        ("COPY (SELECT mine()) TO STDOUT", Some(Trace::Taint)),
+    ] {
+        assert_eq!(judge(text, &catalog()).traces, Vec::from_iter(trace), "{text}");
+    }
+}
+
+#[test]
+fn a_deep_expression_needs_no_deep_stack() {
+    assert_eq!(
+        judge(&format!("SELECT mine(){}", "+1".repeat(200_000)), &catalog()).effect,
+        Write
+    );
+}
+
+#[test]
+fn texts_that_differ_in_literals_are_parsed_once_and_others_cannot_flood_the_cache() {
+    let mut cache = Cache::default();
+    for n in 0..100 {
+        let text = format!("SELECT 'a{n}' /* {n} */ FROM t1 WHERE a IN (1{})", ", 2".repeat(n));
+        cache.verdict(text.as_bytes(), Lexing::default());
+    }
+    assert_eq!(cache.take_parsed(), 1);
+    for n in 0..40_000 {
+        cache.verdict(format!("TABLE t{n}").as_bytes(), Lexing::default());
+    }
+    assert!(cache.entries() < 21_000);
+}
+
+#[test]
+fn a_text_that_the_server_scans_otherwise_is_not_parsed() {
+    let mut cache = Cache::default();
+    let text = br"SELECT '\' --', mine()";
+    assert_eq!(cache.verdict(text, Lexing::default()).effect, Read);
+    assert_eq!(
+        cache
+            .verdict(
+                text,
+                Lexing {
+                    backslash_escapes: true,
+                    ..Lexing::default()
+                }
+            )
+            .effect,
+        Unknown
+    );
+    let japanese = Lexing {
+        ascii_within_characters: true,
+        ..Lexing::default()
+    };
+    assert_eq!(cache.verdict(b"SELECT '\x95\x5c'", japanese).effect, Unknown);
+}
+
+#[test]
+fn a_prepared_statement_follows_the_catalogue() {
+    let mut cache = Cache::default();
+    let mut statement = cache.statement(b"TABLE audited\0\0\0", Lexing::default());
+    assert_eq!(statement.verdict.effect, Read);
+    cache.follow(1, || Arc::new(catalog()));
+    cache.refresh(&mut statement, Lexing::default());
+    assert_eq!(statement.verdict.effect, Write);
+}
+
+const PIECES: [&str; 16] = [
+    "'", "E'", "\\", "\"", "$$", "$a$", "/*", "*/", "--", "\n", "1", ",", " a", "é", "@", "@",
+];
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 20_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    /// `@` becomes harmless code, then code that is not. The cache may take both for one only within a literal or a comment.
+    #[test]
+    fn the_cache_agrees_with_the_grammar(pieces in prop::collection::vec(prop::sample::select(&PIECES[..]), 0..9)) {
+        let mut cache = Cache::default();
+        for code in [",1", ",mine()", ",set_config('a','',false)", ",set_config('b','',false)"] {
+            let text = format!("SELECT {}", pieces.concat().replace('@', code));
+            let (cached, parsed) = (cache.verdict(text.as_bytes(), Lexing::default()), judge(&text, &Catalog::default()));
+            prop_assert!(parsed.effect == Unknown || *cached == parsed, "{text}");
+        }
+    }
+}
