@@ -36,6 +36,10 @@ pub(crate) enum Command {
     Members(Options),
     /// What a schema change costs its transaction, and the writers of other nodes
     Schema(Options),
+    /// The pool, against PgBouncer
+    Endpoint(Options),
+    /// What a quorum adds to a commit, against a physical synchronous standby
+    Quorum(Options),
     /// Archiving WAL, against pgBackRest and pg_receivewal
     Archive(Options),
     /// Reading WAL record by record, against pg_waldump

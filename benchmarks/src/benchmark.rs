@@ -3,9 +3,11 @@
 pub(crate) mod capture;
 mod catchup;
 mod copy;
+mod endpoint;
 mod latency;
 mod members;
 mod overhead;
+mod quorum;
 mod schema;
 mod steady;
 mod tables;
@@ -43,6 +45,10 @@ pub enum Name {
     Members,
     /// What a schema change costs.
     Schema,
+    /// The pool.
+    Endpoint,
+    /// Quorum commit.
+    Quorum,
     /// Archiving WAL.
     Archive,
     /// Reading WAL.
@@ -55,7 +61,7 @@ pub enum Name {
 
 impl Name {
     /// All benchmarks, in the order in which `all` runs them.
-    pub const ALL: [Name; 13] = [
+    pub const ALL: [Name; 15] = [
         Name::Capture,
         Name::Catchup,
         Name::Steady,
@@ -65,6 +71,8 @@ impl Name {
         Name::Tables,
         Name::Members,
         Name::Schema,
+        Name::Endpoint,
+        Name::Quorum,
         Name::Archive,
         Name::Walparse,
         Name::Backup,
@@ -84,6 +92,8 @@ impl Name {
             Name::Tables => "tables",
             Name::Members => "members",
             Name::Schema => "schema",
+            Name::Endpoint => "endpoint",
+            Name::Quorum => "quorum",
             Name::Archive => "archive",
             Name::Walparse => "walparse",
             Name::Backup => "backup",
@@ -101,6 +111,8 @@ impl Name {
             Name::Copy => copy::measure(session).await,
             Name::Tables => tables::measure(session).await,
             Name::Schema => schema::measure(session).await,
+            Name::Endpoint => endpoint::measure(session).await,
+            Name::Quorum => quorum::measure(session).await,
             Name::Members => members::measure(session).await,
             Name::Archive => archive::measure(session).await,
             Name::Walparse => walparse::measure(session).await,

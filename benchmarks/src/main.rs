@@ -20,6 +20,8 @@ fn main() -> ExitCode {
         Command::Copy(options) => measure(&[Name::Copy], &options),
         Command::Tables(options) => measure(&[Name::Tables], &options),
         Command::Schema(options) => measure(&[Name::Schema], &options),
+        Command::Endpoint(options) => measure(&[Name::Endpoint], &options),
+        Command::Quorum(options) => measure(&[Name::Quorum], &options),
         Command::Members(options) => measure(&[Name::Members], &options),
         Command::Archive(options) => measure(&[Name::Archive], &options),
         Command::Walparse(options) => measure(&[Name::Walparse], &options),

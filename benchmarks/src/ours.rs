@@ -29,11 +29,17 @@ pub(crate) struct Ours {
 impl Ours {
     /// Tables are made on every node, as they are for PostgreSQL's own replication.
     pub(crate) async fn up(session: &Session<'_>, place: &Path, nodes: usize) -> anyhow::Result<Ours> {
-        Ours::up_in(session, place, nodes, "manual").await
+        Ours::up_in(session, place, nodes, "manual", None).await
     }
 
-    /// With this `[schema] changes`.
-    pub(crate) async fn up_in(session: &Session<'_>, place: &Path, nodes: usize, mode: &str) -> anyhow::Result<Ours> {
+    /// With this `[schema] changes`, and these further keys of `[endpoint]`.
+    pub(crate) async fn up_in(
+        session: &Session<'_>,
+        place: &Path,
+        nodes: usize,
+        mode: &str,
+        endpoint: Option<&str>,
+    ) -> anyhow::Result<Ours> {
         let options = Options {
             nodes,
             // This leaves room for one more node that may join.
@@ -42,6 +48,7 @@ impl Ours {
             synapsed: Some(session.options.daemon()),
             pg_bin: PgBin::All(session.server.bin.clone()),
             schema_changes: Some(mode.to_owned()),
+            endpoint: endpoint.map(str::to_owned),
             ..Options::new(place.to_owned())
         };
         let sandbox = Sandbox::up(&options, &narrate).await?;
@@ -192,7 +199,7 @@ impl Ours {
         self.sandbox.record()
     }
 
-    fn record_of(&self, index: usize) -> anyhow::Result<&NodeRecord> {
+    pub(crate) fn record_of(&self, index: usize) -> anyhow::Result<&NodeRecord> {
         self.record()
             .nodes
             .get(index)

@@ -73,6 +73,14 @@ pub(crate) async fn run(bin: &Path, raw: &Raw, name: &str, port: u16, load: Load
     parse(&ran.stdout).with_context(|| format!("cannot read pgbench's summary:\n{}", ran.stdout))
 }
 
+/// Runs pgbench with these arguments.
+pub(crate) async fn run_with(bin: &Path, raw: &Raw, name: &str, port: u16, arguments: &str) -> anyhow::Result<Summary> {
+    let ran = raw
+        .run(name, command(bin, port).args(arguments.split(' ')).arg(DATABASE))
+        .await?;
+    parse(&ran.stdout).with_context(|| format!("cannot read pgbench's summary:\n{}", ran.stdout))
+}
+
 /// Runs initialisation steps (`dtp`, `g`) on the server with this port.
 pub(crate) async fn initialize(
     bin: &Path,

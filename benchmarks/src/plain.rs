@@ -39,11 +39,44 @@ impl PlainServer {
 
     /// As [`PlainServer::start`], with further settings.
     pub(crate) async fn start_with(dir: &Path, bin: &Path, more: &[(&str, &str)]) -> anyhow::Result<PlainServer> {
+        let server = PlainServer::launch(dir, bin, more, initdb)?;
+        sql::run(
+            &until_ready(server.port, "postgres").await?,
+            &[format!("CREATE DATABASE {}", sql::DATABASE)],
+        )
+        .await?;
+        Ok(server)
+    }
+
+    /// Starts a physical standby of this server in `dir`.
+    pub(crate) async fn standby(&self, dir: &Path, bin: &Path) -> anyhow::Result<PlainServer> {
+        let primary = format!("host=127.0.0.1 port={} user=postgres", self.port);
+        let copy = |bin: &Path, data_dir: &Path, owner: Owner| {
+            let mut command = Command::new(bin.join("pg_basebackup"));
+            owner.apply(
+                command
+                    .args(["-R", "-c", "fast", "-d", &primary, "-D"])
+                    .arg(data_dir)
+                    .current_dir("/"),
+            );
+            anyhow::ensure!(command.status()?.success(), "pg_basebackup failed");
+            Ok(())
+        };
+        let standby = PlainServer::launch(dir, bin, &[("primary_conninfo", &primary)], copy)?;
+        until_ready(standby.port, "postgres").await.map(|_| standby)
+    }
+
+    fn launch(
+        dir: &Path,
+        bin: &Path,
+        more: &[(&str, &str)],
+        fill: impl FnOnce(&Path, &Path, Owner) -> anyhow::Result<()>,
+    ) -> anyhow::Result<PlainServer> {
         let owner = Owner::detect()?;
         fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         owner.give(dir)?;
         let data_dir = dir.join("pgdata");
-        initdb(bin, &data_dir, owner)?;
+        fill(bin, &data_dir, owner)?;
         let port = free_port()?;
         let path = data_dir.join("postgresql.auto.conf");
         fs::write(&path, configuration(port, dir, more)).with_context(|| format!("cannot write {}", path.display()))?;
@@ -54,26 +87,23 @@ impl PlainServer {
         command.stdout(log.try_clone()?).stderr(log).process_group(0);
         owner.apply(&mut command);
         let postmaster = command.spawn().context("cannot start postgres")?;
-        let server = PlainServer {
+        Ok(PlainServer {
             port,
             data_dir,
             socket_dir: dir.to_owned(),
             postmaster,
-        };
-        server.wait_ready().await?;
-        Ok(server)
+        })
     }
+}
 
-    async fn wait_ready(&self) -> anyhow::Result<()> {
-        let deadline = Instant::now() + READY_MAX;
-        let client = loop {
-            match sql::connect(self.port, "postgres").await {
-                Ok(client) => break client,
-                Err(error) if Instant::now() >= deadline => return Err(error),
-                Err(_) => tokio::time::sleep(TRY_EVERY).await,
-            }
-        };
-        sql::run(&client, &[format!("CREATE DATABASE {}", sql::DATABASE)]).await
+/// Connects to a server or a pool that is starting.
+pub(crate) async fn until_ready(port: u16, database: &str) -> anyhow::Result<tokio_postgres::Client> {
+    let deadline = Instant::now() + READY_MAX;
+    loop {
+        match sql::connect(port, database).await {
+            Err(_) if Instant::now() < deadline => tokio::time::sleep(TRY_EVERY).await,
+            connected => return connected,
+        }
     }
 }
 
@@ -119,7 +149,7 @@ fn configuration(port: u16, socket_dir: &Path, more: &[(&str, &str)]) -> String 
 }
 
 /// A port on which nothing listens at the moment.
-fn free_port() -> anyhow::Result<u16> {
+pub(crate) fn free_port() -> anyhow::Result<u16> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("no free port")?;
     Ok(listener.local_addr()?.port())
 }

@@ -1,0 +1,220 @@
+//! The pool against PgBouncer, in front of the same server.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use futures_util::future::try_join_all;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::process::{Child, Command};
+
+use crate::measure::{Metric, Outcome, Side, micros_each, millis};
+use crate::ours::Ours;
+use crate::owner::Owner;
+use crate::plain::{free_port, until_ready};
+use crate::run::Session;
+use crate::statistics::percentile;
+use crate::{pgbench, sql};
+
+const CPU: Metric = Metric::lower("CPU of the pool for each transaction", "µs");
+const PER_CORE: Metric = Metric::higher("transactions for each second of that CPU", "1/s");
+const RATE: Metric = Metric::higher("transactions", "1/s");
+const P50: Metric = Metric::lower("p50", "ms");
+const SPREAD: Metric = Metric::lower("p99 / p50", "times").at_most(1.0);
+const MEMORY: Metric = Metric::lower("memory for each client", "kB");
+const POOL_SIZE: usize = 100;
+/// By the way from the pool to the server: cases with their arguments of pgbench.
+const UNIX: &[(&str, &str)] = &[
+    ("Unix socket, simple", "-S -M simple"),
+    ("Unix socket, extended", "-S -M extended"),
+    ("Unix socket, prepared", "-S -M prepared"),
+    ("Unix socket, writes", "-N -M simple"),
+];
+const TCP: &[(&str, &str)] = &[("TCP, simple", "-S -M simple"), ("TCP, extended", "-S -M extended")];
+
+struct Pooler {
+    port: u16,
+    /// The directory in `/proc` of the thread that serves the clients.
+    thread: PathBuf,
+    _process: Option<Child>,
+}
+
+pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
+    let (mut outcome, bin) = (Outcome::default(), &session.server.bin);
+    let (seconds, maximum) = (session.options.full_or_quick(4, 1), getrlimit(Resource::Nofile).maximum);
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )?;
+    let version = session
+        .raw
+        .run("pgbouncer-version", pgbouncer().arg("--version"))
+        .await?
+        .stdout;
+    outcome.note(format!("The peer is {}. Both pool transactions on {POOL_SIZE} connections, in one thread, without TLS. pgbench has 32 clients over TCP, for {seconds} s. The case names the way to the server. CPU is that of the pool's thread. PgBouncer has no prepared statements before 1.21.", version.lines().next().unwrap_or_default()));
+    let keys = format!("pool-size = {POOL_SIZE}, max-clients = 10100, quorum = 'off', failover-after = '1m'");
+    let mut ours = Ours::up_in(session, &session.place("endpoint"), 1, "manual", Some(&keys)).await?;
+    let port = ours.nodes()[0].port;
+    pgbench::initialize(bin, &session.raw, "endpoint-fill", port, "dtpgv", 1).await?;
+    let sockets = sql::value(
+        &sql::connect(port, sql::DATABASE).await?,
+        "SHOW unix_socket_directories",
+    )
+    .await?;
+    for (host, cases) in [(sockets.as_str(), UNIX), ("127.0.0.1", TCP)] {
+        let config = &ours.record_of(0)?.config;
+        fs::write(
+            config,
+            fs::read_to_string(config)?.replace(&format!("host='{sockets}'"), &format!("host='{host}'")),
+        )?;
+        for side in (0..session.options.rounds()).flat_map(|round| session.options.sides(round)) {
+            // Each turn begins with new processes, and the other pool's connections are gone.
+            let own = Pooler::ours(&mut ours).await?;
+            let (side, pooler) = if side == Side::Ours {
+                (side, own)
+            } else {
+                (Side::Peer, Pooler::peer(session, host, port).await?)
+            };
+            for (case, arguments) in cases
+                .iter()
+                .filter(|(_, arguments)| side == Side::Ours || !arguments.ends_with("prepared"))
+            {
+                let (before, arguments) = (pooler.cpu()?, format!("-n -c 32 -T {seconds} {arguments}"));
+                let ran = pgbench::run_with(
+                    bin,
+                    &session.raw,
+                    &format!("endpoint-{}", side.name()),
+                    pooler.port,
+                    &arguments,
+                )
+                .await?;
+                let each = micros_each(pooler.cpu()? - before, ran.transactions);
+                for (metric, value) in [(CPU.at_most(1.0), each), (PER_CORE, 1e6 / each), (RATE, ran.tps)] {
+                    outcome.add(case, metric, side, value);
+                }
+            }
+            for (case, clients) in [("1,000 clients", 1_000), ("10,000 clients", 10_000)]
+                .into_iter()
+                .filter(|_| cases == UNIX)
+            {
+                for (metric, value) in pooler.crowd(clients, Duration::from_secs(seconds)).await? {
+                    outcome.add(case, metric, side, value);
+                }
+            }
+        }
+    }
+    ours.down(&session.raw, "endpoint").await?;
+    Ok(outcome)
+}
+
+/// Debian puts it where only root looks.
+fn pgbouncer() -> Command {
+    let mut command = Command::new("pgbouncer");
+    command.env("PATH", std::env::var("PATH").unwrap_or_default() + ":/usr/sbin");
+    command
+}
+
+impl Pooler {
+    async fn ours(ours: &mut Ours) -> anyhow::Result<Self> {
+        ours.stop_daemon(0).await?;
+        ours.start_daemon(0).await?;
+        let node = ours.record_of(0)?;
+        let port = node.endpoint_ports()[0];
+        until_ready(port, sql::DATABASE).await?;
+        let threads = fs::read_dir(format!("/proc/{}/task", node.engine_pid.context("the daemon runs")?))?;
+        let thread = threads
+            .flatten()
+            .map(|entry| entry.path())
+            .find(|thread| fs::read(thread.join("comm")).is_ok_and(|name| name == b"endpoint\n"));
+        Ok(Pooler {
+            port,
+            thread: thread.context("the endpoint has no thread")?,
+            _process: None,
+        })
+    }
+
+    async fn peer(session: &Session<'_>, host: &str, server: u16) -> anyhow::Result<Self> {
+        let (port, config, database) = (
+            free_port()?,
+            session.place("endpoint").join("pgbouncer.ini"),
+            sql::DATABASE,
+        );
+        fs::write(
+            &config,
+            format!(
+                "[databases]\n{database} = host={host} port={server} user=postgres\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = {POOL_SIZE}\nmax_client_conn = 10100\nlog_connections = 0\nlog_disconnections = 0\n"
+            ),
+        )?;
+        let mut command = pgbouncer();
+        Owner::detect()?.apply(command.arg("--quiet").arg(config).kill_on_drop(true).as_std_mut());
+        let process = command.spawn()?;
+        until_ready(port, database).await?;
+        Ok(Pooler {
+            port,
+            thread: format!("/proc/{}", process.id().context("PgBouncer has ended")?).into(),
+            _process: Some(process),
+        })
+    }
+
+    fn field(&self, file: &str, at: usize) -> anyhow::Result<u64> {
+        Ok(fs::read_to_string(self.thread.join(file))?
+            .split(' ')
+            .nth(at)
+            .unwrap_or_default()
+            .parse()?)
+    }
+
+    fn cpu(&self) -> anyhow::Result<Duration> {
+        self.field("schedstat", 0).map(Duration::from_nanos)
+    }
+
+    /// Each client asks again as soon as it has its answer. The first two seconds do not count.
+    async fn crowd(&self, count: u32, time: Duration) -> anyhow::Result<[(Metric, f64); 5]> {
+        let pages = self.field("statm", 1)?;
+        let clients: Vec<_> = stream::iter(0..count)
+            .map(|_| sql::connect(self.port, sql::DATABASE))
+            .buffer_unordered(32)
+            .try_collect()
+            .await?;
+        let from = Instant::now() + Duration::from_secs(2);
+        let ask = |(n, client): (u32, tokio_postgres::Client)| {
+            tokio::spawn(async move {
+                let (query, mut times) = (
+                    format!("SELECT abalance FROM pgbench_accounts WHERE aid = {n}"),
+                    Vec::new(),
+                );
+                while let Some(began) = Some(Instant::now()).filter(|now| *now < from + time) {
+                    client.simple_query(&query).await?;
+                    times.extend((from..from + time).contains(&Instant::now()).then(|| began.elapsed()));
+                }
+                anyhow::Ok(times)
+            })
+        };
+        let tasks: Vec<_> = (1..).zip(clients).map(ask).collect();
+        tokio::time::sleep_until(from.into()).await;
+        let before = self.cpu()?;
+        tokio::time::sleep_until((from + time).into()).await;
+        let (cpu, grown) = (
+            self.cpu()? - before,
+            self.field("statm", 1)?.saturating_sub(pages) * rustix::param::page_size() as u64,
+        );
+        let times = try_join_all(tasks)
+            .await?
+            .into_iter()
+            .collect::<anyhow::Result<Vec<_>>>()?
+            .concat();
+        let at = |percent| percentile(&times, percent).map(millis).context("no query was answered");
+        Ok([
+            (CPU, micros_each(cpu, times.len() as u64)),
+            (RATE, times.len() as f64 / time.as_secs_f64()),
+            (P50, at(50)?),
+            (SPREAD, at(99)? / at(50)?),
+            (MEMORY, grown as f64 / 1e3 / f64::from(count)),
+        ])
+    }
+}
