@@ -222,6 +222,16 @@ impl OneNode {
                 format!("{node} refuses writes, but other nodes still lack something: {detail}\n")
             }
         })?;
+        // An older daemon knows no writer.
+        if reach
+            .ask::<crate::writer::Overview>("/v1/writer", PATIENCE)
+            .is_ok_and(|(it, _)| it.writer.is_some() && !it.has_writer())
+        {
+            eprintln!(
+                "warning: no node takes the writes of endpoints now; hint: synapsectl node resume {}",
+                drained.node
+            );
+        }
         Ok(if drained.sent { Exit::Done } else { Exit::No }.into())
     }
 

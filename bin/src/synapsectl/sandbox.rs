@@ -23,7 +23,7 @@ pub(crate) enum Sandbox {
         #[arg(long)]
         keep_data: bool,
     },
-    /// Add an empty node
+    /// Add an empty node. All configuration files are written again, without your changes
     Add {
         /// The cluster's directory
         #[arg(long)]
@@ -132,9 +132,20 @@ impl Sandbox {
                 let sandbox = library::Sandbox::up(&options.into(), &narrate).await?;
                 let nodes = &sandbox.record().nodes;
                 output.print(sandbox.record(), || {
+                    let hosts = Vec::from_iter(
+                        nodes
+                            .iter()
+                            .map(|node| format!("127.0.0.1:{}", node.endpoint_ports()[0])),
+                    )
+                    .join(",");
+                    let Record { endpoint, database, .. } = sandbox.record();
+                    let endpoint = endpoint
+                        .iter()
+                        .map(|_| format!("endpoint  postgresql://postgres@{hosts}/{database}\n"));
                     nodes
                         .iter()
                         .map(|node| format!("{}  {}\n", node.name, node.dsn))
+                        .chain(endpoint)
                         .collect()
                 })?;
             }

@@ -49,7 +49,7 @@ pub(crate) struct Run {
     /// Let the first node serve for this time, and check it again, before the others follow
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     canary: Option<Duration>,
-    /// How long a node may take to be healthy again
+    /// How long a node may take to be healthy again, and how long --check may take
     #[arg(long, default_value = "5m", value_parser = humantime::parse_duration)]
     timeout: Duration,
     /// Really do it
@@ -158,7 +158,7 @@ impl Run {
         narrate(&format!("{node}: waiting until it has caught up"));
         self.until(|| plan.still_holds(reach, Some(node))).await?;
         if let Some(check) = check {
-            shell(check, node).await?;
+            self.checks(check, node).await?;
         }
         self.until(|| {
             reach
@@ -182,9 +182,15 @@ impl Run {
             plan.still_holds(reach, None)?;
         }
         match &self.check {
-            Some(check) => shell(check, node).await,
+            Some(check) => self.checks(check, node).await,
             None => Ok(()),
         }
+    }
+
+    async fn checks(&self, check: &str, node: &str) -> anyhow::Result<()> {
+        tokio::time::timeout(self.timeout, shell(check, node))
+            .await
+            .context("--check has not ended within --timeout")?
     }
 
     /// The daemon that is asked may be the one that restarts.
@@ -203,7 +209,9 @@ impl Run {
 }
 
 fn drain(reach: &Reach, node: &str) -> anyhow::Result<()> {
-    narrate(&format!("{node}: draining"));
+    narrate(&format!(
+        "{node}: draining; if this is interrupted: synapsectl node resume {node}"
+    ));
     let (drained, _) = reach.change::<Value>("/v1/node/drain", &json!({ "node": node }))?;
     ensure!(
         drained["sent"] == true,
@@ -219,6 +227,7 @@ async fn shell(command: &str, node: &str) -> anyhow::Result<()> {
     let status = tokio::process::Command::new("sh")
         .args(["-c", command])
         .env("NODE", node)
+        .kill_on_drop(true)
         .stdout(Stdio::from(std::io::stderr()))
         .status()
         .await?;

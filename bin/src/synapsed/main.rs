@@ -10,7 +10,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use synapse_bin_console::logging;
-use synapse_engine_node::{Config, ConfigError, Standalone, run, run_endpoint};
+use synapse_engine_node::{Config, Endpoint, Standalone, run, run_endpoint};
 
 use arguments::{Arguments, Command};
 
@@ -32,7 +32,9 @@ fn main() -> ExitCode {
     };
     if let Some(Command::Endpoint { token }) = arguments.command {
         return match Standalone::load(&file) {
-            Ok(_) if arguments.check => ExitCode::SUCCESS,
+            Ok(config) if arguments.check => {
+                Endpoint::check(&config.endpoint).map_or_else(|error| invalid(&error), |()| ExitCode::SUCCESS)
+            }
             Ok(config) => runtime.block_on(daemon::run(|stop, reload| run_endpoint(config, token, stop, reload))),
             Err(error) => invalid(&error),
         };
@@ -46,6 +48,9 @@ fn main() -> ExitCode {
         return printed.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     if arguments.check {
+        if let Some(Err(error)) = config.endpoint.as_ref().map(Endpoint::check) {
+            return invalid(&error);
+        }
         return runtime.block_on(check::run(&config, arguments.output));
     }
     if let Some(Command::First(first)) = arguments.command
@@ -56,7 +61,7 @@ fn main() -> ExitCode {
     runtime.block_on(daemon::run(|stop, reload| run(config, stop, reload)))
 }
 
-fn invalid(error: &ConfigError) -> ExitCode {
+fn invalid(error: &dyn std::error::Error) -> ExitCode {
     eprintln!("error: {error}");
     ExitCode::from(2)
 }

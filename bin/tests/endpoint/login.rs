@@ -2,7 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use crate::cluster::{Cluster, Server};
+use crate::cluster::{Cluster, Server, What};
 use crate::{has, start};
 
 async fn psql(cluster: &Cluster, node: &str, more: &str) -> String {
@@ -39,6 +39,15 @@ async fn a_password_signs_in_on_every_node_and_nothing_else_does() {
         // Each node draws its own salt.
         cluster.sql(node, "ALTER ROLE app PASSWORD 'a'; CREATE ROLE peer LOGIN PASSWORD 'a'; CREATE ROLE boss LOGIN CREATEROLE PASSWORD 'a'; SELECT pg_reload_conf()").await;
     }
+    let warns = async || {
+        cluster.status(other).await["warnings"]
+            .to_string()
+            .contains("endpoint: boss;")
+            .then_some(())
+    };
+    cluster
+        .until("a role with power is named, and not changed", warns)
+        .await;
     let strict = format!(
         "password=a sslmode=verify-full channel_binding=require sslrootcert={}",
         certificate.display()
@@ -68,15 +77,10 @@ async fn a_password_signs_in_on_every_node_and_nothing_else_does() {
     ] {
         has(&psql(&cluster, other, more).await, wanted);
     }
-    let warns = async || {
-        cluster.status(other).await["warnings"]
-            .to_string()
-            .contains("endpoint: boss;")
-            .then_some(())
-    };
-    cluster
-        .until("a role with power is named, and not changed", warns)
-        .await;
+    has(
+        &cluster.status(other).await["warnings"].to_string(),
+        "has refused the endpoint",
+    );
     cluster.sql(writer, "ALTER ROLE app PASSWORD 'b'").await;
     has(&cluster.ctl(other, &["writer", "move"]).await, "exit 0");
     has(&psql(&cluster, writer, "password=b").await, "in as app");
@@ -86,4 +90,16 @@ async fn a_password_signs_in_on_every_node_and_nothing_else_does() {
     );
     cluster.sql(other, "ALTER ROLE app NOLOGIN").await;
     has(&psql(&cluster, writer, "password=b").await, "not permitted to log in");
+}
+
+#[tokio::test]
+async fn a_writer_that_has_been_away_brings_no_old_password_back() {
+    let mut cluster = start(&[Server::Own; 2], "").await;
+    let [writer, other] = &cluster.by_role().await;
+    let secret = "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'";
+    cluster.kill(writer, What::Engine).await;
+    cluster.sql(other, "ALTER ROLE app PASSWORD 'new'").await;
+    let new = cluster.value(other, secret).await.unwrap();
+    cluster.start_again(writer, What::Engine).await;
+    cluster.until_value(writer, secret, &new).await;
 }

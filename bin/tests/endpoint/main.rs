@@ -30,7 +30,7 @@ const THREE: [Server; 3] = [Server::Own, Server::Eighteen, Server::Major("14")];
 
 /// A cluster with endpoints and a table `t` of the role `app`. Its writer stays, however busy the machine is.
 async fn start(servers: &[Server], keys: &str) -> Cluster {
-    start_with(servers, &format!("failover-after = '1m', {keys}")).await
+    start_with(servers, format!("failover-after = '1m', {keys}").trim_end_matches(", ")).await
 }
 
 async fn start_with(servers: &[Server], keys: &str) -> Cluster {

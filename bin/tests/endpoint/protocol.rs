@@ -151,6 +151,10 @@ async fn a_slow_client_keeps_its_rows(cluster: &Cluster, one: &mut Raw, other: &
     other.send("Q SELECT 7").await;
     assert!(one.read("Z").await == format!("T {}SELECT 200 ZI", format!("({}) ", "x".repeat(300_000)).repeat(200)));
     assert_eq!(other.read("Z").await, "T (7) SELECT 1 ZI");
+    assert_eq!(
+        one.value(&format!("SELECT length('{}')", "x".repeat(9_000_000))).await,
+        "9000000"
+    );
 }
 
 /// pgdog 1505, pgbouncer 717
@@ -255,6 +259,12 @@ async fn the_console_pauses_resumes_and_kills() {
     );
     // What an administrator has ended is not repeated.
     let pid = clients[0].value("BEGIN; SELECT pg_backend_pid()").await;
+    let resume = async {
+        cluster.until_console("n1", "SHOW CONFIG", "(paused,true)").await;
+        has(&cluster.status("n1").await["warnings"].to_string(), "paused");
+        cluster.console("n1", "RESUME").await
+    };
+    assert_eq!(tokio::join!(cluster.console("n1", "PAUSE"), resume).0, "E55000 ZI");
     cluster.sql("n1", &format!("SELECT pg_terminate_backend({pid})")).await;
     assert_eq!(clients[0].read("Z").await, "E57P01 closed");
     clients[1].send("Q SELECT pg_sleep(600)").await;
@@ -264,4 +274,21 @@ async fn the_console_pauses_resumes_and_kills() {
     cluster
         .until_value("n1", "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'", "0")
         .await;
+}
+
+#[tokio::test]
+async fn psycopg_and_pgbench_have_more_clients_than_the_pool_has_connections() {
+    let cluster = start(&[Server::Own], "pool-size = 2, wait-timeout = '3m'").await;
+    let script = "PYTHONPATH=../.servers/python python3 tests/endpoint/pipeline.py $0 \
+        && \"$1\" -iq $0 && \"$1\" -n -M prepared -c 8 -t 20 $0";
+    let mut command = tokio::process::Command::new("sh");
+    command.args([
+        "-c",
+        script,
+        &format!("postgresql://app@127.0.0.1:{}/app", cluster.port("n1")),
+    ]);
+    let done = command.arg(Server::Own.bin().join("pgbench")).output().await.unwrap();
+    let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    has(&said, "{500}");
+    has(&said, "160/160");
 }

@@ -198,7 +198,10 @@ async fn round(cluster: &mut Cluster, network: &Network, load: &Load, port: u16,
 
 #[tokio::test]
 async fn a_lost_writer_loses_nothing_doubles_nothing_and_fails_no_client() {
-    let mut cluster = start_with(&THREE, "wait-timeout = '3m'").await;
+    // Beside other tests a second of silence means nothing.
+    let (rounds, after) = std::env::var("SYNAPSE_FAULT_ROUNDS").map_or((4, 4), |rounds| (rounds.parse().unwrap(), 1));
+    let after = format!("failover-after = '{after}s'");
+    let mut cluster = start_with(&THREE, &format!("wait-timeout = '3m', {after}")).await;
     cluster.sql_all(BANK).await;
     cluster
         .sql(
@@ -219,14 +222,10 @@ async fn a_lost_writer_loses_nothing_doubles_nothing_and_fails_no_client() {
         .names()
         .into_iter()
         .flat_map(|node| [".1:", ".2:"].map(|host| cluster.node(&node).link.replace(".1:", host)));
-    let (_endpoint, port) = cluster.standalone(&links.collect::<Vec<_>>(), "").await;
+    let (_endpoint, port) = cluster.standalone(&links.collect::<Vec<_>>(), &after).await;
     let network = Network::of(&mut cluster).await;
     let (load, mut times, mut overwritten) = (Load::default(), Vec::new(), 0);
-    for fault in FAULTS
-        .into_iter()
-        .cycle()
-        .take(std::env::var("SYNAPSE_FAULT_ROUNDS").map_or(4, |rounds| rounds.parse().unwrap()))
-    {
+    for fault in FAULTS.into_iter().cycle().take(rounds) {
         cluster.settle().await;
         let (late, took) = (load.late.get(), round(&mut cluster, &network, &load, port, fault).await);
         cluster.until_ready().await;

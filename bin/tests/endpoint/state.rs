@@ -5,7 +5,11 @@ use crate::raw::Raw;
 use crate::{has, start};
 
 const SCHEMA: &str = "CREATE ROLE clerk; GRANT clerk TO app; SET ROLE app; CREATE SEQUENCE s;
-    CREATE FUNCTION enter(t text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.shop', t, false) $$;
+    CREATE FUNCTION shop(t text) RETURNS text LANGUAGE sql RETURN set_config('app.shop', t, false);
+    CREATE FUNCTION enter(t text) RETURNS text STABLE LANGUAGE sql AS 'SELECT shop(t)';
+    CREATE VIEW inside AS SELECT pg_try_advisory_lock(1); CREATE VIEW locked AS TABLE inside;
+    CREATE FUNCTION locks() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM * FROM locked; RETURN NULL; END';
+    CREATE TRIGGER locks AFTER DELETE ON t EXECUTE FUNCTION locks();
     CREATE FUNCTION hidden(q text) RETURNS void LANGUAGE plpgsql AS $$ BEGIN EXECUTE q; END $$";
 
 #[tokio::test]
@@ -52,6 +56,7 @@ async fn settings(cluster: &Cluster, one: &mut Raw, other: &mut Raw) {
             "default_transaction_read_only",
             "on",
         ),
+        ("DO 'BEGIN SET app.d = 4; END'", "app.d", "4"),
         ("SET ROLE clerk", "role", "clerk"),
         ("RESET ALL", "role", "clerk"),
         ("DISCARD ALL", "timezone", "Asia/Tokyo"),
@@ -82,6 +87,8 @@ async fn pins(cluster: &Cluster, one: &mut Raw) {
     for (take, give) in [
         ("LISTEN c", "UNLISTEN *"),
         ("SELECT pg_advisory_lock(1)", "SELECT pg_advisory_unlock(1)"),
+        ("TABLE locked", "SELECT pg_advisory_unlock(1)"),
+        ("DELETE FROM t", "SELECT pg_advisory_unlock(1)"),
         ("SELECT 1 INTO TEMP x", "DROP TABLE x"),
         ("DO 'BEGIN CREATE TEMP TABLE x (); END'", "DISCARD TEMP"),
         ("DECLARE c CURSOR WITH HOLD FOR SELECT", "CLOSE c"),

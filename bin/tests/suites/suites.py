@@ -53,7 +53,6 @@ class Postgres(Suite):
     FILES = "source/src/test/regress"
     LEFT_OUT = [
         "subscription",  # It has the server dial the machine's default socket.
-        "vacuum",  # The commit of VACUUM FULL pg_class waits for capture, and capture waits for its lock.
     ]
 
     def fetch(self, home):

@@ -105,16 +105,21 @@ impl Membership {
     ) -> Result<(), NotChanged> {
         let remove = |member: &Origin| Command::Member(MemberChange::Remove(*member));
         let commands: Vec<Command> = members.iter().map(remove).collect();
+        let undecided = |why| {
+            NotChanged::NotNow(format!(
+                "{why}; the removal can still take effect when a majority is back; hint: name all lost nodes in one command"
+            ))
+        };
         let stopping = || NotChanged::NotNow("the daemon stops".to_owned());
         let log = self.open_log().ok_or_else(stopping)?;
         let mut replies = log.propose(commands.clone(), PATIENCE).await;
         if matches!(replies, Err(Error::NoMajority { .. })) && !lost.is_empty() {
             let gone_on = self.go_on_without(&log, state, lost).await;
-            gone_on.map_err(NotChanged::NotNow)?;
+            gone_on.map_err(undecided)?;
             let log = self.open_log().ok_or_else(stopping)?;
             replies = log.propose(commands, PATIENCE).await;
         }
-        let replies = replies.map_err(|error| NotChanged::NotNow(error.to_string()))?;
+        let replies = replies.map_err(|error| undecided(error.to_string()))?;
         let refused = replies.into_iter().find_map(|reply| match reply {
             Agreed::Refused(refusal) => Some(refusal.to_string()),
             Agreed::Changed | Agreed::Unchanged => None,

@@ -102,6 +102,7 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
     };
     shared.stream.captured.send_replace(captured_before);
     shared.stream.confirmed.send_replace(captured_before);
+    shared.stream.sent.send_replace(captured_before);
     let known = rebuild::known_stamps(shared, captured_before)?;
     let encoding = encoding(&client).await?;
     let capture = Capture::new(

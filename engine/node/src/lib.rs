@@ -51,5 +51,6 @@ pub use synapse_engine_local::config::{
 pub use synapse_engine_local::error::Error;
 pub use synapse_engine_membership::JoinToken;
 pub use synapse_engine_policies::PolicyChange;
+pub use synapse_shard_endpoint::Endpoint;
 pub use synapse_wal_client::Dsn;
 pub use synapse_wal_types::ErrorClass;

@@ -246,6 +246,7 @@ fn warnings(
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warning());
+    warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();

@@ -190,7 +190,7 @@ impl World {
 fn run(seed: u64, omission: Option<Omission>) -> (usize, Vec<&'static str>) {
     let node = |n| Node {
         origin: Origin {
-            node: format!("n{n}").parse().unwrap(),
+            node: format!("n{n}").parse().expect("it is a name"),
             incarnation: Incarnation(1),
         },
         witness: Witness::new(0, Monotonic(0)),
@@ -209,8 +209,9 @@ fn run(seed: u64, omission: Option<Omission>) -> (usize, Vec<&'static str>) {
         acknowledged: BTreeMap::new(),
     };
     let (members, mut epoch, mut broken) = (world.nodes.len(), 0, Vec::new());
-    for now in 0..3_000 {
-        world.now = now;
+    while world.now < 3_000 {
+        world.now += 1;
+        let now = world.now;
         let at = world.rng.index(members);
         let node = &mut world.nodes[at];
         match world.rng.below(300) {

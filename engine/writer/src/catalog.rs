@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synapse_engine_local::error::Error;
-use synapse_shard_route::{Catalog, Effect, Function};
+use synapse_shard_route::{Catalog, Code, Effect, Function};
 
 use crate::Writer;
 use crate::roles::digest;
@@ -12,16 +12,23 @@ use crate::roles::digest;
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 const VERSION: &str = "SELECT coalesce(sum(hashtext(xmin::text))::int8, 0) FROM (\
-    SELECT xmin FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin FROM pg_rewrite WHERE oid >= 16384) all_rows";
+    SELECT xmin FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin FROM pg_rewrite WHERE oid >= 16384 \
+    UNION ALL SELECT xmin FROM pg_trigger WHERE NOT tgisinternal) all_rows";
 
-/// The patterns are guesses. A wrong hit costs a round trip; after a miss the state is cleaned away.
-const FUNCTIONS: &str = r"
-    SELECT proname::text, bool_and(provolatile <> 'v'), bool_and(provolatile <> 'v' OR p.oid < 16384),
-           bool_or(p.oid >= 16384 AND prosrc ~* 'advisory_(un)?lock|\mtemp(orary)?\s+(table|view)|\mlisten\M|with\s+hold'),
-           array_remove(array_agg(DISTINCT lower(m[1])), NULL)
-      FROM pg_proc p LEFT JOIN regexp_matches(CASE WHEN p.oid >= 16384 AND pronamespace <> 'synapse'::regnamespace THEN prosrc END,
-           '(?:set_config\s*\(\s*''|\mset\s+(?:session\s+)?)([a-z_]\w*\.[\w.]+|search_path|role)\M', 'gi') m ON true
-     GROUP BY 1";
+const FUNCTIONS: &str = "SELECT proname::text, bool_and(provolatile <> 'v') FROM pg_proc GROUP BY 1 \
+    HAVING bool_and(provolatile <> 'v' OR oid < 16384)";
+
+/// Names, their code, and whether they are views. Only trees that call `set_config` are printed, because that locks their tables.
+const CODE: &str = r"
+    WITH trees (name, tree, is_view, oid) AS (
+        SELECT proname, prosqlbody::text, false, oid FROM pg_proc WHERE oid >= 16384 AND prosqlbody IS NOT NULL
+        UNION ALL SELECT relname, ev_action::text, true, c.oid FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class WHERE r.oid >= 16384)
+    SELECT proname::text, prosrc, false FROM pg_proc WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
+    UNION SELECT relname, proname::text, false FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid WHERE NOT tgisinternal
+    UNION SELECT name, CASE WHEN proname <> 'set_config' THEN proname::text WHEN is_view THEN pg_get_viewdef(t.oid) ELSE pg_get_function_sqlbody(t.oid) END, is_view
+            FROM trees t, regexp_matches(tree, ':funcid (\d+)', 'g') m JOIN pg_proc p ON p.oid = m[1]::oid
+    UNION SELECT name, relname::text, is_view FROM trees, regexp_matches(tree, ':relid (\d+)', 'g') m JOIN pg_class c ON c.oid = m[1]::oid
+           WHERE relkind = 'v' OR NOT is_view";
 
 /// True: a view that calls a volatile function. False: each node has its own content.
 const RELATIONS: &str = r"
@@ -49,12 +56,10 @@ impl Writer {
         let (session, mut catalog) = (self.session().await?, Catalog::default());
         session.batch_execute("SET jit = off").await?;
         for row in session.query(FUNCTIONS, &[]).await? {
-            let settings: Vec<String> = row.try_get(4)?;
-            let function = match (row.try_get(1)?, row.try_get(2)?) {
-                _ if row.try_get(3)? || !settings.is_empty() => Function::Stateful { settings },
-                (true, _) => Function::Stable,
-                (false, true) => Function::BuiltIn,
-                (false, false) => continue,
+            let function = if row.try_get(1)? {
+                Function::Stable
+            } else {
+                Function::BuiltIn
             };
             catalog.functions.insert(row.try_get(0)?, function);
         }
@@ -70,6 +75,17 @@ impl Writer {
                 if row.try_get(1)? { Effect::Write } else { Effect::Local },
             );
         }
+        let (mut code, mut views) = (Vec::new(), Vec::<String>::new());
+        for row in session.query(CODE, &[]).await? {
+            // A database in SQL_ASCII may hold bytes that are no UTF-8. Such a source may do anything.
+            code.push((row.try_get(0)?, Code::scan(row.try_get(1).unwrap_or("set_config"))));
+            views.extend(row.try_get::<_, bool>(2)?.then_some(row.try_get(0)?));
+        }
+        catalog.leaves = Code::resolve(&code);
+        views.retain(|view| catalog.leaves.contains_key(&view.to_lowercase()));
+        catalog
+            .relations
+            .extend(views.into_iter().map(|view| (view, Effect::Write)));
         Ok(catalog)
     }
 }

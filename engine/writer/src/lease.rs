@@ -189,7 +189,7 @@ impl Writer {
         };
         tokio::select! {
             () = tell => {}
-            () = gate.is_shut() => {}
+            () = gate.until_shut() => {}
         }
         self.unable().unwrap_or_else(|| "it is drained".to_owned())
     }
@@ -207,6 +207,16 @@ impl Writer {
             seals.extend(self.gather(&seal, self.config.failover_after / 5, enough).await);
         }
         let wanted = inheritance(&seals, members).ok_or("it waits for a majority to leave the last writer")?;
+        for peer in self
+            .shared
+            .members()
+            .origins()
+            .filter(|peer| *peer != self.shared.me && seals.contains_key(&peer.node))
+        {
+            if let Err(error) = self.inherit_passwords(peer).await {
+                tracing::debug!(%peer, %error, "cannot look for newer passwords");
+            }
+        }
         for (node, seal) in &seals {
             self.catch_up(*node, &seal.holds).await?;
         }

@@ -34,8 +34,10 @@ pub(crate) enum Question {
     CatchUp(VersionVector),
     /// `NodeId`: the new writer.
     Move(Move),
-    /// `Option<Vec<Password>>`, unless they have this digest.
+    /// `Option<Passwords>` of the writer, unless they have this digest.
     Passwords(u64),
+    /// `(Passwords, Changed)`, for a successor.
+    DatedPasswords,
 }
 
 /// What a node says of itself.

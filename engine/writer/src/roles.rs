@@ -23,11 +23,14 @@ const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN 
     pg_has_role(oid, 'pg_monitor', 'USAGE'), pg_has_role(oid, 'pg_signal_backend', 'USAGE'), \
     concat(oid, rolsuper, array(SELECT s.xmin FROM pg_db_role_setting s WHERE setrole IN (0, a.oid) ORDER BY setdatabase, setrole)) \
     FROM pg_authid a WHERE rolname = $1";
-const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin FROM pg_authid \
+const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin, \
+    (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::int8 FROM pg_authid \
     WHERE rolname !~ '^pg_' AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
 
 /// By role: the secret, until when it is valid, and whether the role may sign in.
 pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
+/// When each role was changed last, as far as the server remembers.
+pub(crate) type Changed = BTreeMap<String, Option<i64>>;
 
 /// Another build may compute another digest. It then only sends the list each time.
 pub(crate) fn digest(value: &impl Hash) -> u64 {
@@ -55,22 +58,27 @@ impl Writer {
         }))
     }
 
-    async fn passwords(&self) -> Result<Passwords, Error> {
+    pub(crate) async fn passwords(&self) -> Result<(Passwords, Changed), Error> {
         let rows = self
             .session()
             .await?
             .query_typed(PASSWORDS, &[(&self.config.superusers, Type::BOOL)])
             .await?;
         rows.iter()
-            .map(|row| Ok((row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?))))
+            .map(|row| {
+                Ok((
+                    (row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?)),
+                    (row.try_get(0)?, row.try_get(4)?),
+                ))
+            })
             .collect()
     }
 
     pub(crate) async fn passwords_unless(&self, known: u64) -> Result<Option<Passwords>, Error> {
-        if self.lease().and_then(|lease| lease.holder) != Some(self.shared.me) {
+        if self.state().term.is_none() {
             return Err(Error::TryAgain("it is not the writer".to_owned()));
         }
-        Ok(Some(self.passwords().await?).filter(|passwords| digest(passwords) != known))
+        Ok(Some(self.passwords().await?.0).filter(|passwords| digest(passwords) != known))
     }
 
     pub(crate) async fn follow_passwords(&self) {
@@ -91,18 +99,34 @@ impl Writer {
 
     /// Returns the roles that still differ.
     async fn compare_passwords(&self, writer: Origin) -> Result<Vec<String>, Error> {
-        let mut odd = Vec::new();
         if writer == self.shared.me || self.shared.config.endpoint.is_none() {
-            return Ok(odd);
+            return Ok(Vec::new());
         }
-        let (session, own) = (self.session().await?, self.passwords().await?);
+        let (own, _) = self.passwords().await?;
         let theirs: Option<Passwords> = self
             .ask(writer, &Question::Passwords(digest(&own)), PATIENCE)
             .await
             .map_err(Error::TryAgain)?;
+        self.set_passwords(&own, theirs.unwrap_or_default(), writer).await
+    }
+
+    /// A successor that has been away must not bring old passwords back.
+    pub(crate) async fn inherit_passwords(&self, from: Origin) -> Result<(), Error> {
+        let asked = self.ask(
+            from,
+            &Question::DatedPasswords,
+            self.config.failover_after.min(PATIENCE),
+        );
+        let (mut theirs, their_times): (Passwords, Changed) = asked.await.map_err(Error::TryAgain)?;
+        let (own, times) = self.passwords().await?;
+        theirs.retain(|role, _| their_times.get(role) > times.get(role));
+        self.set_passwords(&own, theirs, from).await.map(drop)
+    }
+
+    async fn set_passwords(&self, own: &Passwords, theirs: Passwords, from: Origin) -> Result<Vec<String>, Error> {
+        let (session, mut odd) = (self.session().await?, Vec::new());
         for (role, (secret, until, login)) in theirs
             .into_iter()
-            .flatten()
             .filter(|(role, password)| own.get(role) != Some(password))
         {
             let follow = async {
@@ -118,7 +142,7 @@ impl Writer {
                     .unwrap_or(false)
             };
             if self.config.follow_passwords && own.contains_key(&role) && follow.await {
-                tracing::info!(role, writer = %writer.node, "took a role's password from the writer");
+                tracing::info!(role, from = %from.node, "took a role's password from another node");
             } else if login {
                 odd.push(role.clone());
             }

@@ -10,8 +10,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_transport::Tunnel;
-use synapse_shard_gate::{Answer, FromNode, Gate, GateState, Node, Opening, Question, Report, receive, send};
-use synapse_wal_client::{Duplex, connect_raw};
+use synapse_shard_gate::{Answer, FromNode, Gate, GateState, Node, Opening, Question, Report, connect, receive, send};
+use synapse_wal_client::Duplex;
 use tokio::io::{copy_bidirectional, duplex, split};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -40,7 +40,7 @@ impl Node for Writer {
             if self.shared.config.endpoint.is_none() {
                 return Err(NO_GATE.to_owned());
             }
-            let server = connect_raw(&self.shared.config.postgres.dsn)
+            let server = connect(&self.shared.config.postgres.dsn)
                 .await
                 .map_err(|error| error.to_string())?;
             match gate {
@@ -89,7 +89,7 @@ impl Writer {
                 tokio::select! {
                     passed = self.pass(tunnel, Some(id)) => passed,
                     _ = control.changed() => Ok(()),
-                    () = gate.is_shut() => Ok(()),
+                    () = gate.until_shut() => Ok(()),
                 }
             }
         }
@@ -166,7 +166,7 @@ impl Writer {
         Ok(Some(match question {
             Question::Ping => return Ok(None),
             Question::Role(name) => Answer::Role(self.role(&name).await?),
-            Question::Catalog => Answer::Catalog(self.catalog().await?),
+            Question::Catalog => Answer::Catalog(Box::new(self.catalog().await?)),
             Question::Position => Answer::Position(self.position().await?),
             Question::Applied(wanted) => Answer::Whether(self.has_applied(&wanted, CATCH_UP_MAX).await),
             Question::Lives(server_run) => {

@@ -70,6 +70,10 @@ impl Writer {
                     self.with_epoch(())
                 }
                 Question::Move(wanted) => self.with_epoch(self.hand_over(wanted).await?),
+                Question::DatedPasswords if self.is_silent() || self.shared.config.endpoint.is_none() => {
+                    return Err("it has no passwords to give".to_owned());
+                }
+                Question::DatedPasswords => self.with_epoch(self.passwords().await.map_err(|error| error.to_string())?),
                 Question::Passwords(known) => {
                     self.with_epoch(self.passwords_unless(known).await.map_err(|error| error.to_string())?)
                 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::VersionVector;
 use synapse_shard_gate::{Answer, Question};
-use synapse_shard_pool::{Error, Pool, Server};
+use synapse_shard_pool::{Error, Place, Pool, Server};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -30,6 +30,26 @@ const HOLDERS_MAX: usize = 3;
 type Route = (Arc<Door>, Arc<Pool>);
 
 impl Session {
+    /// The usual case, without a timer: the way is known, and a connection is idle.
+    pub(crate) fn borrow_at_once(&mut self) -> Option<Lent> {
+        let (door, pool) = self.route.as_ref().filter(|_| !self.endpoint.config.split)?;
+        let place = pool.free_place()?;
+        let server = self.idle_server(&place, &self.opening)?;
+        Some(Lent {
+            server,
+            place,
+            door: Arc::clone(door),
+            access: Access::Write,
+        })
+    }
+
+    /// One that was opened with other parameters is closed, to make room.
+    fn idle_server(&self, place: &Place, opening: &Settings) -> Option<Box<Server>> {
+        place
+            .take(|server| server.startup == *opening && self.relay.fits(&server.backend))
+            .filter(|server| server.startup == *opening)
+    }
+
     /// `None` if the client has cancelled its statement meanwhile.
     pub(crate) async fn borrow(&mut self, asked: Instant) -> Result<Option<Lent>, Over> {
         let config = &self.endpoint.config;
@@ -80,8 +100,7 @@ impl Session {
             self.is(Activity::Waiting(Some((door.origin.node, access))), asked);
             let Some(place) = pool.place().await else { continue };
             let opening = split.as_ref().unwrap_or(&self.opening);
-            let idle = place.take(|server| server.startup == *opening && self.relay.fits(&server.backend));
-            let server = match idle.filter(|server| server.startup == *opening) {
+            let server = match self.idle_server(&place, opening) {
                 Some(server) => Ok(server),
                 None => Box::pin(self.open(&door, access, opening.clone(), asked)).await?,
             };
@@ -173,6 +192,11 @@ impl Session {
                 problem.message
             }
             Err(Error::Refused(problem)) if problem.code.starts_with("28") => {
+                let what = format!(
+                    "the server of {node} has refused the endpoint: {}; hint: see its pg_hba.conf",
+                    problem.message
+                );
+                *lock(&self.endpoint.refusal) = Some((Instant::now(), what));
                 return Err(problem.hint(&format!("The server of {node} has refused the endpoint. It needs this role with the same stored password, and a line of pg_hba.conf that allows it scram-sha-256 from where the daemon connects.")));
             }
             Err(Error::Refused(problem)) if !of_node(&problem) => return Err(problem),
@@ -198,7 +222,7 @@ impl Session {
             let problem = Problem::new("57P03", format!("no node could take the transaction within {waited:?}"));
             return problem
                 .detail(&lock(&self.endpoint.directory).describe())
-                .hint("A writer needs a majority of the nodes. `synapsectl writer show` says more.");
+                .hint("Use another endpoint. `synapsectl status` and `writer show` say more.");
         };
         let holders = self
             .endpoint

@@ -134,6 +134,9 @@ impl Console<'_> {
                 .filter(|(_, activity, _)| holds(activity))
                 .count()
             {
+                _ if !crate::lock(&self.endpoint.directory).paused => {
+                    return Err(Problem::new("55000", "the endpoint was resumed meanwhile"));
+                }
                 0 => return Ok(()),
                 left if began.elapsed() > self.endpoint.config.wait_timeout / 2 => {
                     self.endpoint.update(|directory| directory.paused = false);

@@ -205,7 +205,7 @@ pub(crate) async fn follow_catalog(endpoint: Arc<Endpoint>) {
         }
         let answer = contact.ask(Question::Catalog).await;
         if let Ok(Answer::Catalog(catalog)) = answer {
-            *lock(&endpoint.catalog) = Arc::new(catalog);
+            *lock(&endpoint.catalog) = Arc::from(catalog);
             endpoint.catalog_version.store(report.catalog, Ordering::Release);
         } else {
             tracing::warn!(

@@ -142,7 +142,7 @@ impl Directory {
                 *door = door
                     .take()
                     .filter(|door| !door.is_shut())
-                    .or_else(|| Some(Door::new(report.origin, gate?, Arc::clone(&known.contact))));
+                    .or_else(|| Some(Door::new(report, gate?, Arc::clone(&known.contact))));
             }
         }
         self.review_readers();

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_identity::Origin;
-use synapse_shard_gate::GateState;
+use synapse_shard_gate::{GateState, Report};
 use synapse_shard_pool::Pool;
 use tokio_util::sync::CancellationToken;
 
@@ -33,6 +33,8 @@ pub(crate) type PoolName = (Access, Arc<str>);
 
 pub(crate) struct Door {
     pub(crate) origin: Origin,
+    /// The epoch of the writer lease when it opened.
+    pub(crate) epoch: u64,
     pub(crate) gate: GateState,
     pub(crate) contact: Arc<Contact>,
     closing: AtomicBool,
@@ -43,9 +45,10 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    pub(crate) fn new(origin: Origin, gate: GateState, contact: Arc<Contact>) -> Arc<Self> {
+    pub(crate) fn new(report: &Report, gate: GateState, contact: Arc<Contact>) -> Arc<Self> {
         Arc::new(Door {
-            origin,
+            origin: report.origin,
+            epoch: report.epoch,
             gate,
             contact,
             closing: AtomicBool::new(gate.closing),

@@ -31,6 +31,8 @@ const STACK_BYTES: usize = 128 << 20;
 const GRACE: Duration = Duration::from_secs(5);
 /// How often idle connections expire, and the certificate is read again.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
+/// For how long `status` tells of a refused login.
+const TOLD_FOR: Duration = Duration::from_secs(300);
 
 /// How an endpoint reaches the nodes.
 pub struct Cluster {
@@ -60,6 +62,8 @@ pub struct Endpoint {
     pub(crate) tls: Mutex<Option<Tls>>,
     /// New clients are refused, and the others leave between two transactions.
     pub(crate) leaving: AtomicBool,
+    /// When a server has last refused a role that had signed in here, and why.
+    pub(crate) refusal: Mutex<Option<(Instant, String)>>,
     pub(crate) metrics: Metrics,
     pub(crate) seed: [u8; 32],
 }
@@ -87,6 +91,7 @@ impl Endpoint {
             catalog_version: AtomicU64::new(0),
             tls: Mutex::default(),
             leaving: AtomicBool::new(false),
+            refusal: Mutex::default(),
             metrics: Metrics::default(),
             seed: rand::random(),
             config,
@@ -175,6 +180,27 @@ impl Endpoint {
                 sleep(Duration::from_millis(10)).await;
             }
         })
+    }
+
+    /// Checks the files of a configuration.
+    ///
+    /// # Errors
+    /// When the certificate cannot be used.
+    pub fn check(config: &EndpointSection) -> Result<(), Error> {
+        Tls::load(config).map(drop).map_err(Error::Refused)
+    }
+
+    /// What keeps clients from working although the nodes are well.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let paused = lock(&self.directory)
+            .paused
+            .then(|| "the endpoint is paused; hint: RESUME on its console".to_owned());
+        let refusal = lock(&self.refusal).clone().filter(|(at, _)| at.elapsed() < TOLD_FOR);
+        paused
+            .into_iter()
+            .chain(refusal.map(|(at, what)| format!("{} s ago {what}", at.elapsed().as_secs())))
+            .collect()
     }
 
     /// Why a transaction would have to wait now.

@@ -116,7 +116,11 @@ impl Session {
             if let Some(problem) = self.dismissal() {
                 return Poll::Ready(Err(self.end(&problem)));
             }
-            let need = self.endpoint.with_cache(|cache| self.relay.need(cache));
+            let need = if self.relay.is_at_rest() {
+                Need::Input
+            } else {
+                self.endpoint.with_cache(|cache| self.relay.need(cache))
+            };
             let is_due = |relay: &synapse_shard_relay::Relay| need == Need::Server && relay.output().is_empty();
             if need == Need::End {
                 return Poll::Ready(Err(Over));

@@ -21,8 +21,7 @@ use crate::{Endpoint, lock};
 
 /// The pause between two questions about a commit.
 const ASK_EVERY: Duration = Duration::from_millis(100);
-const LOOK_UP: &str =
-    "Look whether its changes are there before you run it again. They can still arrive when that node returns.";
+const LOOK_UP: &str = "Look whether its changes are there before you run it again. They can still arrive when all nodes are together again.";
 
 enum Resolved {
     Aborted,
@@ -106,7 +105,7 @@ impl Session {
         self.relay.fail(
             Problem::new(
                 "08007",
-                format!("the connection to {node} was lost, and the transaction may have committed"),
+                format!("{node} has failed or lost its quorum, and the transaction may have committed"),
             )
             .detail(detail)
             .hint(LOOK_UP),
@@ -122,7 +121,7 @@ impl Session {
             after: Lsn(lsn),
         };
         let patience = endpoint.config.wait_timeout;
-        match timeout(patience, endpoint.resolve(doubt)).await {
+        match timeout(patience, endpoint.resolve(doubt, door.epoch)).await {
             Ok(Resolved::Aborted) => self.repeat(),
             Ok(Resolved::Committed) => {
                 endpoint.metrics.committed.add(1);
@@ -130,7 +129,7 @@ impl Session {
             }
             Ok(Resolved::CommittedLate) => {
                 endpoint.metrics.late.add(1);
-                let warning = Problem::new("01000", format!("the transaction has committed on {node}, and has reached the new writer late"));
+                let warning = Problem::new("01000", format!("the transaction has committed on {node}, and may have reached the new writer late"));
                 self.relay.committed(Some(&warning.hint("If the new writer had changed the same rows, synapse.conflict_log shows what stands.")));
             }
             Err(_) => self.unknown(door, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum.")),
@@ -154,7 +153,7 @@ impl Endpoint {
         door.gone.run_until_cancelled(asked).await == Some(true)
     }
 
-    async fn resolve(&self, doubt: Doubt) -> Resolved {
+    async fn resolve(&self, doubt: Doubt, epoch: u64) -> Resolved {
         let Some(lsn) = self.outcome(doubt).await else {
             return Resolved::Aborted;
         };
@@ -170,7 +169,8 @@ impl Endpoint {
                 .values()
                 .filter(|known| known.report.origin != txn.origin && known.report.durable.covers(txn));
             let is_held = !writer.synchronous || 1 + holders.count() >= writer.quorum;
-            let in_time = writer.origin == txn.origin || writer.inherited.covers(txn);
+            // A writer in between may have lacked it.
+            let in_time = writer.epoch <= epoch + 1 && (writer.origin == txn.origin || writer.inherited.covers(txn));
             (is_held && writer.applied.covers(txn)).then_some(if in_time {
                 Resolved::Committed
             } else {

@@ -121,11 +121,14 @@ impl Session {
     async fn transaction(&mut self) -> Result<(), Over> {
         poll_fn(|context| self.poll_idle(context)).await?;
         let asked = Instant::now();
-        let Some(mut lent) = self.borrow(asked).await? else {
-            self.is(Activity::Idle, Instant::now());
+        let (lent, mut began) = match self.borrow_at_once() {
+            None => (Box::pin(self.borrow(asked)).await?, Instant::now()),
+            lent => (lent, asked),
+        };
+        let Some(mut lent) = lent else {
+            self.is(Activity::Idle, began);
             return Ok(());
         };
-        let mut began = Instant::now();
         self.metrics().waits.observe(began - asked);
         self.turn(&mut lent).begin();
         self.is(lent.activity(), began);

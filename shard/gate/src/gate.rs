@@ -34,6 +34,8 @@ pub struct Gate {
     id: u64,
     server_run: u64,
     closing: AtomicBool,
+    /// The token takes a lock, which each message would pay for.
+    is_shut: AtomicBool,
     shut: CancellationToken,
     opened: Instant,
     /// In microseconds after `opened`.
@@ -49,6 +51,7 @@ impl Gate {
             id,
             server_run,
             closing: AtomicBool::new(false),
+            is_shut: AtomicBool::new(false),
             shut: CancellationToken::new(),
             opened: Instant::now(),
             tenure: AtomicU64::new(u64::MAX),
@@ -59,7 +62,7 @@ impl Gate {
     /// What endpoints are told. `None` once it is shut.
     #[must_use]
     pub fn state(&self) -> Option<GateState> {
-        (!self.shut.is_cancelled()).then(|| GateState {
+        (!self.is_shut.load(SeqCst)).then(|| GateState {
             id: self.id,
             server_run: self.server_run,
             closing: self.closing.load(SeqCst),
@@ -73,11 +76,12 @@ impl Gate {
 
     /// From now on nothing passes, in either direction.
     pub fn shut(&self) {
+        self.is_shut.store(true, SeqCst);
         self.shut.cancel();
     }
 
     /// Ends when it is shut.
-    pub async fn is_shut(&self) {
+    pub async fn until_shut(&self) {
         self.shut.cancelled().await;
     }
 
@@ -113,7 +117,7 @@ impl Gate {
     }
 
     fn check(&self) -> io::Result<()> {
-        if self.shut.is_cancelled() {
+        if self.is_shut.load(SeqCst) {
             Err(io::Error::other("the node has shut its gate"))
         } else {
             Ok(())
@@ -169,25 +173,4 @@ impl AsyncWrite for Guarded {
 }
 
 #[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_lapsed_gate_holds_requests_and_a_shut_one_drops_answers() {
-        let (gate, (near, mut server)) = (Gate::new(1, 1), duplex(8));
-        let mut client = Arc::clone(&gate).admit(Box::new(near)).unwrap();
-        gate.hold_until(Instant::now());
-        assert!(client.write_u8(1).now_or_never().is_none());
-        gate.hold_until(Instant::now() + Duration::from_secs(3600));
-        client.write_u8(2).await.unwrap();
-        assert_eq!(server.read_u8().await.unwrap(), 2);
-        server.write_u8(3).await.unwrap();
-        gate.shut();
-        assert!(client.read_u8().await.is_err());
-        drop(client);
-        assert_eq!(*gate.connections().borrow(), 0);
-    }
-}
+mod tests;

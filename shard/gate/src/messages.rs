@@ -100,7 +100,7 @@ pub enum Question {
 #[expect(missing_docs, reason = "each answers the question of its name")]
 pub enum Answer {
     Role(Option<Role>),
-    Catalog(Catalog),
+    Catalog(Box<Catalog>),
     Position(VersionVector),
     Whether(bool),
     Outcome(Outcome),

@@ -12,6 +12,8 @@ use crate::Server;
 const LIFE_MAX: Duration = Duration::from_secs(3600);
 /// A connection that nobody has used for so long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
+/// The same if it may hold a lock that nobody knows of.
+const TAINTED_MAX: Duration = Duration::from_secs(5);
 
 /// The connections of one role to one node.
 pub struct Pool {
@@ -53,6 +55,15 @@ impl Pool {
         })
     }
 
+    /// A place, if one is free and nobody waits.
+    #[must_use]
+    pub fn free_place(self: &Arc<Self>) -> Option<Place> {
+        Some(Place {
+            _permit: Arc::clone(&self.places).try_acquire_owned().ok()?,
+            pool: Arc::clone(self),
+        })
+    }
+
     /// Closes the idle connections, and the others when they come back. Waiting clients get `None`.
     pub fn close(&self) {
         self.places.close();
@@ -67,8 +78,15 @@ impl Pool {
 
     /// Closes the connections that have been idle for too long, or that their server has left.
     pub fn expire(&self) {
-        self.idle()
-            .retain_mut(|(since, server)| since.elapsed() < IDLE_MAX && server.is_quiet());
+        self.idle().retain_mut(|(since, server)| {
+            since.elapsed()
+                < if server.backend.is_tainted() {
+                    TAINTED_MAX
+                } else {
+                    IDLE_MAX
+                }
+                && server.is_quiet()
+        });
     }
 
     /// How many places are taken.

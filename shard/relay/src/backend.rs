@@ -105,6 +105,12 @@ impl Backend {
         self.pin != Pin::Free
     }
 
+    /// Whether it has run code that may have left something.
+    #[must_use]
+    pub fn is_tainted(&self) -> bool {
+        self.tainted
+    }
+
     /// Whether the server owes an answer.
     #[must_use]
     pub fn is_busy(&self) -> bool {

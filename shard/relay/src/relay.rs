@@ -198,6 +198,12 @@ impl Relay {
         self.takes_messages() && Message::first(&self.input[self.cursor..]).is_none()
     }
 
+    /// Whether it has nothing of the client to work on.
+    #[must_use]
+    pub fn is_at_rest(&self) -> bool {
+        self.input.is_empty() && self.exchange.phase == Phase::None
+    }
+
     /// Whether the exchange under way takes more messages of the client.
     #[must_use]
     pub fn takes_messages(&self) -> bool {

@@ -105,6 +105,12 @@ impl Turn<'_> {
         let traces = &mut relay.exchange.traces;
         match tag {
             b"COMMIT" | b"SAVEPOINT" => relay.exchange.keeps_a_part = true,
+            b"LISTEN" if backend.reported.get("in_hot_standby") == Some(b"on") => {
+                let problem = Problem::new("01000", "notifications of the writer do not reach the reader port");
+                relay
+                    .output
+                    .push(b'N', &problem.hint("Listen on the writer port.").body("WARNING"));
+            }
             b"ROLLBACK" => relay.transaction.undone = true,
             b"SET" | b"RESET" if traces.contains(&Trace::Unparsed) => backend.pin = Pin::Lasting,
             b"DEALLOCATE ALL" | b"DISCARD ALL" => {
@@ -215,6 +221,9 @@ impl Turn<'_> {
                 .rfind(concerns)
                 .is_some_and(|last| !matches!(last, Trace::Set(_)))
         };
+        if self.relay.exchange.traces.is_empty() {
+            return Vec::new();
+        }
         self.relay.startup.iter().filter(|(name, _)| is_reset(name)).collect()
     }
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::Effect;
+use crate::{Effect, Leaves};
 
 /// Functions and relations by their bare names. Of several with one name the worst counts, so `search_path` does not matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -13,6 +13,8 @@ pub struct Catalog {
     pub functions: HashMap<String, Function>,
     /// Relations for which a `SELECT` is more than a read: views that call volatile functions, and what only one node has.
     pub relations: HashMap<String, Effect>,
+    /// What a function, a view, or the triggers of a table may leave in a session. Most leave nothing.
+    pub leaves: HashMap<String, Leaves>,
 }
 
 /// What the functions of one name do.
@@ -22,9 +24,4 @@ pub enum Function {
     Stable,
     /// Volatile, and part of PostgreSQL.
     BuiltIn,
-    /// Its source speaks of session state.
-    Stateful {
-        /// The settings that it names.
-        settings: Vec<String>,
-    },
 }

@@ -1,11 +1,11 @@
 //! From PostgreSQL's parse tree to a verdict.
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{FuncCall, RangeVar, TransactionStmt, VariableSetStmt};
+use pg_raw_parse::nodes::{DoStmt, FuncCall, RangeVar, TransactionStmt, VariableSetStmt};
 use pg_raw_parse::raw::{DiscardMode, TransactionStmtKind as Kind, VariableSetKind};
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
-use crate::{Catalog, Effect, Function, Trace, Verdict};
+use crate::{Catalog, Code, Effect, Function, Trace, Verdict};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -82,7 +82,7 @@ impl Judge<'_> {
             Node::VariableShowStmt(_) | Node::LockStmt(_) => Effect::Local,
             Node::ListenStmt(_) => self.leaves([Trace::Takes], Effect::Local),
             Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([Trace::Gives], Effect::Local),
-            Node::PrepareStmt(_) => self.leaves([Trace::Takes, Trace::Taint], Effect::Local),
+            Node::PrepareStmt(statement) => self.prepares(statement.query()),
             Node::DeallocateStmt(statement) => {
                 let which = statement
                     .name()
@@ -101,9 +101,12 @@ impl Judge<'_> {
                 self.leaves((cursor.options & WITH_HOLD != 0).then_some(Trace::Takes), effect)
             }
             Node::LoadStmt(_) => self.leaves([Trace::Lasting], Effect::Local),
-            Node::DoStmt(_) => self.leaves([Trace::Taint, Trace::Takes], Effect::Utility),
+            Node::DoStmt(block) => self.block(block),
             Node::CallStmt(call) => self.around(call.funccall().map_or(Node::None, Node::FuncCall)),
-            Node::CopyStmt(copy) => self.around(copy.query()),
+            Node::CopyStmt(copy) => {
+                self.runs(copy.relation().and_then(RangeVar::relname).unwrap_or_default());
+                self.around(copy.query())
+            }
             Node::ExplainStmt(explain) => self.statement(explain.query()).max(Effect::Local),
             Node::CreateStmt(table) => self.creates(table.relation()),
             Node::CreateSeqStmt(sequence) => self.creates(sequence.sequence()),
@@ -126,6 +129,39 @@ impl Judge<'_> {
         }
     }
 
+    /// `EXECUTE` does not show what it sets.
+    fn prepares(&mut self, query: Node<'_>) -> Effect {
+        let before = self.verdict.traces.len();
+        self.query(query);
+        let sets = self
+            .verdict
+            .traces
+            .drain(before..)
+            .any(|trace| matches!(trace, Trace::Set(_) | Trace::SetByParameter(_) | Trace::Lasting));
+        self.leaves(
+            [if sets { Trace::Lasting } else { Trace::Takes }, Trace::Taint],
+            Effect::Local,
+        )
+    }
+
+    fn block(&mut self, block: &DoStmt) -> Effect {
+        self.verdict.literals_matter = true;
+        for source in block.args().iter().filter_map(|part| part.arg().as_str()) {
+            self.verdict
+                .traces
+                .extend(Code::scan(source).leaves(&self.catalog.leaves).traces());
+        }
+        self.leaves([Trace::Takes], Effect::Utility)
+    }
+
+    /// Notes what the code behind a name leaves.
+    fn runs(&mut self, name: &str) -> Effect {
+        self.catalog
+            .leaves
+            .get(&name.to_lowercase())
+            .map_or(Effect::Read, |leaves| self.leaves(leaves.traces(), Effect::Local))
+    }
+
     /// A utility statement around a query.
     fn around(&mut self, query: Node<'_>) -> Effect {
         self.query(query).max(Effect::Utility)
@@ -142,17 +178,23 @@ impl Judge<'_> {
 
     /// Walks without recursion: `1+1+…` is as deep as it is long.
     fn query(&mut self, root: Node<'_>) -> Effect {
-        let (mut effect, mut open) = (Effect::Read, vec![root]);
+        let (mut effect, mut open, mut relations) = (Effect::Read, vec![root], Vec::new());
         while let Some(node) = open.pop() {
             effect = effect.max(match node {
                 Node::None | Node::ReturningOption(_) => continue,
+                Node::UpdateStmt(update) if update.relation().and_then(RangeVar::relname) == Some("pg_settings") => {
+                    self.leaves([Trace::Lasting], Effect::Write)
+                }
                 Node::InsertStmt(_)
                 | Node::UpdateStmt(_)
                 | Node::DeleteStmt(_)
                 | Node::MergeStmt(_)
                 | Node::LockingClause(_) => Effect::Write,
                 Node::IntoClause(into) => self.creates(into.rel()),
-                Node::RangeVar(relation) => self.relation(relation),
+                Node::RangeVar(relation) => {
+                    relations.extend(relation.relname());
+                    self.relation(relation)
+                }
                 Node::FuncCall(call) => self.call(call),
                 Node::ParamRef(_) => {
                     self.verdict.has_parameters = true;
@@ -165,7 +207,12 @@ impl Judge<'_> {
                 Recurse::no()
             });
         }
-        effect
+        // A read fires no trigger, and a view that leaves something counts as a write.
+        relations
+            .into_iter()
+            .filter(|_| effect >= Effect::Write)
+            .map(|name| self.runs(name))
+            .fold(effect, Effect::max)
     }
 
     fn relation(&self, relation: &RangeVar) -> Effect {
@@ -185,6 +232,7 @@ impl Judge<'_> {
             .unwrap_or_default();
         let is_advisory = name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_");
         let of_node = ["pg_", "txid_", "to_reg"].iter().any(|start| name.starts_with(start));
+        let of_node = self.runs(name) == Effect::Local || of_node;
         match (name, self.catalog.functions.get(name)) {
             ("set_config", _) => self.set_config(call),
             ("setseed", _) => self.leaves([Trace::Lasting], Effect::Local),
@@ -198,10 +246,6 @@ impl Judge<'_> {
             // No rollback undoes `pg_terminate_backend`.
             (_, Some(Function::BuiltIn)) if of_node && name != "pg_notify" => Effect::Utility,
             (_, Some(Function::BuiltIn)) => Effect::Write,
-            (_, Some(Function::Stateful { settings })) => {
-                let named = settings.iter().cloned().map(Trace::Set);
-                self.leaves(named.chain([Trace::Taint, Trace::Takes]), Effect::Write)
-            }
             (_, None) => self.leaves([Trace::Taint], Effect::Write),
         }
     }

@@ -8,18 +8,20 @@
 //! *The laws.* Only the grammar and the [`Catalog`] may call a text a read. A text that cannot be parsed may do anything. Two texts
 //! share a verdict only if they differ in literals and comments.
 //!
-//! *What it is not.* It refuses nothing: the server says what is wrong. It does not see triggers, operators or casts.
+//! *What it is not.* It refuses nothing: the server says what is wrong. It does not see operators, casts, defaults or policies.
 //!
 //! *Where to start.* [`Verdict`], then `judge`.
 
 mod cache;
 mod catalog;
+mod code;
 mod fold;
 mod judge;
 mod verdict;
 
 pub use cache::{Cache, Lexing, Statement};
 pub use catalog::{Catalog, Function};
+pub use code::{Code, Leaves};
 pub use verdict::{Effect, Trace, Verdict};
 
 #[cfg(test)]

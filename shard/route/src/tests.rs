@@ -5,7 +5,7 @@ use proptest::test_runner::RngSeed;
 
 use crate::Effect::*;
 use crate::judge::judge;
-use crate::{Cache, Catalog, Function, Lexing, Trace};
+use crate::{Cache, Catalog, Code, Function, Lexing, Trace};
 
 fn catalog() -> Catalog {
     let functions = [
@@ -16,6 +16,7 @@ fn catalog() -> Catalog {
     Catalog {
         functions: functions.map(|(name, kind)| (name.to_owned(), kind)).into(),
         relations: [("audited".to_owned(), Write)].into(),
+        ..Catalog::default()
     }
 }
 
@@ -72,6 +73,45 @@ fn what_outlives_the_transaction_leaves_a_trace() {
     ] {
         assert_eq!(judge(text, &catalog()).traces, Vec::from_iter(trace), "{text}");
     }
+}
+
+#[test]
+fn state_is_seen_through_functions_blocks_and_triggers() {
+    let sources = [
+        (
+            "inner",
+            "PERFORM pg_catalog.set_config('App.T', f(x), false), \"Outer\"()",
+        ),
+        ("Outer", "SELECT s.inner()"),
+        ("t", "Outer"),
+        (
+            "lower",
+            "UPDATE u SET role = 1; SET LOCAL a.b = 1; SELECT set_config('a.b', f(x), true)",
+        ),
+    ];
+    let catalog = Catalog {
+        leaves: Code::resolve(&sources.map(|(name, source)| (name.to_owned(), Code::scan(source)))),
+        ..catalog()
+    };
+    for text in [
+        "SELECT \"Outer\"()",
+        "DELETE FROM t",
+        "DO 'BEGIN DELETE FROM t; END'",
+        "DO $$ BEGIN SET app.t = 1; END $$",
+    ] {
+        assert_eq!(
+            judge(text, &catalog).traces[0],
+            Trace::Set("app.t".to_owned()),
+            "{text}"
+        );
+    }
+    for text in [
+        "UPDATE pg_settings SET setting = 1",
+        "PREPARE p AS SELECT set_config('a.b', $1, false)",
+    ] {
+        assert_eq!(judge(text, &catalog).traces[0], Trace::Lasting, "{text}");
+    }
+    assert_eq!(judge("SELECT lower(a) FROM t", &catalog).traces, []);
 }
 
 #[test]
