@@ -118,6 +118,12 @@ async fn the_traps_of_other_poolers_are_avoided() {
         "t"
     );
     assert!(cluster.metric("n1", "synapse_endpoint_parsed_total", "").await < 100.0);
+    one.value("CREATE RULE r AS ON DELETE TO t DO INSTEAD SELECT 5").await;
+    cluster
+        .until("a rule's rows come", async || {
+            (one.value("DELETE FROM t").await == "5").then_some(())
+        })
+        .await;
     // pgdog 677
     let mut dump = tokio::process::Command::new(Server::Own.bin().join("pg_dump"));
     let dump = dump

@@ -40,6 +40,10 @@ const RELATIONS: &str = r"
                WHERE refclassid = 'pg_class'::regclass AND refobjid = s.oid AND classid = 'pg_rewrite'::regclass AND objid = r.oid)
     SELECT relname::text, bool_or(writes) FROM special JOIN pg_class USING (oid) GROUP BY 1";
 
+/// Relations with a rule that answers a write with rows. The server sends those only in the simple protocol, so the text has to go as it came.
+const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class
+    WHERE r.oid >= 16384 AND ev_type <> '1' AND ev_action::text ~ '(^\(|\} )\{QUERY :commandType 1 '";
+
 impl Writer {
     pub(crate) async fn watch_catalog(&self) {
         let version = async || Ok::<i64, Error>(self.session().await?.query_one(VERSION, &[]).await?.try_get(0)?);
@@ -86,6 +90,9 @@ impl Writer {
         catalog
             .relations
             .extend(views.into_iter().map(|view| (view, Effect::Write)));
+        for row in session.query(ANSWERING, &[]).await? {
+            catalog.relations.insert(row.try_get(0)?, Effect::Utility);
+        }
         Ok(catalog)
     }
 }
