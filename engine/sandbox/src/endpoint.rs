@@ -12,8 +12,12 @@ impl NodeRecord {
     /// The writer port and the reader port, in a sandbox that has endpoints.
     #[must_use]
     pub fn endpoint_ports(&self) -> [u16; 2] {
-        [3, 4].map(|offset| self.postgres_port.saturating_add(offset))
+        ports(self.postgres_port)
     }
+}
+
+fn ports(postgres: u16) -> [u16; 2] {
+    [3, 4].map(|offset| postgres.saturating_add(offset))
 }
 
 /// The section of a node. `more` has further keys, as in an inline table of TOML.
@@ -34,14 +38,17 @@ pub(crate) fn section(node: &NodeRecord, more: &str) -> Result<toml::Table> {
 /// Fails if the section cannot be made, or one of its ports is taken.
 pub(crate) fn check(node: &NodeRecord, more: &str) -> Result<()> {
     section(node, more)?;
-    let busy = node
-        .endpoint_ports()
+    check_free(node.postgres_port, &node.name)
+}
+
+pub(crate) fn check_free(postgres: u16, node: &str) -> Result<()> {
+    let busy = ports(postgres)
         .into_iter()
         .find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_err());
     busy.map_or(Ok(()), |port| {
         Err(Error::PortBusy {
             port,
-            node: node.name.clone(),
+            node: node.to_owned(),
             role: "endpoint",
         })
     })

@@ -92,7 +92,12 @@ impl NodePorts {
 pub fn first_free_base(nodes: usize) -> Result<u16> {
     let plan_is_free = |base: u16| {
         let plan = PortPlan::new(base, nodes)?;
-        (0..nodes).try_for_each(|index| plan.of(index)?.check_free("a node"))
+        (0..nodes).try_for_each(|index| {
+            let ports = plan.of(index)?;
+            ports
+                .check_free("a node")
+                .and_then(|()| crate::endpoint::check_free(ports.postgres, "a node"))
+        })
     };
     let mut first_error = None;
     for base in (BASE_PORT_DEFAULT..30_000).step_by(BASE_STRIDE) {
