@@ -76,6 +76,10 @@ equal
 sql 3 'ALTER TABLE visits RENAME note TO remark'
 equal
 
+# Without endpoints there is no writer, and an upgrade still goes from node to node.
+says 'writer: none' on 1 'synapsectl writer show'
+says 'upgraded: n3' on 1 'synapsectl upgrade run --node n3 --command true --confirm'
+
 # A node is taken down for an upgrade.
 on 1 'synapsectl --config FILE node drain NODE' NODE=n2
 says ERROR write 2

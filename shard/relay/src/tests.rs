@@ -134,6 +134,10 @@ fn what_may_have_committed_unseen_is_never_repeated() {
     ] {
         let mut bench = Bench::new();
         bench.client(&format!("Q{sql}\0"));
+        if sql == "VACUUM" {
+            // Only the setting that spares it the quorum has been sent so far.
+            assert_eq!(bench.server("CSET\0|ZI"), "Q ");
+        }
         assert_eq!(bench.lose(), Loss::Unknown, "{sql}");
     }
     let mut bench = Bench::new();
