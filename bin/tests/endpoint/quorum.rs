@@ -147,6 +147,7 @@ async fn an_id_that_was_given_out_twice_proves_no_commit() {
         cluster.direct("n1").await,
     );
     direct.value("SELECT pg_advisory_lock(1)").await;
+    // It runs until the test interrupts it.
     blind.send("Q DO 'BEGIN END'; SELECT pg_sleep(600)").await;
     cluster.until_waiting("n1", "PgSleep").await;
     client.send("Q INSERT INTO u VALUES (1)").await;

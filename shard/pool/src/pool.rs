@@ -12,7 +12,7 @@ use crate::Server;
 const LIFE_MAX: Duration = Duration::from_secs(3600);
 /// A connection that nobody has used for so long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
-/// The same if it may hold a lock that nobody knows of.
+/// The idle limit of a connection that has run a volatile function, which may have left an advisory lock.
 const TAINTED_MAX: Duration = Duration::from_secs(5);
 
 /// The connections of one role to one node.
