@@ -25,6 +25,8 @@ use place::{Claim, Place, decide};
 const REST: u32 = 100;
 /// The shortest pause.
 const REST_MIN: Duration = Duration::from_millis(50);
+/// The longest pause. A check may have been slow only because the server was busy for a moment.
+const REST_MAX: Duration = Duration::from_secs(5);
 /// The time until the next check, if capture reports no new rows earlier.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The pause between two attempts to reach the server.
@@ -134,7 +136,7 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
     let windows = "SELECT to_regclass('synapse.reserved') IS NOT NULL";
     let windows: bool = client.query_one(windows, &[]).await?.try_get(0)?;
     let mut round = Round::default();
-    let mut disputed = None;
+    let (mut disputed, mut due) = (None, Instant::now());
     loop {
         resolve_place(sequences, &mut disputed)?;
         while *placed != shared.state().ordinal {
@@ -146,14 +148,19 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
             resolve_place(sequences, &mut disputed)?;
         }
         let began = Instant::now();
+        // The node's readiness depends on its place, so that does not wait for the end of a pause.
+        if began < due {
+            tokio::time::sleep((due - began).min(LOOK_EVERY)).await;
+            continue;
+        }
         if windows {
             round.look(sequences, &client).await?;
         }
-        let rest = (began.elapsed() * REST).max(REST_MIN);
-        tokio::time::sleep(rest).await;
+        let rest = (began.elapsed() * REST).clamp(REST_MIN, REST_MAX);
+        due = Instant::now() + rest;
         tokio::select! {
             () = sequences.heard.numbered.more() => {}
-            () = tokio::time::sleep(LOOK_EVERY.saturating_sub(rest)) => {}
+            () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }
 }
