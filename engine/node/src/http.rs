@@ -57,7 +57,8 @@ pub(crate) async fn run(
     });
     let shared = &daemon.shared;
     let stopping = shared.shutdown.clone().cancelled_owned();
-    let serving = axum::serve(listener, router(Arc::clone(&api)))
+    // A bare router would be copied for each connection.
+    let serving = axum::serve(listener, router(Arc::clone(&api)).into_make_service())
         .with_graceful_shutdown(stopping)
         .into_future();
     let monitoring = OptionFuture::from(monitoring.map(|listener| monitoring::serve(Arc::clone(&api), listener)));
