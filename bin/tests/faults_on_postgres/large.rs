@@ -17,6 +17,8 @@ const MEMORY_LIMIT: &str = "64MB";
 /// The most resident memory that a daemon may ever have, in bytes. The limit is for transactions and registers; the
 /// program itself and its allocator come on top.
 const MEMORY_MAX: u64 = 128 << 20;
+/// About the size of the packaged program. An unoptimised build has more code, and the excess does not count.
+const CODE: u64 = 24 << 20;
 /// How long a test waits while no node applies any row. The total time is not limited, because it depends on the
 /// machine.
 const STANDSTILL_MAX: Duration = Duration::from_secs(300);
@@ -32,6 +34,8 @@ async fn a_transaction_larger_than_their_memory_passes_daemons_of_128_megabytes(
         cluster.reconfigure(&node, limited).await;
     }
     cluster.until_ready().await;
+    let mut code = 0;
+    assert_peaks(&cluster, 0, &mut code);
     cluster
         .sql_all("CREATE TABLE big (id int8 PRIMARY KEY, a int, b text)")
         .await;
@@ -42,22 +46,22 @@ async fn a_transaction_larger_than_their_memory_passes_daemons_of_128_megabytes(
     let text = digests.join(" || ");
     let insert = format!("INSERT INTO big SELECT g, g, {text} FROM generate_series(1, {ROWS}) g");
     cluster.sql("n1", &insert).await;
-    until_everywhere(&cluster, ROWS).await;
+    until_everywhere(&cluster, ROWS, &mut code).await;
     cluster.sql("n2", "DELETE FROM big WHERE id > 1000").await;
-    until_everywhere(&cluster, 1_000).await;
+    until_everywhere(&cluster, 1_000, &mut code).await;
     cluster.equal(&["big"]).await;
 }
 
 /// Waits until every node has applied the transaction that leaves this many rows, and checks each daemon's peak memory.
 /// The transaction becomes visible as a whole. So only its last row is looked for, and rows are counted once that is
 /// there.
-async fn until_everywhere(cluster: &Cluster, rows: i64) {
+async fn until_everywhere(cluster: &Cluster, rows: i64, code: &mut u64) {
     let since = Instant::now();
     let last = format!("SELECT count(*) FROM big WHERE id = {ROWS}");
     let mut applied = (0.0, since);
     for node in cluster.names() {
         while cluster.number(&node, &last).await != i64::from(rows == ROWS) {
-            assert_peaks(cluster, rows);
+            assert_peaks(cluster, rows, code);
             let now = rows_applied(cluster).await;
             if now != applied.0 {
                 applied = (now, Instant::now());
@@ -75,7 +79,7 @@ async fn until_everywhere(cluster: &Cluster, rows: i64) {
     println!(
         "{rows} rows everywhere after {:?}; {}",
         since.elapsed(),
-        assert_peaks(cluster, rows)
+        assert_peaks(cluster, rows, code)
     );
 }
 
@@ -89,16 +93,18 @@ async fn rows_applied(cluster: &Cluster) -> f64 {
 }
 
 /// Checks the system's own record of the peak (`VmHWM`), which also covers the time between two checks.
-fn assert_peaks(cluster: &Cluster, rows: i64) -> String {
+fn assert_peaks(cluster: &Cluster, rows: i64, code: &mut u64) -> String {
     let mut peaks = Vec::new();
     for node in cluster.names() {
         let pid = cluster.node(&node).engine_pid.expect("the daemon runs");
         let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-        let line = status
-            .lines()
-            .find_map(|line| line.strip_prefix("VmHWM:"))
-            .expect("the system tells the peak");
-        let kilobytes: u64 = line.trim().trim_end_matches("kB").trim().parse().unwrap();
+        let read = |name| {
+            let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap()
+        };
+        // The system may take pages of code away again after the peak.
+        *code = read("RssFile:").max(*code);
+        let kilobytes = read("VmHWM:") - code.saturating_sub(CODE >> 10);
         assert!(
             kilobytes << 10 < MEMORY_MAX,
             "{node} took {kilobytes} kB on the way to {rows} rows"

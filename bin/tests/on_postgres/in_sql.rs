@@ -55,6 +55,8 @@ async fn a_commit_can_wait_until_all_nodes_have_applied_it() {
     cluster.sql("n1", "SELECT pg_reload_conf()").await;
     let is_sync = "SELECT sync_state FROM pg_stat_replication";
     cluster.until_value("n1", is_sync, "sync").await;
+    // Commits begin to wait when the checkpointer has read the setting too.
+    cluster.sql("n1", "CHECKPOINT").await;
     for id in 0..10 {
         let write = format!("BEGIN; SET LOCAL synchronous_commit = remote_apply; INSERT INTO t VALUES ({id}); COMMIT");
         cluster.sql("n1", &write).await;

@@ -23,6 +23,8 @@ impl Late {
         cluster
             .until_value("n1", "SHOW synchronous_standby_names", "nobody")
             .await;
+        // Commits begin to wait when the checkpointer has read the setting too.
+        cluster.sql("n1", "CHECKPOINT").await;
         let (late, insert) = (
             cluster.session("n1").await,
             format!("SET synchronous_commit = on; {insert}"),

@@ -36,6 +36,8 @@ impl Late {
         while answer(&client, "SHOW synchronous_standby_names").await != "nobody" {
             tokio::time::sleep(LOOK_EVERY).await;
         }
+        // Commits begin to wait when the checkpointer has read the setting too.
+        watcher.batch_execute("CHECKPOINT").await.unwrap();
         let sql = format!("BEGIN; INSERT INTO t VALUES {values}; SET LOCAL synchronous_commit = on");
         client.batch_execute(&sql).await.unwrap();
         let xid = answer(&client, "SELECT pg_current_xact_id()::xid")
@@ -46,6 +48,7 @@ impl Late {
         let commit = tokio::spawn(async move { client.batch_execute("COMMIT").await.unwrap() });
         let waits = format!("SELECT 1 FROM pg_stat_activity WHERE pid = {pid} AND wait_event = 'SyncRep'");
         while answer(watcher, &waits).await != "1" {
+            assert!(!commit.is_finished(), "the commit has not waited");
             tokio::time::sleep(LOOK_EVERY).await;
         }
         let xid = Xid(xid);
