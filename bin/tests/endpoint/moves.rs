@@ -36,10 +36,8 @@ async fn under_load(cluster: &mut Cluster, ports: &[u16], work: impl AsyncFnOnce
     );
     cluster.equal(&["t"]).await;
     for node in cluster.names() {
-        assert_eq!(
-            cluster.number(&node, "SELECT count(*) FROM synapse.conflict_log").await,
-            0
-        );
+        let conflicts = "SELECT coalesce(jsonb_agg(c), '[]')::text FROM synapse.conflict_log c";
+        assert_eq!(cluster.value(&node, conflicts).await.unwrap(), "[]", "on {node}");
     }
 }
 

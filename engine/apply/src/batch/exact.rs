@@ -133,7 +133,7 @@ impl Applier {
                     if !open.contains(&write.row) {
                         continue;
                     }
-                    if let Some(met) = kernel.registers_mut().met(&stamp, write.row) {
+                    if let Some(met) = kernel.registers_mut().met_other_origins(&stamp, write.row) {
                         let conflict = Conflict {
                             row: write.row,
                             txn: stamp.txn,

@@ -276,6 +276,20 @@ fn a_transaction_of_too_many_rows_to_take_back_is_decided_again_as_before() {
 }
 
 #[test]
+fn later_transactions_of_a_batch_are_no_conflict_of_the_earlier_ones() {
+    let (peer, mut kernel) = (origin("n1", 1), kernel(2, VersionVector::default()));
+    let (first, second, write) = (stamp(peer, 150, &[]), stamp(peer, 160, &[]), update(1));
+    kernel.begin(MarkerKind::Batch, peer, Lsn(160));
+    kernel.decide(&first, &write);
+    kernel.decide(&second, &write);
+    assert_eq!(kernel.registers_mut().met_other_origins(&first, write.row), None);
+    let local = stamp(origin("n3", 1), 200, &[]);
+    kernel.note_local(&local, &write);
+    let met = kernel.registers_mut().met_other_origins(&second, write.row);
+    assert_eq!(met.map(|met| met.by), Some(local.txn));
+}
+
+#[test]
 fn what_saw_a_local_write_overrules_it_also_when_that_is_read_again_after_a_start() {
     let (me, n1, n2) = (origin("n3", 1), origin("n1", 1), origin("n2", 1));
     let row = update(1).row;

@@ -73,9 +73,18 @@ impl<O: Overflow> Registers<O> {
     /// The conflict that a transaction met at `row`, where its write is already noted. `None` when it had seen all
     /// known writes.
     pub fn met(&mut self, stamp: &Stamp, row: RowId) -> Option<Met> {
+        self.met_beside(stamp, row, |_, _| false)
+    }
+
+    /// As [`Self::met`], when later transactions of its origin are noted too. It has not seen them, and they are no conflict.
+    pub fn met_other_origins(&mut self, stamp: &Stamp, row: RowId) -> Option<Met> {
+        self.met_beside(stamp, row, |own, other| own.origin == other.origin)
+    }
+
+    fn met_beside(&mut self, stamp: &Stamp, row: RowId, is_left_out: fn(Author, Author) -> bool) -> Option<Met> {
         let author = self.author(stamp);
         let register = self.take(row);
-        let contested = register.contested(author, self.saw(stamp));
+        let contested = register.contested_beside(author, self.saw(stamp), |other| is_left_out(author, other));
         let met = contested.then(|| {
             let before = self.stands(&register, row.table, Some(author));
             self.met_by(&register, row.table, author, &before)
