@@ -159,3 +159,51 @@ async fn a_truncate_arrives_late_and_a_hidden_one_has_its_node_copied_again() {
     cluster.equal(&["t"]).await;
     assert_eq!(cluster.number(writer, "SELECT sum(id) FROM t").await, 3);
 }
+
+#[tokio::test]
+async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let schema = "SET ROLE app; CREATE TABLE orders (id bigserial PRIMARY KEY, code text UNIQUE);
+        CREATE TABLE lines (id int PRIMARY KEY, of bigint REFERENCES orders, tag int REFERENCES t);
+        CREATE TABLE remarks (tag int REFERENCES t)";
+    cluster.sql_all(schema).await;
+    let rows = "INSERT INTO t VALUES (1), (2); INSERT INTO lines VALUES (1, NULL, 1); INSERT INTO remarks VALUES (2)";
+    cluster.sql("n1", rows).await;
+    let nodes @ [writer, a, _] = &cluster.by_role().await;
+    // The repeat gives the order another id, and the tag the same. The last two find nothing to delete.
+    let in_doubt = [
+        "INSERT INTO orders (code) VALUES ('o')",
+        "INSERT INTO t VALUES (3)",
+        "DELETE FROM lines WHERE current_setting('port') = (SELECT min(port) FROM lost)",
+        "DELETE FROM remarks WHERE current_setting('port') = (SELECT min(port) FROM lost)",
+    ];
+    let lost = "SET ROLE app; CREATE TABLE lost (port text PRIMARY KEY)";
+    cluster.sql_all(lost).await;
+    cluster
+        .sql(writer, "INSERT INTO lost VALUES (current_setting('port'))")
+        .await;
+    for mut client in lose(&mut cluster, nodes, &in_doubt).await {
+        has(&client.read("Z").await, "ZI");
+    }
+    cluster.start_again(writer, What::Postgres).await;
+    let direct = "INSERT INTO lines SELECT 2, id, 3 FROM orders; DELETE FROM t WHERE id < 3";
+    cluster.sql(writer, direct).await;
+    cluster.start_again(writer, What::Engine).await;
+    cluster.resume_all().await;
+    cluster.until_problem(writer, "rested on a void commit").await;
+    let stuck = "SELECT string_agg(foreign_key, ' ') FROM synapse.orphans WHERE foreign_key = 'lines_of_fkey' OR refs = '[\"3\"]'";
+    cluster.until_value(writer, stuck, "lines_of_fkey").await;
+    // The order does not exist twice.
+    assert_eq!(cluster.number(writer, "SELECT count(*) FROM orders").await, 1);
+    let mend = "UPDATE lines SET of = (SELECT id FROM orders) WHERE id = 2; INSERT INTO t VALUES (1), (2) ON CONFLICT DO NOTHING";
+    let noted =
+        "SELECT string_agg(DISTINCT table_name, ' ') FROM synapse.conflict_log WHERE kind = 'foreign_key_orphan'";
+    cluster.until_value(writer, noted, "public.lines public.remarks").await;
+    cluster.settle().await;
+    cluster.sql(a, mend).await;
+    cluster
+        .until_value(writer, "SELECT count(*) FROM synapse.orphans", "0")
+        .await;
+    cluster.until_ready().await;
+    cluster.equal(&["t", "orders", "lines", "remarks"]).await;
+}

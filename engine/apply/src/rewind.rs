@@ -1,5 +1,6 @@
 //! A node whose term as the writer has ended takes back its void commits (`docs/decisions/0023-void-commits.md`).
 
+mod orphans;
 mod rows;
 mod tail;
 
@@ -19,6 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::applier::Applier;
 use crate::batch::{Failure, as_json};
+use crate::orphans::Keys;
+use orphans::Suspects;
 use tail::Tail;
 
 /// A process that has called `synapse.provisional()`, and whose transaction has not ended.
@@ -183,7 +186,14 @@ impl Applier {
         self.until_journalled().await?;
         let mut tail = Tail::read(shared, &self.kernel, void.epoch, end).await?;
         tail.complete(shared, &self.position()).await?;
-        undo(transaction, &tail).await
+        // Only a later write can have left an orphan.
+        let keys = match tail.later {
+            0 => Keys::default(),
+            _ => crate::orphans::read(&self.catalog).await?,
+        };
+        undo(transaction, &tail, &keys).await?;
+        self.applying.orphans.noted();
+        Ok(())
     }
 
     /// All that has taken effect here, of the members.
@@ -198,7 +208,8 @@ impl Applier {
 }
 
 /// Writes what the rows are without the void commits, and commits.
-async fn undo(mut transaction: Transaction<'_>, tail: &Tail) -> Result<(), Failure> {
+async fn undo(mut transaction: Transaction<'_>, tail: &Tail, keys: &Keys) -> Result<(), Failure> {
+    let mut suspects = Suspects::new(keys);
     for next in &tail.void {
         transaction
             .void(
@@ -209,6 +220,7 @@ async fn undo(mut transaction: Transaction<'_>, tail: &Tail) -> Result<(), Failu
             .await?;
     }
     for touched in tail.undo.0.values() {
+        suspects.referred_to(&mut transaction, touched).await?;
         transaction.execute(&touched.clear(), &HashMap::new()).await?;
         // A peer's row can have a unique value that another row here has not given up yet. The write that gave it that value
         // is still to come, and makes the row again.
@@ -224,12 +236,16 @@ async fn undo(mut transaction: Transaction<'_>, tail: &Tail) -> Result<(), Failu
                 "other rows have the unique values of rows that were taken back; run `synapsectl verify` when this node has caught up"
             );
         }
+        suspects.referring(&mut transaction, touched).await?;
+    }
+    if let Some(first) = tail.void.first() {
+        suspects.note(&mut transaction, &first.stamp()).await?;
     }
     transaction.commit().await?;
     if tail.later > 0 {
         tracing::warn!(
             changes = tail.later,
-            "later changes on this node may rest on rows that were taken back; run `synapsectl verify`, and check foreign keys to the rows in synapse.voided"
+            "later changes on this node may rest on rows that were taken back; run `synapsectl verify` when it has caught up"
         );
     }
     Ok(())

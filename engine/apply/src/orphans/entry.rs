@@ -33,6 +33,8 @@ pub(super) struct Entry {
     pub(super) fresh: bool,
     /// Whether the row is missing because another row displaced it.
     pub(super) displaced: bool,
+    /// Whether the undo of void commits has left these rows.
+    pub(super) void: bool,
     /// Whether the entry was reported already.
     pub(super) told: bool,
 }
@@ -73,7 +75,8 @@ pub(super) enum Whereabouts {
 /// already, or else those that were not.
 pub(super) async fn read(client: &Client, told: bool, after: i64) -> Result<Vec<Entry>, Error> {
     let sql = "SELECT id, child_schema, child_table, foreign_key, ARRAY(SELECT jsonb_array_elements_text(refs)), \
-               image IS NOT NULL, displaced, kept_at > now() - make_interval(secs => $4), kept_with FROM synapse.orphans \
+               image IS NOT NULL, displaced, kept_at > now() - make_interval(secs => $4), kept_with, \
+               gone_by -> 'void' IS NOT NULL FROM synapse.orphans \
                WHERE foreign_key IS NOT NULL AND (state <> 'waiting') = $1 AND id > $2 ORDER BY id LIMIT $3";
     let patience = OTHERS_MEND_WITHIN.as_secs_f64();
     let rows = client.query(sql, &[&told, &after, &READ_AT_ONCE, &patience]).await?;
@@ -87,6 +90,7 @@ pub(super) async fn read(client: &Client, told: bool, after: i64) -> Result<Vec<
             displaced: row.try_get(6)?,
             fresh: row.try_get(7)?,
             kept_with: row.try_get(8)?,
+            void: row.try_get(9)?,
             told,
         })
     };

@@ -25,6 +25,9 @@ const AGAIN_EVERY: Duration = Duration::from_secs(1);
 /// How often entries that were reported and stay are looked at again.
 const TOLD_EVERY: Duration = Duration::from_secs(5);
 
+const AFTER_VOID: &str = "a write on this node rested on a void commit, which was taken back; hint: synapse.orphans shows the \
+    references and synapse.voided the commit: let the rows refer to another row, or delete them";
+
 /// The result for an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Mended {
@@ -236,6 +239,13 @@ async fn attempt(
             return Ok((Mended::Displaced, met));
         }
         Whereabouts::Gone => {}
+    }
+    // No rule fits: the missing row may be about to come with the repeat of its transaction, or may have another key there.
+    if entry.void && entry.fresh {
+        return Err(Error::TryAgain("the row may still come from another node".to_owned()));
+    }
+    if entry.void {
+        return Ok((Mended::Stuck(AFTER_VOID.to_owned()), Met::default()));
     }
     if rule == Rule::Report && entry.told {
         return Ok((Mended::Reported, Met::default()));

@@ -25,7 +25,7 @@ pub(super) struct Touched {
     /// Each with its key.
     pub(super) rows: BTreeMap<RowId, (Whole, Without)>,
     /// Without a key: rows that came (true) or went, in order.
-    keyless: Vec<(bool, Whole)>,
+    pub(super) keyless: Vec<(bool, Whole)>,
 }
 
 /// Takes this node's changes after the end of its term, in order.

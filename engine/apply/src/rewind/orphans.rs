@@ -1,0 +1,97 @@
+//! Finds the orphans that an undo leaves. A later write may refer to a void row, or may have deleted what a row that comes back
+//! refers to. They are reported and not mended: a restored void row would exist twice if its transaction was repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use synapse_engine_change::Value;
+use synapse_engine_identity::{ColumnId, RowId, Stamp};
+use synapse_engine_session::{Reference, Transaction};
+
+use super::rows::Touched;
+use crate::batch::Failure;
+use crate::orphans::{Keys, stamp_json};
+
+/// The values that may refer to nothing after the undo, by the place of their foreign key.
+pub(super) struct Suspects<'k> {
+    keys: &'k Keys,
+    values: BTreeMap<usize, BTreeSet<Reference>>,
+}
+
+impl<'k> Suspects<'k> {
+    pub(super) fn new(keys: &'k Keys) -> Self {
+        Suspects {
+            keys,
+            values: BTreeMap::new(),
+        }
+    }
+
+    /// Reads by what others may refer to these rows. Call this before they are taken back.
+    pub(super) async fn referred_to(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        touched: &Touched,
+    ) -> Result<(), Failure> {
+        let keys = self.keys;
+        for &place in keys.referring_to(&touched.table) {
+            let names = keys.at(place).columns.iter().map(|pair| pair.parent.as_str());
+            self.read(transaction, touched, place, names).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads what these rows refer to. Call this after they were taken back.
+    pub(super) async fn referring(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        touched: &Touched,
+    ) -> Result<(), Failure> {
+        let keys = self.keys;
+        for place in keys.of_rows_of(&touched.table) {
+            let names = keys.at(place).columns.iter().map(|pair| pair.child.as_str());
+            self.read(transaction, touched, place, names).await?;
+        }
+        Ok(())
+    }
+
+    async fn read(
+        &mut self,
+        transaction: &mut Transaction<'_>,
+        touched: &Touched,
+        place: usize,
+        names: impl Iterator<Item = &str>,
+    ) -> Result<(), Failure> {
+        let columns: Option<Vec<ColumnId>> = names.map(|name| touched.table.column(name)).collect();
+        let Some(columns) = columns else { return Ok(()) };
+        let mut found: Vec<Reference> = Vec::new();
+        if touched.table.has_key() {
+            let rows: Vec<RowId> = touched.rows.keys().copied().collect();
+            let present = transaction
+                .present_values(&touched.clear(), &touched.table, &columns, &rows)
+                .await?;
+            found.extend(present.into_values());
+        }
+        for row in touched.keyless.iter().map(|(_, row)| row.row()) {
+            let text = |id: &ColumnId| match row[usize::from(id.0)] {
+                Value::Text(text) => Some(text.to_vec()),
+                Value::Null | Value::Unchanged | Value::Binary(_) => None,
+            };
+            found.push(columns.iter().map(text).collect());
+        }
+        let whole = found.into_iter().filter(|texts| texts.iter().all(Option::is_some));
+        self.values.entry(place).or_default().extend(whole);
+        Ok(())
+    }
+
+    /// Notes those that are orphans now in `synapse.orphans`. `void` is the first of the commits.
+    pub(super) async fn note(self, transaction: &mut Transaction<'_>, void: &Stamp) -> Result<(), Failure> {
+        let mut gone_by = stamp_json(void.txn, void.hlc);
+        gone_by["void"] = true.into();
+        for (place, values) in self.values {
+            let key = self.keys.at(place);
+            let found = transaction.orphaned(key, &Vec::from_iter(values)).await?;
+            let references: Vec<Reference> = found.into_iter().map(|orphaned| orphaned.reference).collect();
+            transaction.keep(key, &[], &references, &gone_by.to_string()).await?;
+        }
+        Ok(())
+    }
+}
