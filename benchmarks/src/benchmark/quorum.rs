@@ -1,5 +1,6 @@
 //! What a quorum adds to a commit.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -17,6 +18,8 @@ const ADDED: Metric = Metric::lower("added to p50 of a server alone", "ms").at_m
 const WAIT: Metric = Metric::lower("added to p50 of its own local commit", "ms");
 const P50: Metric = Metric::lower("p50", "ms");
 const P99: Metric = Metric::lower("p99", "ms");
+/// Commits in one turn.
+const COMMITS: usize = 400;
 const TABLE: &str = "CREATE TABLE t (id bigserial PRIMARY KEY)";
 /// Each with its `synchronous_commit` for us and for standbys.
 const CASES: [(&str, &str, &str); 3] = [
@@ -27,8 +30,8 @@ const CASES: [(&str, &str, &str); 3] = [
 
 pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     let (mut outcome, bin) = (Outcome::default(), &session.server.bin);
-    let commits = session.options.full_or_quick(3_000, 300);
-    outcome.note(format!("One client commits {commits} rows, one after the other, directly on the server. Ours: three nodes, of which two make a quorum. Native: a primary that waits for any one of two physical standbys. Alone: a server without replication. All share one disk."));
+    let turns = session.options.full_or_quick(10, 1);
+    outcome.note(format!("One client commits rows one after the other, directly on the server. In a round each case has {turns} turns of {COMMITS} commits. Ours: three nodes, of which two make a quorum. Native: a primary that waits for any one of two physical standbys. Alone: a server without replication. All share one disk."));
     let ours = Ours::up_in(session, &session.place("quorum"), 3, "manual", Some("")).await?;
     let waits = [
         ("synchronous_commit", "local"),
@@ -48,43 +51,61 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     {
         sql::run(&sql::connect(port, sql::DATABASE).await?, &[TABLE]).await?;
     }
-    for side in (0..session.options.rounds()).flat_map(|round| session.options.sides(round)) {
-        let client = sql::connect(
-            if side == Side::Ours {
-                ours.nodes()[0].port
-            } else {
-                primary.port
-            },
-            sql::DATABASE,
-        )
-        .await?;
-        let mut local = None;
-        let unreplicated = times(&sql::connect(alone.port, sql::DATABASE).await?, "on", commits).await?;
-        let unreplicated = percentile(&unreplicated, 50).map(millis).context("commits were made")?;
+    let connect = async |port| sql::connect(port, sql::DATABASE).await;
+    let clients = [
+        connect(ours.nodes()[0].port).await?,
+        connect(primary.port).await?,
+        connect(alone.port).await?,
+    ];
+    for _ in 0..session.options.rounds() {
+        let round = take_turns(session, &clients, turns).await?;
+        let at = |side, case, percent| {
+            let times = round.get(&(side, case)).and_then(|times| percentile(times, percent));
+            times.map(millis).context("commits were made")
+        };
+        let unreplicated = at(Side::Alone, "local", 50)?;
         outcome.add("local", P50, Side::Alone, unreplicated);
-        for (case, our_level, their_level) in CASES {
-            // Each case begins without a backlog.
-            times(&client, "remote_apply", 20).await?;
-            let times = times(
-                &client,
-                if side == Side::Ours { our_level } else { their_level },
-                commits,
-            )
-            .await?;
-            let at = |percent| percentile(&times, percent).map(millis).context("commits were made");
-            outcome.add(case, P50, side, at(50)?);
-            outcome.add(case, P99, side, at(99)?);
-            match local {
-                None => local = Some(at(50)?),
-                Some(local) => {
-                    outcome.add(case, ADDED, side, at(50)? - unreplicated);
-                    outcome.add(case, WAIT, side, at(50)? - local);
+        for (case, ..) in CASES {
+            for side in session.options.sides(0) {
+                let median = at(side, case, 50)?;
+                outcome.add(case, P50, side, median);
+                outcome.add(case, P99, side, at(side, case, 99)?);
+                if case != "local" {
+                    outcome.add(case, ADDED, side, median - unreplicated);
+                    outcome.add(case, WAIT, side, median - at(side, "local", 50)?);
                 }
             }
         }
     }
     ours.down(&session.raw, "quorum").await?;
     Ok(outcome)
+}
+
+/// The machine's speed changes within seconds. Short turns let all sides feel the same changes.
+async fn take_turns(
+    session: &Session<'_>,
+    [ours, native, alone]: &[Client; 3],
+    turns: u32,
+) -> anyhow::Result<BTreeMap<(Side, &'static str), Vec<Duration>>> {
+    let mut round = BTreeMap::<_, Vec<_>>::new();
+    for turn in 0..turns {
+        let unreplicated = times(alone, "on", COMMITS).await?;
+        round.entry((Side::Alone, "local")).or_default().extend(unreplicated);
+        for (case, our_level, their_level) in CASES {
+            for side in session.options.sides(turn) {
+                let (client, level) = if side == Side::Ours {
+                    (ours, our_level)
+                } else {
+                    (native, their_level)
+                };
+                let measured = times(client, level, COMMITS).await?;
+                round.entry((side, case)).or_default().extend(measured);
+                // The next turn begins without a backlog.
+                times(client, "remote_apply", 20).await?;
+            }
+        }
+    }
+    Ok(round)
 }
 
 async fn times(client: &Client, level: &str, commits: usize) -> anyhow::Result<Vec<Duration>> {

@@ -166,9 +166,12 @@ impl Writer {
     async fn ask_applied(self: Arc<Self>, peer: Origin) {
         let (mut shippable, mut applied) = (self.shared.logs.shippable.subscribe(), Lsn::ZERO);
         let mut held = self.held.subscribe();
-        while shippable.wait_for(|until| *until > applied).await.is_ok()
-            && held.wait_for(|held| *held > applied).await.is_ok()
-        {
+        while shippable.wait_for(|until| *until > applied).await.is_ok() {
+            // The peer applies a provisional commit only when the question says that a quorum has it.
+            let is_provisional = self.shared.stream.provisional.load(Ordering::SeqCst) > applied.0;
+            if is_provisional && held.wait_for(|held| *held > applied).await.is_err() {
+                return;
+            }
             let question = Question::Applied(Lsn(applied.0 + 1), self.certain(self.shared.me));
             let answer = self.ask(peer, &question, PATIENCE).await;
             applied = applied.max(answer.clone().unwrap_or_default());
