@@ -35,6 +35,7 @@ const UNIX: &[(&str, &str)] = &[
 const TCP: &[(&str, &str)] = &[("TCP, simple", "-S -M simple"), ("TCP, extended", "-S -M extended")];
 
 struct Pooler {
+    side: Side,
     port: u16,
     /// The directory in `/proc` of the thread that serves the clients.
     thread: PathBuf,
@@ -43,7 +44,7 @@ struct Pooler {
 
 pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     let (mut outcome, bin) = (Outcome::default(), &session.server.bin);
-    let (seconds, maximum) = (session.options.full_or_quick(4, 1), getrlimit(Resource::Nofile).maximum);
+    let (turns, maximum) = (turns(session), getrlimit(Resource::Nofile).maximum);
     setrlimit(
         Resource::Nofile,
         Rlimit {
@@ -56,7 +57,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         .run("pgbouncer-version", pgbouncer().arg("--version"))
         .await?
         .stdout;
-    outcome.note(format!("The peer is {}. Both pool transactions on {POOL_SIZE} connections, in one thread, without TLS. pgbench has 32 clients over TCP, for {seconds} s. The case names the way to the server. CPU is that of the pool's thread. PgBouncer has no prepared statements before 1.21.", version.lines().next().unwrap_or_default()));
+    outcome.note(format!("The peer is {}. Both pool transactions on {POOL_SIZE} connections, in one thread, without TLS. pgbench has 32 clients over TCP. In a round each pool has {turns} turns of a second. The case names the way to the server. CPU is that of the pool's thread. PgBouncer has no prepared statements before 1.21.", version.lines().next().unwrap_or_default()));
     let keys = format!("pool-size = {POOL_SIZE}, max-clients = 10100, quorum = 'off', failover-after = '1m'");
     let mut ours = Ours::up_in(session, &session.place("endpoint"), 1, "manual", Some(&keys)).await?;
     let port = ours.nodes()[0].port;
@@ -72,44 +73,66 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
             config,
             fs::read_to_string(config)?.replace(&format!("host='{sockets}'"), &format!("host='{host}'")),
         )?;
-        for side in (0..session.options.rounds()).flat_map(|round| session.options.sides(round)) {
-            // Each turn begins with new processes, and the other pool's connections are gone.
-            let own = Pooler::ours(&mut ours).await?;
-            let (side, pooler) = if side == Side::Ours {
-                (side, own)
-            } else {
-                (Side::Peer, Pooler::peer(session, host, port).await?)
-            };
-            for (case, arguments) in cases
-                .iter()
-                .filter(|(_, arguments)| side == Side::Ours || !arguments.ends_with("prepared"))
-            {
-                let (before, arguments) = (pooler.cpu()?, format!("-n -c 32 -T {seconds} {arguments}"));
-                let ran = pgbench::run_with(
-                    bin,
-                    &session.raw,
-                    &format!("endpoint-{}", side.name()),
-                    pooler.port,
-                    &arguments,
-                )
-                .await?;
-                let each = micros_each(pooler.cpu()? - before, ran.transactions);
-                for (metric, value) in [(CPU.at_most(1.0), each), (PER_CORE, 1e6 / each), (RATE, ran.tps)] {
-                    outcome.add(case, metric, side, value);
-                }
+        for round in 0..session.options.rounds() {
+            let poolers = [Pooler::ours(&mut ours).await?, Pooler::peer(session, host, port).await?];
+            for case in cases {
+                take_turns(session, &poolers, *case, &mut outcome).await?;
             }
-            for (case, clients) in [("1,000 clients", 1_000), ("10,000 clients", 10_000)]
-                .into_iter()
-                .filter(|_| cases == UNIX)
-            {
-                for (metric, value) in pooler.crowd(clients, Duration::from_secs(seconds)).await? {
-                    outcome.add(case, metric, side, value);
+            drop(poolers);
+            for side in session.options.sides(round).into_iter().filter(|_| cases == UNIX) {
+                // The other pool's connections have to go, and memory is measured in a new process.
+                let mut pooler = Pooler::ours(&mut ours).await?;
+                if side != Side::Ours {
+                    pooler = Pooler::peer(session, host, port).await?;
+                }
+                for (case, clients) in [("1,000 clients", 1_000), ("10,000 clients", 10_000)] {
+                    for (metric, value) in pooler.crowd(clients, Duration::from_secs(turns)).await? {
+                        outcome.add(case, metric, pooler.side, value);
+                    }
                 }
             }
         }
     }
     ours.down(&session.raw, "endpoint").await?;
     Ok(outcome)
+}
+
+fn turns(session: &Session<'_>) -> u64 {
+    session.options.full_or_quick(6, 1)
+}
+
+/// The machine's speed changes within seconds, by more than the pools differ. Short turns let both feel the same changes.
+async fn take_turns(
+    session: &Session<'_>,
+    poolers: &[Pooler; 2],
+    (case, arguments): (&'static str, &str),
+    outcome: &mut Outcome,
+) -> anyhow::Result<()> {
+    let (arguments, mut sums) = (format!("-n -c 32 -T 1 {arguments}"), [(Duration::ZERO, 0); 2]);
+    for side in (0..)
+        .take(usize::try_from(turns(session))?)
+        .flat_map(|turn| session.options.sides(turn))
+    {
+        if side != Side::Ours && arguments.ends_with("prepared") {
+            continue;
+        }
+        let at = usize::from(side != Side::Ours);
+        let (pooler, (cpu, transactions)) = (&poolers[at], &mut sums[at]);
+        let (before, name) = (pooler.cpu()?, format!("endpoint-{}", pooler.side.name()));
+        let ran = pgbench::run_with(&session.server.bin, &session.raw, &name, pooler.port, &arguments).await?;
+        *cpu += pooler.cpu()? - before;
+        *transactions += ran.transactions;
+    }
+    for (pooler, (cpu, transactions)) in poolers.iter().zip(sums).filter(|(_, (_, count))| *count > 0) {
+        let (each, rate) = (
+            micros_each(cpu, transactions),
+            transactions as f64 / turns(session) as f64,
+        );
+        for (metric, value) in [(CPU.at_most(1.0), each), (PER_CORE, 1e6 / each), (RATE, rate)] {
+            outcome.add(case, metric, pooler.side, value);
+        }
+    }
+    Ok(())
 }
 
 /// Debian puts it where only root looks.
@@ -132,6 +155,7 @@ impl Pooler {
             .map(|entry| entry.path())
             .find(|thread| fs::read(thread.join("comm")).is_ok_and(|name| name == b"endpoint\n"));
         Ok(Pooler {
+            side: Side::Ours,
             port,
             thread: thread.context("the endpoint has no thread")?,
             _process: None,
@@ -155,6 +179,7 @@ impl Pooler {
         let process = command.spawn()?;
         until_ready(port, database).await?;
         Ok(Pooler {
+            side: Side::Peer,
             port,
             thread: format!("/proc/{}", process.id().context("PgBouncer has ended")?).into(),
             _process: Some(process),

@@ -39,6 +39,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-policies", 8),
     ("synapse-engine-schema", 8),
     ("synapse-engine-writer", 8),
+    ("synapse-shard-socket", 0),
     ("synapse-shard-route", 1),
     ("synapse-shard-relay", 2),
     ("synapse-shard-pool", 3),

@@ -4,9 +4,9 @@ use super::{Package, assert_none, packages};
 
 const TABLES: [&str; 3] = ["dependencies", "dev-dependencies", "build-dependencies"];
 
-/// This package has lints of its own. The workspace forbids unsafe code, and a package can only take all of its lints
+/// These packages have lints of their own. The workspace forbids unsafe code, and a package can only take all of its lints
 /// or none.
-const OWN_LINTS: &str = "synapse-wal-crc";
+const OWN_LINTS: [&str; 2] = ["synapse-wal-crc", "synapse-shard-socket"];
 
 fn check_manifest(name: &str, text: &str) -> Vec<String> {
     let manifest: toml::Table = text.parse().unwrap();
@@ -23,7 +23,7 @@ fn check_manifest(name: &str, text: &str) -> Vec<String> {
         .filter(|(_, value)| !inherits(value))
         .map(|(dependency, _)| format!("{name}: {dependency} has its own version; say {dependency}.workspace = true"))
         .collect();
-    if name != OWN_LINTS && !manifest.get("lints").is_some_and(inherits) {
+    if !OWN_LINTS.contains(&name) && !manifest.get("lints").is_some_and(inherits) {
         complaints.push(format!("{name}: say workspace = true under [lints]"));
     }
     complaints

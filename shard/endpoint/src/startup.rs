@@ -2,10 +2,10 @@
 
 use std::io;
 
-use synapse_shard_gate::Socket;
 use synapse_shard_pool::{CANCEL_REQUEST, write_all};
 use synapse_shard_relay::wire::{put, text};
 use synapse_shard_relay::{Pooling, Problem, Settings};
+use synapse_shard_socket::Socket;
 use synapse_wal_client::Duplex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;

@@ -8,7 +8,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_wal_client::Duplex;
+use synapse_shard_socket::Socket;
+use synapse_wal_client::{Dsn, Duplex, Raw, connect_raw};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep};
@@ -26,6 +27,18 @@ pub trait Node: Send + Sync {
 
     /// Connects to the server through a gate, or without one for a cancel request.
     fn enter(&self, gate: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>>;
+}
+
+/// Connects to a server, for a caller that signs in by itself.
+///
+/// # Errors
+/// When the server cannot be reached.
+pub async fn connect(dsn: &Dsn) -> io::Result<Box<dyn Duplex>> {
+    Ok(match connect_raw(dsn).await.map_err(io::Error::other)? {
+        Raw::Tcp(socket) => Box::new(Socket::of_tcp(socket)?),
+        Raw::Unix(socket) => Box::new(Socket::of_unix(socket)?),
+        Raw::Encrypted(socket) => socket,
+    })
 }
 
 /// A way to the server that its node can close. One that was shut never opens again.

@@ -20,9 +20,7 @@
 mod frames;
 mod gate;
 mod messages;
-mod socket;
 
 pub use frames::{receive, send};
-pub use gate::{Gate, Node};
+pub use gate::{Gate, Node, connect};
 pub use messages::{Answer, Doubt, FromNode, GateState, Opening, Outcome, Question, Report, Role};
-pub use socket::{Socket, connect};

@@ -45,6 +45,7 @@ pub struct Server {
     pub(crate) opened: Instant,
     /// The body of `BackendKeyData`.
     key: Vec<u8>,
+    pid: u32,
 }
 
 impl Server {
@@ -59,6 +60,7 @@ impl Server {
             startup,
             opened: Instant::now(),
             key: Vec::new(),
+            pid: 0,
         });
         let pairs = server
             .startup
@@ -78,7 +80,9 @@ impl Server {
                         .reported
                         .set(&String::from_utf8_lossy(name), text(value).0);
                 }
-                (b'K', ..) => server.key = body,
+                (b'K', ..) => {
+                    (server.pid, server.key) = (body.first_chunk().map_or(0, |pid| u32::from_be_bytes(*pid)), body)
+                }
                 (b'Z', ..) => return Ok(server),
                 _ => {
                     return Err(Problem::new(
@@ -122,7 +126,7 @@ impl Server {
     /// The id of its process.
     #[must_use]
     pub fn pid(&self) -> u32 {
-        self.key.first_chunk().map_or(0, |pid| u32::from_be_bytes(*pid))
+        self.pid
     }
 
     /// What cancels its statement, on another connection.

@@ -74,12 +74,12 @@ impl Turn<'_> {
     }
 
     fn prepare(&mut self, name: &[u8], definition: &[u8], answer: Answer) -> Shape {
-        let shape = Shape::default();
         if name.is_empty() {
             self.backend.has_unnamed = true;
             self.send(b'P', &[b"\0", definition], answer);
-            return shape;
+            return Arc::clone(&self.backend.no_shape);
         }
+        let shape = Shape::default();
         self.send(b'C', &[b"S", name, b"\0"], Answer::Hidden);
         self.send(b'P', &[name, b"\0", definition], answer);
         self.send(
@@ -113,12 +113,15 @@ impl Turn<'_> {
             return Ok((ServerName::Clients(name), None));
         };
         cache.refresh(&mut named.statement, self.relay.lexing);
+        if name.is_empty() && self.backend.has_unnamed {
+            return Ok((ServerName::Clients(name), Some(Arc::clone(&named.statement.verdict))));
+        }
         let named = named.clone();
         let on_server = self.server_name(name, &named.statement);
-        if !name.is_empty() {
-            self.ensure_shape(name, on_server.bytes(), &named, describes)?;
-        } else if !self.backend.has_unnamed {
+        if name.is_empty() {
             self.prepare(b"", &named.statement.definition, Answer::Hidden);
+        } else {
+            self.ensure_shape(name, on_server.bytes(), &named, describes)?;
         }
         Ok((on_server, Some(Arc::clone(&named.statement.verdict))))
     }

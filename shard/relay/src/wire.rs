@@ -121,11 +121,12 @@ pub(crate) fn parameter(arguments: &[u8], at: usize) -> Option<&[u8]> {
 ///
 /// # Panics
 /// If it has 4 GB. No message that was received has.
+#[inline]
 pub fn put(out: &mut Vec<u8>, tag: u8, parts: &[&[u8]]) {
     let length = 4 + parts.iter().map(|part| part.len()).sum::<usize>();
     out.reserve(length + 1);
-    out.push(tag);
-    out.extend_from_slice(&u32::try_from(length).expect("messages are bounded").to_be_bytes());
+    let [a, b, c, d] = u32::try_from(length).expect("messages are bounded").to_be_bytes();
+    out.extend_from_slice(&[tag, a, b, c, d]);
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 

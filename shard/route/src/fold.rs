@@ -6,7 +6,6 @@ const LITERAL: u8 = 0;
 /// Writes the key of a text. `None` where only PostgreSQL's scanner can tell where a literal ends.
 pub(crate) fn fold(mut text: &[u8], key: &mut Vec<u8>) -> Option<()> {
     let until = |text: &[u8], end: fn(u8) -> bool| text.iter().position(|byte| end(*byte));
-    let word = |text: &[u8]| until(text, |byte| !is_of_word(byte)).unwrap_or(text.len());
     key.clear();
     loop {
         let (length, kept) = match text {
@@ -38,15 +37,26 @@ pub(crate) fn fold(mut text: &[u8], key: &mut Vec<u8>) -> Option<()> {
             [b'"', rest @ ..] => (0, until(rest, |byte| byte == b'"')? + 2),
             [b'$', b'0'..=b'9', rest @ ..] => (0, 2 + until(rest, |byte| !byte.is_ascii_digit()).unwrap_or(rest.len())),
             [b'$', ..] => return None,
-            _ => (0, word(text).max(1)),
+            _ => (0, plain(text).max(1)),
         };
         key.extend_from_slice(&text[..kept]);
         text = &text[length + kept..];
     }
 }
 
-fn is_of_word(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..)
+/// How many bytes surely begin no literal, comment or quoted name. Digits and `$` within a word belong to it.
+fn plain(text: &[u8]) -> usize {
+    let mut in_word = false;
+    let ends = |byte: &u8| {
+        let ends = match byte {
+            b'0'..=b'9' | b'$' => return !in_word,
+            b'\'' | b'"' | b'-' | b'/' | b'&' => true,
+            _ => false,
+        };
+        in_word = byte.is_ascii_alphabetic() || matches!(byte, b'_' | 0x80..);
+        ends
+    };
+    text.iter().position(ends).unwrap_or(text.len())
 }
 
 /// A list of literals becomes one, so that generated lists do not flood the cache.

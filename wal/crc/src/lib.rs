@@ -7,7 +7,7 @@
 //! Most bytes, however, are in whole pages and bulk loads. For these `crc-fast` multiplies 64 bytes at once, or 16.
 //! Processors between the two, with AVX2 and without AVX-512, can do 32.
 //!
-//! This is the only crate with `unsafe` code. A function that uses an instruction may be called only on a processor
+//! This crate has `unsafe` code. A function that uses an instruction may be called only on a processor
 //! that has it, and the compiler cannot see that this was checked before. `fold` also moves 32 bytes between memory and
 //! a vector.
 
