@@ -168,8 +168,9 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
         CREATE TABLE remarks (tag int REFERENCES t)";
     cluster.sql_all(schema).await;
     let rows = "INSERT INTO t VALUES (1), (2); INSERT INTO lines VALUES (1, NULL, 1); INSERT INTO remarks VALUES (2)";
-    cluster.sql("n1", rows).await;
     let nodes @ [writer, a, _] = &cluster.by_role().await;
+    // A peer would mend the orphans among its own rows.
+    cluster.sql(writer, rows).await;
     // The repeat gives the order another id, and the tag the same. The last two find nothing to delete.
     let in_doubt = [
         "INSERT INTO orders (code) VALUES ('o')",
@@ -193,6 +194,9 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
     cluster.until_problem(writer, "rested on a void commit").await;
     let stuck = "SELECT string_agg(foreign_key, ' ') FROM synapse.orphans WHERE foreign_key = 'lines_of_fkey' OR refs = '[\"3\"]'";
     cluster.until_value(writer, stuck, "lines_of_fkey").await;
+    let named = "SELECT bool_and(v::text LIKE '%orders%') FROM synapse.orphans o JOIN synapse.voided v ON v.lsn::text = o.gone_by ->> 'lsn'
+        WHERE foreign_key = 'lines_of_fkey'";
+    assert_eq!(cluster.value(writer, named).await.unwrap(), "t");
     // The order does not exist twice.
     assert_eq!(cluster.number(writer, "SELECT count(*) FROM orders").await, 1);
     let mend = "UPDATE lines SET of = (SELECT id FROM orders) WHERE id = 2; INSERT INTO t VALUES (1), (2) ON CONFLICT DO NOTHING";

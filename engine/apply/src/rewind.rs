@@ -238,14 +238,12 @@ async fn undo(mut transaction: Transaction<'_>, tail: &Tail, keys: &Keys) -> Res
         }
         suspects.referring(&mut transaction, touched).await?;
     }
-    if let Some(first) = tail.void.first() {
-        suspects.note(&mut transaction, &first.stamp()).await?;
-    }
+    suspects.note(&mut transaction).await?;
     transaction.commit().await?;
     if tail.later > 0 {
         tracing::warn!(
             changes = tail.later,
-            "later changes on this node may rest on rows that were taken back; run `synapsectl verify` when it has caught up"
+            "later changes on this node may rest on rows that were taken back; when it has caught up, run `synapsectl verify` and `synapsectl conflict list`"
         );
     }
     Ok(())

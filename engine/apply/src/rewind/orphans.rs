@@ -1,20 +1,21 @@
 //! Finds the orphans that an undo leaves. A later write may refer to a void row, or may have deleted what a row that comes back
 //! refers to. They are reported and not mended: a restored void row would exist twice if its transaction was repeated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use synapse_engine_change::Value;
-use synapse_engine_identity::{ColumnId, RowId, Stamp};
-use synapse_engine_session::{Reference, Transaction};
+use synapse_engine_identity::{ColumnId, RowId};
+use synapse_engine_session::{Orphaned, Reference, Transaction};
 
-use super::rows::Touched;
+use super::rows::{Commit, Touched};
 use crate::batch::Failure;
 use crate::orphans::{Keys, stamp_json};
 
-/// The values that may refer to nothing after the undo, by the place of their foreign key.
+/// The values that may refer to nothing after the undo, by the place of their foreign key. Each has the commit that wrote
+/// its row.
 pub(super) struct Suspects<'k> {
     keys: &'k Keys,
-    values: BTreeMap<usize, BTreeSet<Reference>>,
+    values: BTreeMap<usize, BTreeMap<Reference, Commit>>,
 }
 
 impl<'k> Suspects<'k> {
@@ -62,35 +63,39 @@ impl<'k> Suspects<'k> {
     ) -> Result<(), Failure> {
         let columns: Option<Vec<ColumnId>> = names.map(|name| touched.table.column(name)).collect();
         let Some(columns) = columns else { return Ok(()) };
-        let mut found: Vec<Reference> = Vec::new();
+        let mut found: Vec<(Reference, Commit)> = Vec::new();
         if touched.table.has_key() {
             let rows: Vec<RowId> = touched.rows.keys().copied().collect();
             let present = transaction
                 .present_values(&touched.clear(), &touched.table, &columns, &rows)
                 .await?;
-            found.extend(present.into_values());
+            found.extend(present.into_iter().map(|(row, texts)| (texts, touched.by[&row])));
         }
-        for row in touched.keyless.iter().map(|(_, row)| row.row()) {
+        for (row, by) in touched.keyless.iter().map(|(_, row, by)| (row.row(), *by)) {
             let text = |id: &ColumnId| match row[usize::from(id.0)] {
                 Value::Text(text) => Some(text.to_vec()),
                 Value::Null | Value::Unchanged | Value::Binary(_) => None,
             };
-            found.push(columns.iter().map(text).collect());
+            found.push((columns.iter().map(text).collect(), by));
         }
-        let whole = found.into_iter().filter(|texts| texts.iter().all(Option::is_some));
+        let whole = found.into_iter().filter(|(texts, _)| texts.iter().all(Option::is_some));
         self.values.entry(place).or_default().extend(whole);
         Ok(())
     }
 
-    /// Notes those that are orphans now in `synapse.orphans`. `void` is the first of the commits.
-    pub(super) async fn note(self, transaction: &mut Transaction<'_>, void: &Stamp) -> Result<(), Failure> {
-        let mut gone_by = stamp_json(void.txn, void.hlc);
-        gone_by["void"] = true.into();
+    /// Notes those that are orphans now in `synapse.orphans`.
+    pub(super) async fn note(self, transaction: &mut Transaction<'_>) -> Result<(), Failure> {
         for (place, values) in self.values {
-            let key = self.keys.at(place);
-            let found = transaction.orphaned(key, &Vec::from_iter(values)).await?;
-            let references: Vec<Reference> = found.into_iter().map(|orphaned| orphaned.reference).collect();
-            transaction.keep(key, &[], &references, &gone_by.to_string()).await?;
+            let (key, all) = (self.keys.at(place), Vec::from_iter(values.keys().cloned()));
+            let mut orphans: BTreeMap<Commit, Vec<Reference>> = BTreeMap::new();
+            for Orphaned { reference, .. } in transaction.orphaned(key, &all).await? {
+                orphans.entry(values[&reference]).or_default().push(reference);
+            }
+            for ((txn, hlc), references) in orphans {
+                let mut gone_by = stamp_json(txn, hlc);
+                gone_by["void"] = true.into();
+                transaction.keep(key, &[], &references, &gone_by.to_string()).await?;
+            }
         }
         Ok(())
     }

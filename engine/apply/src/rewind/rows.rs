@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synapse_engine_change::{Change, Old, Tuple, Value};
-use synapse_engine_identity::{ColumnId, RowId, TableId};
+use synapse_engine_identity::{ColumnId, Hlc, RowId, TableId, TxnId};
 use synapse_engine_plan::{Added, Batch, Error, KeylessStep, Mapping, Row, Rows, Step, Table, rows_of, sum};
 use synapse_engine_replication::Rules;
 use synapse_engine_session::Whole;
@@ -18,14 +18,19 @@ pub(super) enum Without {
     Unknown,
 }
 
+/// A void commit.
+pub(super) type Commit = (TxnId, Hlc);
+
 /// What void commits did to one table.
 #[derive(Debug)]
 pub(super) struct Touched {
     pub(super) table: Arc<Table>,
     /// Each with its key.
     pub(super) rows: BTreeMap<RowId, (Whole, Without)>,
+    /// The first void commit that wrote each of them.
+    pub(super) by: BTreeMap<RowId, Commit>,
     /// Without a key: rows that came (true) or went, in order.
-    pub(super) keyless: Vec<(bool, Whole)>,
+    pub(super) keyless: Vec<(bool, Whole, Commit)>,
 }
 
 /// Takes this node's changes after the end of its term, in order.
@@ -47,23 +52,25 @@ fn images<'a>(change: &Change<'a>) -> (Option<Old<'a>>, Option<Tuple<'a>>) {
 
 impl Undo {
     /// A change of a void commit. The first one of each row tells what the row was.
-    pub(super) fn void(&mut self, mapping: &Mapping, change: &Change<'_>) {
+    pub(super) fn void(&mut self, mapping: &Mapping, change: &Change<'_>, by: Commit) {
         let (table, (old, new)) = (mapping.table(), images(change));
         let touched = self.0.entry(table.id).or_insert_with(|| Touched {
             table: Arc::clone(table),
             rows: BTreeMap::new(),
+            by: BTreeMap::new(),
             keyless: Vec::new(),
         });
         let [Some(first), second] = rows_of(mapping, change) else {
             touched
                 .keyless
-                .extend(old.map(|old| (false, whole(&mapping.row(old.tuple())))));
+                .extend(old.map(|old| (false, whole(&mapping.row(old.tuple())), by)));
             touched
                 .keyless
-                .extend(new.map(|new| (true, whole(&mapping.whole(old, new)))));
+                .extend(new.map(|new| (true, whole(&mapping.whole(old, new)), by)));
             return;
         };
         let mut was = |row, tuple, without| {
+            touched.by.entry(row).or_insert(by);
             touched
                 .rows
                 .entry(row)
@@ -101,6 +108,7 @@ impl Undo {
                 touched
                     .rows
                     .insert(moved, (whole(&mapping.key_row(new)), Without::Unknown));
+                touched.by.insert(moved, touched.by[&first]);
             }
             return Ok(());
         }
@@ -149,7 +157,7 @@ impl Touched {
     /// Deletes all touched rows, so that no void value is in the way of a unique index. Without a key it is the whole undo.
     pub(super) fn clear(&self) -> Batch<'_> {
         let mut batch = self.batch(Step::Delete, |(key, _)| Some(key));
-        batch.steps.extend(self.keyless.iter().rev().map(|(came, row)| {
+        batch.steps.extend(self.keyless.iter().rev().map(|(came, row, _)| {
             let (table, row) = (Arc::clone(&self.table), row.row());
             if *came {
                 Step::Keyless {

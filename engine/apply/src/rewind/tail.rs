@@ -104,7 +104,8 @@ impl Tail {
             };
             let mapping = Mapping::of_applied(relation, table).map_err(|error| impossible(&error.to_string()))?;
             if is_void {
-                self.undo.void(&mapping, &change);
+                let stamp = next.stamp();
+                self.undo.void(&mapping, &change, (stamp.txn, stamp.hlc));
             } else {
                 let rules = Arc::clone(lock(kernel).policies().at(table.id, next.stamp().epoch));
                 self.undo.standing(&mapping, &change, &rules)?;
