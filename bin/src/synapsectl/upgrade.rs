@@ -113,6 +113,7 @@ impl Run {
                 }
             };
             if let Err(error) = upgraded.await {
+                narrate(&format!("{node} has failed: {error:#}"));
                 report.failures.push(format!("{node}: {error:#}"));
                 if touched.contains(node) {
                     self.roll_back(reach, plan, touched, &mut report).await;
@@ -133,7 +134,9 @@ impl Run {
                     drained => drained?,
                 }
                 let rollback = self.rollback.as_ref().context("there is no --rollback")?;
-                self.change(reach, plan, &node, rollback, None).await
+                narrate(&format!("{node}: rolling back"));
+                let done = self.change(reach, plan, &node, rollback, None).await;
+                done.context("the rollback has failed")
             };
             if let Err(error) = undone.await {
                 return report.failures.push(format!(

@@ -103,3 +103,22 @@ async fn a_writer_that_has_been_away_brings_no_old_password_back() {
     cluster.start_again(writer, What::Engine).await;
     cluster.until_value(writer, secret, &new).await;
 }
+
+#[tokio::test]
+async fn the_writer_warns_of_a_role_and_a_quorum_that_another_node_lacks() {
+    let mut cluster = start(&[Server::Own, Server::Own], "").await;
+    let [writer, other] = &cluster.by_role().await;
+    cluster.sql(writer, "CREATE ROLE late LOGIN").await;
+    let file = cluster.node(other).config.clone();
+    let config = std::fs::read_to_string(&file).unwrap();
+    cluster.stop(other, What::Engine).await;
+    std::fs::write(file, config.replace("\"durable\"", "\"off\"")).unwrap();
+    cluster.start_again(other, What::Engine).await;
+    let warnings = async || cluster.status(writer).await["warnings"].to_string();
+    let warns = async || Some(warnings().await).filter(|all| all.contains("quorum is durable here and off"));
+    let all = cluster.until("the quorum is named", warns).await;
+    has(&all, &format!("on {other}, and fail when it is the writer: late;"));
+    cluster.sql(other, "CREATE ROLE late LOGIN").await;
+    let is_gone = async || (!warnings().await.contains("late")).then_some(());
+    cluster.until("the role is no longer named", is_gone).await;
+}

@@ -245,7 +245,7 @@ fn warnings(
     warnings.extend(slot.advice().into_iter().map(str::to_owned));
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
-    warnings.extend(daemon.writer.warning());
+    warnings.extend(daemon.writer.warnings());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());

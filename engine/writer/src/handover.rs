@@ -47,7 +47,8 @@ impl Writer {
     pub(crate) async fn hand_over(&self, wanted: Move) -> Result<NodeId, String> {
         let (me, _moving) = (self.shared.me.node, self.moving.lock().await);
         let (lease, gate) = (self.lease(), self.state().term.clone());
-        let gate = gate.ok_or_else(|| format!("{me} does not write at the moment"))?;
+        let gate =
+            gate.ok_or_else(|| format!("{me} does not write at the moment; `synapsectl writer show` says why"))?;
         if wanted.to == Some(me) {
             return Ok(me);
         }

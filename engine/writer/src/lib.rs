@@ -17,6 +17,7 @@
 //!
 //! *Where to start.* `lease`.
 
+mod alike;
 mod catalog;
 mod handover;
 mod health;

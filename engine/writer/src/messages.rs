@@ -43,6 +43,8 @@ pub(crate) enum Question {
     Passwords(u64),
     /// `(Passwords, Changed)`, for a successor.
     DatedPasswords,
+    /// `Option<Profile>`, unless it has this digest.
+    Profile(u64),
 }
 
 /// What a node says of itself.

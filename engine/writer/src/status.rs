@@ -16,7 +16,7 @@ use crate::{Standing, Writer};
 /// A shorter wait is no problem, and a node answers within this time.
 const USUAL: Duration = Duration::from_secs(2);
 /// How many roles a warning names.
-const NAMED_MAX: usize = 5;
+pub(crate) const NAMED_MAX: usize = 5;
 
 /// Who writes, as this node knows it.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -126,11 +126,14 @@ impl Writer {
 
     /// What will fail after a failover.
     #[must_use]
-    pub fn warning(&self) -> Option<String> {
-        let odd = &self.state().odd_roles;
-        let named = odd.chunks(NAMED_MAX).next()?.join(", ");
-        Some(format!(
-            "roles that are missing here, or have another stored password than on the writer, cannot use this node through an endpoint: {named}; hint: create them, and copy rolpassword from the writer's pg_authid"
-        ))
+    pub fn warnings(&self) -> Vec<String> {
+        let state = self.state();
+        let odd = state.odd_roles.chunks(NAMED_MAX).next().map(|named| {
+            format!(
+                "roles that are missing here, or have another stored password than on the writer, cannot use this node through an endpoint: {}; hint: create them, and copy rolpassword from the writer's pg_authid",
+                named.join(", ")
+            )
+        });
+        odd.into_iter().chain(state.differences.iter().cloned()).collect()
     }
 }

@@ -81,6 +81,9 @@ impl Writer {
                     return Err("it has no passwords to give".to_owned());
                 }
                 Question::DatedPasswords => self.with_epoch(self.passwords().await.map_err(|error| error.to_string())?),
+                Question::Profile(known) => {
+                    self.with_epoch(self.profile_unless(known).await.map_err(|error| error.to_string())?)
+                }
                 Question::Passwords(known) => {
                     self.with_epoch(self.passwords_unless(known).await.map_err(|error| error.to_string())?)
                 }

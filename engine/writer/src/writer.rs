@@ -72,6 +72,8 @@ pub(crate) struct State {
     pub(crate) delayed: Option<String>,
     /// Roles that can sign in on the writer, and not in the same way here.
     pub(crate) odd_roles: Vec<String>,
+    /// Warnings of what other nodes do not have as this one.
+    pub(crate) differences: Vec<String>,
 }
 
 impl Writer {
@@ -94,6 +96,7 @@ impl Writer {
             quorum: crate::quorum::Count::default(),
             delayed: None,
             odd_roles: Vec::new(),
+            differences: Vec::new(),
         };
         let writer = Arc::new(Writer {
             lease_name: "writer".parse().expect("it is a word"),
@@ -133,6 +136,7 @@ impl Writer {
                 () = self.follow_lease(), if serves => {}
                 () = self.watch_catalog(), if serves => {}
                 () = self.follow_passwords(), if serves => {}
+                () = self.compare_profiles(), if serves => {}
             }
             self.shut_gates();
             Ok(())

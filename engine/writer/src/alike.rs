@@ -1,0 +1,89 @@
+//! What has to be alike on all nodes. A difference shows only at a failover, so each node looks for it beforehand.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::NodeId;
+use synapse_engine_local::error::Error;
+use tokio::time::{sleep, timeout};
+
+use crate::Writer;
+use crate::lease::PATIENCE;
+use crate::messages::Question;
+use crate::roles::digest;
+use crate::status::NAMED_MAX;
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// What a node with `[endpoint]` compares.
+#[derive(Debug, Hash, Serialize, Deserialize)]
+pub(crate) struct Profile {
+    /// The keys on which promises to clients rest, with their values.
+    keys: BTreeMap<String, String>,
+    /// Those that may sign in.
+    roles: BTreeSet<String>,
+}
+
+impl Writer {
+    async fn profile(&self) -> Result<Profile, Error> {
+        let (config, (passwords, _)) = (&self.config, self.passwords().await?);
+        let time = |time: Duration| humantime::format_duration(time).to_string();
+        let keys = [
+            ("writes", Some(format!("{:?}", config.writes).to_lowercase())),
+            ("quorum", Some(format!("{:?}", config.quorum).to_lowercase())),
+            ("quorum-size", config.quorum_size.map(|size| size.to_string())),
+            ("quorum-degrade-after", config.quorum_degrade_after.map(time)),
+        ];
+        let keys = keys.map(|(key, value)| (key.to_owned(), value.unwrap_or_else(|| "not set".to_owned())));
+        let roles = passwords.into_iter().filter(|(_, (_, _, login))| *login);
+        Ok(Profile {
+            keys: keys.into(),
+            roles: roles.map(|(role, _)| role).collect(),
+        })
+    }
+
+    pub(crate) async fn profile_unless(&self, known: u64) -> Result<Option<Profile>, Error> {
+        if self.shared.config.endpoint.is_none() {
+            return Ok(None);
+        }
+        // Questions that wait for a server that hangs would fill the link.
+        let silent = |_| Error::TryAgain("its server does not answer".to_owned());
+        let profile = timeout(PATIENCE, self.profile()).await.map_err(silent)??;
+        Ok((digest(&profile) != known).then_some(profile))
+    }
+
+    pub(crate) async fn compare_profiles(&self) {
+        loop {
+            sleep(LOOK_EVERY).await;
+            match self.profile().await {
+                Ok(own) => {
+                    let others: BTreeMap<NodeId, Option<Profile>> =
+                        self.gather(&Question::Profile(digest(&own)), PATIENCE, |_| false).await;
+                    let differing = others.iter().filter_map(|(node, it)| Some((*node, it.as_ref()?)));
+                    self.state().differences = differing.flat_map(|(node, it)| own.warnings(node, it)).collect();
+                }
+                Err(error) => tracing::debug!(%error, "cannot compare roles and settings with the other nodes"),
+            }
+        }
+    }
+}
+
+impl Profile {
+    fn warnings(&self, node: NodeId, other: &Profile) -> Vec<String> {
+        let keys = self.keys.iter().filter_map(|(key, own)| {
+            let theirs = other.keys.get(key).filter(|theirs| *theirs != own)?;
+            Some(format!(
+                "[endpoint] {key} is {own} here and {theirs} on {node}; hint: give all nodes the same value"
+            ))
+        });
+        let lacking: Vec<&str> = self.roles.difference(&other.roles).map(String::as_str).collect();
+        let roles = lacking.chunks(NAMED_MAX).next().map(|named| {
+            format!(
+                "roles that sign in here cannot do so on {node}, and fail when it is the writer: {}; hint: create them on every node",
+                named.join(", ")
+            )
+        });
+        keys.chain(roles).collect()
+    }
+}
