@@ -207,6 +207,31 @@ async fn a_changed_table_spoils_no_statement_for_ever(one: &mut Raw, other: &mut
     assert_eq!(other.run("DSa|Ba|E|S").await, "t T 2 (1,9) SELECT 1 ZI");
 }
 
+#[tokio::test]
+async fn a_client_that_has_gone_keeps_no_connection_and_loses_no_commit() {
+    let cluster = start(&[Server::Own], "").await;
+    let mut holder = cluster.client("n1").await;
+    holder.value("BEGIN; LOCK t").await;
+    for (before, query, after) in [
+        ("SELECT", "INSERT INTO t VALUES (1)", ""),
+        ("BEGIN", "INSERT INTO t VALUES (2)", "|Q COMMIT"),
+        ("BEGIN", "INSERT INTO t VALUES (3)", ""),
+        ("SELECT", "SELECT count(*) FROM t", ""),
+    ] {
+        let mut client = cluster.client("n1").await;
+        client.value(before).await;
+        client.send(&format!("Q {query}{after}")).await;
+        let waits =
+            format!("SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query = '{query}'");
+        cluster.until_value("n1", &waits, "1").await;
+    }
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event_type = 'Lock'";
+    cluster.until_value("n1", waiting, "2").await;
+    holder.value("COMMIT").await;
+    let rows = "SELECT coalesce(array_agg(id ORDER BY id), '{}')::text FROM t";
+    cluster.until_value("n1", rows, "{1,2}").await;
+}
+
 /// supavisor 172
 #[tokio::test]
 async fn limits_say_what_to_do() {

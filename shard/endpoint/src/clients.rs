@@ -16,6 +16,8 @@ use crate::lock;
 
 /// Above every process id of Linux: `pg_terminate_backend` with a client's number hits nobody.
 const PIDS: std::ops::Range<u32> = 1 << 23..1 << 31;
+/// A client that has closed only its sending side gets the answers that take less than this.
+const UNDOUBTED_MAX: Duration = Duration::from_secs(1);
 /// How long a cancel request may take.
 pub(crate) const CANCEL_MAX: Duration = Duration::from_secs(5);
 
@@ -49,6 +51,8 @@ pub(crate) struct Client {
     /// That of its task.
     pub(crate) waker: OnceLock<Waker>,
     pub(crate) killed: AtomicBool,
+    /// Its session is to look whether it is still connected.
+    pub(crate) is_doubted: AtomicBool,
     cancel: AtomicBool,
     cancelled: Notify,
 }
@@ -91,6 +95,7 @@ impl Clients {
             activity: Mutex::new((Activity::Idle, Instant::now())),
             waker: OnceLock::new(),
             killed: AtomicBool::new(false),
+            is_doubted: AtomicBool::new(false),
             cancel: AtomicBool::new(false),
             cancelled: Notify::new(),
         };
@@ -123,6 +128,14 @@ impl Clients {
             .get_or_insert_with(|| (Instant::now(), self.all().into_iter().filter(holds).collect()))
             .1
             .clone()
+    }
+
+    /// A session does not read its client while the server works. So it would keep a connection for a client that has gone.
+    pub(crate) fn doubt_holders(&self) {
+        for (client, ..) in self.holders().iter().filter(|(.., time)| *time > UNDOUBTED_MAX) {
+            client.is_doubted.store(true, Ordering::Relaxed);
+            client.wake();
+        }
     }
 
     pub(crate) fn wake_all(&self) {

@@ -29,7 +29,7 @@ use crate::{contact, listen, lock};
 const STACK_BYTES: usize = 128 << 20;
 /// How long open transactions may take when the endpoint stops.
 const GRACE: Duration = Duration::from_secs(5);
-/// How often idle connections expire, and the certificate is read again.
+/// How often idle connections expire, clients of long queries are checked, and the certificate is read again.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
 /// For how long `status` tells of a refused login.
 const TOLD_FOR: Duration = Duration::from_secs(300);
@@ -148,6 +148,7 @@ impl Endpoint {
         tokio::spawn(contact::follow_catalog(Arc::clone(self)));
         loop {
             sleep(TIDY_EVERY).await;
+            self.clients.doubt_holders();
             let doors = lock(&self.directory).doors();
             doors
                 .iter()

@@ -92,6 +92,23 @@ impl Session {
         Ok(self.relay.has_room() && !had_room)
     }
 
+    /// Whether the client has left a query that is of no use without it.
+    fn has_gone(&mut self, lent: &mut Lent, context: &mut Context<'_>) -> bool {
+        self.client.is_doubted.store(false, Ordering::Relaxed);
+        while self.turn(lent).needs_its_client() {
+            match read(&mut self.socket, context, |bytes| self.relay.receive(bytes)) {
+                Err(_) => return true,
+                Ok(0) => break,
+                Ok(received) => {
+                    self.metrics().received.add(received as u64);
+                    // The exchange may take what has come.
+                    context.waker().wake_by_ref();
+                }
+            }
+        }
+        false
+    }
+
     /// Why the endpoint ends this session now.
     pub(crate) fn dismissal(&self) -> Option<Problem> {
         if self.client.killed.load(Ordering::Relaxed) {
@@ -184,6 +201,9 @@ impl Session {
                 Ok(moved) if moved || drained => {}
                 Ok(_) if self.client.wants_cancel() && !self.turn(lent).is_preparing() => {
                     return Poll::Ready(Event::Cancel);
+                }
+                Ok(_) if self.client.is_doubted.load(Ordering::Relaxed) && self.has_gone(lent, context) => {
+                    return step(Step::End);
                 }
                 Ok(_) => return Poll::Pending,
             }

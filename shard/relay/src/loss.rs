@@ -52,6 +52,18 @@ impl Turn<'_> {
         self.backend.is_busy() && matches!(self.relay.exchange.phase, Phase::Open | Phase::Closed)
     }
 
+    /// Whether the server's work would be in vain without the client: it only reads, or no commit has come for it.
+    #[must_use]
+    pub fn needs_its_client(&self) -> bool {
+        let Relay {
+            transaction, exchange, ..
+        } = &*self.relay;
+        let commits = transaction.commit.may_have_happened() || exchange.block == Status::Idle && transaction.wrote;
+        // `Terminate` may follow.
+        let rest = &self.relay.input[self.relay.cursor..];
+        self.is_running() && !commits && b"X\0\0\0\x04".starts_with(rest)
+    }
+
     /// Whether a commit is on its way that a failover may still void.
     #[must_use]
     pub fn may_become_void(&self) -> bool {
