@@ -100,7 +100,7 @@ soak-failover: ## The writer is killed, frozen and cut off under load (ROUNDS=50
 	@.ci/prerequisites test
 	@SYNAPSE_FAULT_ROUNDS=$(or $(ROUNDS),50) cargo test --quiet --release -p synapse-bin --test endpoint -- --nocapture a_lost_writer
 
-suites: ## The test suites of PostgreSQL and of five drivers, directly and through the endpoint (Debian; SUITES=asyncpg)
+suites: ## The test suites of PostgreSQL and of six drivers, directly and through the endpoint (Debian; SUITES=asyncpg)
 	@.ci/prerequisites test
 	@cargo build --quiet --release -p synapse-bin
 	@python3 bin/tests/suites/run.py target/release/synapsectl $(SUITES)

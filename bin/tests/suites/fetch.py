@@ -50,14 +50,13 @@ def debian_packages(home, release, *packages):
         call("dpkg", "-x", package, home / "root")
 
 
-def pypi(home, source, wheel, version):
-    """Puts the tests of a source distribution into tests/, and the wheel of the same version into venv/."""
+def pypi(home, source, wheel, version, *more):
+    """Unpacks a source distribution into source/, and installs the wheel of the same version into venv/."""
     call(sys.executable, "-m", "venv", home / "venv")
     pip = home / "venv/bin/pip"
-    call(pip, "install", f"{wheel}=={version}", "pytest==8.*", "pytest-timeout==2.*", "distro")
+    call(pip, "install", f"{wheel}=={version}", "pytest==8.*", "pytest-timeout==2.*", "distro", *more)
     call(pip, "download", "--no-deps", "--no-binary", source, f"{source}=={version}", cwd=home)
     unpack(home, home / f"{source}-{version}.tar.gz")
-    (home / "source/tests").rename(home / "tests")
 
 
 def patch(path, old, new):

@@ -34,10 +34,10 @@ def alone(*command, skipped=None, **options):
     return Result(outcome, done.stdout)
 
 
-def pytest(home, env, left_out):
+def pytest(home, env, left_out, *arguments):
     report = home / "report.xml"
     report.unlink(missing_ok=True)
-    call("timeout", 300, home / "venv/bin/pytest", "tests", f"--timeout={TEST_SECONDS}", "--tb=native", f"--junitxml={report}",
+    call("timeout", 600, home / "venv/bin/pytest", *arguments or ["tests"], f"--timeout={TEST_SECONDS}", "--tb=native", f"--junitxml={report}",
          "-k", f"not ({' or '.join(left_out)})", cwd=home, env=env, check=False)
     for case in ElementTree.parse(report).iterfind(".//testcase[@classname]") if report.exists() else ():
         failures = [part.text or "" for part in case if part.tag in ("failure", "error")]
@@ -81,10 +81,31 @@ class Psycopg2(Suite):
 
     def fetch(self, home):
         pypi(home, "psycopg2", "psycopg2-binary", "2.9.13")
+        (home / "source/tests").rename(home / "tests")
 
     def run(self, home, env):
         # FAST skips the tests that are marked as slow. `test_suite` is no test: it collects them for unittest.
         return pytest(home, env | {"PSYCOPG2_TESTDB": DATABASE, "PSYCOPG2_TEST_FAST": "1"}, [*self.LEFT_OUT, "test_suite"])
+
+
+class Psycopg3(Suite):
+    """Its source distribution has no tests, so SQLAlchemy's drive it. Each statement is prepared, and `executemany` is a pipeline."""
+
+    setup = Suite.setup + "; CREATE EXTENSION btree_gist; CREATE SCHEMA test_schema; CREATE SCHEMA test_schema_2"
+    FILES = ["dialect/test_suite.py", "dialect/postgresql/test_query.py", "dialect/postgresql/test_on_conflict.py",
+             "engine/test_transaction.py"]
+    LEFT_OUT = ["ComponentReflectionTest"]  # They are slow, and read the catalogue only.
+
+    def fetch(self, home):
+        pypi(home, "sqlalchemy", "sqlalchemy", "2.0.44", "psycopg[binary]==3.3.*")
+        for name in "test", "lib", "setup.cfg", "pyproject.toml":
+            (home / "source" / name).rename(home / name)
+        with (home / "test/conftest.py").open("a") as plugin:
+            plugin.write("import psycopg\npsycopg.Connection.connect.__kwdefaults__['prepare_threshold'] = 0\n")
+
+    def run(self, home, env):
+        address = "--dburi=postgresql+psycopg://{PGUSER}@{PGHOST}:{PGPORT}/{PGDATABASE}".format_map(env)
+        return pytest(home, env, self.LEFT_OUT, address, *(f"test/{name}" for name in self.FILES))
 
 
 class Asyncpg(Suite):
@@ -96,6 +117,7 @@ class Asyncpg(Suite):
 
     def fetch(self, home):
         pypi(home, "asyncpg", "asyncpg", "0.30.0")
+        (home / "source/tests").rename(home / "tests")
         for path in home.glob("tests/test_*.py"):
             path.write_text(path.read_text().replace("database='postgres'", f"database='{DATABASE}'"))
 
@@ -190,5 +212,5 @@ class TokioPostgres(Suite):
                 yield test, alone(program, "--exact", test, skipped=" 1 ignored", env=env)
 
 
-SUITES = {"postgres": Postgres(), "psycopg2": Psycopg2(), "asyncpg": Asyncpg(), "pgx": Pgx(), "node-postgres": NodePostgres(),
-          "tokio-postgres": TokioPostgres()}
+SUITES = {"postgres": Postgres(), "psycopg2": Psycopg2(), "psycopg3": Psycopg3(), "asyncpg": Asyncpg(), "pgx": Pgx(),
+          "node-postgres": NodePostgres(), "tokio-postgres": TokioPostgres()}
