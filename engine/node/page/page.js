@@ -162,7 +162,8 @@ function nodeCard(member, status) {
   const blocked = status.peers.some((peer) => peer.node === member.node && peer.problems.length);
   const state = blocked ? "degraded" : member.drained && member.state === "alive" ? "drained" : own ? status.state : member.state;
   const tone = { alive: "good", streaming: "good", failed: "bad", stopped: "bad", degraded: "bad" }[state] ?? "warn";
-  const notes = [member.address, own && "this node", member.node === status.membership.leader && "metadata leader"];
+  const notes = [member.address, own && "this node", member.node === status.writer?.node && "writer",
+    member.node === status.membership.leader && "metadata leader"];
   return tag(`li.${tone}`, tag("p.pair", tag("b", member.node), tag(`b.${tone}`, state)), tag("small", notes.filter(Boolean).join(" · ")));
 }
 
