@@ -25,6 +25,8 @@ pub(crate) struct Connection {
     pub(crate) doorbell: Waker,
     /// Whether the runtime has the doorbell, and has not rung it.
     pub(crate) is_awaited: AtomicBool,
+    /// Whether the next round reads it.
+    pub(crate) is_listed: AtomicBool,
     inbox: Mutex<Inbox>,
     outbox: Mutex<Outbox>,
     /// The owner has gone.
@@ -47,6 +49,7 @@ impl Connection {
             watched_for,
             doorbell: Arc::new(Doorbell(this.clone())).into(),
             is_awaited: AtomicBool::new(false),
+            is_listed: AtomicBool::new(false),
             inbox: Mutex::default(),
             outbox: Mutex::default(),
             abandoned: Notify::new(),

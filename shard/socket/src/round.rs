@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::os::fd::AsFd;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -44,7 +45,10 @@ pub(crate) fn reads(connection: Arc<Connection>) -> Result<(), Arc<Connection>> 
         if rounds.together.max(rounds.before) < SOCKETS_MIN || begins && !is_only_thread() {
             return Err(connection);
         }
-        rounds.readable.push(connection);
+        // A round would lock its inbox twice.
+        if !connection.is_listed.swap(true, Relaxed) {
+            rounds.readable.push(connection);
+        }
         Ok(begins)
     })?;
     if begins {
@@ -118,6 +122,7 @@ fn others_run() -> impl Future<Output = ()> {
 fn receive(connections: &[Arc<Connection>]) {
     let mut due = Vec::with_capacity(connections.len());
     for connection in connections {
+        connection.is_listed.store(false, Relaxed);
         match (connection.poll_readable(), connection.inbox()) {
             (Poll::Ready(Ok(readable)), inbox) if inbox.is_empty() => due.push((connection, readable, inbox)),
             (Poll::Ready(_), mut inbox) => inbox.wake_owner(),

@@ -13,7 +13,7 @@ use crate::connection::Connection;
 
 /// A connected stream socket.
 #[derive(Debug)]
-pub struct Socket(Arc<Connection>);
+pub struct Socket(pub(crate) Arc<Connection>);
 
 impl Socket {
     /// Takes over a connection. Loopback has no congestion, so it gets the cheapest control of it.

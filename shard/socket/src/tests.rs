@@ -146,3 +146,15 @@ async fn a_reset_that_a_round_meets_reaches_the_owner() {
     assert_eq!(kinds, [std::io::ErrorKind::ConnectionReset; 10]);
     assert!(ring::was_used());
 }
+
+/// An owner that reads by itself has the bell ring again before the round has begun.
+#[tokio::test]
+async fn a_socket_that_rings_again_is_in_its_round_once() {
+    let (mut one, mut other) = unix();
+    other.write_u8(7).await.unwrap();
+    one.0.socket.readable().await.unwrap().retain_ready();
+    (0..10).for_each(|_| one.0.doorbell.wake_by_ref());
+    tokio::task::yield_now().await;
+    assert!(!one.0.inbox().is_empty());
+    assert_eq!(one.read_u8().await.unwrap(), 7);
+}
