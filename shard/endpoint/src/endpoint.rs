@@ -108,6 +108,9 @@ impl Endpoint {
             let failed = |error| Error::TryAgain(format!("cannot start the threads of the endpoint: {error}"));
             let (done, ended) = oneshot::channel();
             let work = move || {
+                if let Err(error) = synapse_shard_socket::ask_for_short_slices() {
+                    tracing::info!(%error, "the endpoint keeps the usual time slice");
+                }
                 let threads = usize::from(self.config.threads.get());
                 let mut runtime = if threads == 1 {
                     Builder::new_current_thread()

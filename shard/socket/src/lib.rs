@@ -16,15 +16,17 @@
 //!
 //! *What it is not.* It is no runtime: tokio says when a socket is readable. A runtime with several threads has no rounds.
 //!
-//! *Where to start.* `round`. `ring` has the one `unsafe` call.
+//! *Where to start.* `round`. `ring` and `slice` have one `unsafe` call each.
 
 mod connection;
 mod inbox;
 mod outbox;
 mod ring;
 mod round;
+mod slice;
 mod socket;
 
+pub use slice::ask_for_short_slices;
 pub use socket::Socket;
 
 #[cfg(test)]

@@ -158,3 +158,15 @@ async fn a_socket_that_rings_again_is_in_its_round_once() {
     assert!(!one.0.inbox().is_empty());
     assert_eq!(one.read_u8().await.unwrap(), 7);
 }
+
+/// The test has a thread of its own.
+#[test]
+fn short_slices_leave_the_priority_alone() {
+    rustix::process::setpriority_process(None, 19).unwrap();
+    crate::ask_for_short_slices().unwrap();
+    assert_eq!(rustix::process::getpriority_process(None).unwrap(), 19);
+    // Only a kernel that has slices of this kind shows them.
+    let shown = std::fs::read_to_string("/proc/thread-self/sched").unwrap_or_default();
+    let slice = shown.lines().find(|line| line.starts_with("se.slice"));
+    assert!(slice.is_none_or(|line| line.ends_with(" 100000")), "{slice:?}");
+}
