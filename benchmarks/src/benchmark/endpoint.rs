@@ -1,7 +1,9 @@
 //! The pool against PgBouncer, in front of the same server.
 
+mod saturate;
+
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
@@ -17,13 +19,18 @@ use crate::plain::{free_port, until_ready};
 use crate::run::Session;
 use crate::statistics::percentile;
 use crate::{pgbench, sql};
+use saturate::{CLIENTS, Load, Protocol};
 
 const CPU: Metric = Metric::lower("CPU of the pool for each transaction", "µs");
 const PER_CORE: Metric = Metric::higher("transactions for each second of that CPU", "1/s");
 const RATE: Metric = Metric::higher("transactions", "1/s");
+const PACE: Metric = Metric::lower("time for each transaction", "µs").at_most(1.0 / 1.2);
+const BUSY: Metric = Metric::higher("use of the pool's core", "%");
 const P50: Metric = Metric::lower("p50", "ms");
 const SPREAD: Metric = Metric::lower("p99 / p50", "times").at_most(1.0);
 const MEMORY: Metric = Metric::lower("memory for each client", "kB");
+/// These do not count. PgBouncer opens its server connections one by one.
+const WARM_TURNS: u32 = 10;
 const POOL_SIZE: usize = 100;
 /// By the way from the pool to the server: cases with their arguments of pgbench.
 const UNIX: &[(&str, &str)] = &[
@@ -67,12 +74,28 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         "SHOW unix_socket_directories",
     )
     .await?;
-    for (host, cases) in [(sockets.as_str(), UNIX), ("127.0.0.1", TCP)] {
-        let config = &ours.record_of(0)?.config;
+    let config = ours.record_of(0)?.config.clone();
+    let text = fs::read_to_string(&config)?;
+    let lead_to = |host: &str| {
         fs::write(
-            config,
-            fs::read_to_string(config)?.replace(&format!("host='{sockets}'"), &format!("host='{host}'")),
-        )?;
+            &config,
+            text.replace(&format!("host='{sockets}'"), &format!("host='{host}'")),
+        )
+    };
+    let (stand_in, socket) = (Path::new(&sockets).join("stand-in"), format!(".s.PGSQL.{port}"));
+    fs::create_dir(&stand_in)?;
+    let load = Load::start(&stand_in.join(&socket), Path::new(&sockets).join(socket)).await?;
+    let stand_in = stand_in.to_string_lossy();
+    lead_to(&stand_in)?;
+    for _ in 0..session.options.rounds() {
+        let poolers = [
+            Pooler::ours(&mut ours).await?,
+            Pooler::peer(session, &stand_in, port).await?,
+        ];
+        saturate(session, &load, &poolers, &mut outcome).await?;
+    }
+    for (host, cases) in [(sockets.as_str(), UNIX), ("127.0.0.1", TCP)] {
+        lead_to(host)?;
         for round in 0..session.options.rounds() {
             let poolers = [Pooler::ours(&mut ours).await?, Pooler::peer(session, host, port).await?];
             for case in cases {
@@ -130,6 +153,52 @@ async fn take_turns(
         );
         for (metric, value) in [(CPU.at_most(1.0), each), (PER_CORE, 1e6 / each), (RATE, rate)] {
             outcome.add(case, metric, pooler.side, value);
+        }
+    }
+    Ok(())
+}
+
+/// Each pool has a core, and more load than it can take.
+async fn saturate(
+    session: &Session<'_>,
+    load: &Load,
+    poolers: &[Pooler; 2],
+    outcome: &mut Outcome,
+) -> anyhow::Result<()> {
+    outcome.note(format!("In the cases \"one core\" the pool has a core of its own. On another core one thread has {CLIENTS} clients, and answers their queries in place of the server, on a Unix socket. The turns take a tenth of a second."));
+    let mut clients = Vec::new();
+    for pooler in poolers {
+        clients.push(load.connect(&pooler.thread, pooler.port).await?);
+    }
+    for (case, protocol) in [
+        ("one core, simple", Protocol::Simple),
+        ("one core, extended", Protocol::Extended),
+    ] {
+        let mut sums = [(Duration::ZERO, Duration::ZERO, 0); 2];
+        for turn in 0..WARM_TURNS + 5 * u32::try_from(turns(session))? {
+            for at in session
+                .options
+                .sides(turn)
+                .into_iter()
+                .map(|side| usize::from(side != Side::Ours))
+            {
+                let (before, began) = (poolers[at].cpu()?, Instant::now());
+                let count = load.run(&mut clients[at], protocol, Duration::from_millis(100)).await?;
+                let (time, cpu, total) = sums[at];
+                if turn >= WARM_TURNS {
+                    sums[at] = (time + began.elapsed(), cpu + poolers[at].cpu()? - before, total + count);
+                }
+            }
+        }
+        for (pooler, (time, cpu, total)) in poolers.iter().zip(sums).filter(|(_, (.., total))| *total > 0) {
+            let each = micros_each(time, total);
+            for (metric, value) in [
+                (RATE, 1e6 / each),
+                (PACE, each),
+                (BUSY, 100.0 * cpu.div_duration_f64(time)),
+            ] {
+                outcome.add(case, metric, pooler.side, value);
+            }
         }
     }
     Ok(())
