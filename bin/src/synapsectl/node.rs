@@ -13,6 +13,7 @@ use synapse_engine_node::{Config, Detached, Discard, detach};
 use crate::add;
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
+use crate::writer::Overview;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, row};
 
@@ -27,7 +28,7 @@ pub(crate) enum Node {
     Add(add::AddOptions),
     Join(JoinOptions),
     /// Send a node's clients elsewhere, have it refuse writes, and wait until all others have what it committed: then it can be stopped for good
-    Drain(OneNode),
+    Drain(DrainOptions),
     /// Have a drained node take writes again
     Resume(OneNode),
     Remove(RemoveOptions),
@@ -58,6 +59,15 @@ pub(crate) struct RemoveOptions {
     /// Really remove it
     #[arg(long)]
     confirm: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct DrainOptions {
+    #[command(flatten)]
+    node: OneNode,
+    /// Also when no other node can take the writes of endpoints
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Args)]
@@ -134,7 +144,7 @@ impl Node {
             Node::List => return list(reach, output),
             Node::Add(options) => return options.run(reach, output),
             Node::Join(options) => return options.run(reach, output),
-            Node::Drain(node) => return node.drain(reach, output),
+            Node::Drain(options) => return options.run(reach, output),
             Node::Resume(node) => return node.resume(reach, output),
             Node::Remove(options) => return options.run(reach, output),
             Node::Detach(options) => options,
@@ -209,10 +219,21 @@ impl Members {
     }
 }
 
-impl OneNode {
+impl DrainOptions {
     /// Exits with 1 if another node still lacks something.
-    fn drain(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let (drained, body) = reach.change::<Drained>("/v1/node/drain", &json!({ "node": self.name }))?;
+    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        // An older daemon knows no writer.
+        let endpoints = || {
+            let overview = reach.ask::<Overview>("/v1/writer", PATIENCE).ok();
+            overview.map(|(it, _)| it).filter(|it| it.writer.is_some())
+        };
+        let name = &self.node.name;
+        if !self.force && endpoints().is_some_and(|it| it.able().eq([name])) {
+            let what = format!("{name} is the last node that can take the writes of endpoints");
+            let hint = "`synapsectl writer show` says why the others cannot; add --force to drain it all the same";
+            return Err(Failure::new(Exit::Refused, what).hint(hint).into());
+        }
+        let (drained, body) = reach.change::<Drained>("/v1/node/drain", &json!({ "node": name }))?;
         output.pass(&body, || {
             let Drained { node, sent, detail } = &drained;
             if *sent {
@@ -222,11 +243,7 @@ impl OneNode {
                 format!("{node} refuses writes, but other nodes still lack something: {detail}\n")
             }
         })?;
-        // An older daemon knows no writer.
-        if reach
-            .ask::<crate::writer::Overview>("/v1/writer", PATIENCE)
-            .is_ok_and(|(it, _)| it.writer.is_some() && !it.has_writer())
-        {
+        if endpoints().is_some_and(|it| !it.has_writer()) {
             eprintln!(
                 "warning: no node takes the writes of endpoints now; hint: synapsectl node resume {}",
                 drained.node
@@ -234,7 +251,9 @@ impl OneNode {
         }
         Ok(if drained.sent { Exit::Done } else { Exit::No }.into())
     }
+}
 
+impl OneNode {
     fn resume(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         let (resumed, body) = reach.change::<Drained>("/v1/node/resume", &json!({ "node": self.name }))?;
         output.pass(&body, || format!("{} takes writes again\n", resumed.node))?;

@@ -1,8 +1,9 @@
 //! `upgrade`: goes through the cluster one node at a time. The operator's command installs and restarts.
 
 mod plan;
+mod shell;
 
-use std::process::{ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
@@ -157,7 +158,7 @@ impl Run {
         command: &str,
         check: Option<&str>,
     ) -> anyhow::Result<()> {
-        shell(command, node).await?;
+        shell::run(command, node, std::future::pending()).await?;
         narrate(&format!("{node}: waiting until it has caught up"));
         self.until(|| plan.still_holds(reach, Some(node))).await?;
         if let Some(check) = check {
@@ -191,9 +192,7 @@ impl Run {
     }
 
     async fn checks(&self, check: &str, node: &str) -> anyhow::Result<()> {
-        tokio::time::timeout(self.timeout, shell(check, node))
-            .await
-            .context("--check has not ended within --timeout")?
+        shell::run(check, node, tokio::time::sleep(self.timeout)).await
     }
 
     /// The daemon that is asked may be the one that restarts.
@@ -221,20 +220,6 @@ fn drain(reach: &Reach, node: &str) -> anyhow::Result<()> {
         "it is drained, and other nodes still lack something: {}",
         drained["detail"]
     );
-    Ok(())
-}
-
-/// The node's name goes by the environment, so it never becomes code.
-async fn shell(command: &str, node: &str) -> anyhow::Result<()> {
-    narrate(&format!("{node}: {command}"));
-    let status = tokio::process::Command::new("sh")
-        .args(["-c", command])
-        .env("NODE", node)
-        .kill_on_drop(true)
-        .stdout(Stdio::from(std::io::stderr()))
-        .status()
-        .await?;
-    ensure!(status.success(), "`{command}` ended with {status}");
     Ok(())
 }
 

@@ -90,6 +90,13 @@ impl Overview {
         self.nodes.values().flatten().any(|node| node.writes)
     }
 
+    /// The nodes that write, or could.
+    pub(crate) fn able(&self) -> impl Iterator<Item = &String> {
+        let is_able = |it: &Standing| it.writes || it.unfit.is_none();
+        let nodes = self.nodes.iter();
+        nodes.filter_map(move |(node, it)| it.as_ref().is_some_and(is_able).then_some(node))
+    }
+
     fn text(&self) -> String {
         let mut rows = vec![row(["NODE", "CONNECTIONS", "STATE"])];
         for (node, standing) in &self.nodes {

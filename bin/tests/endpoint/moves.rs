@@ -112,6 +112,27 @@ async fn the_writer_moves_without_a_failed_transaction() {
 }
 
 #[tokio::test]
+async fn the_last_node_that_can_write_is_drained_only_by_force() {
+    let cluster = start(&THREE[..2], "").await;
+    let [writer, other] = &cluster.by_role().await;
+    has(&cluster.ctl(writer, &["node", "drain", other]).await, "exit 0");
+    let is_named = async || {
+        let plan = cluster.ctl(writer, &["upgrade", "plan"]).await;
+        plan.contains(&format!("cannot write: {other} is drained"))
+            .then_some(())
+    };
+    cluster.until("the plan says why a node cannot write", is_named).await;
+    let refused = cluster.ctl(writer, &["node", "drain", writer]).await;
+    has(&refused, "exit 5");
+    has(&refused, &format!("{writer} is the last node"));
+    cluster.client(writer).await.value("INSERT INTO t VALUES (1)").await;
+    has(
+        &cluster.ctl(writer, &["node", "drain", writer, "--force"]).await,
+        "exit 0",
+    );
+}
+
+#[tokio::test]
 async fn an_upgrade_restarts_every_node_unseen_and_rolls_back_when_a_check_fails() {
     let mut cluster = start(&THREE, "wait-timeout = '3m'").await;
     let [writer, a, b] = &cluster.by_role().await;

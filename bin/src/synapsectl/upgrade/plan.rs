@@ -24,6 +24,8 @@ pub(super) struct Step {
     version: String,
     pg_version: String,
     writer: bool,
+    /// Why it cannot be the writer.
+    unfit: Option<String>,
 }
 
 impl Plan {
@@ -46,13 +48,15 @@ impl Plan {
                     version: it.version,
                     pg_version: it.pg_version,
                     writer: it.writes,
+                    unfit: it.unfit,
                 });
             }
         }
         plan.steps.sort_by_key(|step| step.writer);
         if plan.fit.len() < 2 && plan.steps.iter().any(|step| step.writer) {
-            plan.obstacles
-                .push("no other node can take over from the writer".to_owned());
+            plan.obstacles.push(
+                "no other node can take over from the writer; hint: `synapsectl writer show` says why".to_owned(),
+            );
         }
         Ok(plan)
     }
@@ -84,10 +88,10 @@ impl Plan {
                 &it.node,
                 &it.version,
                 &it.pg_version,
-                if it.writer {
-                    "the writer; it hands over first"
-                } else {
-                    "-"
+                &match &it.unfit {
+                    _ if it.writer => "the writer; it hands over first".to_owned(),
+                    Some(why) => format!("cannot write: {why}"),
+                    None => "-".to_owned(),
                 },
             ]));
         }

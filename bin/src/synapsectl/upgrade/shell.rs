@@ -1,0 +1,68 @@
+//! Runs a command of the operator.
+
+use std::process::Stdio;
+
+use anyhow::{bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use synapse_bin_console::narrate;
+
+/// Kills the command when `timeout` ends. The node's name goes by the environment, so it never becomes code.
+pub(super) async fn run(command: &str, node: &str, timeout: impl Future<Output = ()>) -> anyhow::Result<()> {
+    narrate(&format!("{node}: {command}"));
+    let mut child = tokio::process::Command::new("sh")
+        .args(["-c", command])
+        .env("NODE", node)
+        .kill_on_drop(true)
+        .stdout(Stdio::from(std::io::stderr()))
+        .spawn()?;
+    let status = tokio::select! {
+        status = child.wait() => status?,
+        () = timeout => {
+            child.id().into_iter().for_each(|pid| kill_family(&pid.to_string()));
+            bail!("`{command}` has not ended within --timeout");
+        }
+    };
+    ensure!(status.success(), "`{command}` ended with {status}");
+    Ok(())
+}
+
+/// A process group of its own would be simpler. But Ctrl-C would miss it, and `ssh` could not ask for a password.
+fn kill_family(pid: &str) {
+    let Some(process) = pid.parse().ok().and_then(Pid::from_raw) else {
+        return;
+    };
+    // A stopped process starts no more children. One that has gone, or is another user's, is left alone.
+    if kill_process(process, Signal::STOP).is_err() {
+        return;
+    }
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten();
+    for thread in threads.flatten() {
+        let children = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        children.split_whitespace().for_each(kill_family);
+    }
+    kill_process(process, Signal::KILL).unwrap_or_default();
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use tokio::io::AsyncReadExt;
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_command_that_takes_too_long_leaves_no_process() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let command = format!("bash -c 'exec 3</dev/tcp/127.0.0.1/{port}; sleep 1000; :'; :");
+        let mut held = None;
+        let connected = async { held = Some(listener.accept().await.unwrap().0) };
+        let error = run(&command, "n1", connected).await.unwrap_err();
+        assert!(error.to_string().contains("has not ended within"), "{error}");
+        let mut held = held.unwrap();
+        let closed = tokio::time::timeout(Duration::from_secs(60), held.read(&mut [0])).await;
+        assert_eq!(closed.unwrap().unwrap(), 0);
+    }
+}
