@@ -2,6 +2,9 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
 use crate::cluster::{Cluster, Server, What};
 use crate::{has, start};
 
@@ -121,4 +124,35 @@ async fn the_writer_warns_of_a_role_and_a_quorum_that_another_node_lacks() {
     cluster.sql(other, "CREATE ROLE late LOGIN").await;
     let is_gone = async || (!warnings().await.contains("late")).then_some(());
     cluster.until("the role is no longer named", is_gone).await;
+}
+
+#[tokio::test]
+async fn an_endpoint_without_a_server_tells_when_its_certificate_expires() {
+    let cluster = start(&[Server::Own], "").await;
+    let metrics = format!("127.0.0.1:{}", cluster.port("n1") + 3);
+    let keys = format!("[api]\nmetrics-listen = '{metrics}'");
+    let _endpoint = cluster.standalone(&[cluster.node("n1").link.clone()], &keys).await;
+    let page = ureq::get(format!("http://{metrics}/metrics")).call();
+    let page = page.unwrap().body_mut().read_to_string().unwrap();
+    let name = "synapse_certificate_seconds{certificate=\"node\"} ";
+    let left = page.lines().find_map(|line| line.strip_prefix(name)).expect(&page);
+    assert_eq!(left.parse::<u64>().unwrap() / (365 * 86_400), 1, "just below two years");
+}
+
+#[tokio::test]
+async fn a_caller_that_hangs_up_on_the_port_of_the_links_is_not_worth_a_warning() {
+    let cluster = start(&[Server::Own], "").await;
+    let node = cluster.node("n1");
+    let mut addresses = Vec::new();
+    for words in ["", "GET / HTTP/1.1\r\n\r\n"] {
+        let mut socket = TcpStream::connect(&node.link).await.unwrap();
+        addresses.push(format!("address={} ", socket.local_addr().unwrap()));
+        socket.write_all(words.as_bytes()).await.unwrap();
+        socket.shutdown().await.unwrap();
+        // The daemon may reset the connection.
+        socket.read_to_end(&mut Vec::new()).await.unwrap_or_default();
+    }
+    let log = async || Some(std::fs::read_to_string(&node.log).unwrap()).filter(|log| log.contains(&addresses[1]));
+    let log = cluster.until("the wrong protocol is logged", log).await;
+    assert!(!log.contains(&addresses[0]), "{log}");
 }

@@ -15,7 +15,7 @@ use synapse_engine_local::peer::SPARE_REST;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::state::State;
 use synapse_engine_local::stream::lock;
-use synapse_engine_transport::{Accepted, Acceptor, FromReceiver, IncomingLink, Sender, Tunnel};
+use synapse_engine_transport::{Accepted, Acceptor, Error as LinkError, FromReceiver, IncomingLink, Sender, Tunnel};
 use synapse_wal_types::Lsn;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -52,6 +52,11 @@ pub fn run(
                     links.spawn(Arc::clone(&post).answer_applicant(*applicant));
                 }
                 Ok(Some(Accepted::Tunnel(tunnel))) => tunnels(*tunnel),
+                // An endpoint hangs up when its client cancels, and so does a probe of the port.
+                Ok(Some(Accepted::Refused {
+                    address,
+                    error: error @ (LinkError::Torn { .. } | LinkError::Io { .. }),
+                })) => tracing::debug!(%address, %error, "a connection has ended before it became a link"),
                 Ok(Some(Accepted::Refused { address, error })) => {
                     tracing::warn!(%address, %error, "refused a link");
                 }

@@ -36,7 +36,7 @@ pub fn run_endpoint(
         let endpoint = Endpoint::new(
             config.endpoint,
             Cluster {
-                keys,
+                keys: Arc::clone(&keys),
                 addresses: config.cluster.join,
                 own: None,
             },
@@ -44,6 +44,7 @@ pub fn run_endpoint(
         if let Some(api) = config.api {
             tokio::spawn(serve_endpoint(
                 Arc::clone(&endpoint),
+                keys,
                 bind("metrics-listen", api.metrics_listen).await?,
             ));
         }

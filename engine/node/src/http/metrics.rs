@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
@@ -10,11 +11,13 @@ use synapse_engine_apply::conflicts::{Class, Conflicts, Counts};
 use synapse_engine_local::telemetry::{self, Counters};
 use synapse_engine_membership::View;
 use synapse_engine_membership::presence::Health;
+use synapse_engine_transport::Keys;
+use synapse_shard_endpoint::Endpoint;
 
 use super::Api;
 use super::queries::built;
 use crate::archive::Archived;
-use crate::status::{Orphans, PeerState, PeerStatus, Status};
+use crate::status::{Certificates, Orphans, PeerState, PeerStatus, Status};
 
 pub(crate) const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -27,6 +30,13 @@ pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
         .iter()
         .fold(page, |page, endpoint| page + &endpoint.metrics());
     ([(CONTENT_TYPE, FORMAT)], page).into_response()
+}
+
+/// All metrics of an endpoint without a server.
+pub(super) fn of_standalone(endpoint: &Endpoint, keys: &Keys) -> String {
+    let mut page = Page(endpoint.metrics());
+    page.certificates(&Certificates::of(keys.current().expiry(), SystemTime::now()));
+    page.0
 }
 
 /// All metrics of one daemon.
@@ -48,15 +58,7 @@ fn render(status: &Status, counters: &Counters, conflicts: &Conflicts) -> String
     page.members(&status.membership);
     page.health(status);
     page.writer(status);
-    let name = telemetry::CERTIFICATE_SECONDS;
-    page.family(
-        name,
-        "gauge",
-        "How long a certificate for the links is still valid; negative after it has expired",
-    );
-    for (certificate, left) in status.certificates.seconds_left {
-        page.sample(name, &[("certificate", certificate)], left);
-    }
+    page.certificates(&status.certificates);
     page.clocks(&status.peers);
     page.family(
         telemetry::APPLIED_TRANSACTIONS,
@@ -165,6 +167,18 @@ impl Page {
             format!("{{{}}}", labels.join(","))
         };
         self.line(format_args!("{name}{labels} {value}"));
+    }
+
+    fn certificates(&mut self, certificates: &Certificates) {
+        let name = telemetry::CERTIFICATE_SECONDS;
+        self.family(
+            name,
+            "gauge",
+            "How long a certificate for the links is still valid; negative after it has expired",
+        );
+        for (certificate, left) in certificates.seconds_left {
+            self.sample(name, &[("certificate", certificate)], left);
+        }
     }
 
     fn writer(&mut self, status: &Status) {

@@ -11,6 +11,7 @@ use axum::{Json, Router};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use synapse_engine_transport::Keys;
 use synapse_shard_endpoint::Endpoint;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -44,12 +45,15 @@ pub(super) async fn serve(api: Arc<Api>, listener: TcpListener) {
 }
 
 /// The same address of an endpoint that has no node.
-pub(crate) async fn serve_endpoint(endpoint: Arc<Endpoint>, listener: TcpListener) {
+pub(crate) async fn serve_endpoint(endpoint: Arc<Endpoint>, keys: Arc<Keys>, listener: TcpListener) {
     let ready = async |State(endpoint): State<Arc<Endpoint>>| match endpoint.not_ready() {
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n"),
         None => (StatusCode::OK, "ok\n".to_owned()),
     };
-    let metrics = async |State(endpoint): State<Arc<Endpoint>>| ([(CONTENT_TYPE, metrics::FORMAT)], endpoint.metrics());
+    let metrics = move |State(endpoint): State<Arc<Endpoint>>| {
+        let page = metrics::of_standalone(&endpoint, &keys);
+        std::future::ready(([(CONTENT_TYPE, metrics::FORMAT)], page))
+    };
     let router = Router::new()
         .route("/healthz", get("ok\n"))
         .route("/readyz", get(ready))
