@@ -14,6 +14,14 @@ synapsed:
   exclude: []
   resources: { requests: { cpu: 100m, memory: 320Mi } }
 
+# One address, with a pool and failover: port 5000 of the Service writes, and 5001 reads. A failover needs three nodes.
+endpoint:
+  enabled: false
+  # off, durable or applied.
+  quorum: durable
+  # Server connections of each pod, for each role, node and port.
+  poolSize: 10
+
 postgres:
   # A Debian variant of the official image, or one made from it.
   image: postgres:17-bookworm

@@ -3,6 +3,7 @@
 import base64
 import os
 import re
+import shutil
 import unittest
 
 import kubernetes_validate
@@ -77,24 +78,41 @@ class Chart(unittest.TestCase):
         )
         self.assertIn("'--autovacuum_freeze_max_age=400000000', '--work_mem=8MB'", str(full))
         self.assertNotIn("Secret", [part["kind"] for part in full])
-        for part in plain + full + render(nodes=1, backup=ON_A_CLAIM):
+        for part in plain + full + render(nodes=1, backup=ON_A_CLAIM, endpoint={"enabled": True, "quorum": False}):
             kubernetes_validate.validate(part, "1.34", strict=True)
 
     def test_wrong_values_are_refused_by_name(self):
-        for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone":
+        for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all":
             self.assertIn(re.search(r"(\w+)=", wrong)[1], run(*HELM, "--set", wrong, code=1))
 
-    def test_its_pods_become_a_cluster_and_its_job_takes_a_backup(self):
-        parts = {part["kind"]: part for part in render(nodes=2, backup=ON_A_CLAIM, postgres={"image": os.environ["POSTGRES_IMAGE"]})}
+    def start(self, **values):
+        """Returns the project of Compose that runs the pods, and the pods' names."""
+        shutil.rmtree(SCRATCH / "pods", ignore_errors=True)
+        parts = {part["kind"]: part for part in render(backup=ON_A_CLAIM, postgres={"image": os.environ["POSTGRES_IMAGE"]}, **values)}
         secret = {key: base64.b64decode(value).decode() for key, value in parts["Secret"]["data"].items()}
         files = {"secret": secret, "configMap": parts["ConfigMap"]["data"]}
         name, nodes = parts["StatefulSet"]["metadata"]["name"], parts["StatefulSet"]["spec"]
         pods = dict(services("job", parts["CronJob"]["spec"]["jobTemplate"]["spec"]["template"]["spec"], 1, files))
-        for index in range(nodes["replicas"]):
-            pods.update(services(f"{name}-{index}.{nodes['serviceName']}", nodes["template"]["spec"], index, files))
+        names = [f"{name}-{index}.{nodes['serviceName']}" for index in range(nodes["replicas"])]
+        for index, pod in enumerate(names):
+            pods.update(services(pod, nodes["template"]["spec"], index, files))
         compose = Compose("chart", scratch_file("pods.yaml", {"services": pods}))
         self.addCleanup(compose.down)
         compose.up()
+        return compose, names
+
+    def test_the_endpoint_of_each_pod_commits_on_the_writer_with_a_quorum(self):
+        compose, names = self.start(nodes=2, endpoint={"enabled": True})
+        for server in "postgres0", "postgres1":
+            compose.sql(server, "CREATE ROLE app LOGIN PASSWORD 'secret'")
+        question = "SELECT current_setting('synchronous_commit'), pg_postmaster_start_time(), synapse.check_quorum()"
+        ask = lambda pod: compose("exec", "-T", "postgres0", "psql", f"postgresql://app:secret@{pod}:5000/app", "-Atc", question)
+        answers = {until(lambda: ask(pod)) for pod in names}
+        self.assertEqual(len(answers), 1, answers)
+        self.assertRegex(answers.pop(), r"^remote_write\|.*\|t$")
+
+    def test_its_pods_become_a_cluster_and_its_job_takes_a_backup(self):
+        compose, names = self.start(nodes=2)
         compose.sql("postgres0", VISITS)
         for server in "postgres0", "postgres1":
             until(lambda: compose.sql(server, "SELECT to_regclass('visits')"))
@@ -105,5 +123,5 @@ class Chart(unittest.TestCase):
         self.assertRegex(compose.ctl("synapsed1", "backup", "list"), "full.*Z$")
         # What fsGroup may do to a volume when its pod starts again.
         compose("stop", "synapsed1")
-        run("chmod", "-R", "g+rwX", SCRATCH / f"pods/{name}-1.{nodes['serviceName']}/synapsed")
+        run("chmod", "-R", "g+rwX", SCRATCH / f"pods/{names[1]}/synapsed")
         compose.up()

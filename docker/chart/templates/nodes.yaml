@@ -1,4 +1,6 @@
 {{- $name := include "synapsedb.name" . }}
+{{- /* YAML reads a bare off as false. */}}
+{{- $quorum := .Values.endpoint.quorum | default "off" }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -41,6 +43,10 @@ spec:
             - --track_commit_timestamp=on
             - --max_replication_slots=20
             - --hba_file=/etc/hba/pg_hba.conf
+            {{- if and .Values.endpoint.enabled (ne $quorum "off") }}
+            - --synchronous_commit=local
+            - --synchronous_standby_names="synapsed capture"
+            {{- end }}
             {{- range $key, $value := .Values.postgres.parameters }}
             - {{ printf "--%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
@@ -53,6 +59,12 @@ spec:
                 secretKeyRef: { name: {{ include "synapsedb.secret" . }}, key: password }
           ports:
             - { name: postgres, containerPort: 5432 }
+          {{- if .Values.endpoint.enabled }}
+          # A daemon that stops hands the writes over, and needs its server for that.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "15"] }
+          {{- end }}
           # No liveness probe: it would kill a server that recovers or is busy. A server that dies ends its container.
           readinessProbe:
             exec: { command: [pg_isready, --host=127.0.0.1, --username=postgres] }
@@ -88,10 +100,21 @@ spec:
                 journal-limit = {{ quote .Values.synapsed.journalLimit }}
                 memory-limit = {{ quote .Values.synapsed.memoryLimit }}
                 exclude = {{ toJson .Values.synapsed.exclude }}
+                {{- if .Values.endpoint.enabled }}
+                [endpoint]
+                listen = "0.0.0.0:5000"
+                read-listen = "0.0.0.0:5001"
+                quorum = {{ quote $quorum }}
+                pool-size = {{ int .Values.endpoint.poolSize }}
+                {{- end }}
           {{- include "synapsedb.credentials" . | nindent 10 }}
           ports:
             - { name: link, containerPort: 7401 }
             - { name: metrics, containerPort: 7403 }
+            {{- if .Values.endpoint.enabled }}
+            - { name: writer, containerPort: 5000 }
+            - { name: reader, containerPort: 5001 }
+            {{- end }}
           # The daemon starts after its server, which may recover for an hour.
           startupProbe:
             exec: { command: [synapsectl, health, --live] }

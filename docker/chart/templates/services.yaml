@@ -11,6 +11,10 @@ spec:
   selector: {{- include "synapsedb.nodes" . | nindent 4 }}
   ports:
     - { name: postgres, port: 5432, targetPort: postgres }
+    {{- if .Values.endpoint.enabled }}
+    - { name: writer, port: 5000, targetPort: writer }
+    - { name: reader, port: 5001, targetPort: reader }
+    {{- end }}
 ---
 # A name for each node. Nodes have to find each other before they are ready.
 apiVersion: v1
