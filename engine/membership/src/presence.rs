@@ -204,6 +204,9 @@ impl Presence {
         self.heard.insert(from, self.lived);
         let taken = self.foca.handle_data(message, &mut self.orders);
         note(taken);
+        // Under a new name foca probes nobody until it next applies news. If all links break now, none would ever come.
+        let resumed = self.foca.apply_many(std::iter::empty(), false, &mut self.orders);
+        note(resumed);
     }
 
     /// Lets time pass. Messages that have come should be taken before, because a node that was held up finds them in its

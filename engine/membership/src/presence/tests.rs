@@ -166,3 +166,26 @@ fn nodes_that_were_cut_off_are_seen_again() {
         }
     }
 }
+
+/// The last thing that a node hears may be that it was taken for dead, from a node that it takes for dead.
+#[test]
+fn a_node_that_is_cut_off_after_links_came_and_went_gives_the_others_up() {
+    const LINKS: [(usize, usize); 3] = [(0, 1), (0, 2), (1, 2)];
+    for seed in 0..40 {
+        let mut world = World::new(3, seed);
+        for _ in 0..6 {
+            let time = Duration::from_millis(world.rng.random_range(0..2_500));
+            world.run(time, 5);
+            world.broken = LINKS.into_iter().filter(|_| world.rng.random_bool(0.5)).collect();
+        }
+        let time = Duration::from_millis(world.rng.random_range(0..100));
+        world.run(time, 5);
+        world.broken = LINKS.into();
+        world.run(Duration::from_secs(5), 0);
+        for of in 0..3 {
+            let verdicts = world.verdicts(of);
+            let has_gone = verdicts.iter().flatten().all(|health| *health == Health::Failed);
+            assert!(has_gone, "n{of}, seed {seed}: {verdicts:?}");
+        }
+    }
+}
