@@ -1,6 +1,6 @@
 //! Applications that write while the rows that they refer to are deleted.
 
-use super::{everywhere, mended, parted, rule, settled};
+use super::{everywhere, logged, mended, parted, rule, settled};
 use crate::cluster::Cluster;
 
 const TABLES: [&str; 2] = ["p", "c"];
@@ -31,6 +31,29 @@ async fn a_parent_that_goes_while_a_childs_transaction_is_open_waits_for_it() {
     assert_eq!(everywhere(&cluster, there).await, "was 1");
     let refused = cluster.try_sql("n1", "INSERT INTO c VALUES (2, 2)").await;
     assert!(refused.is_err(), "whoever comes later is refused by the server");
+}
+
+#[tokio::test]
+async fn a_parent_that_comes_back_while_it_is_restored_is_no_problem() {
+    let cluster = filled().await;
+    cluster.hold_all().await;
+    cluster.sql("n1", "INSERT INTO c VALUES (1, 1)").await;
+    cluster.sql("n2", "DELETE FROM p WHERE id = 1").await;
+    // The repair writes the log after it has missed the row, and before it inserts it.
+    let gate = cluster.session("n1").await;
+    gate.batch_execute("BEGIN; LOCK synapse.conflict_log IN SHARE MODE")
+        .await
+        .unwrap();
+    cluster.resume("n2", "n1").await;
+    let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'relation' AND application_name LIKE 'synapsed foreign keys%'";
+    cluster.until_value("n1", waits, "1").await;
+    gate.batch_execute("INSERT INTO p VALUES (1, 'again'); COMMIT")
+        .await
+        .unwrap();
+    mended(&cluster, &TABLES).await;
+    assert_eq!(everywhere(&cluster, "SELECT a FROM p WHERE id = 1").await, "again");
+    assert_eq!(logged(&cluster, "n1", "c").await, "nothing");
+    assert_eq!(cluster.number("n1", "SELECT count(*) FROM synapse.orphans").await, 0);
 }
 
 #[tokio::test]

@@ -47,9 +47,8 @@ async fn each_rule_does_as_it_says_on_three_nodes() {
     // Both nodes receive the delete, and nothing else before they have mended their own rows.
     for node in ["n1", "n3"] {
         cluster.resume("n2", node).await;
-        cluster
-            .until_value(node, "SELECT count(*) FROM pr WHERE id = 2", "1")
-            .await;
+        // It is the last of the three, and nothing brings its rows back.
+        cluster.until_value(node, "SELECT count(*) FROM pp", "3").await;
         cluster.until_value(node, WAITING, "0").await;
     }
     mended(&cluster, &TABLES).await;

@@ -161,15 +161,21 @@ impl Mender {
             return Ok(transaction.commit().await?);
         };
         let rule = in_force(&self.client, schema, table).await?;
-        let mut transaction = self.client.transaction().await?;
-        entry::hold(&transaction, entry).await?;
-        let mended = match attempt(applying, &mut transaction, keys, (key, rule), entry).await {
-            Err(Error::Sql(error)) if is_definite(&error) => {
-                Ok((Mended::Stuck(Error::Sql(error).to_string()), Met::default()))
+        let mut was_refused = false;
+        let (transaction, mended) = loop {
+            let mut transaction = self.client.transaction().await?;
+            entry::hold(&transaction, entry).await?;
+            let why = match attempt(applying, &mut transaction, keys, (key, rule), entry).await {
+                Err(Error::Sql(error)) if is_definite(&error) => Error::Sql(error).to_string(),
+                mended => break (transaction, mended?),
+            };
+            // Another node's repair may have brought the row since it was looked for. Only a second refusal counts.
+            if std::mem::replace(&mut was_refused, true) {
+                break (transaction, (Mended::Stuck(why), Met::default()));
             }
-            mended => mended,
+            transaction.rollback().await?;
         };
-        let (mended, met) = match mended? {
+        let (mended, met) = match mended {
             (Mended::Stuck(why), _) => {
                 transaction.rollback().await?;
                 let mut transaction = self.client.transaction().await?;
