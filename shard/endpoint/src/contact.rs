@@ -11,7 +11,7 @@ use synapse_shard_gate::{Answer, FromNode, Node, Opening, Question, receive, sen
 use synapse_wal_client::Duplex;
 use tokio::io::split;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Endpoint, lock};
@@ -44,6 +44,25 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
+    fn new(way: Way, nearest: bool) -> (Arc<Self>, mpsc::Receiver<(u64, Question)>) {
+        let (questions, queued) = mpsc::channel(QUEUED_MAX);
+        let contact = Contact {
+            way,
+            number: rand::random(),
+            nearest,
+            questions,
+            asked: Mutex::default(),
+            next: AtomicU64::new(1),
+            ended: CancellationToken::new(),
+        };
+        (Arc::new(contact), queued)
+    }
+
+    /// Closes the connection. Nobody waits for an answer any more.
+    pub(crate) fn end(&self) {
+        self.ended.cancel();
+    }
+
     pub(crate) fn address(&self) -> Option<&str> {
         match &self.way {
             Way::Own(_) => None,
@@ -119,7 +138,9 @@ impl Contact {
                     .await
                     .map_err(|_| io::Error::other("it is silent"))??
                 {
-                    FromNode::Report(report) => endpoint.update(|directory| directory.hear(self, *report)),
+                    FromNode::Report(report) => {
+                        endpoint.update(|directory| directory.hear(self, *report, Instant::now()))
+                    }
                     // The asker may have given up.
                     FromNode::Answer(number, answer) => {
                         drop(lock(&self.asked).remove(&number).map(|asker| asker.send(answer)))
@@ -128,6 +149,8 @@ impl Contact {
             }
         };
         tokio::select! {
+            biased;
+            () = self.ended.cancelled() => Err(io::Error::other("it is silent, and the node answers at another address")),
             ended = asking => ended,
             ended = hearing => ended,
         }
@@ -177,18 +200,9 @@ pub(crate) async fn keep_all(endpoint: Arc<Endpoint>) {
 
 /// One connection, from the dial to the pause after its end.
 async fn keep(endpoint: Arc<Endpoint>, way: Way, nearest: bool) {
-    let (questions, queued) = mpsc::channel(QUEUED_MAX);
-    let contact = Arc::new(Contact {
-        way,
-        number: rand::random(),
-        nearest,
-        questions,
-        asked: Mutex::default(),
-        next: AtomicU64::new(1),
-        ended: CancellationToken::new(),
-    });
+    let (contact, queued) = Contact::new(way, nearest);
     let Err(error) = contact.converse(&endpoint, queued).await;
-    contact.ended.cancel();
+    contact.end();
     endpoint.update(|directory| directory.lose(&contact, &error));
     sleep(PAUSE).await;
 }
@@ -216,3 +230,6 @@ pub(crate) async fn follow_catalog(endpoint: Arc<Endpoint>) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

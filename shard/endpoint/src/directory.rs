@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use synapse_engine_identity::{NodeId, VersionVector};
 use synapse_engine_local::config::endpoint::{EndpointSection, Quorum, Writes};
@@ -22,6 +23,8 @@ pub(crate) struct Known {
     pub(crate) contact: Arc<Contact>,
     pub(crate) report: Arc<Report>,
     heard: Instant,
+    /// When it first answered at another address after that.
+    elsewhere: Option<Instant>,
     writer: Option<Arc<Door>>,
     general: Option<Arc<Door>>,
     pub(crate) breaker: Breaker,
@@ -37,6 +40,12 @@ impl Known {
 
     pub(crate) fn general(&self) -> Option<&Arc<Door>> {
         self.general.as_ref().filter(|door| !door.is_closing())
+    }
+
+    /// Notes an answer at another address. Returns whether the way is silent, and not the node: one that was frozen
+    /// answers at all addresses at about the same time.
+    fn answers_elsewhere(&mut self, now: Instant, patience: Duration) -> bool {
+        now - *self.elsewhere.get_or_insert(now) >= patience / 2 && now - self.heard > patience
     }
 }
 
@@ -71,14 +80,23 @@ impl Directory {
         }
     }
 
-    /// Of two addresses of one node the first to answer counts.
-    pub(crate) fn hear(&mut self, contact: &Arc<Contact>, report: Report) {
-        let (node, report, heard) = (report.origin.node, Arc::new(report), Instant::now());
+    /// Of two addresses of one node the first to answer counts, until it is silent while the other answers.
+    pub(crate) fn hear(&mut self, contact: &Arc<Contact>, report: Report, heard: Instant) {
+        let (node, report) = (report.origin.node, Arc::new(report));
         self.unreachable.remove(contact.address().unwrap_or_default());
+        if let Some(known) = self.nodes.get_mut(&node)
+            && known.contact.number != contact.number
+            && known.answers_elsewhere(heard, self.config.failover_after)
+        {
+            let silent = Arc::clone(&known.contact);
+            silent.end();
+            self.forget(&silent);
+        }
         let new = || Known {
             contact: Arc::clone(contact),
             report: Arc::clone(&report),
             heard,
+            elsewhere: None,
             writer: None,
             general: None,
             breaker: Breaker::default(),
@@ -87,11 +105,11 @@ impl Directory {
         };
         let known = self.nodes.entry(node).or_insert_with(new);
         if known.contact.number == contact.number {
-            (known.report, known.heard) = (report, heard);
+            (known.report, known.heard, known.elsewhere) = (report, heard, None);
         }
     }
 
-    pub(crate) fn lose(&mut self, contact: &Contact, error: &std::io::Error) {
+    fn forget(&mut self, contact: &Contact) {
         for (_, known) in self
             .nodes
             .extract_if(.., |_, known| known.contact.number == contact.number)
@@ -102,6 +120,10 @@ impl Directory {
                 .chain(&known.general)
                 .for_each(|door| self.stirred |= door.follow(None));
         }
+    }
+
+    pub(crate) fn lose(&mut self, contact: &Contact, error: &std::io::Error) {
+        self.forget(contact);
         if let Some(address) = contact.address()
             && self.unreachable.insert(address.to_owned(), error.to_string()).is_none()
         {
