@@ -165,8 +165,17 @@ fn short_slices_leave_the_priority_alone() {
     rustix::process::setpriority_process(None, 19).unwrap();
     crate::ask_for_short_slices().unwrap();
     assert_eq!(rustix::process::getpriority_process(None).unwrap(), 19);
-    // Only a kernel that has slices of this kind shows them.
+    // Linux shows slices from 6.6 on, and takes wishes from 6.12 on.
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
+    let version = release
+        .split(['.', '-'])
+        .take(2)
+        .map(|part| part.trim().parse::<u32>().unwrap());
+    let is_old = version.lt([6, 12]);
     let shown = std::fs::read_to_string("/proc/thread-self/sched").unwrap_or_default();
     let slice = shown.lines().find(|line| line.starts_with("se.slice"));
-    assert!(slice.is_none_or(|line| line.ends_with(" 100000")), "{slice:?}");
+    assert!(
+        is_old || slice.is_none_or(|line| line.ends_with(" 100000")),
+        "{slice:?}"
+    );
 }
