@@ -32,11 +32,13 @@ const MEMORY: Metric = Metric::lower("memory for each client", "kB");
 /// These do not count. PgBouncer opens its server connections one by one.
 const WARM_TURNS: u32 = 10;
 const POOL_SIZE: usize = 100;
-/// By the way from the pool to the server: cases with their arguments of pgbench.
+/// By the way from the pool to the server: cases with their arguments of pgbench. `@` is the directory of the scripts.
 const UNIX: &[(&str, &str)] = &[
     ("Unix socket, simple", "-S -M simple"),
     ("Unix socket, extended", "-S -M extended"),
     ("Unix socket, prepared", "-S -M prepared"),
+    ("Unix socket, 100 rows", "-M simple -f @/rows.sql"),
+    ("Unix socket, long text", "-M simple -f @/long.sql"),
     ("Unix socket, writes", "-N -M simple"),
 ];
 const TCP: &[(&str, &str)] = &[("TCP, simple", "-S -M simple"), ("TCP, extended", "-S -M extended")];
@@ -69,6 +71,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     let mut ours = Ours::up_in(session, &session.place("endpoint"), 1, "manual", Some(&keys)).await?;
     let port = ours.nodes()[0].port;
     pgbench::initialize(bin, &session.raw, "endpoint-fill", port, "dtpgv", 1).await?;
+    write_scripts(&session.place("endpoint"))?;
     let sockets = sql::value(
         &sql::connect(port, sql::DATABASE).await?,
         "SHOW unix_socket_directories",
@@ -120,6 +123,17 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
+/// Applications read pages of rows, and their mappers write texts of a kilobyte.
+fn write_scripts(dir: &Path) -> std::io::Result<()> {
+    let columns = (0..24).map(|n| format!(r#""pgbench_accounts"."abalance" AS "column_{n}""#));
+    let long = Vec::from_iter(columns).join(", ");
+    for (name, columns, more) in [("rows.sql", "*", 99), ("long.sql", &long, 0)] {
+        let query = format!("SELECT {columns} FROM pgbench_accounts WHERE aid BETWEEN :aid AND :aid + {more};");
+        fs::write(dir.join(name), format!("\\set aid random(1, 99000)\n{query}\n"))?;
+    }
+    Ok(())
+}
+
 fn turns(session: &Session<'_>) -> u64 {
     session.options.full_or_quick(6, 1)
 }
@@ -131,6 +145,7 @@ async fn take_turns(
     (case, arguments): (&'static str, &str),
     outcome: &mut Outcome,
 ) -> anyhow::Result<()> {
+    let arguments = arguments.replace('@', &session.place("endpoint").to_string_lossy());
     let (arguments, mut sums) = (format!("-n -c 32 -T 1 {arguments}"), [(Duration::ZERO, 0); 2]);
     for side in (0..)
         .take(usize::try_from(turns(session))?)

@@ -39,7 +39,8 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-policies", 8),
     ("synapse-engine-schema", 8),
     ("synapse-engine-writer", 8),
-    ("synapse-shard-socket", 0),
+    ("synapse-shard-spare", 0),
+    ("synapse-shard-socket", 1),
     ("synapse-shard-route", 1),
     ("synapse-shard-relay", 2),
     ("synapse-shard-pool", 3),
@@ -65,6 +66,7 @@ const PURE: &[&str] = &[
     "synapse-engine-plan",
     "synapse-engine-cluster",
     "synapse-engine-sim",
+    "synapse-shard-spare",
     "synapse-shard-route",
     "synapse-shard-relay",
 ];

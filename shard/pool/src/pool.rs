@@ -8,8 +8,6 @@ use tokio::time::Instant;
 
 use crate::Server;
 
-/// A server process only grows, so it is replaced after this time.
-const LIFE_MAX: Duration = Duration::from_secs(3600);
 /// A connection that nobody has used for so long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 /// The idle limit of a connection that has run a volatile function, which may have left an advisory lock.
@@ -119,7 +117,7 @@ impl Place {
     /// Leaves a connection for the next client.
     pub fn give_back(self, server: Box<Server>, now: Instant) {
         let mut idle = self.pool.idle();
-        if !self.pool.is_closed() && !server.backend.is_busy() && now - server.opened < LIFE_MAX {
+        if !self.pool.is_closed() && !server.backend.is_busy() && now < server.retires {
             idle.push((now, server));
         }
     }

@@ -3,6 +3,7 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use synapse_shard_relay::wire::{HEADER, Message, header, put, text};
 use synapse_shard_relay::{Backend, Problem, Settings};
@@ -16,6 +17,8 @@ use crate::scram::{Key, MECHANISM, Proving};
 pub const CANCEL_REQUEST: u32 = 80_877_102;
 /// The longest message outside of a relayed session.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
+/// A server process only grows, so it is replaced after this time.
+const LIFE_MAX: Duration = Duration::from_secs(3600);
 
 /// Why there is no connection.
 #[derive(Debug, thiserror::Error)]
@@ -42,7 +45,7 @@ pub struct Server {
     pub backend: Backend,
     /// The parameters of its startup message. `RESET` goes back to them.
     pub startup: Settings,
-    pub(crate) opened: Instant,
+    pub(crate) retires: Instant,
     /// The body of `BackendKeyData`.
     key: Vec<u8>,
     pid: u32,
@@ -58,7 +61,7 @@ impl Server {
             socket,
             backend: Backend::default(),
             startup,
-            opened: Instant::now(),
+            retires: Instant::now() + LIFE_MAX,
             key: Vec::new(),
             pid: 0,
         });

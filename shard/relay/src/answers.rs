@@ -39,11 +39,14 @@ impl Turn<'_> {
                 self.relay.output.stream(piece);
                 self.backend.passing -= piece.len();
                 rest = later;
+            } else if let size @ 1.. = self.rows(rest) {
+                self.relay.output.push_rows(&rest[..size]);
+                rest = &rest[size..];
             } else if let Some(message) = Message::first(rest) {
                 self.answer(message);
                 rest = &rest[message.size()..];
             } else {
-                let is_passed = matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready));
+                let is_passed = self.passes_rows();
                 match header(rest) {
                     Some((b'D' | b'd', size)) if size > WHOLE_BYTES_MAX && is_passed => self.backend.passing = size,
                     Some((_, size)) if size < HEADER => self.relay.step = Some(Step::Lost(None)),
@@ -52,6 +55,20 @@ impl Turn<'_> {
             }
         }
         bytes.len() - rest.len()
+    }
+
+    fn passes_rows(&mut self) -> bool {
+        matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready))
+    }
+
+    /// How many bytes at the start are whole rows that go to the client unread.
+    fn rows(&mut self, bytes: &[u8]) -> usize {
+        let is_row = |tag: u8| matches!(tag, b'D' | b'd');
+        if !is_row(bytes[0]) || !self.passes_rows() || self.relay.output.is_repeating() {
+            return 0;
+        }
+        let rows = Message::all(bytes).take_while(|message| is_row(message.tag));
+        rows.map(Message::size).sum()
     }
 
     fn front(&mut self) -> Option<&mut Answer> {

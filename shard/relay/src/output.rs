@@ -1,13 +1,13 @@
 //! What goes to the client. Answers are held back while that is harmless: what the client has not seen may differ in a repeat.
 
+use synapse_shard_spare::{append, remove};
+
 use crate::wire::{Message, put};
 
 /// More than this is not held back.
 pub(crate) const HELD_BYTES_MAX: usize = 32 << 10;
 /// A transaction that has sent or been shown more than this cannot be repeated.
 pub(crate) const RECORD_BYTES_MAX: usize = 1 << 20;
-/// What an idle session keeps of a buffer.
-pub(crate) const IDLE_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Output {
@@ -48,6 +48,11 @@ impl Output {
         }
     }
 
+    /// Takes whole rows, outside of a repeat.
+    pub(crate) fn push_rows(&mut self, rows: &[u8]) {
+        append(&mut self.bytes, rows);
+    }
+
     /// Passes on a part of a large message.
     pub(crate) fn stream(&mut self, bytes: &[u8]) {
         self.diverged |= self.is_repeating();
@@ -66,9 +71,12 @@ impl Output {
     pub(crate) fn release(&mut self) {
         self.unrecorded |= self.shown.len() > RECORD_BYTES_MAX;
         if !self.unrecorded {
-            for message in Message::all(&self.bytes[self.released..]).filter(is_answer) {
-                put(&mut self.shown, message.tag, &[message.body]);
-                self.matched += message.size();
+            let mut rest = &self.bytes[self.released..];
+            while let Some(first) = Message::first(rest) {
+                let answers: usize = Message::all(rest).take_while(is_answer).map(Message::size).sum();
+                self.shown.extend_from_slice(&rest[..answers]);
+                self.matched += answers;
+                rest = &rest[answers.max(first.size())..];
             }
         }
         self.released = self.bytes.len();
@@ -99,10 +107,12 @@ impl Output {
     }
 
     pub(crate) fn sent(&mut self, count: usize) {
-        self.bytes.drain(..count);
         self.released -= count;
-        if self.bytes.is_empty() && !self.has_shown() {
-            self.bytes.shrink_to(IDLE_BYTES_MAX);
+        // In the middle of a long answer the buffer is needed again at once.
+        if self.has_shown() {
+            self.bytes.drain(..count);
+        } else {
+            remove(&mut self.bytes, count);
         }
     }
 }

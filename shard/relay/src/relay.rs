@@ -1,15 +1,16 @@
 //! The state of a client's session.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use synapse_shard_route::{Cache, Effect, Lexing, Trace, Verdict};
+use synapse_shard_spare::{append, remove};
 
 use crate::backend::Backend;
 use crate::commit::Commit;
 use crate::loss::Interrupted;
 use crate::names::{Named, Names, Shape};
-use crate::output::{HELD_BYTES_MAX, IDLE_BYTES_MAX, Output};
+use crate::output::{HELD_BYTES_MAX, Output};
 use crate::settle::Change;
 use crate::wire::{HEADER, Message, header, text};
 use crate::{Problem, Settings};
@@ -85,7 +86,7 @@ pub(crate) struct Transaction {
     /// Whether the server has to be asked what the connection holds.
     pub(crate) pin_in_doubt: bool,
     pub(crate) unnamed_portal: Option<Arc<Verdict>>,
-    pub(crate) portals: HashMap<Box<[u8]>, Arc<Verdict>>,
+    pub(crate) portals: BTreeMap<Box<[u8]>, Arc<Verdict>>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -191,7 +192,7 @@ impl Relay {
 
     /// Takes bytes of the client.
     pub fn receive(&mut self, bytes: &[u8]) {
-        self.input.extend_from_slice(bytes);
+        append(&mut self.input, bytes);
     }
 
     /// Whether it cannot go on without more bytes of the client.
@@ -352,10 +353,7 @@ impl Relay {
 
     pub(crate) fn begin_record(&mut self, status: Status) {
         self.output.finish();
-        self.input.drain(..std::mem::take(&mut self.cursor));
-        if self.input.is_empty() {
-            self.input.shrink_to(IDLE_BYTES_MAX);
-        }
+        remove(&mut self.input, std::mem::take(&mut self.cursor));
         self.names.settle(usize::MAX);
         (self.status, self.interrupted) = (status, None);
         self.transaction = Transaction {

@@ -218,6 +218,7 @@ impl Turn<'_> {
         }
     }
 
+    #[inline]
     pub(crate) fn send(&mut self, tag: u8, parts: &[&[u8]], answer: Answer) {
         put(&mut self.backend.outgoing, tag, parts);
         self.backend.flushed = false;

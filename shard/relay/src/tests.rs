@@ -126,6 +126,38 @@ fn a_repeat_goes_on_only_with_the_same_answers() {
 }
 
 #[test]
+fn rows_that_come_together_are_passed_on_recorded_and_compared() {
+    let first = "T|Da|Db|N|Dc|Dd|CSELECT 4\0|ZT";
+    for (again, shown) in [
+        ("T|Da|N|Db|Dc|Dd|CSELECT 4\0|ZT", ""),
+        ("T|Da|Db|Dc|Dx|CSELECT 4\0|ZT", "40001"),
+    ] {
+        for cut in 0..bytes(first).len() {
+            let hear = |bench: &mut Bench, script| {
+                let all = bytes(script);
+                let (some, rest) = all.split_at(cut.min(all.len()));
+                bench.turn().unwrap().hear(some);
+                bench.turn().unwrap().hear(rest);
+            };
+            let mut bench = Bench::new();
+            bench.client("QBEGIN\0|QTABLE t\0");
+            bench.server("CBEGIN\0|ZT");
+            hear(&mut bench, first);
+            assert_eq!(bench.relay.output(), bytes(first));
+            bench.client("");
+            assert_eq!(bench.lose(), Loss::RolledBack);
+            assert!(bench.relay.repeat());
+            bench.client("");
+            assert_eq!(bench.server("CBEGIN\0|ZT"), "Q ");
+            hear(&mut bench, again);
+            assert_eq!(bench.client(""), " ", "the client gets no row twice");
+            let failure = bench.relay.failure.as_ref();
+            assert_eq!(failure.map_or("", |problem| &problem.code), shown);
+        }
+    }
+}
+
+#[test]
 fn a_savepoint_of_a_lost_transaction_fails_as_the_transaction_did() {
     let mut bench = Bench::new();
     bench.client("QBEGIN\0");

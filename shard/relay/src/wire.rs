@@ -96,7 +96,11 @@ pub fn header(bytes: &[u8]) -> Option<(u8, usize)> {
 /// A string, and what follows its terminator.
 #[must_use]
 pub fn text(bytes: &[u8]) -> (&[u8], &[u8]) {
-    let end = bytes.iter().position(|byte| *byte == 0);
+    // Most names are empty, and a query's text may be long.
+    let end = match bytes {
+        [0, ..] => Some(0),
+        _ => memchr::memchr(0, bytes),
+    };
     end.map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
 }
 
@@ -121,13 +125,16 @@ pub(crate) fn parameter(arguments: &[u8], at: usize) -> Option<&[u8]> {
 ///
 /// # Panics
 /// If it has 4 GB. No message that was received has.
-#[inline]
+#[expect(clippy::inline_always, reason = "the number of parts is known at each call")]
+#[inline(always)]
 pub fn put(out: &mut Vec<u8>, tag: u8, parts: &[&[u8]]) {
     let length = 4 + parts.iter().map(|part| part.len()).sum::<usize>();
-    out.reserve(length + 1);
+    synapse_shard_spare::reserve(out, length + 1);
     let [a, b, c, d] = u32::try_from(length).expect("messages are bounded").to_be_bytes();
     out.extend_from_slice(&[tag, a, b, c, d]);
-    parts.iter().for_each(|part| out.extend_from_slice(part));
+    for part in parts {
+        out.extend_from_slice(part);
+    }
 }
 
 /// An error or a warning for a client.

@@ -1,7 +1,8 @@
 //! Verdicts by text, bounded in bytes.
 
-use std::collections::HashMap;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 use crate::fold::fold;
 use crate::judge::judge;
@@ -135,8 +136,8 @@ struct Recent<T> {
 impl<T> Default for Recent<T> {
     fn default() -> Self {
         Recent {
-            young: HashMap::new(),
-            old: HashMap::new(),
+            young: HashMap::default(),
+            old: HashMap::default(),
             young_bytes: 0,
         }
     }

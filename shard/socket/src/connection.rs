@@ -13,8 +13,6 @@ use tokio::sync::Notify;
 use crate::inbox::{Doorbell, Inbox};
 use crate::outbox::Outbox;
 
-/// What an empty inbox or outbox keeps of its buffer.
-pub(crate) const IDLE_BYTES_MAX: usize = 256;
 const UNPOISONED: &str = "nothing panics with a box in hand";
 
 #[derive(Debug)]

@@ -7,10 +7,11 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Wake, Waker, ready};
 
 use rustix::io::Errno;
+use synapse_shard_spare::{append, remove};
 use tokio::io::ReadBuf;
 use tokio::io::unix::AsyncFdReadyGuard;
 
-use crate::connection::{Connection, IDLE_BYTES_MAX};
+use crate::connection::Connection;
 use crate::ring::{Buffer, Call};
 use crate::round;
 
@@ -29,15 +30,15 @@ impl Inbox {
         self.bytes.is_empty() && self.failure.is_none()
     }
 
-    pub(crate) fn wake_owner(&mut self) {
-        self.owner.take().into_iter().for_each(Waker::wake);
+    pub(crate) fn wake_owner(&self) {
+        self.owner.iter().for_each(Waker::wake_by_ref);
     }
 
     /// Takes what a round has read into `slot`. The owner reads the end of the stream itself.
     pub(crate) fn fill(&mut self, readable: Readable<'_>, slot: &[u8], result: Result<usize, Errno>) {
         note(readable, result, slot.len());
         match result {
-            Ok(count) => self.bytes.extend_from_slice(&slot[..count]),
+            Ok(count) => append(&mut self.bytes, &slot[..count]),
             Err(Errno::AGAIN) => {}
             Err(errno) => self.failure = Some(errno),
         }
@@ -47,8 +48,7 @@ impl Inbox {
     fn empty_into(&mut self, into: &mut ReadBuf<'_>) -> io::Result<()> {
         let count = self.bytes.len().min(into.remaining());
         into.put_slice(&self.bytes[..count]);
-        self.bytes.drain(..count);
-        self.bytes.shrink_to(IDLE_BYTES_MAX);
+        remove(&mut self.bytes, count);
         self.failure.take().map_or(Ok(()), |errno| Err(errno.into()))
     }
 }

@@ -4,7 +4,7 @@
 //! what they have written. The owners run with warm caches, and no receiver takes the core from them in between. With `io_uring`
 //! all reads of a round are one system call, and so are all writes.
 //!
-//! *The picture.* Floor 0.
+//! *The picture.* Floor 1.
 //!
 //! ```text
 //! runtime -> doorbell -> round -> ring -> inbox -> owner -> outbox -> round -> ring

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use rustix::io::Errno;
 use rustix::net::{Shutdown, shutdown};
+use synapse_shard_spare::{append, remove};
 use tokio::io::Interest;
 
-use crate::connection::{Connection, IDLE_BYTES_MAX, watch};
+use crate::connection::{Connection, watch};
 use crate::ring::{Buffer, Call};
 use crate::round;
 
@@ -65,7 +66,7 @@ impl Connection {
         let is_small = outbox.bytes.len() + taken <= ROUND_BYTES_MAX;
         if is_small && (outbox.is_in_round || round::sends(self)) {
             outbox.is_in_round = true;
-            outbox.bytes.extend_from_slice(rest);
+            append(&mut outbox.bytes, rest);
             return Poll::Ready(Ok(taken));
         }
         // As a rule the kernel takes it all, and nothing is copied.
@@ -75,7 +76,7 @@ impl Connection {
                 sent => rest = &rest[sent?..],
             }
         }
-        outbox.bytes.extend_from_slice(rest);
+        append(&mut outbox.bytes, rest);
         self.send_now(&mut outbox);
         Poll::Ready(Ok(taken))
     }
@@ -128,8 +129,8 @@ impl Connection {
                 State::Failed(errno)
             }
         };
-        outbox.bytes.clear();
-        outbox.bytes.shrink_to(IDLE_BYTES_MAX);
+        let count = outbox.bytes.len();
+        remove(&mut outbox.bytes, count);
         if let State::Full(Some(owner)) = std::mem::replace(&mut outbox.state, next) {
             owner.wake();
         }

@@ -125,7 +125,7 @@ fn receive(connections: &[Arc<Connection>]) {
         connection.is_listed.store(false, Relaxed);
         match (connection.poll_readable(), connection.inbox()) {
             (Poll::Ready(Ok(readable)), inbox) if inbox.is_empty() => due.push((connection, readable, inbox)),
-            (Poll::Ready(_), mut inbox) => inbox.wake_owner(),
+            (Poll::Ready(_), inbox) => inbox.wake_owner(),
             (Poll::Pending, _) => {}
         }
     }
