@@ -64,6 +64,24 @@ async fn readers_see_their_writes_and_leave_a_node_that_lags_or_dies() {
     ] {
         assert_eq!(&cluster.runs_on(client, &sql).await, writer, "{sql}");
     }
+    // A type of the user has another number on each node, and a row value carries the numbers of its fields.
+    cluster.sql_all("CREATE TYPE mood AS ENUM ('a')").await;
+    let of_writer = format!("({}", cluster.node(writer).postgres_port);
+    for (more, stays) in [
+        ("1", false),
+        ("'a'::mood", true),
+        ("ROW('a'::mood)", true),
+        ("t FROM t LIMIT 1", true),
+    ] {
+        client.run(&format!("CSa|Pa {PORT}, {more}|S")).await;
+        let answer = client.run("Ba|E|S").await;
+        has(&answer, "SELECT 1");
+        assert!(answer.contains(&of_writer) || !stays, "{more}: {answer}");
+        let elsewhere = async || (!client.run("Ba|E|S").await.contains(&of_writer)).then_some(());
+        if !stays {
+            cluster.until("a reader runs the prepared statement", elsewhere).await;
+        }
+    }
     // The grammar cannot see this write. The reader refuses it, and the writer gets it.
     cluster.sql_all("CREATE FUNCTION put(int) RETURNS int LANGUAGE sql AS 'INSERT INTO t VALUES ($1) RETURNING 1'; CREATE OPERATOR ### (function = put, rightarg = int)").await;
     assert_eq!(client.value("SELECT ### 1000").await, "1");

@@ -138,7 +138,8 @@ impl Turn<'_> {
             // The client would look the type up on the writer, where it has another number.
             b'T' if self.relay.transaction.split => exchange.again |= message.has_user_type(),
             b'G' => {
-                (exchange.copying, exchange.eager, self.relay.output.unrecorded) = (true, true, true);
+                (exchange.copying, exchange.eager) = (true, true);
+                self.relay.output.give_up("It has run COPY FROM.");
                 // The server ignores a `Sync` that it reads during COPY. The client sends another.
                 if self.backend.expected.len() > 1 && exchange.phase == Phase::Closed {
                     self.backend.expected.pop_back();

@@ -108,8 +108,8 @@ impl Turn<'_> {
 impl Relay {
     /// Sends the transaction again in the next turn. If that cannot be done, it fails with SQLSTATE 40001, and this returns false.
     pub fn repeat(&mut self) -> bool {
-        let why = if self.output.unrecorded {
-            "It cannot be repeated: it is above 1 MB, has a large row or COPY, or was chained to another."
+        let why = if let Some(why) = self.output.unrecorded {
+            &format!("{why} So the endpoint cannot repeat it.")
         } else if self.transaction.repeats >= REPEATS_MAX {
             "It was being cancelled, or has lost its server several times."
         } else {

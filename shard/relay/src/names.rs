@@ -5,6 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use synapse_shard_route::Statement;
 
+use crate::wire::USER_TYPE;
+
 /// The server ignores the rest of a name (`NAMEDATALEN`).
 const NAME_BYTES_MAX: usize = 63;
 
@@ -17,6 +19,13 @@ pub(crate) struct Named {
     pub(crate) shape: Shape,
     /// Whether the client has asked for the description. It then decodes rows by what it was told.
     pub(crate) described: bool,
+}
+
+impl Named {
+    /// Whether its rows are known to look the same on every node.
+    pub(crate) fn has_common_types(&self) -> bool {
+        self.shape.get().is_some_and(|shape| shape & USER_TYPE == 0)
+    }
 }
 
 /// Changes are made when the message is sent, and undone if the server skips it.

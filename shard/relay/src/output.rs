@@ -18,8 +18,8 @@ pub(crate) struct Output {
     shown: Vec<u8>,
     /// How much of `shown` the present attempt has given.
     matched: usize,
-    /// Whether the record of this transaction has been given up.
-    pub(crate) unrecorded: bool,
+    /// Why the record of this transaction has been given up.
+    pub(crate) unrecorded: Option<&'static str>,
     /// Whether the present attempt has given another answer than the client has seen.
     pub(crate) diverged: bool,
 }
@@ -57,10 +57,15 @@ impl Output {
     pub(crate) fn stream(&mut self, bytes: &[u8]) {
         self.diverged |= self.is_repeating();
         if !self.diverged {
-            self.unrecorded = true;
+            self.give_up("It has returned a row above 64 kB.");
             self.bytes.extend_from_slice(bytes);
             self.release();
         }
+    }
+
+    /// The transaction can no longer be repeated.
+    pub(crate) fn give_up(&mut self, why: &'static str) {
+        self.unrecorded.get_or_insert(why);
     }
 
     pub(crate) fn held(&self) -> usize {
@@ -69,8 +74,10 @@ impl Output {
 
     /// Lets the client see everything, while its transaction goes on.
     pub(crate) fn release(&mut self) {
-        self.unrecorded |= self.shown.len() > RECORD_BYTES_MAX;
-        if !self.unrecorded {
+        if self.shown.len() > RECORD_BYTES_MAX {
+            self.give_up("It has returned more than 1 MB.");
+        }
+        if self.unrecorded.is_none() {
             let mut rest = &self.bytes[self.released..];
             while let Some(first) = Message::first(rest) {
                 let answers: usize = Message::all(rest).take_while(is_answer).map(Message::size).sum();
@@ -84,7 +91,7 @@ impl Output {
 
     /// Lets the client see everything, and begins a new record.
     pub(crate) fn finish(&mut self) {
-        (self.released, self.matched, self.unrecorded, self.diverged) = (self.bytes.len(), 0, false, false);
+        (self.released, self.matched, self.unrecorded, self.diverged) = (self.bytes.len(), 0, None, false);
         self.shown = Vec::new();
     }
 
@@ -99,7 +106,7 @@ impl Output {
     }
 
     pub(crate) fn has_shown(&self) -> bool {
-        self.unrecorded || !self.shown.is_empty()
+        self.unrecorded.is_some() || !self.shown.is_empty()
     }
 
     pub(crate) fn ready(&self) -> &[u8] {

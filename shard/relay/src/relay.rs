@@ -319,6 +319,14 @@ impl Relay {
             let (first, rest) = text(message.body);
             let reads = match message.tag {
                 b'B' if parsed.contains(&text(rest).0) => true,
+                // No description will show the types. The client has those of the node that it has prepared on.
+                b'B' if !self
+                    .names
+                    .get(text(rest).0)
+                    .is_some_and(|named| named.has_common_types()) =>
+                {
+                    false
+                }
                 b'Q' | b'P' | b'B' => effect(message, &mut self.names, cache, self.lexing) == Some(Effect::Read),
                 tag => b"DECS".contains(&tag),
             };

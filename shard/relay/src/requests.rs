@@ -44,7 +44,7 @@ impl Turn<'_> {
             return Some(Step::Abandoned);
         }
         if relay.cursor > RECORD_BYTES_MAX && !relay.output.is_repeating() {
-            relay.output.unrecorded = true;
+            relay.output.give_up("It has sent more than 1 MB.");
             relay.input.drain(..std::mem::take(&mut relay.cursor));
             relay.names.settle(relay.exchange.mark);
         }

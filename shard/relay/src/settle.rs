@@ -173,7 +173,11 @@ impl Turn<'_> {
             relay.step = Some(Step::End);
         } else {
             // As after COMMIT AND CHAIN: the record begins with what must not happen twice.
-            relay.output.unrecorded |= committed;
+            if committed {
+                relay
+                    .output
+                    .give_up("It began in one exchange with the commit of another.");
+            }
             (relay.transaction.commit, relay.transaction.wrote) =
                 (Commit::NotSent, relay.transaction.wrote || relay.exchange.failed);
             relay.tell(&backend.reported);

@@ -85,7 +85,7 @@ impl Turn<'_> {
         self.send(
             b'D',
             &[b"S", name, b"\0"],
-            Answer::Shape(Arc::clone(&shape), u64::from(definition == STAND_IN)),
+            Answer::Shape(Arc::clone(&shape), u64::from(definition == STAND_IN) << 1),
         );
         self.backend.uses += 1;
         self.backend.prepared.insert(

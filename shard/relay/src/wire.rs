@@ -6,6 +6,10 @@ use std::hash::{DefaultHasher, Hasher};
 pub const HEADER: usize = 5;
 /// `FirstNormalObjectId`: from here on each node numbers its types by itself.
 const FIRST_USER_OID: u32 = 16_384;
+/// `record` and its array. In binary form their values name the types of their fields.
+const RECORD_OIDS: [u32; 2] = [2_249, 2_287];
+/// This bit of a shape says [`Message::has_user_type`].
+pub(crate) const USER_TYPE: u64 = 1;
 
 /// One whole message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,8 +67,10 @@ impl<'a> Message<'a> {
         })
     }
 
+    /// Whether these columns, or their values, may have the number of a type that differs between nodes.
     pub(crate) fn has_user_type(self) -> bool {
-        self.columns().any(|(_, oid, _)| oid >= FIRST_USER_OID)
+        self.columns()
+            .any(|(_, oid, _)| oid >= FIRST_USER_OID || RECORD_OIDS.contains(&oid))
     }
 
     /// A digest of a description of parameters or rows, without the numbers that differ between nodes.
@@ -82,7 +88,7 @@ impl<'a> Message<'a> {
                 digest.write(form);
             }
         }
-        digest.finish()
+        digest.finish() << 1 | u64::from(self.tag == b'T' && self.has_user_type())
     }
 }
 

@@ -1,7 +1,7 @@
 //! From PostgreSQL's parse tree to a verdict.
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{DoStmt, FuncCall, RangeVar, TransactionStmt, VariableSetStmt};
+use pg_raw_parse::nodes::{CopyStmt, DoStmt, FuncCall, RangeVar, TransactionStmt, VariableSetStmt};
 use pg_raw_parse::raw::{DiscardMode, TransactionStmtKind as Kind, VariableSetKind};
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
@@ -103,10 +103,7 @@ impl Judge<'_> {
             Node::LoadStmt(_) => self.leaves([Trace::Lasting], Effect::Local),
             Node::DoStmt(block) => self.block(block),
             Node::CallStmt(call) => self.around(call.funccall().map_or(Node::None, Node::FuncCall)),
-            Node::CopyStmt(copy) => {
-                self.runs(copy.relation().and_then(RangeVar::relname).unwrap_or_default());
-                self.around(copy.query())
-            }
+            Node::CopyStmt(copy) => self.copy(copy),
             Node::ExplainStmt(explain) => self.statement(explain.query()).max(Effect::Local),
             Node::CreateStmt(table) => self.creates(table.relation()),
             Node::CreateSeqStmt(sequence) => self.creates(sequence.sequence()),
@@ -126,6 +123,15 @@ impl Judge<'_> {
             }
             Node::NotifyStmt(_) => Effect::Write,
             _ => Effect::Utility,
+        }
+    }
+
+    fn copy(&mut self, copy: &CopyStmt) -> Effect {
+        self.runs(copy.relation().and_then(RangeVar::relname).unwrap_or_default());
+        let is_export = !copy.is_from && copy.filename().is_none();
+        match self.query(copy.query()) {
+            Effect::Read | Effect::Local if is_export => Effect::Local,
+            effect => effect.max(Effect::Utility),
         }
     }
 
