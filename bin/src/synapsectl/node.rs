@@ -249,6 +249,16 @@ impl DrainOptions {
                 drained.node
             );
         }
+        if endpoints().is_some() {
+            let (Members { members, .. }, _) = reach.ask("/v1/members", PATIENCE)?;
+            let serving = members.iter().filter(|it| !it.drained && it.state != "failed").count();
+            if (1..members.len().div_ceil(2)).contains(&serving) {
+                eprintln!(
+                    "warning: only {serving} of {} members run and are not drained; endpoints take writes only while half of the members run, so do not stop all drained nodes",
+                    members.len()
+                );
+            }
+        }
         Ok(if drained.sent { Exit::Done } else { Exit::No }.into())
     }
 }

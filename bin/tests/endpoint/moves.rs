@@ -3,10 +3,12 @@
 use std::cell::Cell;
 
 use futures_util::future::join_all;
+use rustix::process::Signal;
 
 use crate::cluster::{Cluster, What};
 use crate::raw::Raw;
-use crate::{THREE, has, start};
+use crate::rounds::signal;
+use crate::{THREE, has, start, start_with};
 
 /// Clients add to one row while `work` runs. None may see an error, and no addition may be lost.
 async fn under_load(cluster: &mut Cluster, ports: &[u16], work: impl AsyncFnOnce(&mut Cluster)) {
@@ -109,6 +111,40 @@ async fn the_writer_moves_without_a_failed_transaction() {
     cluster
         .until_value(b, "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'", "0")
         .await;
+}
+
+#[tokio::test]
+async fn a_writer_whose_server_takes_no_new_connections_is_replaced() {
+    let cluster = start_with(&THREE, "wait-timeout = '3m', failover-after = '4s'").await;
+    for (id, (sent, why)) in [(Signal::STOP, "has not answered"), (Signal::TERM, "shutting down")]
+        .into_iter()
+        .enumerate()
+    {
+        let [writer, other, _] = &cluster.by_role().await;
+        let (mut client, postmaster) = (cluster.client(other).await, cluster.node(writer).postgres_pid.unwrap());
+        signal(postmaster.into(), sent);
+        has(&cluster.console(other, "RECONNECT").await, "RECONNECT");
+        client.value(&format!("INSERT INTO t VALUES ({id})")).await;
+        cluster.until_problem(writer, why).await;
+        signal(postmaster.into(), Signal::CONT);
+    }
+}
+
+#[tokio::test]
+async fn drains_warn_before_the_majority_goes_and_leave_the_console_open() {
+    let cluster = start(&THREE, "").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    assert!(!cluster.ctl(writer, &["node", "drain", a]).await.contains("warning"));
+    has(
+        &cluster.ctl(writer, &["node", "drain", b]).await,
+        "only 1 of 3 members run",
+    );
+    has(
+        &cluster.ctl(writer, &["node", "drain", writer, "--force"]).await,
+        "exit 0",
+    );
+    let all_closed = async || (cluster.console(a, "SHOW NODES").await.matches("closed").count() == 3).then_some(());
+    cluster.until("the console shows that no node serves", all_closed).await;
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ pub enum Error {
         source: io::Error,
     },
     /// Fewer than half of the members can be reached, or they have not chosen a leader.
-    #[error("no majority of the members has agreed within {} s: {why}; hint: replication goes on, and changes of the cluster wait until more members run", waited.as_secs())]
+    #[error("no majority of the members has agreed within {} s: {why}; hint: replication goes on; a change that was asked for can still take effect when more members run", waited.as_secs())]
     NoMajority {
         /// For how long it was tried.
         waited: Duration,

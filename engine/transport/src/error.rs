@@ -164,7 +164,13 @@ impl Error {
             .cloned();
         match tls {
             Some(error) => Error::Tls(error),
-            None if source.kind() == io::ErrorKind::UnexpectedEof => Error::Torn { within: action },
+            None if source.kind() == io::ErrorKind::UnexpectedEof => Error::Torn {
+                within: if action.starts_with("within") {
+                    action
+                } else {
+                    "without a goodbye"
+                },
+            },
             None => Error::Io { action, source },
         }
     }

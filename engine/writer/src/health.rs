@@ -34,9 +34,18 @@ impl Writer {
     /// Keeps the general gate open as long as the server answers and is being captured.
     pub(crate) async fn watch_server(&self, unusable: &(dyn Fn() -> Option<String> + Send + Sync)) {
         loop {
-            let Err(why) = self.ping(unusable).await;
-            self.state().health = Health::Down(why.to_string());
+            let (why, is_of_logins) = tokio::select! {
+                Err(why) = self.ping(unusable) => (why.to_string(), false),
+                why = self.until_no_logins() => (why, true),
+            };
+            self.state().health = Health::Down(why.clone());
             self.shut_gates();
+            if is_of_logins {
+                tracing::warn!(why, "this node takes no clients of endpoints");
+                while self.why_no_logins().await.is_some() {
+                    sleep(self.config.failover_after).await;
+                }
+            }
             sleep(self.tick()).await;
         }
     }

@@ -22,6 +22,7 @@ mod catalog;
 mod handover;
 mod health;
 mod lease;
+mod logins;
 mod messages;
 mod outcome;
 mod positions;

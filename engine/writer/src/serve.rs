@@ -40,6 +40,7 @@ impl Node for Writer {
             if self.shared.config.endpoint.is_none() {
                 return Err(NO_GATE.to_owned());
             }
+            self.entered.notify_one();
             let server = connect(&self.shared.config.postgres.dsn)
                 .await
                 .map_err(|error| error.to_string())?;

@@ -10,6 +10,7 @@ use serde::Serialize;
 use synapse_engine_identity::NodeId;
 
 use crate::health::NOT_SYNCHRONOUS;
+use crate::logins::NO_LOGINS;
 use crate::messages::Question;
 use crate::{Standing, Writer};
 
@@ -89,9 +90,13 @@ impl Writer {
     /// What keeps applications from writing.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let mut problems = Vec::from_iter(self.unable().filter(|why| why == NOT_SYNCHRONOUS));
+        let lasts = |why: &String| why == NOT_SYNCHRONOUS || why.starts_with(NO_LOGINS);
+        let mut problems = Vec::from_iter(self.unable().filter(lasts));
         if self.status().is_some_and(|status| status.node.is_none()) {
-            problems.push("this node hears of no writer; hint: `synapsectl writer show` says why".to_owned());
+            problems.push(
+                "this node hears of no writer, so endpoints take no writes; hint: `synapsectl writer show` says why"
+                    .to_owned(),
+            );
         }
         problems.extend(self.shared.fates.borrow().rewinding.iter().map(|why| {
             format!(

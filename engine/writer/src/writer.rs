@@ -17,7 +17,7 @@ use synapse_engine_membership::Membership;
 use synapse_engine_replication::Monotonic;
 use synapse_shard_gate::Gate;
 use synapse_wal_types::Lsn;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_postgres::Client;
 
 use crate::health::Health;
@@ -38,6 +38,8 @@ pub struct Writer {
     state: Mutex<State>,
     /// Wakes the reports to endpoints, and the lease.
     pub(crate) changed: watch::Sender<()>,
+    /// An endpoint has wanted a new connection to the server.
+    pub(crate) entered: Notify,
     /// Held during a handover.
     pub(crate) moving: tokio::sync::Mutex<()>,
     /// Held during an fsync for a peer's commit. Those that wait for it share the next one.
@@ -103,6 +105,7 @@ impl Writer {
             runtime: tokio::runtime::Handle::current(),
             state: Mutex::new(state),
             changed: watch::Sender::default(),
+            entered: Notify::new(),
             moving: tokio::sync::Mutex::default(),
             syncing: tokio::sync::Mutex::default(),
             held: watch::Sender::default(),

@@ -186,7 +186,13 @@ pub(crate) async fn keep_all(endpoint: Arc<Endpoint>) {
     loop {
         sleep(PAUSE).await;
         learnt.retain(|_, task| !task.is_finished());
-        let missing = lock(&endpoint.directory).missing();
+        let missing = {
+            let mut directory = lock(&endpoint.directory);
+            let missing = directory.missing();
+            let is_tried = |address: &String| cluster.addresses.contains(address) || missing.contains(address);
+            directory.unreachable.retain(|address, _| is_tried(address));
+            missing
+        };
         for address in missing
             .into_iter()
             .filter(|address| !cluster.addresses.contains(address))

@@ -272,8 +272,8 @@ impl Directory {
         let other = || {
             self.nodes
                 .values()
-                .filter(|known| known.general.is_some())
-                .max_by_key(|known| known.excluded.is_none())
+                .filter(|known| known.general.is_some() || known.report.leaving)
+                .max_by_key(|known| (known.excluded.is_none(), known.general.is_some()))
         };
         self.writing()
             .or_else(other)

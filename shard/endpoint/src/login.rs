@@ -120,8 +120,9 @@ impl Login<'_> {
                 .into());
         }
         // With this SQLSTATE, before the password, libpq goes on to its next host.
-        let not_now =
-            |why| Problem::new("57P03", why).hint("Use another endpoint. `synapsectl writer show` says more.");
+        let not_now = |why| {
+            Problem::new("57P03", why).hint("Use another endpoint. Its /readyz and `synapsectl writer show` say more.")
+        };
         if endpoint.leaving.load(Ordering::Relaxed) && !is_console {
             return Err(not_now("this endpoint is drained, or stops").into());
         }

@@ -155,6 +155,9 @@ pub(super) fn warnings(journal_bytes: u64, limit_bytes: u64, peers: &[PeerStatus
             "the journal has reached {percent} % of its limit; hint: `synapsectl wait` names the node that lags"
         ));
     }
+    // Without a majority they can be removed only together.
+    let failed = peers.iter().filter(|peer| peer.health == Health::Failed);
+    let failed = Vec::from_iter(failed.map(|peer| peer.node.as_str())).join(" ");
     for peer in peers {
         let skew = peer.clock_skew_seconds.unwrap_or(0.0);
         if skew.abs() > skew_max.as_secs_f64() {
@@ -167,7 +170,7 @@ pub(super) fn warnings(journal_bytes: u64, limit_bytes: u64, peers: &[PeerStatus
         let node = &peer.node;
         if peer.health == Health::Failed {
             warnings.push(format!(
-                "{node} does not answer anybody, and the others keep what it lacks; hint: bring it back, or remove it: synapsectl node remove {node} --confirm"
+                "{node} does not answer anybody, and the others keep what it lacks; hint: bring it back, or remove the nodes that are lost for good: synapsectl node remove {failed} --confirm"
             ));
         }
         if peer.reads_no_server {
