@@ -243,24 +243,33 @@ impl DrainOptions {
                 format!("{node} refuses writes, but other nodes still lack something: {detail}\n")
             }
         })?;
-        if endpoints().is_some_and(|it| !it.has_writer()) {
+        let after = endpoints();
+        if after.as_ref().is_some_and(|it| !it.has_writer()) {
             eprintln!(
                 "warning: no node takes the writes of endpoints now; hint: synapsectl node resume {}",
                 drained.node
             );
         }
-        if endpoints().is_some() {
-            let (Members { members, .. }, _) = reach.ask("/v1/members", PATIENCE)?;
-            let serving = members.iter().filter(|it| !it.drained && it.state != "failed").count();
-            if (1..members.len().div_ceil(2)).contains(&serving) {
-                eprintln!(
-                    "warning: only {serving} of {} members run and are not drained; endpoints take writes only while half of the members run, so do not stop all drained nodes",
-                    members.len()
-                );
-            }
+        // The node is drained by now, so a failed question must not change the exit code.
+        if after.is_some()
+            && let Err(error) = warn_of_minority(reach)
+        {
+            eprintln!("warning: cannot count the members that still serve: {error:#}; hint: synapsectl node list");
         }
         Ok(if drained.sent { Exit::Done } else { Exit::No }.into())
     }
+}
+
+fn warn_of_minority(reach: &Reach) -> anyhow::Result<()> {
+    let (Members { members, .. }, _) = reach.ask("/v1/members", PATIENCE)?;
+    let serving = members.iter().filter(|it| !it.drained && it.state != "failed").count();
+    if (1..members.len().div_ceil(2)).contains(&serving) {
+        eprintln!(
+            "warning: only {serving} of {} members run and are not drained; endpoints take writes only while half of the members run, so do not stop all drained nodes",
+            members.len()
+        );
+    }
+    Ok(())
 }
 
 impl OneNode {
