@@ -121,7 +121,8 @@ impl Login<'_> {
         }
         // With this SQLSTATE, before the password, libpq goes on to its next host.
         let not_now = |why| {
-            Problem::new("57P03", why).hint("Use another endpoint. Its /readyz and `synapsectl writer show` say more.")
+            Problem::new("57P03", why)
+                .hint("Use another endpoint. /readyz of this one and `synapsectl writer show` say more.")
         };
         if endpoint.leaving.load(Ordering::Relaxed) && !is_console {
             return Err(not_now("this endpoint is drained, or stops").into());
