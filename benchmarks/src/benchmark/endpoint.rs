@@ -1,5 +1,6 @@
 //! The pool against PgBouncer, in front of the same server.
 
+mod crowd;
 mod saturate;
 
 use std::fs;
@@ -7,17 +8,14 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use futures_util::future::try_join_all;
-use futures_util::{StreamExt, TryStreamExt, stream};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::process::{Child, Command};
 
-use crate::measure::{Metric, Outcome, Side, micros_each, millis};
+use crate::measure::{Metric, Outcome, Side, micros_each};
 use crate::ours::Ours;
 use crate::owner::Owner;
 use crate::plain::{free_port, until_ready};
 use crate::run::Session;
-use crate::statistics::percentile;
 use crate::{pgbench, sql};
 use saturate::{CLIENTS, Load, Protocol};
 
@@ -26,9 +24,6 @@ const PER_CORE: Metric = Metric::higher("transactions for each second of that CP
 const RATE: Metric = Metric::higher("transactions", "1/s");
 const PACE: Metric = Metric::lower("time for each transaction", "µs").at_most(1.0 / 1.2);
 const BUSY: Metric = Metric::higher("use of the pool's core", "%");
-const P50: Metric = Metric::lower("p50", "ms");
-const SPREAD: Metric = Metric::lower("p99 / p50", "times").at_most(1.0);
-const MEMORY: Metric = Metric::lower("memory for each client", "kB");
 /// These do not count. PgBouncer opens its server connections one by one.
 const WARM_TURNS: u32 = 10;
 const POOL_SIZE: usize = 100;
@@ -112,7 +107,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
                     pooler = Pooler::peer(session, host, port).await?;
                 }
                 for (case, clients) in [("1,000 clients", 1_000), ("10,000 clients", 10_000)] {
-                    for (metric, value) in pooler.crowd(clients, Duration::from_secs(turns)).await? {
+                    for (metric, value) in crowd::measure(&pooler, clients, u32::try_from(turns)?).await? {
                         outcome.add(case, metric, pooler.side, value);
                     }
                 }
@@ -280,50 +275,5 @@ impl Pooler {
 
     fn cpu(&self) -> anyhow::Result<Duration> {
         self.field("schedstat", 0).map(Duration::from_nanos)
-    }
-
-    /// Each client asks again as soon as it has its answer. The first two seconds do not count.
-    async fn crowd(&self, count: u32, time: Duration) -> anyhow::Result<[(Metric, f64); 5]> {
-        let pages = self.field("statm", 1)?;
-        let clients: Vec<_> = stream::iter(0..count)
-            .map(|_| sql::connect(self.port, sql::DATABASE))
-            .buffer_unordered(32)
-            .try_collect()
-            .await?;
-        let from = Instant::now() + Duration::from_secs(2);
-        let ask = |(n, client): (u32, tokio_postgres::Client)| {
-            tokio::spawn(async move {
-                let (query, mut times) = (
-                    format!("SELECT abalance FROM pgbench_accounts WHERE aid = {n}"),
-                    Vec::new(),
-                );
-                while let Some(began) = Some(Instant::now()).filter(|now| *now < from + time) {
-                    client.simple_query(&query).await?;
-                    times.extend((from..from + time).contains(&Instant::now()).then(|| began.elapsed()));
-                }
-                anyhow::Ok(times)
-            })
-        };
-        let tasks: Vec<_> = (1..).zip(clients).map(ask).collect();
-        tokio::time::sleep_until(from.into()).await;
-        let before = self.cpu()?;
-        tokio::time::sleep_until((from + time).into()).await;
-        let (cpu, grown) = (
-            self.cpu()? - before,
-            self.field("statm", 1)?.saturating_sub(pages) * rustix::param::page_size() as u64,
-        );
-        let times = try_join_all(tasks)
-            .await?
-            .into_iter()
-            .collect::<anyhow::Result<Vec<_>>>()?
-            .concat();
-        let at = |percent| percentile(&times, percent).map(millis).context("no query was answered");
-        Ok([
-            (CPU, micros_each(cpu, times.len() as u64)),
-            (RATE, times.len() as f64 / time.as_secs_f64()),
-            (P50, at(50)?),
-            (SPREAD, at(99)? / at(50)?),
-            (MEMORY, grown as f64 / 1e3 / f64::from(count)),
-        ])
     }
 }

@@ -20,7 +20,7 @@ use crate::sql;
 pub(super) const CLIENTS: u32 = 80;
 /// That of `pgbench -S`, up to its key.
 const QUERY: &[u8] = b"SELECT abalance FROM pgbench_accounts WHERE aid = ";
-const READY: &[u8] = b"Z\0\0\0\x05I";
+pub(super) const READY: &[u8] = b"Z\0\0\0\x05I";
 
 #[derive(Clone, Copy)]
 pub(super) enum Protocol {
@@ -29,7 +29,7 @@ pub(super) enum Protocol {
 }
 
 impl Protocol {
-    fn request(self, key: u32) -> Vec<u8> {
+    pub(super) fn request(self, key: u32) -> Vec<u8> {
         let (mut out, key) = (Vec::new(), format!("{key:06}"));
         if let Protocol::Simple = self {
             put(&mut out, b'Q', &[QUERY, key.as_bytes(), b"\0"]);
@@ -151,7 +151,7 @@ async fn serve(pool: UnixStream, server: PathBuf) -> anyhow::Result<()> {
     }
 }
 
-async fn sign_in(port: u16) -> anyhow::Result<Socket> {
+pub(super) async fn sign_in(port: u16) -> anyhow::Result<Socket> {
     let socket = TcpStream::connect(("127.0.0.1", port)).await?;
     socket.set_nodelay(true)?;
     let (mut socket, mut startup, mut told) = (Socket::of_tcp(socket)?, Vec::new(), Vec::new());
