@@ -148,6 +148,22 @@ async fn drains_warn_before_the_majority_goes_and_leave_the_console_open() {
 }
 
 #[tokio::test]
+async fn a_survivor_without_a_majority_says_why_nobody_writes() {
+    let mut cluster = start_with(&THREE[..2], "").await;
+    let [writer, other] = &cluster.by_role().await;
+    cluster.kill(writer, What::Both).await;
+    let has_logged = async || {
+        let log = std::fs::read_to_string(&cluster.node(other).log).unwrap();
+        log.contains("hears of no writer").then_some(())
+    };
+    cluster.until("the survivor logs it", has_logged).await;
+    has(
+        &cluster.ctl(other, &["writer", "move"]).await,
+        "a majority of the members",
+    );
+}
+
+#[tokio::test]
 async fn the_last_node_that_can_write_is_drained_only_by_force() {
     let cluster = start(&THREE[..2], "").await;
     let [writer, other] = &cluster.by_role().await;

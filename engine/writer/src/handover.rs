@@ -39,6 +39,12 @@ impl Writer {
                 .lease()
                 .and_then(|lease| lease.holder)
                 .ok_or("no node has the writer lease")?;
+            if self.misses_writer() {
+                return Err(format!(
+                    "{} does not renew the writer lease, so it cannot hand over; a majority of the members chooses the next writer by itself; `synapsectl writer show` says which answer",
+                    holder.node
+                ));
+            }
             self.ask(holder, &Question::Move(wanted), wanted.patience + 12 * PATIENCE)
                 .await
         })

@@ -58,6 +58,21 @@ impl Writer {
         }
     }
 
+    /// Logs once when a failover does not come.
+    pub(crate) async fn watch_vacancy(&self) {
+        let mut looks = 0;
+        loop {
+            sleep(self.config.failover_after).await;
+            let is_vacant = self.lease().is_some() && self.status().is_some_and(|it| it.node.is_none());
+            looks = if is_vacant { looks + 1 } else { 0 };
+            if looks == GIVE_UP {
+                tracing::warn!(
+                    "this node hears of no writer; hint: the next one needs a majority of the members, see `synapsectl writer show`"
+                );
+            }
+        }
+    }
+
     pub(crate) fn misses_writer(&self) -> bool {
         let holder = self.lease().and_then(|lease| lease.holder);
         holder.is_none_or(|holder| {
