@@ -18,6 +18,7 @@ mod raw;
 mod readers;
 mod rounds;
 mod state;
+mod types;
 mod void;
 
 use std::path::PathBuf;

@@ -40,6 +40,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-schema", 8),
     ("synapse-engine-writer", 8),
     ("synapse-shard-spare", 0),
+    ("synapse-shard-types", 0),
     ("synapse-shard-socket", 1),
     ("synapse-shard-route", 1),
     ("synapse-shard-relay", 2),
@@ -67,6 +68,7 @@ const PURE: &[&str] = &[
     "synapse-engine-cluster",
     "synapse-engine-sim",
     "synapse-shard-spare",
+    "synapse-shard-types",
     "synapse-shard-route",
     "synapse-shard-relay",
 ];

@@ -1,9 +1,10 @@
-//! Reads what endpoints need to know of functions and views.
+//! Reads what endpoints need to know of functions, views and types.
 
 use std::time::Duration;
 
 use synapse_engine_local::error::Error;
 use synapse_shard_route::{Catalog, Code, Effect, Function};
+use synapse_shard_types::{Form, Type, Types};
 
 use crate::Writer;
 use crate::roles::digest;
@@ -13,7 +14,15 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 const VERSION: &str = "SELECT coalesce(sum(hashtext(xmin::text))::int8, 0) FROM (\
     SELECT xmin FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin FROM pg_rewrite WHERE oid >= 16384 \
-    UNION ALL SELECT xmin FROM pg_trigger WHERE NOT tgisinternal) all_rows";
+    UNION ALL SELECT xmin FROM pg_trigger WHERE NOT tgisinternal \
+    UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_' \
+    UNION ALL SELECT t.xmin FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace WHERE t.oid >= 16384 AND nspname !~ '^pg_') all_rows";
+
+/// A domain has the `typsend` of its base type. The name of an array's own type may differ between nodes.
+const TYPES: &str = "SELECT t.oid, hashtextextended(format('%I.%I', nspname, coalesce(e.typname, t.typname)) COLLATE \"C\", (e.oid IS NULL)::int), \
+        t.typsend = 'pg_catalog.array_send'::regproc, t.typsend = 'pg_catalog.record_send'::regproc \
+    FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace LEFT JOIN pg_type e ON e.oid = t.typelem AND e.typarray = t.oid \
+    WHERE t.oid >= 16384 AND nspname !~ '^pg_'";
 
 const FUNCTIONS: &str = "SELECT proname::text, bool_and(provolatile <> 'v') FROM pg_proc GROUP BY 1 \
     HAVING bool_and(provolatile <> 'v' OR oid < 16384)";
@@ -54,6 +63,20 @@ impl Writer {
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
+    }
+
+    pub(crate) async fn types(&self) -> Result<Types, Error> {
+        let mut types = Types::default();
+        for row in self.session().await?.query(TYPES, &[]).await? {
+            let form = match (row.try_get(2)?, row.try_get(3)?) {
+                (true, _) => Form::Array,
+                (_, true) => Form::Row,
+                _ => Form::Plain,
+            };
+            let name = row.try_get(1)?;
+            types.0.insert(row.try_get(0)?, Type { name, form });
+        }
+        Ok(types)
     }
 
     pub(crate) async fn catalog(&self) -> Result<Catalog, Error> {

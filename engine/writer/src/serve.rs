@@ -170,6 +170,7 @@ impl Writer {
             Question::Ping => return Ok(None),
             Question::Role(name) => Answer::Role(self.role(&name).await?),
             Question::Catalog => Answer::Catalog(Box::new(self.catalog().await?)),
+            Question::Types => Answer::Types(self.types().await?),
             Question::Position => Answer::Position(self.position().await?),
             Question::Applied(wanted) => {
                 self.shared.applier_awaited.send_replace(());

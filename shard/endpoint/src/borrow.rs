@@ -98,6 +98,11 @@ impl Session {
                 None => Box::pin(self.find(access, asked)).await,
             };
             self.is(Activity::Waiting(Some((door.origin.node, access))), asked);
+            if self.lacks_types(&door) {
+                (self.route, *failure) = (None, Some(format!("{} has not told its types", door.origin.node)));
+                sleep(AGAIN).await;
+                continue;
+            }
             let Some(place) = pool.place().await else { continue };
             let opening = split.as_ref().unwrap_or(&self.opening);
             let server = match self.idle_server(&place, opening) {

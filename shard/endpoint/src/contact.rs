@@ -6,11 +6,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synapse_engine_identity::Origin;
 use synapse_engine_transport::{Keys, Tunnel};
 use synapse_shard_gate::{Answer, FromNode, Node, Opening, Question, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::split;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -132,6 +133,7 @@ impl Contact {
                 .await?;
             }
         };
+        let (catalog, catalogs) = watch::channel(None);
         let hearing = async {
             loop {
                 match timeout(silence, receive(&mut from))
@@ -139,7 +141,12 @@ impl Contact {
                     .map_err(|_| io::Error::other("it is silent"))??
                 {
                     FromNode::Report(report) => {
-                        endpoint.update(|directory| directory.hear(self, *report, Instant::now()))
+                        let now = report
+                            .general
+                            .or(report.writer)
+                            .map(|_| (report.origin, report.catalog));
+                        catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
+                        endpoint.update(|directory| directory.hear(self, *report, Instant::now()));
                     }
                     // The asker may have given up.
                     FromNode::Answer(number, answer) => {
@@ -153,6 +160,29 @@ impl Contact {
             () = self.ended.cancelled() => Err(io::Error::other("it is silent, and the node answers at another address")),
             ended = asking => ended,
             ended = hearing => ended,
+            ended = self.follow_types(endpoint, catalogs) => ended,
+        }
+    }
+
+    /// `catalogs` has the version of the node's catalogue, while its server can be used.
+    async fn follow_types(
+        &self,
+        endpoint: &Endpoint,
+        mut catalogs: watch::Receiver<Option<(Origin, u64)>>,
+    ) -> io::Result<std::convert::Infallible> {
+        loop {
+            catalogs.changed().await.map_err(io::Error::other)?;
+            let Some((origin, _)) = *catalogs.borrow_and_update() else {
+                continue;
+            };
+            let answer = self.ask(Question::Types).await;
+            if let Ok(Answer::Types(types)) = answer {
+                lock(&endpoint.directory).types_of(origin).set(types);
+            } else {
+                tracing::warn!(node = %origin.node, why = answer.err(), "the endpoint cannot read a node's types; retrying");
+                sleep(5 * PAUSE).await;
+                catalogs.mark_changed();
+            }
         }
     }
 }

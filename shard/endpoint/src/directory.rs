@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_identity::{NodeId, VersionVector};
+use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_engine_local::config::endpoint::{EndpointSection, Quorum, Writes};
 use synapse_shard_gate::Report;
 use tokio::time::Instant;
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use crate::balance::{Breaker, Candidate, choose};
 use crate::contact::Contact;
 use crate::door::{Access, Door, PoolName};
+use crate::types::NodeTypes;
 
 /// How many positions are kept over `max-lag`.
 const SAMPLES: u32 = 20;
@@ -22,6 +23,7 @@ pub(crate) type Seat = Arc<NodeId>;
 pub(crate) struct Known {
     pub(crate) contact: Arc<Contact>,
     pub(crate) report: Arc<Report>,
+    pub(crate) types: Arc<NodeTypes>,
     heard: Instant,
     /// When it first answered at another address after that.
     elsewhere: Option<Instant>,
@@ -52,6 +54,8 @@ impl Known {
 pub(crate) struct Directory {
     config: EndpointSection,
     pub(crate) nodes: BTreeMap<NodeId, Known>,
+    /// They outlast a contact: sessions that return to the node have not moved.
+    types: BTreeMap<NodeId, (Origin, Arc<NodeTypes>)>,
     /// Why there is no contact, by address.
     pub(crate) unreachable: BTreeMap<String, String>,
     /// Where writes go now.
@@ -70,6 +74,7 @@ impl Directory {
         Directory {
             config,
             nodes: BTreeMap::new(),
+            types: BTreeMap::new(),
             unreachable: BTreeMap::new(),
             writer: None,
             history: VecDeque::new(),
@@ -92,7 +97,9 @@ impl Directory {
             silent.end();
             self.forget(&silent);
         }
+        let types = self.types_of(report.origin);
         let new = || Known {
+            types,
             contact: Arc::clone(contact),
             report: Arc::clone(&report),
             heard,
@@ -107,6 +114,16 @@ impl Directory {
         if known.contact.number == contact.number {
             (known.report, known.heard, known.elsewhere) = (report, heard, None);
         }
+    }
+
+    pub(crate) fn types_of(&mut self, origin: Origin) -> Arc<NodeTypes> {
+        self.types
+            .retain(|node, (known, _)| *node != origin.node || *known == origin);
+        let (_, types) = self
+            .types
+            .entry(origin.node)
+            .or_insert_with(|| (origin, Arc::default()));
+        Arc::clone(types)
     }
 
     fn forget(&mut self, contact: &Contact) {
@@ -161,10 +178,14 @@ impl Directory {
             let term = report.writer.filter(|_| Some(report.epoch) == epoch);
             for (door, gate) in [(&mut known.writer, term), (&mut known.general, report.general)] {
                 self.stirred |= door.as_ref().is_some_and(|door| door.follow(gate));
-                *door = door
-                    .take()
-                    .filter(|door| !door.is_shut())
-                    .or_else(|| Some(Door::new(report, gate?, Arc::clone(&known.contact))));
+                *door = door.take().filter(|door| !door.is_shut()).or_else(|| {
+                    Some(Door::new(
+                        report,
+                        gate?,
+                        Arc::clone(&known.contact),
+                        Arc::clone(&known.types),
+                    ))
+                });
             }
         }
         self.review_readers();
@@ -241,7 +262,7 @@ impl Directory {
                 || access == Access::Read && self.nodes.values().any(|known| known.excluded.is_none()))
     }
 
-    /// A reader stays with its node while it can: its reads never go back in time, and its types keep their numbers.
+    /// A reader stays with its node while it can: its reads never go back in time.
     pub(crate) fn reader(&mut self, seat: &mut Option<Seat>, key: impl FnOnce() -> String) -> Option<&Known> {
         let takes = |known: &Known| known.excluded.is_none() && !self.writes(known);
         if !seat.as_ref().is_some_and(|seat| {

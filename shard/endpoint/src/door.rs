@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
 use crate::lock;
+use crate::types::NodeTypes;
 
 /// A port, and the kind of its server connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,6 +38,7 @@ pub(crate) struct Door {
     pub(crate) epoch: u64,
     pub(crate) gate: GateState,
     pub(crate) contact: Arc<Contact>,
+    pub(crate) types: Arc<NodeTypes>,
     /// Whether commits behind it are to be provisional.
     pub(crate) provisional: AtomicBool,
     closing: AtomicBool,
@@ -47,12 +49,13 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    pub(crate) fn new(report: &Report, gate: GateState, contact: Arc<Contact>) -> Arc<Self> {
+    pub(crate) fn new(report: &Report, gate: GateState, contact: Arc<Contact>, types: Arc<NodeTypes>) -> Arc<Self> {
         Arc::new(Door {
             origin: report.origin,
             epoch: report.epoch,
             gate,
             contact,
+            types,
             provisional: AtomicBool::new(false),
             closing: AtomicBool::new(gate.closing),
             shut: AtomicBool::new(false),

@@ -33,6 +33,7 @@ mod recover;
 mod session;
 mod startup;
 mod tls;
+mod types;
 
 pub use endpoint::{Cluster, Endpoint};
 

@@ -21,6 +21,9 @@ pub(crate) struct Histogram {
 
 impl Histogram {
     pub(crate) fn observe(&self, time: Duration) {
+        if time.is_zero() {
+            return self.buckets[0].add(1);
+        }
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.buckets[BOUNDS.partition_point(|bound| u64::from(*bound) < micros)].add(1);
         self.micros.add(micros);

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 
 use synapse_shard_relay::{Need, Problem, Step, Turn};
 use synapse_shard_route::Cache;
+use synapse_shard_spare::remove;
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
@@ -179,8 +180,7 @@ impl Session {
                 write(&mut server.socket, context, &turn.backend.outgoing),
             );
             // After a failed write the server's last words may still be there.
-            turn.backend.outgoing.drain(..*sent.as_ref().unwrap_or(&queued));
-            turn.backend.outgoing.shrink_to(2 * BUFFER_BYTES);
+            remove(&mut turn.backend.outgoing, *sent.as_ref().unwrap_or(&queued));
             let heard = if turn.relay.has_room() {
                 read(&mut server.socket, context, |bytes| turn.hear(bytes))
             } else {

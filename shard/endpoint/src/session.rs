@@ -8,6 +8,7 @@ use std::time::Duration;
 use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
 use synapse_shard_pool::{Place, Pool, Server, write_all};
 use synapse_shard_relay::{Pooling, Problem, Relay, Settings, Step, Turn};
+use synapse_shard_socket::now;
 use synapse_wal_client::Duplex;
 use tokio::time::{Instant, timeout};
 
@@ -17,6 +18,7 @@ use crate::door::{Access, Door};
 use crate::login::User;
 use crate::pump::Event;
 use crate::startup::Startup;
+use crate::types::NodeTypes;
 use crate::{Endpoint, lock};
 
 /// How long a last message to the client, or the cleaning of its connection, may take.
@@ -38,6 +40,8 @@ pub(crate) struct Session {
     /// Where its last write went. That holds until the pool is closed.
     pub(crate) route: Option<(Arc<Door>, Arc<Pool>)>,
     pub(crate) seat: Option<Seat>,
+    /// Those of the node of its last transaction.
+    pub(crate) types: Option<Arc<NodeTypes>>,
 }
 
 /// A server connection in the hands of a session.
@@ -106,6 +110,7 @@ impl Session {
             ungreeted,
             route: None,
             seat: None,
+            types: None,
         })
     }
 
@@ -120,29 +125,35 @@ impl Session {
     /// From the client's next message until it has no server connection again.
     async fn transaction(&mut self) -> Result<(), Over> {
         poll_fn(|context| self.poll_idle(context)).await?;
-        let asked = Instant::now();
-        let (lent, mut began) = match self.borrow_at_once() {
-            None => (Box::pin(self.borrow(asked)).await?, Instant::now()),
-            lent => (lent, asked),
+        let (lent, waited) = match self.borrow_at_once() {
+            None => {
+                // Not the time of the round: a reader is promised all that had committed before its query came.
+                let asked = Instant::now();
+                (Box::pin(self.borrow(asked)).await?, asked.elapsed())
+            }
+            lent => (lent, Duration::ZERO),
         };
+        let mut began = now();
         let Some(mut lent) = lent else {
             self.is(Activity::Idle, began);
             return Ok(());
         };
-        self.metrics().waits.observe(began - asked);
+        self.metrics().waits.observe(waited);
+        self.follow_types(&lent.door);
         self.turn(&mut lent).begin();
         self.is(lent.activity(), began);
         loop {
             match poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)).await {
                 Event::Cancel => Box::pin(self.cancel(&mut lent)).await,
                 Event::Step(Step::Idle) => {
-                    let now = Instant::now();
+                    let now = now();
                     self.ended(&lent, now - began);
                     if self.pooling != Pooling::Session && !lent.server.backend.is_pinned() {
                         lent.place.give_back(lent.server, now);
                         self.is(Activity::Idle, now);
                         return Ok(());
                     }
+                    self.follow_types(&lent.door);
                     self.is(lent.activity(), now);
                 }
                 Event::Step(Step::End) => return Err(Box::pin(self.leave(lent)).await),

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_shard_socket::Socket;
+use synapse_shard_socket::{Socket, now};
 use synapse_wal_client::{Dsn, Duplex, Raw, connect_raw};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
@@ -163,7 +163,7 @@ impl AsyncWrite for Guarded {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         loop {
             self.gate.check()?;
-            if self.gate.opened.elapsed() < Duration::from_micros(self.gate.tenure.load(SeqCst)) {
+            if now() - self.gate.opened < Duration::from_micros(self.gate.tenure.load(SeqCst)) {
                 return Pin::new(&mut self.server).poll_write(context, bytes);
             }
             ready!(

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_shard_route::Catalog;
+use synapse_shard_types::Types;
 use synapse_wal_types::Lsn;
 
 /// The first message of a tunnel. The node answers the last two with a `Result<(), String>`, and then passes bytes on.
@@ -65,7 +66,7 @@ pub struct Report {
     pub durable: VersionVector,
     /// What it had applied when it became the writer.
     pub inherited: VersionVector,
-    /// Changes with its [`Catalog`]; 0 while it has none.
+    /// Changes with its [`Catalog`] and its [`Types`]; 0 while it has none.
     pub catalog: u64,
 }
 
@@ -97,6 +98,8 @@ pub enum Question {
     Lives(u64),
     /// What became of this commit?
     Outcome(Doubt),
+    /// Which numbers do the types have there?
+    Types,
 }
 
 /// What a node answers.
@@ -108,6 +111,7 @@ pub enum Answer {
     Position(VersionVector),
     Whether(bool),
     Outcome(Outcome),
+    Types(Types),
 }
 
 /// A role of the server.

@@ -5,7 +5,7 @@ use crate::commit::Commit;
 use crate::loss::rolled_back;
 use crate::output::HELD_BYTES_MAX;
 use crate::relay::{Phase, Status};
-use crate::wire::{HEADER, Message, header, text};
+use crate::wire::{HEADER, Message, USER_TYPE, header, text};
 use crate::{Problem, Step, Turn};
 
 /// A longer row is passed on in pieces.
@@ -58,7 +58,7 @@ impl Turn<'_> {
     }
 
     fn passes_rows(&mut self) -> bool {
-        matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready))
+        matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready)) && !self.relay.translates_rows()
     }
 
     /// How many bytes at the start are whole rows that go to the client unread.
@@ -105,9 +105,19 @@ impl Turn<'_> {
                 self.ready(body);
             }
             (b'Z', _) | (_, None) => self.relay.step = Some(Step::Lost(None)),
+            (b'T', Some(Answer::Ready | Answer::Columns)) => self.query_columns(message),
             (_, Some(Answer::Ready)) => self.pass(message),
             (_, Some(_)) => self.extended(message),
         }
+    }
+
+    /// The description of the rows of a `Query`.
+    fn query_columns(&mut self, message: Message<'_>) {
+        self.relay.expect_rows(message, self.relay.exchange.rows);
+        self.pass(message);
+        self.backend
+            .expected
+            .pop_front_if(|it| matches!(it.answer, Answer::Columns));
     }
 
     /// A part of the answer to one message of the extended protocol.
@@ -115,11 +125,16 @@ impl Turn<'_> {
         match (message.tag, self.front()) {
             (b't', Some(Answer::Shape(_, digest))) => *digest ^= message.shape(),
             (_, Some(Answer::Shape(shape, digest))) => {
-                shape.get_or_init(|| *digest ^ message.shape());
+                let last = message.shape();
+                let shape = *shape.get_or_init(|| *digest ^ last | *digest & USER_TYPE);
+                // The client may get the description now, and look the type up in its next turn.
+                self.relay.numbers.are_known |= shape & USER_TYPE != 0;
             }
+            (b't', Some(Answer::Parameters)) => self.has_parameters(message),
+            (_, Some(&mut Answer::Portal(rows))) => self.relay.expect_rows(message, rows),
             (b'D', Some(Answer::Ticket)) => self.relay.transaction.commit = Commit::answered(message),
             (b'C', Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
-            (b'T', Some(Answer::Columns)) | (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),
+            (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),
             _ => {}
         }
         if matches!(message.tag, b'1' | b'2' | b'3' | b'T' | b'n' | b'C' | b'I' | b's') {
@@ -128,7 +143,10 @@ impl Turn<'_> {
     }
 
     fn pass(&mut self, message: Message<'_>) {
-        self.relay.output.push(message.tag, message.body);
+        match self.relay.for_client(message) {
+            None => self.relay.output.push(message.tag, message.body),
+            Some(body) => self.relay.output.push(message.tag, &body),
+        }
         let exchange = &mut self.relay.exchange;
         match message.tag {
             b'C' => {
@@ -136,7 +154,7 @@ impl Turn<'_> {
                 self.completed(text(message.body).0);
             }
             // The client would look the type up on the writer, where it has another number.
-            b'T' if self.relay.transaction.split => exchange.again |= message.has_user_type(),
+            b'T' | b't' if self.relay.transaction.split => exchange.again |= message.has_user_type(),
             b'G' => {
                 (exchange.copying, exchange.eager) = (true, true);
                 self.relay.output.give_up("It has run COPY FROM.");

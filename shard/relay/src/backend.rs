@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use crate::names::Shape;
+use crate::types::Rows;
 use crate::wire::put;
 use crate::{Problem, Settings};
 
@@ -76,6 +77,10 @@ pub(crate) enum Answer {
     Hidden,
     /// The description of a statement, with the digest so far.
     Shape(Shape, u64),
+    /// The description of a statement whose parameters may need a translation.
+    Parameters,
+    /// The description of a portal whose rows may need one.
+    Portal(Rows),
     /// The description of a `Query` that was sent in the extended form.
     Columns,
     /// Its rows. The command tag waits for the commit.

@@ -32,6 +32,7 @@ mod requests;
 mod settings;
 mod settle;
 mod statements;
+mod types;
 pub mod wire;
 
 pub use backend::Backend;

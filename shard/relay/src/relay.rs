@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use synapse_shard_route::{Cache, Effect, Lexing, Trace, Verdict};
 use synapse_shard_spare::{append, remove};
+use synapse_shard_types::may_differ;
 
 use crate::backend::Backend;
 use crate::commit::Commit;
@@ -12,7 +13,8 @@ use crate::loss::Interrupted;
 use crate::names::{Named, Names, Shape};
 use crate::output::{HELD_BYTES_MAX, Output};
 use crate::settle::Change;
-use crate::wire::{HEADER, Message, header, text};
+use crate::types::{Numbers, Rows};
+use crate::wire::{HEADER, Message, header, numbers, text};
 use crate::{Problem, Settings};
 
 /// The longest message of a client. It is held in memory as a whole.
@@ -41,6 +43,7 @@ pub struct Relay {
     pub(crate) cursor: usize,
     pub(crate) output: Output,
     pub(crate) names: Names,
+    pub(crate) numbers: Numbers,
     /// What the client asked for when it connected.
     pub(crate) startup: Settings,
     /// That, and what it has set since.
@@ -103,6 +106,10 @@ pub(crate) struct Exchange {
     pub(crate) converted: bool,
     /// The shape of a statement that was prepared for the message at the cursor.
     pub(crate) fresh: Option<Shape>,
+    /// The types of the parameters of the `Bind` at the cursor, once the server has been asked for them.
+    pub(crate) parameters: Option<Vec<u32>>,
+    /// What the rows of its `Query` are.
+    pub(crate) rows: Rows,
     /// The client waits for answers before its `Sync`.
     pub(crate) eager: bool,
     /// The server reads `CopyData`.
@@ -272,19 +279,26 @@ impl Relay {
 
     /// Ends the session if the next message is none that a server would take.
     pub(crate) fn check_input(&mut self) -> bool {
-        let problem = match header(&self.input[self.cursor..]) {
-            Some((tag, size)) if size < HEADER || !b"QPBEDCSHFXdcf".contains(&tag) => {
-                Problem::new("08P01", format!("invalid frontend message of type {tag}"))
+        let (tag, size) = match header(&self.input[self.cursor..]) {
+            None
+            | Some((b'B'..=b'F' | b'H' | b'P' | b'Q' | b'S' | b'X' | b'c' | b'd' | b'f', HEADER..=MESSAGE_BYTES_MAX)) =>
+            {
+                return true;
             }
-            Some((_, size)) if size > MESSAGE_BYTES_MAX => Problem::new(
-                "54000",
-                format!("a message of {size} bytes is above the endpoint's limit of 256 MB"),
-            )
-            .hint("Use COPY, or connect to a server directly."),
-            Some(_) | None => return true,
+            Some(header) => header,
         };
-        self.end(&problem);
+        self.refuse_input(tag, size);
         false
+    }
+
+    #[cold]
+    fn refuse_input(&mut self, tag: u8, size: usize) {
+        self.end(&if size > MESSAGE_BYTES_MAX && b"QPBEDCSHFXdcf".contains(&tag) {
+            let what = format!("a message of {size} bytes is above the endpoint's limit of 256 MB");
+            Problem::new("54000", what).hint("Use COPY, or connect to a server directly.")
+        } else {
+            Problem::new("08P01", format!("invalid frontend message of type {tag}"))
+        });
     }
 
     /// Answers a lone `Parse` of `BEGIN`. pgbench waits for that in a thread whose other clients may hold the whole pool.
@@ -327,6 +341,7 @@ impl Relay {
                 {
                     false
                 }
+                b'P' if numbers(text(rest).1).any(may_differ) => false,
                 b'Q' | b'P' | b'B' => effect(message, &mut self.names, cache, self.lexing) == Some(Effect::Read),
                 tag => b"DECS".contains(&tag),
             };

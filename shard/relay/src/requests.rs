@@ -7,6 +7,7 @@ use synapse_shard_route::{Cache, Effect, Trace, Verdict};
 use crate::backend::{Answer, Expected};
 use crate::output::RECORD_BYTES_MAX;
 use crate::relay::{Phase, Status};
+use crate::types::Rows;
 use crate::wire::{Message, parameter, put, text};
 use crate::{Step, Turn};
 
@@ -148,6 +149,7 @@ impl Turn<'_> {
             verdict.effect
         })?;
         self.leaves(&verdict.traces);
+        self.relay.exchange.rows = Rows::of(&verdict.traces);
         self.relay.names.set(b"", None);
         self.backend.has_unnamed = false;
         if !converts {
@@ -164,15 +166,19 @@ impl Turn<'_> {
     }
 
     fn bind(&mut self, portal: &[u8], rest: &[u8], following: &[u8], cache: &mut Cache) -> Sent {
+        if self.relay.exchange.parameters.is_some() {
+            self.drain()?;
+        }
         let (name, arguments) = text(rest);
         let (on_server, verdict) = self.ensure(name, following.first() == Some(&b'D'), cache)?;
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
         if let Some(verdict) = &verdict {
             self.provide_for(verdict)?;
         }
+        let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
         self.send(
             b'B',
-            &[portal, b"\0", on_server.bytes(), b"\0", arguments],
+            &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
             Answer::Passed,
         );
         let transaction = &mut self.relay.transaction;
@@ -187,12 +193,18 @@ impl Turn<'_> {
     fn execute(&mut self, portal: &[u8], body: &[u8]) -> Sent {
         let transaction = &self.relay.transaction;
         let verdict = if portal.is_empty() {
-            transaction.unnamed_portal.clone()
+            transaction.unnamed_portal.as_ref()
         } else {
-            transaction.portals.get(portal).cloned()
+            transaction.portals.get(portal)
         };
-        self.runs(verdict.as_ref().map_or(Effect::Utility, |verdict| verdict.effect))?;
-        self.leaves(verdict.as_ref().map_or(&[], |verdict| &verdict.traces));
+        let effect = verdict.map_or(Effect::Utility, |verdict| verdict.effect);
+        let verdict = verdict.filter(|verdict| !verdict.traces.is_empty()).cloned();
+        self.runs(effect)?;
+        let traces = verdict.as_ref().map_or(&[][..], |verdict| &verdict.traces);
+        self.leaves(traces);
+        if self.relay.translator().is_some() {
+            self.send(b'D', &[b"P", portal, b"\0"], Answer::Portal(Rows::of(traces)));
+        }
         self.send(b'E', &[body], Answer::Passed);
         Ok(())
     }
@@ -218,7 +230,8 @@ impl Turn<'_> {
         }
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "the number of parts is known at each call")]
+    #[inline(always)]
     pub(crate) fn send(&mut self, tag: u8, parts: &[&[u8]], answer: Answer) {
         put(&mut self.backend.outgoing, tag, parts);
         self.backend.flushed = false;

@@ -86,7 +86,8 @@ impl Turn<'_> {
                 Trace::Gives => self.relay.transaction.pin_in_doubt |= self.backend.pin == Pin::Held,
                 Trace::Lasting | Trace::SetByParameter(_) => self.backend.pin = Pin::Lasting,
                 Trace::Set(name) if name == "seed" => self.backend.pin = Pin::Lasting,
-                Trace::LastValue | Trace::Maintenance => {}
+                Trace::LooksUpTypes => self.relay.numbers.are_known = true,
+                Trace::TypeByParameter(_) | Trace::LastValue | Trace::Maintenance => {}
                 Trace::Set(_)
                 | Trace::Reset(_)
                 | Trace::ResetAll
@@ -260,6 +261,8 @@ impl Turn<'_> {
                 | Trace::Gives
                 | Trace::Deallocate(_)
                 | Trace::DeallocateAll
+                | Trace::LooksUpTypes
+                | Trace::TypeByParameter(_)
                 | Trace::LastValue
                 | Trace::Maintenance
                 | Trace::Taint

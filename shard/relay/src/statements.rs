@@ -39,7 +39,9 @@ impl Turn<'_> {
         if name.is_empty() || self.relay.pooling == Pooling::Session {
             return ServerName::Clients(name);
         }
-        let digest = (statement.id ^ u128::from(self.relay.settings.meaning)).to_le_bytes();
+        // So is what the numbers of its parameters' types mean.
+        let numbers = self.relay.translator().map_or(0, |it| it.renumbering.digest());
+        let digest = (statement.id ^ u128::from(self.relay.settings.meaning ^ numbers)).to_le_bytes();
         let mut shared = *b"synapse_000000000000000000000000";
         for (pair, byte) in shared[8..].as_chunks_mut().0.iter_mut().zip(digest) {
             *pair = [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
@@ -51,7 +53,7 @@ impl Turn<'_> {
     pub(crate) fn parse(&mut self, name: &[u8], definition: &[u8], cache: &mut Cache) {
         if !name.is_empty() && self.relay.names.get(name).is_some() {
             self.occupy(name);
-            return self.send(b'P', &[name, b"\0", definition], Answer::Passed);
+            return self.send(b'P', &[name, b"\0", &self.relay.for_node(definition)], Answer::Passed);
         }
         if !name.is_empty() && self.relay.names.count() >= NAMED_MAX {
             return self.refuse(
@@ -74,6 +76,7 @@ impl Turn<'_> {
     }
 
     fn prepare(&mut self, name: &[u8], definition: &[u8], answer: Answer) -> Shape {
+        let definition = &*self.relay.for_node(definition);
         if name.is_empty() {
             self.backend.has_unnamed = true;
             self.send(b'P', &[b"\0", definition], answer);

@@ -2,12 +2,10 @@
 
 use std::hash::{DefaultHasher, Hasher};
 
+use synapse_shard_types::{FIRST_USER_OID, may_differ};
+
 /// A tag and a length.
 pub const HEADER: usize = 5;
-/// `FirstNormalObjectId`: from here on each node numbers its types by itself.
-const FIRST_USER_OID: u32 = 16_384;
-/// `record` and its array. In binary form their values name the types of their fields.
-const RECORD_OIDS: [u32; 2] = [2_249, 2_287];
 /// This bit of a shape says [`Message::has_user_type`].
 pub(crate) const USER_TYPE: u64 = 1;
 
@@ -57,7 +55,7 @@ impl<'a> Message<'a> {
     }
 
     /// Name, type, and what follows the type, for each column of a `RowDescription`.
-    fn columns(self) -> impl Iterator<Item = (&'a [u8], u32, &'a [u8])> {
+    pub(crate) fn columns(self) -> impl Iterator<Item = (&'a [u8], u32, &'a [u8])> {
         let mut rest = self.body.get(2..).unwrap_or_default();
         std::iter::from_fn(move || {
             let (name, after) = text(rest);
@@ -67,10 +65,12 @@ impl<'a> Message<'a> {
         })
     }
 
-    /// Whether these columns, or their values, may have the number of a type that differs between nodes.
+    /// Whether these parameters or columns, or their values, may have the number of a type that differs between nodes.
     pub(crate) fn has_user_type(self) -> bool {
-        self.columns()
-            .any(|(_, oid, _)| oid >= FIRST_USER_OID || RECORD_OIDS.contains(&oid))
+        match self.tag {
+            b't' => numbers(self.body).any(may_differ),
+            _ => self.columns().any(|(_, oid, _)| may_differ(oid)),
+        }
     }
 
     /// A digest of a description of parameters or rows, without the numbers that differ between nodes.
@@ -78,9 +78,7 @@ impl<'a> Message<'a> {
         let mut digest = DefaultHasher::new();
         digest.write_u8(self.tag);
         if self.tag == b't' {
-            for oid in self.body.get(2..).unwrap_or_default().as_chunks().0 {
-                digest.write_u32(u32::from_be_bytes(*oid).min(FIRST_USER_OID));
-            }
+            numbers(self.body).for_each(|oid| digest.write_u32(oid.min(FIRST_USER_OID)));
         } else {
             for (name, oid, form) in self.columns() {
                 digest.write(name);
@@ -88,7 +86,7 @@ impl<'a> Message<'a> {
                 digest.write(form);
             }
         }
-        digest.finish() << 1 | u64::from(self.tag == b'T' && self.has_user_type())
+        digest.finish() << 1 | u64::from(self.has_user_type())
     }
 }
 
@@ -110,8 +108,14 @@ pub fn text(bytes: &[u8]) -> (&[u8], &[u8]) {
     end.map_or((bytes, &[]), |end| (&bytes[..end], &bytes[end + 1..]))
 }
 
+/// A count, and the numbers of so many types.
+pub(crate) fn numbers(bytes: &[u8]) -> impl Iterator<Item = u32> {
+    let numbers = bytes.get(2..).unwrap_or_default().as_chunks().0;
+    numbers.iter().copied().map(u32::from_be_bytes)
+}
+
 /// A count, and so many values with their lengths.
-fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub(crate) fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let (count, mut rest) = bytes.split_first_chunk().unwrap_or((&[0; 2], &[]));
     (0..u16::from_be_bytes(*count)).map_while(move |_| {
         let (length, after) = rest.split_first_chunk()?;
@@ -121,10 +125,16 @@ fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     })
 }
 
-/// One parameter of a `Bind`, from what follows its two names.
+/// The format codes of a `Bind` and the rest of it, from what follows its two names.
+pub(crate) fn formats(arguments: &[u8]) -> Option<(&[[u8; 2]], &[u8])> {
+    let (count, rest) = arguments.split_first_chunk()?;
+    let (codes, rest) = rest.split_at_checked(2 * usize::from(u16::from_be_bytes(*count)))?;
+    Some((codes.as_chunks().0, rest))
+}
+
+/// One parameter of a `Bind`, from the same.
 pub(crate) fn parameter(arguments: &[u8], at: usize) -> Option<&[u8]> {
-    let (formats, rest) = arguments.split_first_chunk()?;
-    values(rest.get(2 * usize::from(u16::from_be_bytes(*formats))..)?).nth(at)?
+    values(formats(arguments)?.1).nth(at)?
 }
 
 /// Appends a message.

@@ -5,6 +5,7 @@ use pg_raw_parse::nodes::{CopyStmt, DoStmt, FuncCall, RangeVar, TransactionStmt,
 use pg_raw_parse::raw::{DiscardMode, TransactionStmtKind as Kind, VariableSetKind};
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
+use crate::lookup::Lookup;
 use crate::{Catalog, Code, Effect, Function, Trace, Verdict};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -185,7 +186,9 @@ impl Judge<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
     fn query(&mut self, root: Node<'_>) -> Effect {
         let (mut effect, mut open, mut relations) = (Effect::Read, vec![root], Vec::new());
+        let mut lookup = Lookup::default();
         while let Some(node) = open.pop() {
+            lookup.see(node);
             effect = effect.max(match node {
                 Node::None | Node::ReturningOption(_) => continue,
                 Node::UpdateStmt(update) if update.relation().and_then(RangeVar::relname) == Some("pg_settings") => {
@@ -212,6 +215,9 @@ impl Judge<'_> {
                 open.push(child);
                 Recurse::no()
             });
+        }
+        if let traces @ [_, ..] = &lookup.traces()[..] {
+            effect = self.leaves(traces.to_vec(), effect.max(Effect::Local));
         }
         // A read fires no trigger, and a view that leaves something counts as a write.
         relations

@@ -17,6 +17,7 @@ mod catalog;
 mod code;
 mod fold;
 mod judge;
+mod lookup;
 mod verdict;
 
 pub use cache::{Cache, Lexing, Statement};

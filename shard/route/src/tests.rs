@@ -82,6 +82,32 @@ fn what_outlives_the_transaction_leaves_a_trace() {
 }
 
 #[test]
+fn a_look_at_types_is_known_with_the_parameters_that_name_one() {
+    for (text, parameters) in [
+        ("SELECT $1::text::regtype::oid", &[][..]),
+        ("SELECT oid, typarray FROM pg_type t WHERE t.oid = to_regtype($1)", &[]),
+        (
+            "SELECT typname FROM pg_catalog.pg_type WHERE $2 = oid AND typlen = $1",
+            &[1],
+        ),
+        ("SELECT FROM (TABLE pg_type) ti WHERE ti.oid = ANY ($1::oid[])", &[0]),
+        ("SELECT enumlabel FROM pg_enum WHERE enumtypid IN (1, $1)", &[0]),
+        ("SELECT atttypid FROM pg_attribute WHERE attrelid = $1", &[]),
+        (
+            "SELECT FROM pg_class c, pg_type WHERE c.oid = $1 AND pg_type.oid = $2",
+            &[1],
+        ),
+    ] {
+        let wanted = parameters.iter().map(|at| Trace::TypeByParameter(*at));
+        let verdict = judge(text, &catalog());
+        let traces = verdict.traces.into_iter().filter(|trace| *trace != Trace::Taint);
+        assert!(traces.eq([Trace::LooksUpTypes].into_iter().chain(wanted)), "{text}");
+        assert!(verdict.effect >= Local, "{text}");
+    }
+    assert_eq!(judge("SELECT oid FROM pg_class WHERE oid = $1", &catalog()).traces, []);
+}
+
+#[test]
 fn state_is_seen_through_functions_blocks_and_triggers() {
     let sources = [
         (

@@ -44,6 +44,10 @@ pub enum Trace {
     DeallocateAll,
     /// It reads `currval` or `lastval`.
     LastValue,
+    /// It may tell the client the numbers of types.
+    LooksUpTypes,
+    /// This parameter, counted from 0, has the numbers of types.
+    TypeByParameter(usize),
     /// `VACUUM`, `CLUSTER` or `REINDEX`: it changes no rows, and may lock the catalogue.
     Maintenance,
     /// It runs code that nobody has read. The connection is cleaned before another client gets it.

@@ -54,6 +54,10 @@ impl Connection {
         }))
     }
 
+    pub(crate) fn is_tcp(&self) -> bool {
+        self.watched_for.is_writable()
+    }
+
     pub(crate) fn inbox(&self) -> MutexGuard<'_, Inbox> {
         self.inbox.lock().expect(UNPOISONED)
     }

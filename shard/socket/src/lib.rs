@@ -26,6 +26,7 @@ mod round;
 mod slice;
 mod socket;
 
+pub use round::now;
 pub use slice::ask_for_short_slices;
 pub use socket::Socket;
 

@@ -9,6 +9,7 @@ use std::task::Poll;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::coop::unconstrained;
+use tokio::time::Instant;
 
 use crate::connection::Connection;
 use crate::ring::{self, Buffer, Call};
@@ -34,7 +35,15 @@ struct Rounds {
     readable: Vec<Arc<Connection>>,
     /// Rounds that have read, and are yet to send.
     under_way: usize,
+    /// When the latest of them has read.
+    read_at: Option<Instant>,
     written: Vec<Arc<Connection>>,
+}
+
+/// The time at which the round under way has read, or else the present. Its owners then share one look at the clock.
+#[must_use]
+pub fn now() -> Instant {
+    ROUNDS.with_borrow(|rounds| rounds.read_at).unwrap_or_else(Instant::now)
 }
 
 /// Takes a socket that has become readable, unless its owner had better read it alone.
@@ -46,7 +55,8 @@ pub(crate) fn reads(connection: Arc<Connection>) -> Result<(), Arc<Connection>> 
             return Err(connection);
         }
         // A round would lock its inbox twice.
-        if !connection.is_listed.swap(true, Relaxed) {
+        if !connection.is_listed.load(Relaxed) {
+            connection.is_listed.store(true, Relaxed);
             rounds.readable.push(connection);
         }
         Ok(begins)
@@ -90,14 +100,18 @@ impl Drop for Unfinished {
 }
 
 async fn round(unfinished: Unfinished) {
-    let readable = ROUNDS.with_borrow_mut(|rounds| {
+    let mut readable = ROUNDS.with_borrow_mut(|rounds| {
         rounds.under_way += 1;
+        rounds.read_at = Some(Instant::now());
         take(&mut rounds.readable)
     });
+    // The same code runs many times in a row, in the kernel and in the owners. Servers go first, and free their connections.
+    readable.sort_by_key(|connection| connection.is_tcp());
     readable.chunks(ring::CALLS_MAX).for_each(receive);
     others_run().await;
     let written = ROUNDS.with_borrow_mut(|rounds| {
         rounds.under_way -= 1;
+        rounds.read_at.take_if(|_| rounds.under_way == 0);
         take(&mut rounds.written)
     });
     written.chunks(ring::CALLS_MAX).for_each(send);

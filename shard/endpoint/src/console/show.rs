@@ -199,15 +199,16 @@ impl Console<'_> {
                 known.readers(),
                 known.report.weight,
                 known.contact.address().unwrap_or("local"),
-                known.report.unfit.as_deref().unwrap_or_default()
+                known.report.unfit.as_deref().unwrap_or_default(),
+                known.types.latest().map_or(0, |types| types.0.len())
             ]
         });
         let unreachable = directory
             .unreachable
             .iter()
-            .map(|(address, why)| row!["", "unreachable", 0, 0, address, why]);
+            .map(|(address, why)| row!["", "unreachable", 0, 0, address, why, 0]);
         (
-            "node state #readers #weight address note",
+            "node state #readers #weight address note #types",
             rows.chain(unreachable).collect(),
         )
     }

@@ -1,0 +1,210 @@
+//! The numbers of types in the messages of a session that has moved to another node.
+
+use std::borrow::Cow;
+
+use synapse_shard_route::{Trace, Verdict};
+use synapse_shard_types::{Cell, Format, Translator, Way};
+
+use crate::backend::Answer;
+use crate::requests::Stalled;
+use crate::wire::{Message, formats, numbers, text, values};
+use crate::{Relay, Turn};
+
+/// What a session knows of types.
+#[derive(Debug, Default)]
+pub(crate) struct Numbers {
+    /// Whether the client may have learnt what a number means.
+    pub(crate) are_known: bool,
+    translating: Option<Box<Translating>>,
+}
+
+#[derive(Debug)]
+struct Translating {
+    translator: Translator,
+    /// Of the rows that come now. Empty if they pass as they are.
+    columns: Vec<Cell>,
+}
+
+/// Whose rows a description is of.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Rows {
+    #[default]
+    Data,
+    /// They say which types there are.
+    Catalog,
+}
+
+impl Rows {
+    pub(crate) fn of(traces: &[Trace]) -> Self {
+        if traces.contains(&Trace::LooksUpTypes) {
+            Rows::Catalog
+        } else {
+            Rows::Data
+        }
+    }
+}
+
+impl Relay {
+    /// Whether the client would notice a node with other numbers for its types.
+    #[must_use]
+    pub fn knows_types(&self) -> bool {
+        self.numbers.are_known
+    }
+
+    /// Whether its transaction runs on a node that only reads. No type of a user passes there.
+    #[must_use]
+    pub fn is_split(&self) -> bool {
+        self.transaction.split
+    }
+
+    /// What it uses in this turn.
+    #[must_use]
+    pub fn translator(&self) -> Option<&Translator> {
+        let translating = self.numbers.translating.as_ref().filter(|_| !self.is_split());
+        translating.map(|it| &it.translator)
+    }
+
+    /// Says how the numbers of the next server differ from the client's.
+    pub fn translate_with(&mut self, translator: Option<Translator>) {
+        self.numbers.translating = translator.map(|translator| {
+            let columns = Vec::new();
+            Box::new(Translating { translator, columns })
+        });
+    }
+
+    /// Whether rows have to be read.
+    pub(crate) fn translates_rows(&self) -> bool {
+        self.numbers
+            .translating
+            .as_ref()
+            .is_some_and(|it| !it.columns.is_empty())
+    }
+
+    /// Notes the description of the rows that come next, or that there are none.
+    pub(crate) fn expect_rows(&mut self, description: Message<'_>, rows: Rows) {
+        let Some(Translating { translator, columns }) = self.numbers.translating.as_deref_mut() else {
+            return;
+        };
+        let cell = |(_, number, form): (_, u32, &[u8])| match rows {
+            Rows::Data => translator.cell(number, format(form)),
+            Rows::Catalog => translator.catalog_cell(number, format(form)),
+        };
+        *columns = description.columns().map(cell).collect();
+        if self.transaction.split || columns.iter().all(|cell| *cell == Cell::Plain) {
+            columns.clear();
+        }
+    }
+
+    /// The body of an answer with the client's numbers, unless it has them.
+    #[inline]
+    pub(crate) fn for_client(&self, message: Message<'_>) -> Option<Vec<u8>> {
+        let Translating { translator, columns } = self.numbers.translating.as_deref()?;
+        match message.tag {
+            _ if self.is_split() => None,
+            b'D' if !columns.is_empty() => translate(translator, columns, message.body, Way::ToClient).into(),
+            b't' => with_list(translator, message.body, 0, Way::ToClient).into(),
+            b'T' => {
+                let (mut body, mut end) = (message.body.to_vec(), 2);
+                for (name, ..) in message.columns() {
+                    // A terminator, the table and the column come before the type. Size, modifier and format follow.
+                    end += name.len() + 19;
+                    body[..end - 8]
+                        .last_chunk_mut()
+                        .map(|it| translator.number(it, Way::ToClient));
+                }
+                body.into()
+            }
+            _ => None,
+        }
+    }
+
+    /// The rest of a `Parse`, with the node's numbers.
+    pub(crate) fn for_node<'a>(&self, definition: &'a [u8]) -> Cow<'a, [u8]> {
+        self.translator().map_or(definition.into(), |translator| {
+            let list = definition.len() - text(definition).1.len();
+            with_list(translator, definition, list, Way::ToNode).into()
+        })
+    }
+}
+
+impl Turn<'_> {
+    /// The rest of a `Bind`, with the node's numbers. If one may be in it, the server is asked for the types of the parameters first.
+    pub(crate) fn arguments<'a>(
+        &mut self,
+        statement: &[u8],
+        verdict: Option<&Verdict>,
+        arguments: &'a [u8],
+    ) -> Result<Cow<'a, [u8]>, Stalled> {
+        let (Some(translator), Some((codes, rest))) = (self.relay.translator().cloned(), formats(arguments)) else {
+            return Ok(arguments.into());
+        };
+        let format_of = |at: usize| codes.get(at).or(codes.first()).map_or(Format::Text, |it| format(it));
+        let names_a_type = |at| verdict.is_some_and(|it| it.traces.contains(&Trace::TypeByParameter(at)));
+        let may_change = |(at, value): (usize, Option<&[u8]>)| {
+            names_a_type(at) || format_of(at) == Format::Binary && value.is_some_and(|it| translator.may_change(it))
+        };
+        if !values(rest).enumerate().any(may_change) {
+            return Ok(arguments.into());
+        }
+        let Some(types) = self.relay.exchange.parameters.take() else {
+            self.send(b'D', &[b"S", statement, b"\0"], Answer::Parameters);
+            self.relay.exchange.parameters = Some(Vec::new());
+            self.backend.flush();
+            return Err(Stalled);
+        };
+        let cell = |(at, number)| {
+            if names_a_type(at) {
+                Translator::type_cell(number, format_of(at))
+            } else {
+                translator.cell(number, format_of(at))
+            }
+        };
+        let cells: Vec<Cell> = types.into_iter().enumerate().map(cell).collect();
+        let head = &arguments[..arguments.len() - rest.len()];
+        Ok([head, &translate(&translator, &cells, rest, Way::ToNode)]
+            .concat()
+            .into())
+    }
+
+    /// Notes the answer to that question.
+    pub(crate) fn has_parameters(&mut self, description: Message<'_>) {
+        self.relay.exchange.parameters = Some(numbers(description.body).collect());
+    }
+}
+
+/// By the code at the end of these bytes.
+fn format(bytes: &[u8]) -> Format {
+    if bytes.ends_with(&[1]) {
+        Format::Binary
+    } else {
+        Format::Text
+    }
+}
+
+/// Translates the numbers after the count at `at`.
+fn with_list(translator: &Translator, bytes: &[u8], at: usize, way: Way) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    for number in bytes.get_mut(at + 2..).unwrap_or_default().as_chunks_mut().0 {
+        translator.number(number, way);
+    }
+    bytes
+}
+
+/// Translates the values after a count. What follows them stays.
+fn translate(translator: &Translator, cells: &[Cell], bytes: &[u8], way: Way) -> Vec<u8> {
+    let mut done = bytes.len().min(2);
+    let mut out = bytes[..done].to_vec();
+    for (value, cell) in values(bytes).zip(cells) {
+        let start = out.len();
+        out.extend_from_slice(&bytes[done..done + 4]);
+        done += 4;
+        if let Some(value) = value {
+            translator.value(*cell, value, way, &mut out);
+            let length = u32::try_from(out.len() - start - 4).expect("messages are bounded");
+            out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+            done += value.len();
+        }
+    }
+    out.extend_from_slice(&bytes[done..]);
+    out
+}

@@ -1,0 +1,94 @@
+//! Recognises the queries by which drivers look up types.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{A_Expr, RangeVar};
+
+use crate::Trace;
+
+/// The catalogues that drivers read.
+const CATALOGS: [&str; 4] = ["pg_type", "pg_enum", "pg_range", "pg_attribute"];
+/// Their columns that name a type, besides `oid`.
+const COLUMNS: [&str; 7] = [
+    "enumtypid",
+    "rngtypid",
+    "rngmultitypid",
+    "atttypid",
+    "typelem",
+    "typarray",
+    "typbasetype",
+];
+
+/// What the nodes of one query have shown.
+#[derive(Default)]
+pub(crate) struct Lookup<'a> {
+    names_a_type: bool,
+    relations: Vec<&'a RangeVar>,
+    /// The parts of a column's name, and the parameter that it is compared with.
+    compared: Vec<(Vec<&'a str>, usize)>,
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "PostgreSQL has hundreds of kinds of nodes"
+)]
+impl<'a> Lookup<'a> {
+    pub(crate) fn see(&mut self, node: Node<'a>) {
+        match node {
+            Node::RangeVar(relation) => self.relations.push(relation),
+            Node::A_Expr(comparison) => self.compares(comparison),
+            Node::TypeCast(cast) => {
+                let name = cast.type_name().and_then(|it| it.names().iter().next_back()?.sval());
+                self.names_a_type |= name == Some("regtype");
+            }
+            Node::FuncCall(call) => {
+                let name = call.funcname().iter().next_back().and_then(Node::as_str);
+                self.names_a_type |= matches!(name, Some("to_regtype" | "pg_typeof"));
+            }
+            _ => {}
+        }
+    }
+
+    fn compares(&mut self, comparison: &'a A_Expr) {
+        let (left, right) = (comparison.lexpr(), comparison.rexpr());
+        for (one, other) in [(left, right), (right, left)] {
+            let Node::ColumnRef(column) = one else { continue };
+            let others = match other {
+                Node::NodeList(list) => list.iter().collect(),
+                other => vec![other],
+            };
+            for mut other in others {
+                while let Node::TypeCast(cast) = other {
+                    other = cast.arg();
+                }
+                if let Node::ParamRef(parameter) = other
+                    && let Ok(at) = usize::try_from(parameter.number - 1)
+                {
+                    let name = column.fields().iter().filter_map(Node::as_str);
+                    self.compared.push((name.collect(), at));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn traces(&self) -> Vec<Trace> {
+        let reads = |name: &str| self.relations.iter().any(|it| it.relname() == Some(name));
+        if !self.names_a_type && !CATALOGS.into_iter().any(reads) {
+            return Vec::new();
+        }
+        // The name of a subquery is that of no relation.
+        let is_of_another = |alias: &str| {
+            let alias_of = |it: &'a RangeVar| it.alias().map_or(it.relname(), |it| it.aliasname());
+            let mut named = self.relations.iter().filter(|it| alias_of(it) == Some(alias));
+            named.any(|it| it.relname() != Some("pg_type"))
+        };
+        let holds_a_type = |name: &[&str]| match name {
+            [.., alias, "oid"] => reads("pg_type") && !is_of_another(alias),
+            ["oid"] => reads("pg_type"),
+            [.., column] => COLUMNS.contains(column),
+            [] => false,
+        };
+        let parameters = self.compared.iter().filter(|(name, _)| holds_a_type(name));
+        let parameters = parameters.map(|(_, at)| Trace::TypeByParameter(*at));
+        [Trace::LooksUpTypes].into_iter().chain(parameters).collect()
+    }
+}
