@@ -87,5 +87,19 @@ BEGIN
     RETURN true;
 END $$;
 
-REVOKE ALL ON FUNCTION synapse.follow_password, synapse.applied_by_all FROM PUBLIC;
+-- A commit keeps its locks while it waits for capture. If decoding needs one, neither would ever go on. Returns the processes that it has released.
+CREATE OR REPLACE FUNCTION synapse.free_capture(p_key bytea) RETURNS SETOF int
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+BEGIN
+    PERFORM synapse.require_key(p_key);
+    RETURN QUERY WITH RECURSIVE waiting (pid) AS (
+        SELECT r.pid FROM pg_stat_get_wal_senders() r, pg_stat_get_activity(r.pid) a
+         WHERE r.sync_priority > 0 AND a.wait_event_type = 'Lock' AND pg_get_userbyid(a.usesysid) = session_user
+        UNION SELECT unnest(pg_blocking_pids(w.pid)) FROM waiting w)
+    SELECT w.pid FROM waiting w, pg_stat_get_activity(w.pid) a
+     WHERE CASE WHEN a.wait_event = 'SyncRep' THEN pg_cancel_backend(a.pid) END;
+END $$;
+
+REVOKE ALL ON FUNCTION synapse.follow_password, synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.provisional, synapse.require_quorum, synapse.execute_with_quorum TO PUBLIC;

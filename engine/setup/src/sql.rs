@@ -62,7 +62,8 @@ const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
 /// What the daemon calls of them, and for passwords.
 pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
     synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
-    synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password";
+    synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
+    synapse.free_capture";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {

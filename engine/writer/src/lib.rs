@@ -19,6 +19,7 @@
 
 mod alike;
 mod catalog;
+mod deadlock;
 mod handover;
 mod health;
 mod lease;

@@ -137,6 +137,7 @@ impl Writer {
                 () = self.count_quorum(), if serves || self.shared.state().term.is_some() => {}
                 () = self.watch_server(&unusable), if serves => {}
                 () = self.follow_lease(), if serves => {}
+                () = self.free_capture(), if serves => {}
                 () = self.watch_vacancy(), if serves => {}
                 () = self.watch_catalog(), if serves => {}
                 () = self.follow_passwords(), if serves => {}

@@ -40,6 +40,7 @@ impl Session {
                 self.relay.forbid_repeat();
             }
         } else if self.turn(lent).is_running() {
+            self.relay.cancels();
             let (request, door) = (lent.server.cancel_request(), &lent.door);
             let cancelled = async {
                 let mut socket = door.contact.enter(None).await?;

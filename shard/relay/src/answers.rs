@@ -25,7 +25,10 @@ impl Turn<'_> {
         }
         self.backend.partial = partial;
         let exchange = &self.relay.exchange;
-        if exchange.eager || exchange.phase == Phase::None || self.relay.output.held() >= HELD_BYTES_MAX {
+        if exchange.eager && !exchange.lacks_quorum
+            || exchange.phase == Phase::None
+            || self.relay.output.held() >= HELD_BYTES_MAX
+        {
             self.release();
         }
     }
@@ -46,7 +49,7 @@ impl Turn<'_> {
                 self.answer(message);
                 rest = &rest[message.size()..];
             } else {
-                let is_passed = self.passes_rows();
+                let is_passed = self.passes_rows() && !self.relay.exchange.lacks_quorum;
                 match header(rest) {
                     Some((b'D' | b'd', size)) if size > WHOLE_BYTES_MAX && is_passed => self.backend.passing = size,
                     Some((_, size)) if size < HEADER => self.relay.step = Some(Step::Lost(None)),
@@ -77,6 +80,11 @@ impl Turn<'_> {
 
     /// Lets the client see what was held back.
     pub(crate) fn release(&mut self) {
+        if self.relay.exchange.lacks_quorum {
+            // It can be held back no longer.
+            self.relay.step = Some(Step::Lost(None));
+            return;
+        }
         self.relay.output.release();
         let now = self.relay.names.mark();
         self.relay.exchange.mark = self
@@ -158,6 +166,9 @@ impl Turn<'_> {
             b'G' => {
                 (exchange.copying, exchange.eager) = (true, true);
                 self.relay.output.give_up("It has run COPY FROM.");
+                if exchange.lacks_quorum {
+                    return self.release();
+                }
                 // The server ignores a `Sync` that it reads during COPY. The client sends another.
                 if self.backend.expected.len() > 1 && exchange.phase == Phase::Closed {
                     self.backend.expected.pop_back();
@@ -169,7 +180,11 @@ impl Turn<'_> {
     }
 
     fn notice(&mut self, message: Message<'_>) {
+        let exchange = &mut self.relay.exchange;
+        let may_wait_again = exchange.phase == Phase::Closed && !exchange.is_cancelled;
         match message.field(b'R') {
+            // The node has ended a deadlock with capture.
+            b"SyncRepWaitForLSN" if may_wait_again && message.field(b'C') == b"01000" => exchange.lacks_quorum = true,
             // After the second the server would report a commit that no quorum has.
             b"quickdie" | b"SyncRepWaitForLSN" => self.relay.step = Some(Step::Lost(None)),
             _ => {

@@ -103,6 +103,8 @@ pub(crate) enum Errand {
     Restore,
     /// Reads what a transaction has left.
     ReadBack,
+    /// Waits for the quorum that a commit has not waited for.
+    Confirm,
     /// Opens a failed transaction in place of one that was lost.
     Abort,
 }

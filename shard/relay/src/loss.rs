@@ -49,7 +49,8 @@ impl Turn<'_> {
     /// Whether the server works on a statement of the client.
     #[must_use]
     pub fn is_running(&self) -> bool {
-        self.backend.is_busy() && matches!(self.relay.exchange.phase, Phase::Open | Phase::Closed)
+        let exchange = &self.relay.exchange;
+        self.backend.is_busy() && (exchange.lacks_quorum || matches!(exchange.phase, Phase::Open | Phase::Closed))
     }
 
     /// Whether the server's work would be in vain without the client: it only reads, or no commit has come for it.
@@ -118,6 +119,11 @@ impl Relay {
         };
         self.fail(rolled_back(why));
         false
+    }
+
+    /// A cancel request of the client goes to the server.
+    pub fn cancels(&mut self) {
+        self.exchange.is_cancelled = true;
     }
 
     /// The transaction under way must not be sent again.

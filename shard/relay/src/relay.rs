@@ -118,6 +118,10 @@ pub(crate) struct Exchange {
     pub(crate) keeps_a_part: bool,
     /// Its commits wait for no quorum.
     pub(crate) maintains: bool,
+    /// The client has asked to cancel it.
+    pub(crate) is_cancelled: bool,
+    /// It has committed, and the server has not waited for a quorum. The client sees no more of it until one has.
+    pub(crate) lacks_quorum: bool,
     pub(crate) failed: bool,
     /// Another attempt may go better.
     pub(crate) again: bool,

@@ -24,6 +24,9 @@ const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
     OR EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_catalog.pg_backend_pid())";
 /// The server's log shows the text in the error.
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that was lost with its node'::pg_catalog.int4";
+/// A commit that writes WAL, and waits. A quorum that has it has all before it.
+const CONFIRM: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'quorum', ''), pg_catalog.set_config('synchronous_commit', \
+    CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'remote_write' END, true)";
 /// These cannot be set for a session.
 const NOT_KEPT: [&str; 5] = [
     "is_superuser",
@@ -138,6 +141,11 @@ impl Turn<'_> {
             b"T" => Status::InBlock,
             _ => Status::Failed,
         };
+        match (self.relay.exchange.lacks_quorum, status) {
+            (false, _) => {}
+            (true, Status::Idle) => self.backend.errand(Errand::Confirm, CONFIRM),
+            (true, Status::InBlock | Status::Failed) => return self.release(),
+        }
         let reset = self.reset_startup();
         if status == Status::InBlock && !reset.is_empty() {
             let sql = Settings::from_iter(reset).calls();
@@ -309,7 +317,9 @@ impl Turn<'_> {
                 );
                 self.relay.step = Some(Step::End);
             }
-            (b'Z', Errand::Restore) => {
+            (b'E', Errand::Confirm) => self.release(),
+            (b'N', Errand::Confirm) if message.field(b'R') == b"SyncRepWaitForLSN" => self.release(),
+            (b'Z', Errand::Restore | Errand::Confirm) => {
                 self.backend.expected.pop_front();
                 self.finish_if_settled();
             }
@@ -324,7 +334,7 @@ impl Turn<'_> {
                         Errand::Apply,
                         &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
                     ),
-                    Errand::ReadBack | Errand::Restore | Errand::Abort => {}
+                    Errand::ReadBack | Errand::Restore | Errand::Confirm | Errand::Abort => {}
                 }
                 self.finish_if_settled();
             }

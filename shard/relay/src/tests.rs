@@ -111,6 +111,34 @@ fn a_commit_is_sent_only_with_its_ticket_in_hand() {
 }
 
 #[test]
+fn a_commit_whose_wait_was_cancelled_is_told_only_after_another_wait() {
+    const CANCELLED: &str = "NC01000\0RSyncRepWaitForLSN\0\0";
+    let after_the_commit = |more: &str| {
+        let mut bench = Bench::new();
+        bench.client("QCREATE TABLE t (); COMMIT\0");
+        bench
+            .turn()
+            .unwrap()
+            .hear(&bytes(&format!("{CANCELLED}|CCOMMIT\0|{more}")));
+        bench
+    };
+    let mut bench = after_the_commit("ZI");
+    assert_eq!(bench.client(""), "Q ");
+    assert_eq!(bench.server("T|D|CSELECT 1\0|ZI"), " CZ");
+    // The client would see the commit before a quorum has it.
+    for more in ["ZT", "N", "G", "ZI|EVERROR\0\0", &format!("ZI|{CANCELLED}")] {
+        let mut bench = after_the_commit(more);
+        let step = bench.turn().unwrap().advance(&mut Cache::default());
+        assert_eq!(
+            (step, bench.relay.output()),
+            (Some(Step::Lost(None)), &[][..]),
+            "{more}"
+        );
+        assert_eq!(bench.lose(), Loss::Unknown);
+    }
+}
+
+#[test]
 fn a_repeat_goes_on_only_with_the_same_answers() {
     for (again, next) in [("CDELETE 1\0|ZT", "CPBECCH "), ("CDELETE 0\0|ZT", " EZ")] {
         let mut bench = Bench::new();

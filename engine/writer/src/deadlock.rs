@@ -1,0 +1,44 @@
+//! Ends the deadlock between a commit and capture.
+//!
+//! To print a row value, the server locks the type's relation. A transaction that has made or changed the type holds that lock
+//! until capture has acknowledged its commit. So its wait is cancelled. An endpoint then waits again, without the locks.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql;
+use tokio::time::sleep;
+
+use crate::Writer;
+
+/// All commits that wait for a quorum may stall for so long.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+impl Writer {
+    pub(crate) async fn free_capture(&self) {
+        loop {
+            sleep(LOOK_EVERY).await;
+            if self.is_synchronous() {
+                let Err(error) = self.watch_capture().await;
+                tracing::debug!(%error, "cannot look for commits that block capture");
+                sleep(10 * LOOK_EVERY).await;
+            }
+        }
+    }
+
+    /// It has a session of its own, because the shared one may wait for the same lock.
+    async fn watch_capture(&self) -> Result<Infallible, Error> {
+        let session = sql::connect(&self.shared, "deadlocks").await?;
+        let free = session.prepare("SELECT synapse.free_capture($1)").await?;
+        loop {
+            for row in session.query(&free, &[&&self.shared.schema.key[..]]).await? {
+                tracing::info!(
+                    pid = row.try_get::<_, i32>(0)?,
+                    "cancelled the wait of a commit for its quorum, because capture needs one of its locks"
+                );
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
