@@ -30,6 +30,8 @@ def connect(pool):
 
 def check(session, day):
     assert CompositeInfo.fetch(session, "day").field_types == day.field_types
+    named = "SELECT format_type(%(it)s, NULL), %(it)s::regtype::text, typname FROM pg_type WHERE oid = %(it)s"
+    assert session.execute(named, {"it": day.oid}).fetchall() == [("day",) * 3]
     days = [day.python_type([Mood.glad, None], 7)]
     values = (Mood.sad, [Mood.sad, Mood.glad], {"a": "1"}, days)
     for mark, binary in [("%t", False), ("%b", True)]:

@@ -22,6 +22,8 @@ const COLUMNS: [&str; 7] = [
 #[derive(Default)]
 pub(crate) struct Lookup<'a> {
     names_a_type: bool,
+    /// The parameters that a cast or a function takes for a type.
+    taken: Vec<usize>,
     relations: Vec<&'a RangeVar>,
     /// The parts of a column's name, and the parameter that it is compared with.
     compared: Vec<(Vec<&'a str>, usize)>,
@@ -38,11 +40,16 @@ impl<'a> Lookup<'a> {
             Node::A_Expr(comparison) => self.compares(comparison),
             Node::TypeCast(cast) => {
                 let name = cast.type_name().and_then(|it| it.names().iter().next_back()?.sval());
-                self.names_a_type |= name == Some("regtype");
+                if name == Some("regtype") {
+                    self.takes_a_type(cast.arg());
+                }
             }
             Node::FuncCall(call) => {
                 let name = call.funcname().iter().next_back().and_then(Node::as_str);
                 self.names_a_type |= matches!(name, Some("to_regtype" | "pg_typeof"));
+                if name == Some("format_type") {
+                    self.takes_a_type(call.args().get(0).unwrap_or(Node::None));
+                }
             }
             _ => {}
         }
@@ -56,18 +63,16 @@ impl<'a> Lookup<'a> {
                 Node::NodeList(list) => list.iter().collect(),
                 other => vec![other],
             };
-            for mut other in others {
-                while let Node::TypeCast(cast) = other {
-                    other = cast.arg();
-                }
-                if let Node::ParamRef(parameter) = other
-                    && let Ok(at) = usize::try_from(parameter.number - 1)
-                {
-                    let name = column.fields().iter().filter_map(Node::as_str);
-                    self.compared.push((name.collect(), at));
-                }
+            for at in others.into_iter().filter_map(parameter) {
+                let name = column.fields().iter().filter_map(Node::as_str);
+                self.compared.push((name.collect(), at));
             }
         }
+    }
+
+    fn takes_a_type(&mut self, argument: Node<'_>) {
+        self.names_a_type = true;
+        self.taken.extend(parameter(argument));
     }
 
     pub(crate) fn traces(&self) -> Vec<Trace> {
@@ -88,7 +93,19 @@ impl<'a> Lookup<'a> {
             [] => false,
         };
         let parameters = self.compared.iter().filter(|(name, _)| holds_a_type(name));
-        let parameters = parameters.map(|(_, at)| Trace::TypeByParameter(*at));
+        let parameters = parameters
+            .map(|(_, at)| at)
+            .chain(&self.taken)
+            .map(|at| Trace::TypeByParameter(*at));
         [Trace::LooksUpTypes].into_iter().chain(parameters).collect()
     }
+}
+
+/// Counted from 0, also behind casts.
+fn parameter(mut node: Node<'_>) -> Option<usize> {
+    while let Node::TypeCast(cast) = node {
+        node = cast.arg();
+    }
+    let Node::ParamRef(parameter) = node else { return None };
+    usize::try_from(parameter.number - 1).ok()
 }

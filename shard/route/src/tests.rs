@@ -84,7 +84,7 @@ fn what_outlives_the_transaction_leaves_a_trace() {
 #[test]
 fn a_look_at_types_is_known_with_the_parameters_that_name_one() {
     for (text, parameters) in [
-        ("SELECT $1::text::regtype::oid", &[][..]),
+        ("SELECT $1::regtype::oid, format_type($2, $3)", &[1, 0][..]),
         ("SELECT oid, typarray FROM pg_type t WHERE t.oid = to_regtype($1)", &[]),
         (
             "SELECT typname FROM pg_catalog.pg_type WHERE $2 = oid AND typlen = $1",

@@ -10,6 +10,8 @@ const DEPTH_MAX: u32 = 100;
 const SEARCHED_BYTES_MAX: usize = 1 << 10;
 const OID: u32 = 26;
 const OID_ARRAY: u32 = 1_028;
+const REGTYPE: u32 = 2_206;
+const INT2: u32 = 21;
 const INT4: u32 = 23;
 const INT4_ARRAY: u32 = 1_007;
 const INT8: u32 = 20;
@@ -71,8 +73,8 @@ impl Translator {
     #[must_use]
     pub fn type_cell(number: u32, format: Format) -> Cell {
         match (number, format) {
-            (OID | INT4 | INT8 | OID_ARRAY | INT4_ARRAY | INT8_ARRAY, Format::Text) => Cell::Digits,
-            (OID | INT4 | INT8, Format::Binary) => Cell::Number,
+            (OID | INT2 | INT4 | INT8 | OID_ARRAY | INT4_ARRAY | INT8_ARRAY, Format::Text) => Cell::Digits,
+            (OID | REGTYPE | INT2 | INT4 | INT8, Format::Binary) => Cell::Number,
             (OID_ARRAY | INT4_ARRAY | INT8_ARRAY, Format::Binary) => Cell::Numbers,
             _ => Cell::Plain,
         }
@@ -101,6 +103,9 @@ impl Translator {
         if cell == Cell::Digits {
             return self.digits(value, way, out);
         }
+        if let (Cell::Number, &[high, low]) = (cell, value) {
+            return self.short_number([high, low], way, out);
+        }
         let start = out.len();
         out.extend_from_slice(value);
         let value = &mut out[start..];
@@ -128,6 +133,18 @@ impl Translator {
                 Some(number) => out.extend(self.named(number, way).to_string().bytes()),
                 None => out.extend_from_slice(part),
             }
+        }
+    }
+
+    /// One that no longer fits an `int2` gets four bytes. The server then refuses it, and finds no wrong type.
+    fn short_number(&self, value: [u8; 2], way: Way, out: &mut Vec<u8>) {
+        let Ok(number) = u32::try_from(i16::from_be_bytes(value)) else {
+            return out.extend(value);
+        };
+        let number = self.named(number, way);
+        match i16::try_from(number) {
+            Ok(short) => out.extend(short.to_be_bytes()),
+            Err(_) => out.extend(number.to_be_bytes()),
         }
     }
 
