@@ -1,9 +1,11 @@
 //! Passwords and TLS, with libpq.
 
 use std::os::unix::fs::PermissionsExt;
+use std::time::{Duration, SystemTime};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio_postgres::{Client, NoTls};
 
 use crate::cluster::{Cluster, Server, What};
 use crate::{has, start};
@@ -93,6 +95,91 @@ async fn a_password_signs_in_on_every_node_and_nothing_else_does() {
     );
     cluster.sql(other, "ALTER ROLE app NOLOGIN").await;
     has(&psql(&cluster, writer, "password=b").await, "not permitted to log in");
+}
+
+async fn sign_in(cluster: &Cluster, password: &str) -> Result<Client, tokio_postgres::Error> {
+    let address = format!("postgresql://shop:{password}@127.0.0.1:{}/app", cluster.port("n1"));
+    let (client, connection) = tokio_postgres::connect(&address, NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+#[tokio::test]
+async fn sessions_follow_what_becomes_of_their_role() {
+    let cluster = start(&[Server::Own], "auth = 'scram'").await;
+    let allow = async |method: &str| {
+        let rules = format!("local all shop {method}\nlocal all all trust\nhost all all 127.0.0.1/32 trust\n");
+        std::fs::write(cluster.node("n1").data_dir.join("pg_hba.conf"), rules).unwrap();
+        cluster.sql("n1", "SELECT pg_reload_conf()").await;
+    };
+    let reads = async |client: &Client| format!("{:?}", client.batch_execute("TABLE t").await);
+    let signs_in = async |password| format!("{:?}", sign_in(&cluster, password).await.map(drop));
+    allow("scram-sha-256").await;
+    cluster.sql("n1", "CREATE ROLE shop LOGIN PASSWORD 'a'").await;
+    let old = sign_in(&cluster, "a").await.unwrap();
+    has(&reads(&old).await, "permission denied");
+    cluster
+        .sql("n1", "DROP ROLE shop; CREATE ROLE shop LOGIN PASSWORD 'b' IN ROLE app")
+        .await;
+    let first = sign_in(&cluster, "b").await.unwrap();
+    assert_eq!(reads(&first).await, "Ok(())");
+    has(&reads(&old).await, "Err");
+    assert!(old.batch_execute("").await.is_err());
+
+    // A login with the next password lets the earlier sessions go on.
+    let second = sign_in(&cluster, "b").await.unwrap();
+    cluster.sql("n1", "ALTER ROLE shop PASSWORD 'c'").await;
+    cluster.sql("n1", "ALTER ROLE shop SET work_mem = '5MB'").await;
+    assert_eq!(signs_in("c").await, "Ok(())");
+    assert_eq!(reads(&first).await, "Ok(())");
+    let ends = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE usename = 'shop'";
+    cluster.sql("n1", "ALTER ROLE shop PASSWORD 'd'").await;
+    cluster.sql("n1", ends).await;
+    has(&reads(&second).await, "since this session signed in");
+    assert!(!cluster.status("n1").await["warnings"].to_string().contains("pg_hba"));
+
+    cluster.sql("n1", "REVOKE CONNECT ON DATABASE app FROM public").await;
+    has(&signs_in("d").await, "CONNECT privilege");
+    cluster.sql("n1", "GRANT CONNECT ON DATABASE app TO public").await;
+    assert_eq!(reads(&sign_in(&cluster, "d").await.unwrap()).await, "Ok(())");
+    allow("reject").await;
+    let is_refused = async || signs_in("d").await.contains("pg_hba.conf").then_some(());
+    cluster.until("the new rule counts", is_refused).await;
+}
+
+#[tokio::test]
+async fn a_certificate_that_expires_is_told_of_and_replaces_no_valid_one() {
+    let dir = tempfile::tempdir_in("/tmp").unwrap();
+    std::fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o755)).unwrap();
+    let (certificate, key, pair) = (
+        dir.path().join("crt"),
+        dir.path().join("key"),
+        rcgen::KeyPair::generate().unwrap(),
+    );
+    std::fs::write(&key, pair.serialize_pem()).unwrap();
+    let issue = |end: SystemTime| {
+        let mut wanted = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
+        wanted.not_after = end.into();
+        std::fs::write(&certificate, wanted.self_signed(&pair).unwrap().pem()).unwrap();
+    };
+    let day = Duration::from_secs(86_400);
+    issue(SystemTime::now() + 10 * day);
+    let cluster = start(&[Server::Own], &format!("certificate = {certificate:?}, key = {key:?}")).await;
+    let warnings = async || cluster.status("n1").await["warnings"].to_string();
+    has(&warnings().await, "certificate expires in 9 days");
+    issue(SystemTime::now() - day);
+    let is_kept = async || {
+        warnings()
+            .await
+            .contains("the one in its file has expired")
+            .then_some(())
+    };
+    cluster.until("the valid certificate stays", is_kept).await;
+    let left = cluster.metric("n1", "synapse_certificate_seconds", "endpoint").await;
+    assert_eq!((left / 86_400.0).floor().to_string(), "9");
+    issue(SystemTime::now() + 90 * day);
+    let is_renewed = async || (!warnings().await.contains("certificate")).then_some(());
+    cluster.until("the next certificate is in use", is_renewed).await;
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ use synapse_engine_membership::View;
 
 use crate::archive::{self, Archived};
 use crate::daemon::Daemon;
-pub(crate) use certificates::Certificates;
+pub(crate) use certificates::{Certificates, seconds_left};
 pub(crate) use peers::{PeerState, PeerStatus};
 pub(crate) use problems::{not_ready, unusable};
 pub(crate) use reports::{Reports, report};

@@ -18,11 +18,12 @@ use crate::messages::Question;
 /// `ALTER ROLE` fires no event.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
+/// A reload counts for the revision, because `pg_hba.conf` may have changed.
 const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN rolpassword END, \
-    rolcanlogin AND has_database_privilege(oid, current_database(), 'CONNECT'), rolsuper, \
+    has_database_privilege(oid, current_database(), 'CONNECT'), rolsuper, \
     pg_has_role(oid, 'pg_monitor', 'USAGE'), pg_has_role(oid, 'pg_signal_backend', 'USAGE'), \
-    concat(oid, rolsuper, array(SELECT s.xmin FROM pg_db_role_setting s WHERE setrole IN (0, a.oid) ORDER BY setdatabase, setrole)) \
-    FROM pg_authid a WHERE rolname = $1";
+    concat(oid, rolsuper, pg_conf_load_time(), array(SELECT s.xmin FROM pg_db_role_setting s WHERE setrole IN (0, a.oid) ORDER BY setdatabase, setrole)), \
+    oid, rolcanlogin FROM pg_authid a WHERE rolname = $1";
 const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin, \
     (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::int8 FROM pg_authid \
     WHERE rolname !~ '^pg_' AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
@@ -55,6 +56,8 @@ impl Writer {
             monitors: row.try_get(3)?,
             signals: row.try_get(4)?,
             revision: row.try_get(5)?,
+            number: row.try_get(6)?,
+            may_log_in: row.try_get(7)?,
         }))
     }
 

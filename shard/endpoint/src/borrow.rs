@@ -197,6 +197,9 @@ impl Session {
                 problem.message
             }
             Err(Error::Refused(problem)) if problem.code.starts_with("28") => {
+                if let Some(change) = self.change_of_role().await {
+                    return Err(change);
+                }
                 let what = format!(
                     "the server of {node} has refused the endpoint: {}; hint: see its pg_hba.conf",
                     problem.message

@@ -62,6 +62,11 @@ impl Client {
         self.waker.get().into_iter().for_each(Waker::wake_by_ref);
     }
 
+    pub(crate) fn kill(&self) {
+        self.killed.store(true, Ordering::Relaxed);
+        self.wake();
+    }
+
     pub(crate) fn wants_cancel(&self) -> bool {
         self.cancel.load(Ordering::Acquire)
     }

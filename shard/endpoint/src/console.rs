@@ -2,7 +2,6 @@
 
 mod show;
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synapse_shard_gate::Role;
@@ -154,10 +153,7 @@ impl Console<'_> {
     fn kill(&self, id: Option<&str>) -> usize {
         let mut clients = self.endpoint.clients.all();
         clients.retain(|(client, ..)| id.is_none_or(|id| id == client.id.to_string()));
-        for (client, ..) in &clients {
-            client.killed.store(true, Ordering::Relaxed);
-            client.wake();
-        }
+        clients.iter().for_each(|(client, ..)| client.kill());
         clients.len()
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::VersionVector;
@@ -20,9 +20,9 @@ use tokio_util::sync::CancellationToken;
 use crate::clients::Clients;
 use crate::directory::Directory;
 use crate::door::Access;
-use crate::login::User;
 use crate::metrics::Metrics;
 use crate::tls::Tls;
+use crate::user::User;
 use crate::{contact, listen, lock};
 
 /// PostgreSQL's grammar recurses in places, and the library has no guard against that. Pages that are not used cost nothing.
@@ -157,10 +157,11 @@ impl Endpoint {
                 .iter()
                 .flat_map(|door| door.pools())
                 .for_each(|(_, pool)| pool.expire());
-            match Tls::load(&self.config) {
-                Ok(tls) => *lock(&self.tls) = tls,
-                Err(why) => tracing::warn!(why, "the endpoint keeps the certificate that it has"),
-            }
+            // The files are read without the lock, which `status` takes.
+            let mut tls = lock(&self.tls).clone();
+            tls.iter_mut()
+                .for_each(|tls| tls.reload(&self.config, SystemTime::now()));
+            *lock(&self.tls) = tls;
         }
     }
 
@@ -204,7 +205,14 @@ impl Endpoint {
         paused
             .into_iter()
             .chain(refusal.map(|(at, what)| format!("{} s ago {what}", at.elapsed().as_secs())))
+            .chain(lock(&self.tls).iter().flat_map(|tls| tls.warnings(SystemTime::now())))
             .collect()
+    }
+
+    /// When the certificate that clients see expires.
+    #[must_use]
+    pub fn expiry(&self) -> Option<SystemTime> {
+        lock(&self.tls).as_ref().map(|tls| tls.expires)
     }
 
     /// Why a transaction would have to wait now.

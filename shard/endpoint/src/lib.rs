@@ -34,6 +34,7 @@ mod session;
 mod startup;
 mod tls;
 mod types;
+mod user;
 
 pub use endpoint::{Cluster, Endpoint};
 

@@ -2,16 +2,16 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_local::config::endpoint::Auth;
-use synapse_shard_gate::{Answer, Question, Role};
+use synapse_shard_gate::{Answer, Question, Report, Role};
 use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
 use synapse_shard_pool::{Error, read_message, write_all};
+use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{put, text};
-use synapse_shard_relay::{Problem, Settings};
 use synapse_wal_client::Duplex;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -21,6 +21,7 @@ use crate::door::Access;
 use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
 use crate::tls::Tls;
+use crate::user::User;
 use crate::{Endpoint, console, lock};
 
 /// How long a client may take for each half of its login.
@@ -28,16 +29,6 @@ const LOGIN_MAX: Duration = Duration::from_secs(15);
 /// A failover is over within so many times `failover-after`. After that a new client had better try its next host.
 const FAILOVER: u32 = 5;
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-
-/// A role that has signed in.
-#[derive(Default)]
-pub(crate) struct User {
-    /// That of its latest login.
-    pub(crate) key: Mutex<Option<Key>>,
-    revision: Mutex<String>,
-    /// What servers have reported, by the startup message and the settings of a client.
-    pub(crate) greetings: Mutex<Vec<([Settings; 2], Settings)>>,
-}
 
 struct Login<'a> {
     endpoint: &'a Arc<Endpoint>,
@@ -132,7 +123,8 @@ impl Login<'_> {
             look_up(endpoint, name, (!is_console).then_some(port)),
         )
         .await;
-        let (database, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
+        let (report, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
+        let database = &report.database;
         let key = match config.auth {
             Auth::Trust => None,
             Auth::Scram => Some(
@@ -141,9 +133,7 @@ impl Login<'_> {
                     .map_err(io::Error::from)??,
             ),
         };
-        let role = role
-            .filter(|role| role.may_connect)
-            .ok_or_else(|| Problem::new("28000", format!("role \"{name}\" is not permitted to log in")))?;
+        let role = permitted(name, role, database)?;
         if role.superuser && !config.superusers && !self.address.ip().to_canonical().is_loopback() {
             return Err(
                 Problem::new("28000", "superusers cannot use the endpoint from another machine")
@@ -153,11 +143,11 @@ impl Login<'_> {
         }
         self.say(b'R', &[&[0; 4]]).await?;
         if is_console {
-            return console::run(endpoint, &mut self.socket, name, &role, &database)
+            return console::run(endpoint, &mut self.socket, name, &role, database)
                 .await
                 .map(|()| None);
         }
-        if startup.database != database {
+        if startup.database != *database {
             let problem = Problem::new(
                 "3D000",
                 format!("database \"{}\" is not behind this endpoint", startup.database),
@@ -166,24 +156,21 @@ impl Login<'_> {
                 .hint(&format!("The cluster's database is \"{database}\"."))
                 .into());
         }
-        let user = Arc::clone(lock(&endpoint.users).entry(name.clone()).or_default());
-        *lock(&user.key) = key;
-        let before = std::mem::replace(&mut *lock(&user.revision), role.revision.clone());
-        if !before.is_empty() && before != role.revision {
-            lock(&user.greetings).clear();
-            endpoint.update(|directory| directory.close_pools(|(_, role)| **role == **name));
-        }
-        Ok(Some(user))
+        Ok(Some(endpoint.signed_in(name, role, report.origin, key)))
     }
 
     async fn verify(&mut self, name: &str, role: Option<&Role>) -> Result<Key, Error> {
         let secret = role
             .and_then(|role| Secret::parse(role.secret.as_ref()?))
             .unwrap_or_else(|| {
-                tracing::info!(
-                    role = name,
-                    "the role does not exist, or its password is missing, expired or stored as MD5"
-                );
+                let why = match role.map(|role| &role.secret) {
+                    None => "it does not exist",
+                    Some(None) => "it has no password, or one that has expired",
+                    Some(Some(_)) => {
+                        "its password is stored as MD5; hint: set it again, with password_encryption = scram-sha-256"
+                    }
+                };
+                tracing::info!(role = name, why, "a role cannot sign in");
                 Secret::mock(&self.endpoint.seed, name)
             });
         let end_point = self.tls.as_ref().and_then(|tls| tls.end_point.clone());
@@ -207,8 +194,23 @@ impl Login<'_> {
     }
 }
 
-/// The cluster's database and the role, once `port` has a node. Nothing is cached, so a changed password counts at once.
-async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (String, Option<Role>) {
+/// The role, if it may use the database.
+pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Result<Role, Problem> {
+    match role.filter(|role| role.may_log_in) {
+        None => Err(Problem::new(
+            "28000",
+            format!("role \"{name}\" is not permitted to log in"),
+        )),
+        Some(role) if role.may_connect => Ok(role),
+        Some(_) => Err(
+            Problem::new("42501", format!("permission denied for database \"{database}\""))
+                .detail("User does not have CONNECT privilege."),
+        ),
+    }
+}
+
+/// The role and the node that has told of it, once `port` has a node. Nothing is cached, so a changed password counts at once.
+async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (Arc<Report>, Option<Role>) {
     loop {
         let informant = {
             let directory = lock(&endpoint.directory);
@@ -227,7 +229,7 @@ async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (Stri
             )
             .await
         {
-            return (report.database.clone(), role);
+            return (report, role);
         }
         sleep(ASK_AGAIN).await;
     }

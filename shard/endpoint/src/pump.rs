@@ -113,10 +113,12 @@ impl Session {
     /// Why the endpoint ends this session now.
     pub(crate) fn dismissal(&self) -> Option<Problem> {
         if self.client.killed.load(Ordering::Relaxed) {
-            return Some(Problem::new(
-                "57P01",
-                "terminating connection due to administrator command",
-            ));
+            let why = if self.user.is_replaced.load(Ordering::Relaxed) {
+                "terminating connection because its role was dropped, or has another password"
+            } else {
+                "terminating connection due to administrator command"
+            };
+            return Some(Problem::new("57P01", why));
         }
         let leaves = self.endpoint.leaving.load(Ordering::Relaxed) && self.relay.is_idle();
         leaves.then(|| {

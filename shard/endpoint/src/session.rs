@@ -15,10 +15,10 @@ use tokio::time::{Instant, timeout};
 use crate::clients::{Activity, Client};
 use crate::directory::Seat;
 use crate::door::{Access, Door};
-use crate::login::User;
 use crate::pump::Event;
 use crate::startup::Startup;
 use crate::types::NodeTypes;
+use crate::user::User;
 use crate::{Endpoint, lock};
 
 /// How long a last message to the client, or the cleaning of its connection, may take.

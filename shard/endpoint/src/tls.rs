@@ -2,19 +2,28 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use rustls::ServerConfig;
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_engine_transport::cert::expires;
 use synapse_wal_client::tls::server_end_point;
 use tokio_rustls::TlsAcceptor;
+
+/// From here on `status` warns.
+const SOON: Duration = Duration::from_secs(30 * DAY);
+const DAY: u64 = 24 * 3600;
 
 #[derive(Clone)]
 pub(crate) struct Tls {
     pub(crate) acceptor: TlsAcceptor,
     /// What SCRAM is bound to.
     pub(crate) end_point: Option<Vec<u8>>,
+    pub(crate) expires: SystemTime,
+    /// Why the files have not replaced it.
+    kept: Option<String>,
 }
 
 impl Tls {
@@ -26,16 +35,56 @@ impl Tls {
         let chain: Result<Vec<_>, _> = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
         let chain = chain.map_err(|error| unusable(certificate, error.to_string()))?;
         let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, error.to_string()))?;
-        let end_point = chain.first().and_then(|own| server_end_point(own));
+        let own = chain
+            .first()
+            .ok_or_else(|| unusable(certificate, "it has no certificate".to_owned()))?;
+        let (end_point, expires) = (
+            server_end_point(own),
+            expires(own).map_err(|why| unusable(certificate, why))?,
+        );
         let mut server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
-            .map_err(|error| unusable(certificate, error.to_string()))?;
+            .map_err(|error| {
+                let hint = "it needs its own key: RSA of 2048 bits or more, ECDSA with P-256 or P-384, or Ed25519";
+                unusable(certificate, format!("{error}; hint: {hint}"))
+            })?;
         server.alpn_protocols = vec![b"postgresql".to_vec()];
         server.send_tls13_tickets = 0;
         Ok(Some(Tls {
             acceptor: Arc::new(server).into(),
             end_point,
+            expires,
+            kept: None,
         }))
+    }
+
+    /// Reads the files again. It stays if they are worse.
+    pub(crate) fn reload(&mut self, config: &EndpointSection, now: SystemTime) {
+        let why = match Tls::load(config) {
+            Ok(Some(new)) if new.expires < now && now <= self.expires => "the one in its file has expired".to_owned(),
+            Ok(Some(new)) => return *self = new,
+            Ok(None) => return,
+            Err(why) => why,
+        };
+        if self.kept.replace(why.clone()).as_ref() != Some(&why) {
+            tracing::warn!(why, "the endpoint keeps the certificate that it has");
+        }
+    }
+
+    pub(crate) fn warnings(&self, now: SystemTime) -> impl Iterator<Item = String> + use<> {
+        let hint = "hint: replace the files of [endpoint] certificate and key";
+        let end = match self.expires.duration_since(now) {
+            Err(_) => Some(format!("the endpoint's certificate has expired; {hint}")),
+            Ok(left) => (left < SOON).then(|| {
+                format!(
+                    "the endpoint's certificate expires in {} days; {hint}",
+                    left.as_secs() / DAY
+                )
+            }),
+        };
+        let kept = self.kept.as_ref();
+        let kept = kept.map(|why| format!("the endpoint keeps the certificate that it has: {why}"));
+        end.into_iter().chain(kept)
     }
 }

@@ -119,7 +119,11 @@ pub enum Answer {
 pub struct Role {
     /// `rolpassword`, unless it has expired.
     pub secret: Option<String>,
-    /// It has `LOGIN`, and `CONNECT` on the database.
+    /// Its OID on this node.
+    pub number: u32,
+    /// It has `LOGIN`.
+    pub may_log_in: bool,
+    /// It has `CONNECT` on the database.
     pub may_connect: bool,
     /// It is a superuser.
     pub superuser: bool,

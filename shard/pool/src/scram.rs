@@ -24,6 +24,14 @@ pub struct Key {
     server: Vec<u8>,
 }
 
+impl Key {
+    /// Whether it signs in where this secret is stored.
+    #[must_use]
+    pub fn fits(&self, secret: &Secret) -> bool {
+        self.server == secret.server
+    }
+}
+
 fn sign(key: &[u8], text: &str) -> hmac::Tag {
     hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes())
 }

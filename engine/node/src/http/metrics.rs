@@ -17,31 +17,35 @@ use synapse_shard_endpoint::Endpoint;
 use super::Api;
 use super::queries::built;
 use crate::archive::Archived;
-use crate::status::{Certificates, Orphans, PeerState, PeerStatus, Status};
+use crate::status::{Certificates, Orphans, PeerState, PeerStatus, Status, seconds_left};
 
 pub(crate) const FORMAT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let status = built(Arc::clone(&api)).await;
-    let page = render(&status, &api.daemon.shared.counters, &api.daemon.applying.conflicts);
-    let page = api
-        .daemon
-        .endpoint
-        .iter()
-        .fold(page, |page, endpoint| page + &endpoint.metrics());
+    let daemon = &api.daemon;
+    let page = render(
+        &status,
+        &daemon.shared.counters,
+        &daemon.applying.conflicts,
+        daemon.endpoint.as_deref(),
+    );
     ([(CONTENT_TYPE, FORMAT)], page).into_response()
 }
 
 /// All metrics of an endpoint without a server.
 pub(super) fn of_standalone(endpoint: &Endpoint, keys: &Keys) -> String {
     let mut page = Page(endpoint.metrics());
-    page.certificates(&Certificates::of(keys.current().expiry(), SystemTime::now()));
+    page.certificates(
+        &Certificates::of(keys.current().expiry(), SystemTime::now()),
+        Some(endpoint),
+    );
     page.0
 }
 
 /// All metrics of one daemon.
-fn render(status: &Status, counters: &Counters, conflicts: &Conflicts) -> String {
-    let mut page = Page(String::new());
+fn render(status: &Status, counters: &Counters, conflicts: &Conflicts, endpoint: Option<&Endpoint>) -> String {
+    let mut page = Page(endpoint.map(Endpoint::metrics).unwrap_or_default());
     let peers = || status.peers.iter();
     page.family(telemetry::LAG_BYTES, "gauge", "WAL of a peer that is not applied here");
     for peer in peers() {
@@ -58,7 +62,7 @@ fn render(status: &Status, counters: &Counters, conflicts: &Conflicts) -> String
     page.members(&status.membership);
     page.health(status);
     page.writer(status);
-    page.certificates(&status.certificates);
+    page.certificates(&status.certificates, endpoint);
     page.clocks(&status.peers);
     page.family(
         telemetry::APPLIED_TRANSACTIONS,
@@ -169,14 +173,16 @@ impl Page {
         self.line(format_args!("{name}{labels} {value}"));
     }
 
-    fn certificates(&mut self, certificates: &Certificates) {
+    fn certificates(&mut self, certificates: &Certificates, endpoint: Option<&Endpoint>) {
         let name = telemetry::CERTIFICATE_SECONDS;
         self.family(
             name,
             "gauge",
-            "How long a certificate for the links is still valid; negative after it has expired",
+            "How long a certificate is still valid; negative after it has expired",
         );
-        for (certificate, left) in certificates.seconds_left {
+        let of_clients = endpoint.and_then(Endpoint::expiry);
+        let of_clients = of_clients.map(|end| ("endpoint", seconds_left(end, SystemTime::now())));
+        for (certificate, left) in certificates.seconds_left.into_iter().chain(of_clients) {
             self.sample(name, &[("certificate", certificate)], left);
         }
     }

@@ -28,15 +28,15 @@ impl Certificates {
             node_expires: date(expiry.node),
             authority_expires: date(expiry.authority),
             seconds_left: [
-                ("node", left(expiry.node, now)),
-                ("authority", left(expiry.authority, now)),
+                ("node", seconds_left(expiry.node, now)),
+                ("authority", seconds_left(expiry.authority, now)),
             ],
         }
     }
 }
 
 /// Seconds until `end`; negative after it.
-fn left(end: SystemTime, now: SystemTime) -> i64 {
+pub(crate) fn seconds_left(end: SystemTime, now: SystemTime) -> i64 {
     let seconds = |time: Duration| i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
     match end.duration_since(now) {
         Ok(left) => seconds(left),
@@ -58,7 +58,7 @@ pub(super) fn trouble(expiry: Expiry, now: SystemTime) -> (Option<String>, Optio
     ];
     let (mut problem, mut warning) = (None, None);
     for (end, what, hint) in whose {
-        let days = left(end, now).unsigned_abs() / DAY;
+        let days = seconds_left(end, now).unsigned_abs() / DAY;
         let date = humantime::format_rfc3339_seconds(end);
         if end <= now {
             problem = problem.or(Some(format!(

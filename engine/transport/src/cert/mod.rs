@@ -21,8 +21,7 @@ use crate::{Error, Result};
 pub use authority::{Authority, Request};
 use files::Secrecy;
 pub use issued::Issued;
-pub(crate) use name::expires;
-pub use name::{ClusterName, InvalidClusterName, PeerName};
+pub use name::{ClusterName, InvalidClusterName, PeerName, expires};
 
 /// How long a cluster's authority is valid: ten years.
 pub const CA_VALIDITY: Duration = Duration::from_secs(3650 * 24 * 3600);

@@ -95,7 +95,10 @@ impl PeerName {
 }
 
 /// When a certificate expires.
-pub(crate) fn expires(der: &CertificateDer<'_>) -> Result<SystemTime, String> {
+///
+/// # Errors
+/// When it is no X.509 certificate.
+pub fn expires(der: &CertificateDer<'_>) -> Result<SystemTime, String> {
     let (_, certificate) = X509Certificate::from_der(der).map_err(|e| format!("no X.509 certificate: {e}"))?;
     let end = certificate.validity().not_after.timestamp();
     Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(end).unwrap_or(0)))

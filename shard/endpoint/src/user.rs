@@ -1,0 +1,85 @@
+//! A role that has signed in, and what becomes of its sessions when it changes.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use synapse_engine_identity::Origin;
+use synapse_shard_gate::{Answer, Question, Role};
+use synapse_shard_pool::scram::{Key, Secret};
+use synapse_shard_relay::{Problem, Settings};
+use tokio::time::timeout;
+
+use crate::login::permitted;
+use crate::session::Session;
+use crate::{Endpoint, lock};
+
+/// What the sessions of one role share.
+#[derive(Default)]
+pub(crate) struct User {
+    /// That of its latest login.
+    pub(crate) key: Mutex<Option<Key>>,
+    /// What that login has found, and on which node.
+    found: Mutex<Option<(Role, Origin)>>,
+    /// Another role has its name now.
+    pub(crate) is_replaced: AtomicBool,
+    /// What servers have reported, by the startup message and the settings of a client.
+    pub(crate) greetings: Mutex<Vec<([Settings; 2], Settings)>>,
+}
+
+impl User {
+    /// Each node gives a role its own number. Between two nodes only the password tells.
+    fn is(&self, role: &Role, node: Origin) -> bool {
+        lock(&self.found).as_ref().is_none_or(|(before, at)| {
+            if *at == node {
+                before.number == role.number
+            } else {
+                before.secret == role.secret
+            }
+        })
+    }
+}
+
+impl Endpoint {
+    /// Notes a login. Earlier sessions get its key, unless they are of an earlier role with this name.
+    pub(crate) fn signed_in(&self, name: &str, role: Role, node: Origin, key: Option<Key>) -> Arc<User> {
+        let mut users = lock(&self.users);
+        let user = users.entry(name.to_owned()).or_default();
+        let is_outdated = |(before, _): &(Role, Origin)| before.revision != role.revision;
+        let mut is_outdated = lock(&user.found).as_ref().is_some_and(is_outdated);
+        if !user.is(&role, node) {
+            std::mem::take(user).is_replaced.store(true, Ordering::Relaxed);
+            let clients = self.clients.all().into_iter().map(|(client, ..)| client);
+            clients.filter(|it| *it.who.role == *name).for_each(|it| it.kill());
+            is_outdated = true;
+        }
+        if is_outdated {
+            lock(&user.greetings).clear();
+            self.update(|directory| directory.close_pools(|(_, role)| **role == *name));
+        }
+        (*lock(&user.key), *lock(&user.found)) = (key, Some((role, node)));
+        Arc::clone(user)
+    }
+}
+
+impl Session {
+    /// After a server has refused it: how its role has changed since it signed in, if it has.
+    pub(crate) async fn change_of_role(&mut self) -> Option<Problem> {
+        let (endpoint, name) = (&self.endpoint, &*self.client.who.role);
+        let (contact, report) = lock(&endpoint.directory).informant()?;
+        let asked = contact.ask(Question::Role(name.to_owned()));
+        let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config.failover_after, asked).await else {
+            return None;
+        };
+        let secret = match permitted(name, role, &report.database) {
+            Ok(role) => role.secret.as_deref().and_then(Secret::parse),
+            Err(problem) => return Some(problem),
+        };
+        let key = lock(&self.user.key).clone()?;
+        secret.is_none_or(|secret| !key.fits(&secret)).then(|| {
+            let what = format!("the password of \"{name}\" has been set or has expired since this session signed in");
+            Problem::new("28P01", what)
+                .detail("The session needs another server connection, and the endpoint keeps no password.")
+                .hint("Connect again.")
+        })
+    }
+}
