@@ -92,23 +92,35 @@ async fn a_commit_returns_when_a_quorum_has_it_and_no_sooner() {
 async fn a_commit_that_blocks_capture_returns_when_a_quorum_has_it() {
     let cluster = start(&THREE, "wait-timeout = '3m'").await;
     let [writer, a, b] = &cluster.by_role().await;
-    let schema = "SET ROLE app; CREATE TABLE s (id int PRIMARY KEY); CREATE TABLE u (id int PRIMARY KEY, t t, s s)";
+    let schema = "SET ROLE app; CREATE TABLE s (id int); CREATE TABLE r (id int); CREATE TABLE u (id int PRIMARY KEY, t t, s s, r r)";
     cluster.sql_all(schema).await;
     // A migration tool holds an advisory lock, so its session could not go on with another connection.
     let mut client = cluster.client(a).await;
     client.value("SELECT pg_advisory_lock(1)").await;
     let in_steps = "Q BEGIN|Q LOCK t|Q INSERT INTO u VALUES (1, '(1,1)')|Q COMMIT";
     has(&client.run(in_steps).await, "ZT COMMIT ZI");
-    // The server remembers a type that it has printed, so this takes another one.
-    cluster.hold(writer, a).await;
-    cluster.hold(writer, b).await;
-    client
-        .send("Q BEGIN; LOCK s; INSERT INTO u VALUES (2, NULL, '(2)'); COMMIT")
-        .await;
-    let waits_again = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'emit_message'";
-    cluster.until_value(writer, waits_again, "1").await;
-    cluster.resume_all().await;
-    assert_eq!(client.read("Z").await, "BEGIN LOCK TABLE INSERT 0 1 COMMIT ZI");
+    // The server remembers a type that it has printed, so each takes another one.
+    for (script, before, answer) in [
+        (
+            "Q BEGIN; LOCK s; INSERT INTO u (id, s) VALUES (2, '(2)'); COMMIT",
+            "",
+            "BEGIN LOCK TABLE INSERT 0 1 COMMIT ZI",
+        ),
+        (
+            "Q BEGIN; SET client_min_messages = error|Q LOCK r; INSERT INTO u (id, r) VALUES (3, '(3)')|Q COMMIT",
+            "ZZ",
+            "COMMIT ZI",
+        ),
+    ] {
+        cluster.hold(writer, a).await;
+        cluster.hold(writer, b).await;
+        client.send(script).await;
+        client.read(before).await;
+        let again = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query ~ 'emit_message'";
+        cluster.until_value(writer, again, "1").await;
+        cluster.resume_all().await;
+        assert_eq!(client.read("Z").await, answer);
+    }
     assert_eq!(client.value("SELECT pg_advisory_unlock(1)").await, "t");
     cluster.equal(&["u"]).await;
 }

@@ -10,6 +10,9 @@ use crate::wire::Message;
 
 /// No setting of the session changes the form of these values.
 const TICKET: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
+/// Only a warning tells that a commit has not waited for its quorum, so the session must not turn warnings off.
+const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
+    OR pg_catalog.set_config('client_min_messages', 'warning', true) IS NOT NULL";
 
 /// By this a transaction is found again after its connection is lost. A server that has crashed may give the id to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -107,7 +110,7 @@ impl Turn<'_> {
                     (true, false) => ", synapse.provisional(false)",
                     (true, true) => ", synapse.provisional(true)",
                 };
-                self.insert(&[TICKET, mark].concat(), Answer::Ticket);
+                self.insert(&[TICKET, mark, WARNED].concat(), Answer::Ticket);
                 self.relay.transaction.commit = Commit::Asked;
                 self.drain()
             }

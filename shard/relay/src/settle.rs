@@ -25,7 +25,7 @@ const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
 /// The server's log shows the text in the error.
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that was lost with its node'::pg_catalog.int4";
 /// A commit that writes WAL, and waits. A quorum that has it has all before it.
-const CONFIRM: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'quorum', ''), pg_catalog.set_config('synchronous_commit', \
+const CONFIRM: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'synapse-quorum', ''), pg_catalog.set_config('synchronous_commit', \
     CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'remote_write' END, true)";
 /// These cannot be set for a session.
 const NOT_KEPT: [&str; 5] = [
