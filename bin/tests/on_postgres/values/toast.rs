@@ -1,6 +1,6 @@
 //! Values that are stored out of line, and UPDATEs that do not send them.
 
-use crate::cluster::{Cluster, MIXED};
+use crate::cluster::{Cluster, MIXED, What};
 
 /// A megabyte that does not compress well. The same seed gives the same text.
 fn large(seed: u32) -> String {
@@ -98,4 +98,35 @@ async fn an_update_that_lacks_a_large_value_brings_a_deleted_row_back_whole() {
         .map(|row| row.into_iter().flatten().collect::<Vec<_>>().join(" "))
         .collect();
     assert_eq!(rows, ["1 1048576 5", "2 1048576 5"]);
+}
+
+#[tokio::test]
+async fn a_node_that_is_starting_does_not_say_that_a_row_is_gone() {
+    let mut cluster = prepared().await;
+    let waits = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'relation'";
+    let (applier, start) = (cluster.session("n1").await, cluster.session("n2").await);
+    cluster.hold_all().await;
+    cluster.sql("n1", "DELETE FROM big").await;
+    cluster.sql("n2", "UPDATE big SET n = 5 WHERE id <> 3").await;
+    applier.batch_execute("BEGIN; LOCK big").await.unwrap();
+    cluster.resume("n2", "n1").await;
+    cluster.until_value("n1", waits, "t").await;
+    // n2 comes as far as its links. Then n1 asks it for the values that the update lacks.
+    cluster.kill("n2", What::Engine).await;
+    start.batch_execute("BEGIN; LOCK synapse.ddl_state").await.unwrap();
+    cluster.start_again("n2", What::Engine).await;
+    applier.batch_execute("COMMIT").await.unwrap();
+    let has_asked = async || {
+        cluster
+            .status("n1")
+            .await
+            .to_string()
+            .contains("is starting")
+            .then_some(())
+    };
+    cluster.until("n1 is told to ask again", has_asked).await;
+    start.batch_execute("COMMIT").await.unwrap();
+    cluster.resume_all().await;
+    cluster.equal(&["big"]).await;
+    assert_eq!(cluster.number("n1", "SELECT count(*) FROM big").await, 2);
 }

@@ -9,6 +9,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{Answer, StandingRows};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
+use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Row, Table};
 use synapse_engine_session::{Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names};
@@ -71,6 +72,25 @@ pub(super) async fn standing(
 /// A row that is in the peer's registers is asked for with `known`: its key's hash, and what the peer has seen. If it
 /// is not found, or another row has taken its place, its values are taken from the journal where possible.
 pub(super) async fn row(
+    shared: &Shared,
+    table: (&str, &str),
+    key: &[(String, Vec<u8>)],
+    columns: &[String],
+    known: Option<(KeyHash, VersionVector)>,
+) -> Result<Option<Texts>, Error> {
+    let is_starting = || shared.stream.kernel().is_none() && matches!(shared.state().join, Join::Joined { .. });
+    let was_starting = is_starting();
+    let texts = of_table(shared, table, key, columns, known).await?;
+    // Links are up before tables and registers are read. The peer would take `None` for a delete, and drop the row.
+    if texts.is_none() && (was_starting || is_starting()) {
+        return Err(Error::TryAgain(
+            "it is starting, and does not know its rows yet".to_owned(),
+        ));
+    }
+    Ok(texts)
+}
+
+async fn of_table(
     shared: &Shared,
     (schema, name): (&str, &str),
     key: &[(String, Vec<u8>)],
