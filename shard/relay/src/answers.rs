@@ -78,10 +78,9 @@ impl Turn<'_> {
         self.backend.expected.front_mut().map(|expected| &mut expected.answer)
     }
 
-    /// Lets the client see what was held back.
+    /// Lets the client see what was held back. A commit that lacks its quorum must not be seen, so it is in doubt instead.
     pub(crate) fn release(&mut self) {
         if self.relay.exchange.lacks_quorum {
-            // It can be held back no longer.
             self.relay.step = Some(Step::Lost(None));
             return;
         }
@@ -138,7 +137,7 @@ impl Turn<'_> {
                 // The client may get the description now, and look the type up in its next turn.
                 self.relay.numbers.are_known |= shape & USER_TYPE != 0;
             }
-            (b't', Some(Answer::Parameters)) => self.has_parameters(message),
+            (b't', Some(Answer::Parameters)) => self.note_parameters(message),
             (_, Some(&mut Answer::Portal(rows))) => self.relay.expect_rows(message, rows),
             (b'D', Some(Answer::Ticket)) => self.relay.transaction.commit = Commit::answered(message),
             (b'C', Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),

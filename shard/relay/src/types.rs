@@ -167,7 +167,7 @@ impl Turn<'_> {
     }
 
     /// Notes the answer to that question.
-    pub(crate) fn has_parameters(&mut self, description: Message<'_>) {
+    pub(crate) fn note_parameters(&mut self, description: Message<'_>) {
         self.relay.exchange.parameters = Some(numbers(description.body).collect());
     }
 }
