@@ -146,6 +146,7 @@ impl Endpoint {
 
     async fn serve(self: &Arc<Self>) -> Result<(), Error> {
         *lock(&self.tls) = Tls::load(&self.config).map_err(Error::Refused)?;
+        synapse_shard_socket::hold_rounds();
         listen::start(self)?;
         tokio::spawn(contact::keep_all(Arc::clone(self)));
         tokio::spawn(contact::follow_catalog(Arc::clone(self)));

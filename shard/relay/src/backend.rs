@@ -27,8 +27,6 @@ pub struct Backend {
     pub(crate) uses: u64,
     /// Whether the unnamed statement is that of the present client.
     pub(crate) has_unnamed: bool,
-    /// The shape of every unnamed statement. It is never read, and stays empty.
-    pub(crate) no_shape: Shape,
     pub(crate) expected: VecDeque<Expected>,
     /// Whether the server has been told to send all that it owes.
     pub(crate) flushed: bool,

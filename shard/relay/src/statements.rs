@@ -18,6 +18,11 @@ const STAND_IN: &[u8] = b"/* synapse */\0\0\0";
 /// No statement has this name.
 const NOTHING: &[u8] = b"synapse_none";
 
+thread_local! {
+    /// The shape of every unnamed statement. It is never read, and stays empty.
+    static NO_SHAPE: Shape = Shape::default();
+}
+
 /// The name of a statement on the server.
 pub(crate) enum ServerName<'a> {
     Clients(&'a [u8]),
@@ -80,7 +85,7 @@ impl Turn<'_> {
         if name.is_empty() {
             self.backend.has_unnamed = true;
             self.send(b'P', &[b"\0", definition], answer);
-            return Arc::clone(&self.backend.no_shape);
+            return NO_SHAPE.with(Arc::clone);
         }
         let shape = Shape::default();
         self.send(b'C', &[b"S", name, b"\0"], Answer::Hidden);

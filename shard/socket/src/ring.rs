@@ -2,13 +2,16 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 
 use io_uring::{IoUring, opcode, squeue, types};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, recv, send};
+use rustix::process::{Resource, getrlimit};
 
 pub(crate) const CALLS_MAX: usize = 128;
+/// The kernel keeps eight bytes for each place.
+const HELD_MAX: u32 = 16 << 10;
 const SEND: SendFlags = SendFlags::NOSIGNAL.union(SendFlags::DONTWAIT);
 const RECEIVE: RecvFlags = RecvFlags::DONTWAIT;
 
@@ -23,15 +26,19 @@ pub(crate) enum Buffer<'a> {
     Out(&'a [u8]),
 }
 
+/// A socket, and its place if the ring [`holds`](hold) it.
+#[derive(Clone, Copy)]
+pub(crate) struct Target<'a>(pub(crate) BorrowedFd<'a>, pub(crate) Option<u32>);
+
 /// One read or write that does not wait.
 pub(crate) struct Call<'a> {
-    socket: BorrowedFd<'a>,
+    socket: Target<'a>,
     buffer: Buffer<'a>,
     result: Option<Result<usize, Errno>>,
 }
 
 impl<'a> Call<'a> {
-    pub(crate) fn new(socket: BorrowedFd<'a>, buffer: Buffer<'a>) -> Self {
+    pub(crate) fn new(socket: Target<'a>, buffer: Buffer<'a>) -> Self {
         Call {
             socket,
             buffer,
@@ -42,23 +49,26 @@ impl<'a> Call<'a> {
     /// Makes a system call of its own.
     pub(crate) fn alone(self) -> Result<usize, Errno> {
         match self.buffer {
-            Buffer::In(into) => recv(self.socket, into, RECEIVE).map(|(count, _)| count),
-            Buffer::Out(bytes) => send(self.socket, bytes, SEND),
+            Buffer::In(into) => recv(self.socket.0, into, RECEIVE).map(|(count, _)| count),
+            Buffer::Out(bytes) => send(self.socket.0, bytes, SEND),
         }
     }
 
     fn entry(&mut self) -> squeue::Entry {
-        let socket = types::Fd(self.socket.as_raw_fd());
+        let (socket, flags) = match self.socket {
+            Target(_, Some(place)) => (types::Fd(place.cast_signed()), squeue::Flags::FIXED_FILE),
+            Target(socket, None) => (types::Fd(socket.as_raw_fd()), squeue::Flags::empty()),
+        };
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         match &mut self.buffer {
             Buffer::In(into) => {
                 let room = length(into);
                 let entry = opcode::Recv::new(socket, into.as_mut_ptr(), room);
-                entry.flags(RECEIVE.bits().cast_signed()).build()
+                entry.flags(RECEIVE.bits().cast_signed()).build().flags(flags)
             }
             Buffer::Out(bytes) => {
                 let entry = opcode::Send::new(socket, bytes.as_ptr(), length(bytes));
-                entry.flags(SEND.bits().cast_signed()).build()
+                entry.flags(SEND.bits().cast_signed()).build().flags(flags)
             }
         }
     }
@@ -81,11 +91,32 @@ pub(crate) fn perform(mut calls: Vec<Call<'_>>) -> Vec<Result<usize, Errno>> {
 
 /// These flags need Linux 6.1. Docker's default profile refuses all of `io_uring`.
 fn open() -> io::Result<IoUring> {
-    IoUring::builder()
+    let ring = IoUring::builder()
         .setup_single_issuer()
         .setup_defer_taskrun()
         .setup_submit_all()
-        .build(u32::try_from(CALLS_MAX).map_err(io::Error::other)?)
+        .build(u32::try_from(CALLS_MAX).map_err(io::Error::other)?)?;
+    let files = getrlimit(Resource::Nofile).current.and_then(|it| it.try_into().ok());
+    ring.submitter()
+        .register_files_sparse(files.unwrap_or(u32::MAX).min(HELD_MAX))?;
+    Ok(ring)
+}
+
+/// Has the ring hold a socket, so that its calls need not look it up. Returns the place, unless the ring has none for this key.
+pub(crate) fn hold(key: usize, socket: BorrowedFd<'_>) -> Option<u32> {
+    let place = u32::try_from(key).ok()?;
+    replace(place, socket.as_raw_fd()).then_some(place)
+}
+
+/// A socket stays open as long as the ring holds it.
+pub(crate) fn release(place: u32) {
+    replace(place, -1);
+}
+
+fn replace(place: u32, socket: RawFd) -> bool {
+    let update = |ring: &IoUring| ring.submitter().register_files_update(place, &[socket]).is_ok();
+    // The ring of a thread that ends may be gone already, with all that it held.
+    RING.try_with(|ring| ring.borrow().as_ref().is_some_and(update)) == Ok(true)
 }
 
 fn say_none(error: &io::Error) {

@@ -1,19 +1,26 @@
 //! A connection as its owner sees it.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use rustix::net::{Shutdown, shutdown, sockopt};
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
+use rustix::net::sockopt;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::connection::Connection;
+use crate::stream::Stream;
+use crate::table::Seat;
 
-/// A connected stream socket.
+/// A connected stream socket. One that was made on a thread with [rounds](crate::hold_rounds) is read and written there only.
 #[derive(Debug)]
-pub struct Socket(pub(crate) Arc<Connection>);
+pub struct Socket(Way);
+
+#[derive(Debug)]
+enum Way {
+    InRounds(Seat),
+    Alone(Box<Stream>),
+}
 
 impl Socket {
     /// Takes over a connection. Loopback has no congestion, so it gets the cheapest control of it.
@@ -25,33 +32,40 @@ impl Socket {
             // Some sandboxes have no such option.
             sockopt::set_tcp_congestion(&socket, "reno").unwrap_or_default();
         }
-        Connection::new(socket.into_std()?.into(), Interest::READABLE | Interest::WRITABLE).map(Socket)
+        Self::new(socket.into_std()?.into(), true)
     }
 
-    /// Takes over a connection. It is not watched for writing: it would wake the thread whenever the server has read a query.
+    /// Takes over a connection.
     ///
     /// # Errors
     /// When the connection has ended.
     pub fn of_unix(socket: UnixStream) -> io::Result<Self> {
-        Connection::new(socket.into_std()?.into(), Interest::READABLE).map(Socket)
+        Self::new(socket.into_std()?.into(), false)
     }
-}
 
-impl Drop for Socket {
-    fn drop(&mut self) {
-        self.0.abandon();
+    fn new(socket: OwnedFd, is_tcp: bool) -> io::Result<Self> {
+        Ok(Socket(match Seat::take(Stream::new(socket, is_tcp)?) {
+            Ok(seat) => Way::InRounds(seat),
+            Err(stream) => Way::Alone(Box::new(stream)),
+        }))
     }
 }
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.0.poll_take(context, into)
+        match &self.0 {
+            Way::InRounds(seat) => seat.with(|table, key| table.poll_read(key, context, into)),
+            Way::Alone(stream) => stream.poll_read(context, into),
+        }
     }
 }
 
 impl AsyncWrite for Socket {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.0.poll_put(context, bytes)
+    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match &mut self.0 {
+            Way::InRounds(seat) => seat.with(|table, key| table.poll_write(key, context, bytes)),
+            Way::Alone(stream) => stream.poll_write(context, bytes),
+        }
     }
 
     /// The outbox needs no help of its owner.
@@ -60,7 +74,12 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.0.poll_empty(context))?;
-        Poll::Ready(Ok(shutdown(&self.0.socket, Shutdown::Write)?))
+        match &self.0 {
+            Way::InRounds(seat) => seat.with(|table, key| {
+                ready!(table.poll_sent(key, context))?;
+                Poll::Ready(table.members[key].stream.shut_down())
+            }),
+            Way::Alone(stream) => Poll::Ready(stream.shut_down()),
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
-use synapse_shard_socket::Socket;
+use synapse_shard_socket::{Socket, hold_rounds};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -33,6 +33,7 @@ pub(super) async fn measure(pooler: &Pooler, count: u32, seconds: u32) -> anyhow
     );
     let (load, pages) = (runtime.handle().clone(), pooler.field("statm", 1)?);
     std::thread::spawn(move || runtime.block_on(stopped));
+    load.spawn(async { hold_rounds() }).await?;
     let clients = connect(&load, pooler.port, count).await?;
     let (from, time) = (Instant::now() + WARM_UP, Duration::from_secs(seconds.into()));
     let start = |(key, client)| load.spawn(ask(client, key, from..from + time));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use futures_util::future::try_join_all;
 use synapse_shard_relay::wire::put;
-use synapse_shard_socket::Socket;
+use synapse_shard_socket::{Socket, hold_rounds};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::process::Command;
@@ -81,6 +81,7 @@ impl Load {
         std::thread::spawn(move || runtime.block_on(stopped));
         let (own, core) = (own.to_owned(), cores[cores.len() - 1].to_owned());
         let listening = load.runtime.spawn(async move {
+            hold_rounds();
             pin(&std::fs::read_link("/proc/thread-self")?, &core).await?;
             let listener = UnixListener::bind(&own)?;
             std::fs::set_permissions(&own, PermissionsExt::from_mode(0o777))?;
