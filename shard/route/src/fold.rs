@@ -2,14 +2,8 @@
 
 /// No text of the protocol has this byte.
 const LITERAL: u8 = 0;
-/// By byte: whether it may begin a literal, a comment or a quoted name.
-const MAY_BEGIN: [bool; 256] = {
-    let (mut table, mut bytes) = ([false; 256], b"0123456789$'\"-/&".as_slice());
-    while let [byte, rest @ ..] = bytes {
-        (table[*byte as usize], bytes) = (true, rest);
-    }
-    table
-};
+/// So many bytes are looked at together.
+const BLOCK: usize = 16;
 
 /// What the key has of a piece of text.
 enum Piece {
@@ -20,7 +14,7 @@ enum Piece {
 
 /// Writes the key of a text. `None` where only PostgreSQL's scanner can tell where a literal ends.
 pub(crate) fn fold(text: &[u8], key: &mut Vec<u8>) -> Option<()> {
-    let (mut copied, mut at) = (0, plain(text));
+    let (mut copied, mut at) = (0, plain(text)?);
     key.clear();
     while at < text.len() {
         let (piece, length) = piece(&text[at..])?;
@@ -33,7 +27,7 @@ pub(crate) fn fold(text: &[u8], key: &mut Vec<u8>) -> Option<()> {
             Piece::Literal => literal(key),
             Piece::Comment => key.push(b' '),
         }
-        at += length + plain(&text[at + length..]);
+        at += length + plain(&text[at + length..])?;
     }
     key.extend_from_slice(&text[copied..]);
     Some(())
@@ -57,7 +51,6 @@ fn piece(text: &[u8]) -> Option<(Piece, usize)> {
             let end = rest.windows(2).position(|pair| pair == b"*/" || pair == b"/*");
             (Piece::Comment, end.filter(|end| rest[*end] == b'*')? + 4)
         }
-        [b'"', rest @ ..] => (Piece::Kept, until(rest, |byte| byte == b'"')? + 2),
         [b'$', b'0'..=b'9', rest @ ..] => (Piece::Kept, 2 + digits(rest)),
         // `UESCAPE` lets a literal change an identifier.
         [b'&', b'"', ..] | [b'$', ..] => return None,
@@ -65,18 +58,44 @@ fn piece(text: &[u8]) -> Option<(Piece, usize)> {
     })
 }
 
-/// How many bytes surely begin no literal, comment or quoted name. Digits and `$` within a word belong to it.
-fn plain(text: &[u8]) -> usize {
-    let is_of_word = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$' | 0x80..);
-    let mut at = 0;
-    while let Some(more) = text[at..].iter().position(|byte| MAY_BEGIN[usize::from(*byte)]) {
-        at += more;
-        if !is_of_word(&text[at]) || !text[..at].last().is_some_and(is_of_word) {
-            return at;
+/// How many bytes surely begin no literal or comment. `None` if a quoted name has no end.
+fn plain(text: &[u8]) -> Option<usize> {
+    let (mut at, mut is_quoted) = (0, false);
+    while at < text.len() {
+        let block = at.checked_sub(1).and_then(|before| text[before..].first_chunk());
+        let end = text.len().min(at + if at == 0 { 1 } else { BLOCK });
+        if let Some(is_odd) = block.and_then(quotes) {
+            is_quoted ^= is_odd;
+        } else {
+            for at in at..end {
+                is_quoted ^= text[at] == b'"';
+                if !is_quoted && may_begin(*text[..at].last().unwrap_or(&b' '), text[at]) {
+                    return Some(at);
+                }
+            }
         }
-        at += 1;
+        at = end;
     }
-    text.len()
+    (!is_quoted).then_some(at)
+}
+
+/// Whether a block has an odd number of `"`, if nothing else can begin in it. It comes with the byte before it.
+///
+/// Mappers quote each name. Without branches the compiler makes vector instructions of this.
+fn quotes(block: &[u8; BLOCK + 1]) -> Option<bool> {
+    let (mut begins, mut is_odd) = (false, false);
+    for at in 0..BLOCK {
+        begins |= may_begin(block[at], block[at + 1]);
+        is_odd ^= block[at + 1] == b'"';
+    }
+    (!begins).then_some(is_odd)
+}
+
+/// Whether a literal or a comment may begin here, outside of a quoted name. Digits and `$` within a word belong to it.
+fn may_begin(before: u8, byte: u8) -> bool {
+    let is_number = |byte: u8| byte.is_ascii_digit() | (byte == b'$');
+    let is_of_word = is_number(before) | (before | 0x20).is_ascii_lowercase() | (before == b'_') | !before.is_ascii();
+    is_number(byte) & !is_of_word | (byte == b'\'') | (byte == b'-') | (byte == b'/') | (byte == b'&')
 }
 
 /// A list of literals becomes one, so that generated lists do not flood the cache.

@@ -169,6 +169,36 @@ fn texts_that_differ_in_literals_are_parsed_once_and_others_cannot_flood_the_cac
 }
 
 #[test]
+fn names_are_told_from_literals_wherever_a_block_ends() {
+    for indent in 0..40 {
+        let parsed = |pattern: &str| {
+            let mut cache = Cache::default();
+            for digit in ["1", "2"] {
+                let (blanks, varied) = (" ".repeat(indent), pattern.replace('@', digit));
+                let text = format!(r#"SELECT {blanks}"some_table"."a_column", {varied} FROM "some_other_table""#);
+                cache.verdict(text.as_bytes(), Lexing::default());
+            }
+            cache.take_parsed()
+        };
+        for literal in ["@", "a+@", "'@'", "a /* @ */", r#""it's", @"#, r#""a""b", @"#] {
+            assert_eq!(parsed(literal), 1, "{literal} after {indent}");
+        }
+        for name in [
+            "a@",
+            "A@",
+            "_@",
+            "é@",
+            "a$@",
+            "$@",
+            r#""a @""#,
+            r#""a long name, with '@'""#,
+        ] {
+            assert_eq!(parsed(name), 2, "{name} after {indent}");
+        }
+    }
+}
+
+#[test]
 fn a_text_that_the_server_scans_otherwise_is_not_parsed() {
     let mut cache = Cache::default();
     let text = br"SELECT '\' --', mine()";
@@ -202,8 +232,25 @@ fn a_prepared_statement_follows_the_catalogue() {
     assert_eq!(statement.verdict.effect, Write);
 }
 
-const PIECES: [&str; 16] = [
-    "'", "E'", "\\", "\"", "$$", "$a$", "/*", "*/", "--", "\n", "1", ",", " a", "é", "@", "@",
+/// The last one moves the others through the blocks of `fold`.
+const PIECES: [&str; 17] = [
+    "'",
+    "E'",
+    "\\",
+    "\"",
+    "$$",
+    "$a$",
+    "/*",
+    "*/",
+    "--",
+    "\n",
+    "1",
+    ",",
+    " a",
+    "é",
+    "@",
+    "@",
+    " a_long_name_1",
 ];
 
 proptest! {
