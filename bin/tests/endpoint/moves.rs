@@ -161,6 +161,39 @@ async fn a_survivor_without_a_majority_says_why_nobody_writes() {
         &cluster.ctl(other, &["writer", "move"]).await,
         "a majority of the members",
     );
+    let is_named = async || {
+        let reasons = cluster.get(other, "/readyz").await.unwrap().text;
+        (reasons.contains("0 of 1") && reasons.contains("no node for its clients")).then_some(())
+    };
+    cluster.until("/readyz names the link and the writer", is_named).await;
+    cluster.until_warning(other, "if the network is split").await;
+}
+
+#[tokio::test]
+async fn a_drained_node_that_is_stopped_is_not_offered_for_removal() {
+    let mut cluster = start(&THREE, "").await;
+    let [writer, drained, _] = &cluster.by_role().await;
+    has(&cluster.ctl(writer, &["node", "drain", drained]).await, "exit 0");
+    cluster.kill(drained, What::Both).await;
+    let wanted = format!("{drained} is drained and does not answer");
+    cluster.until_warning(writer, &wanted).await;
+    assert!(
+        !cluster.status(writer).await["warnings"]
+            .to_string()
+            .contains("node remove")
+    );
+}
+
+impl Cluster {
+    async fn until_warning(&self, node: &str, wanted: &str) {
+        let is_there = async || {
+            self.status(node).await["warnings"]
+                .to_string()
+                .contains(wanted)
+                .then_some(())
+        };
+        self.until(wanted, is_there).await;
+    }
 }
 
 #[tokio::test]

@@ -240,6 +240,8 @@ fn warnings(
     let journal = &shared.logs.journal;
     let skew_max = shared.config.replication.max_clock_skew;
     let mut warnings = problems::warnings(journal.bytes(), journal.limit_bytes(), peers, skew_max);
+    let drained = shared.drained.borrow().clone();
+    warnings.extend(problems::of_silent(peers, &drained));
     warnings.extend(problems::reported(orphans.reported));
     warnings.extend(problems::of_displaced(orphans.displaced));
     warnings.extend(slot.advice().into_iter().map(str::to_owned));

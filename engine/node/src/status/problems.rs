@@ -1,5 +1,6 @@
 //! What is blocked, what soon will be, and why a node is not ready.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use synapse_engine_identity::NodeId;
@@ -155,9 +156,6 @@ pub(super) fn warnings(journal_bytes: u64, limit_bytes: u64, peers: &[PeerStatus
             "the journal has reached {percent} % of its limit; hint: `synapsectl wait` names the node that lags"
         ));
     }
-    // Without a majority they can be removed only together.
-    let failed = peers.iter().filter(|peer| peer.health == Health::Failed);
-    let failed = Vec::from_iter(failed.map(|peer| peer.node.as_str())).join(" ");
     for peer in peers {
         let skew = peer.clock_skew_seconds.unwrap_or(0.0);
         if skew.abs() > skew_max.as_secs_f64() {
@@ -168,11 +166,6 @@ pub(super) fn warnings(journal_bytes: u64, limit_bytes: u64, peers: &[PeerStatus
             ));
         }
         let node = &peer.node;
-        if peer.health == Health::Failed {
-            warnings.push(format!(
-                "{node} does not answer anybody, and the others keep what it lacks; hint: bring it back, or remove the nodes that are lost for good: synapsectl node remove {failed} --confirm"
-            ));
-        }
         if peer.reads_no_server {
             warnings.push(format!(
                 "the daemon of {node} answers, and does not read its PostgreSQL; hint: `synapsectl status` of {node} says why"
@@ -185,6 +178,31 @@ pub(super) fn warnings(journal_bytes: u64, limit_bytes: u64, peers: &[PeerStatus
         }
     }
     warnings
+}
+
+/// The warnings about peers that do not answer. A drained one was most likely stopped on purpose.
+pub(super) fn of_silent(peers: &[PeerStatus], drained: &BTreeSet<NodeId>) -> Vec<String> {
+    let silent = peers.iter().filter(|peer| peer.health == Health::Failed);
+    let silent = Vec::from_iter(silent.map(|peer| peer.node.as_str()));
+    // Without a majority they can be removed only together.
+    let removal = format!("synapsectl node remove {} --confirm", silent.join(" "));
+    let caution = if 2 * silent.len() > peers.len() {
+        "; if the network is split they still run, and that would make two clusters"
+    } else {
+        ""
+    };
+    let warning = |node: &&str| {
+        if drained.iter().any(|it| it.to_string() == *node) {
+            format!(
+                "{node} is drained and does not answer, and the others keep what it lacks; hint: start it, then: synapsectl node resume {node}"
+            )
+        } else {
+            format!(
+                "{node} does not answer anybody, and the others keep what it lacks; hint: bring it back, or remove the nodes that are lost for good: {removal}{caution}"
+            )
+        }
+    };
+    silent.iter().map(warning).collect()
 }
 
 /// The warning about orphans that stay because of their table's rule.
@@ -218,12 +236,15 @@ fn places(count: u64) -> String {
 pub(crate) fn not_ready(daemon: &Daemon) -> Vec<String> {
     let shared = &daemon.shared;
     let linked = shared.peers().values().filter(|peer| peer.link.is_some()).count();
-    let mut reasons = reasons(&shared.server.phase(), linked, shared.peers_expected());
+    let expected = shared.peers_expected();
+    let mut reasons = reasons(&shared.server.phase(), linked, expected);
     reasons.extend(shared.joining.progress().line());
     reasons.extend(daemon.sequences.not_ready());
     reasons.extend(damage::unrepaired(shared));
     reasons.extend(daemon.schema.not_ready().filter(|_| reasons.is_empty()));
-    if reasons.is_empty() && !*daemon.membership.drained().borrow() {
+    // Missing links do not say whether clients are served.
+    let lacks_only_links = reasons.len() == usize::from(linked < expected);
+    if lacks_only_links && !*daemon.membership.drained().borrow() {
         let why = daemon.endpoint.as_ref().and_then(|endpoint| endpoint.not_ready());
         reasons.extend(why.map(|why| format!("the endpoint has no node for its clients: {why}")));
     }
