@@ -172,7 +172,7 @@ async fn a_survivor_without_a_majority_says_why_nobody_writes() {
 #[tokio::test]
 async fn a_drained_node_that_is_stopped_is_not_offered_for_removal() {
     let mut cluster = start(&THREE, "").await;
-    let [writer, drained, _] = &cluster.by_role().await;
+    let [writer, drained, lost] = &cluster.by_role().await;
     has(&cluster.ctl(writer, &["node", "drain", drained]).await, "exit 0");
     cluster.kill(drained, What::Both).await;
     let wanted = format!("{drained} is drained and does not answer");
@@ -182,6 +182,9 @@ async fn a_drained_node_that_is_stopped_is_not_offered_for_removal() {
             .to_string()
             .contains("node remove")
     );
+    cluster.kill(lost, What::Both).await;
+    let only_the_lost_one = format!("node remove {lost} --confirm");
+    cluster.until_warning(writer, &only_the_lost_one).await;
 }
 
 impl Cluster {

@@ -184,15 +184,17 @@ pub(super) fn warnings(journal_bytes: u64, limit_bytes: u64, peers: &[PeerStatus
 pub(super) fn of_silent(peers: &[PeerStatus], drained: &BTreeSet<NodeId>) -> Vec<String> {
     let silent = peers.iter().filter(|peer| peer.health == Health::Failed);
     let silent = Vec::from_iter(silent.map(|peer| peer.node.as_str()));
+    let is_drained = |node: &str| drained.iter().any(|it| it.to_string() == node);
     // Without a majority they can be removed only together.
-    let removal = format!("synapsectl node remove {} --confirm", silent.join(" "));
+    let lost = Vec::from_iter(silent.iter().copied().filter(|node| !is_drained(node)));
+    let removal = format!("synapsectl node remove {} --confirm", lost.join(" "));
     let caution = if 2 * silent.len() > peers.len() {
         "; if the network is split they still run, and that would make two clusters"
     } else {
         ""
     };
     let warning = |node: &&str| {
-        if drained.iter().any(|it| it.to_string() == *node) {
+        if is_drained(node) {
             format!(
                 "{node} is drained and does not answer, and the others keep what it lacks; hint: start it, then: synapsectl node resume {node}"
             )
