@@ -29,7 +29,7 @@ pub fn now() -> Instant {
 /// A runtime with several threads gets no rounds: nothing is known of the order of its tasks.
 ///
 /// # Panics
-/// Outside of a runtime.
+/// Outside of a runtime, or if this thread holds rounds already.
 pub fn hold_rounds() {
     let runtime = Handle::current();
     if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
