@@ -45,7 +45,7 @@ pub use mapping::Mapping;
 pub use orphan::Referring;
 pub use row_target::{MissingValues, RowTarget, Scope, Values};
 pub use table::{Constrained, Owner, Table, TableColumn};
-pub use writes::{left_behind, row_id, rows_of, writes_of};
+pub use writes::{left_behind, row_id, row_with_key, rows_of, writes_of};
 pub use written::{Written, places_of, values_brought};
 
 #[cfg(test)]

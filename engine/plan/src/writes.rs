@@ -4,16 +4,21 @@ use synapse_engine_change::{Change, Tuple, Value};
 use synapse_engine_identity::{ColumnId, ColumnSet, KeyHash, RowId, Write, WriteOp};
 use synapse_engine_replication::Rules;
 
-use crate::{Mapping, Row};
+use crate::{Mapping, Row, Table};
 
 /// The row that a tuple of a table with a key belongs to.
 #[must_use]
 pub fn row_id(mapping: &Mapping, tuple: Tuple<'_>) -> RowId {
-    let table = mapping.table();
+    row_with_key(mapping.table(), |column| mapping.value(tuple, column))
+}
+
+/// The row whose key has these values.
+#[must_use]
+pub fn row_with_key<'a>(table: &Table, value: impl Fn(ColumnId) -> Value<'a>) -> RowId {
     let parts: Vec<_> = table
         .key
         .iter()
-        .map(|column| match mapping.value(tuple, *column) {
+        .map(|column| match value(*column) {
             // A part of a replica identity may not be NULL, and its TOAST value is always carried.
             Value::Null | Value::Unchanged => std::borrow::Cow::Borrowed(&b"\0null"[..]),
             Value::Text(text) => table.at(*column).class.canonical(text),

@@ -118,7 +118,8 @@ impl Tail {
     }
 
     /// Fetches the unknown rows from a peer that has applied all that this node has. They may hold later writes too. Applying
-    /// those again does no harm: a table with counters, or without a key, has old rows in the stream.
+    /// those again does no harm: a table with counters, or without a key, has old rows in the stream. A row whose key has changed
+    /// since is absent, and the key change fetches it.
     pub(super) async fn complete(&mut self, shared: &Arc<Shared>, applied: &VersionVector) -> Result<(), Error> {
         let (mut undo, mut why) = (std::mem::take(&mut self.undo), Vec::new());
         for peer in shared.nodes().into_iter().filter(|node| *node != shared.me.node) {

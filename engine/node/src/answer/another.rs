@@ -1,6 +1,7 @@
-//! Checks whether the row that now has a key is the one that a peer asks about.
+//! Checks whether the rows that now have some keys are those that a peer asks about.
 
-use std::sync::{Arc, Mutex};
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 
 use synapse_engine_change::Change;
 use synapse_engine_identity::{RowId, VersionVector};
@@ -10,53 +11,68 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_plan::{Mapping, Tables, rows_of};
 
-/// Whether a row with this key was removed by a transaction that is applied here and that the peer has not `seen`. What
-/// this node's capture has read counts as applied.
-pub(super) async fn is_another(
+/// Those of `rows` that were removed from their key by a transaction that is applied here and that the peer has not `seen`.
+/// What this node's capture has read counts as applied.
+pub(super) async fn taken_away(
     shared: &Shared,
     kernel: &Mutex<NodeKernel>,
-    row: RowId,
+    rows: &[RowId],
     seen: &VersionVector,
-) -> Result<bool, Error> {
-    let applied = {
+) -> Result<BTreeSet<RowId>, Error> {
+    let (mut written, applied) = {
         let mut kernel = lock(kernel);
-        let known = kernel.registers_mut().known(row);
-        if known.into_iter().all(|txn| seen.covers(txn)) {
-            return Ok(false);
-        }
+        let mut is_written = |row: &RowId| {
+            kernel
+                .registers_mut()
+                .known(*row)
+                .into_iter()
+                .any(|txn| !seen.covers(txn))
+        };
+        let written: BTreeSet<RowId> = rows.iter().copied().filter(&mut is_written).collect();
         let mut applied = VersionVector::clone(kernel.stamper().applied());
         applied.advance(shared.me, kernel.stamper().state().captured);
-        applied
+        (written, applied)
     };
-    let directory = shared.directory();
+    let (directory, mut gone) = (shared.directory(), BTreeSet::new());
     for (origin, up_to) in applied.iter() {
-        let after = seen.get(origin);
-        let mut reader = shared.logs.journal.log(origin)?.read_after(after)?;
+        if written.is_empty() {
+            break;
+        }
+        // What is pruned, the peer has applied.
+        let log = shared.logs.journal.log(origin)?;
+        let after = seen.get(origin).max(log.begin());
+        let mut reader = log.read_after(after)?;
         while let Some(block) = damage::next_block(shared, &mut reader).await? {
-            if block.header().first > up_to {
+            if block.header().first > up_to || written.is_empty() {
                 break;
             }
-            let block = Arc::new(shared.decode(&block)?);
+            let block = shared.decode(&block)?;
             let news = block.transactions.iter().enumerate();
-            let mut news = news.filter(|(_, txn)| txn.lsn > after && txn.lsn <= up_to);
-            if news.any(|(at, _)| block.changes_of(at).any(|change| takes_away(&*directory, &change, row))) {
-                return Ok(true);
+            for (at, _) in news.filter(|(_, txn)| txn.lsn > after && txn.lsn <= up_to) {
+                for change in block.changes_of(at) {
+                    take_away(&*directory, &change, &mut written, &mut gone);
+                }
             }
+            tokio::task::consume_budget().await;
         }
     }
-    Ok(false)
+    Ok(gone)
 }
 
-fn takes_away(tables: &impl Tables, change: &Change<'_>, row: RowId) -> bool {
-    let Some(table) = tables.find(change.relation()).filter(|table| table.id == row.table) else {
-        return false;
+/// Moves the rows that a change removes from their key. All of `rows` are of one table.
+fn take_away(tables: &impl Tables, change: &Change<'_>, rows: &mut BTreeSet<RowId>, gone: &mut BTreeSet<RowId>) {
+    let wanted = rows.first().map(|row| row.table);
+    let Some(table) = tables.find(change.relation()).filter(|table| Some(table.id) == wanted) else {
+        return;
     };
     let Ok(mapping) = Mapping::of_applied(change.relation(), &table) else {
-        return false;
+        return;
     };
     match (rows_of(&mapping, change), change) {
-        (_, Change::Truncate { .. }) => true,
-        ([from, _], Change::Delete { .. }) | ([from, Some(_)], Change::Update { .. }) => from == Some(row),
-        (_, Change::Insert { .. } | Change::Update { .. }) => false,
+        (_, Change::Truncate { .. }) => gone.append(rows),
+        ([from, _], Change::Delete { .. }) | ([from, Some(_)], Change::Update { .. }) => {
+            gone.extend(from.and_then(|from| rows.take(&from)));
+        }
+        (_, Change::Insert { .. } | Change::Update { .. }) => {}
     }
 }

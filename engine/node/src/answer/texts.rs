@@ -11,11 +11,12 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
-use synapse_engine_plan::{Row, Table};
+use synapse_engine_plan::{Row, Table, row_with_key};
 use synapse_engine_session::{Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names};
 use tokio::sync::mpsc;
+use tokio_postgres::Client;
 
-use super::another::is_another;
+use super::another::taken_away;
 use synapse_engine_local::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
@@ -23,8 +24,11 @@ use synapse_engine_local::captured;
 const CAPTURE_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a node that takes back void commits waits for this one to catch up. It holds locks meanwhile.
 const CATCH_UP_MS: u32 = 2_000;
+/// Rows are held in memory until the journal has been searched for them. It is searched once for so many bytes.
+const HELD_BYTES_MAX: usize = 16 << 20;
 
-/// Reads rows for a node that takes back void commits.
+/// Reads rows for a node that undoes void commits. A row that has left its key since is reported as absent, because the row
+/// that has the key now is another one: the asker would move its values with the key change, which does not carry them all.
 pub(super) async fn standing(
     shared: &Shared,
     wanted: &StandingRows,
@@ -51,19 +55,52 @@ pub(super) async fn standing(
         .ok_or_else(differs)?;
     let client = sql::connect(shared, "values").await?;
     see_names(&client, table, Until::Disconnect).await?;
+    let (mut rows, mut found) = (Vec::new(), Vec::new());
     for key in &wanted.keys {
         let key = Whole::of(
             table.columns.len(),
             table.key.iter().copied().zip(key.iter().cloned().map(Some)),
         );
-        let texts = row_texts(&client, table, &key.row(), &columns).await?;
-        parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
+        let key = key.row();
+        rows.push(row_with_key(table, |column| key[usize::from(column.0)]));
+        found.push(row_texts(&client, table, &key, &columns).await?);
+        let bytes = found.iter().flatten().flatten().flatten().map(Vec::len);
+        if bytes.sum::<usize>() > HELD_BYTES_MAX {
+            send_standing(
+                shared,
+                &client,
+                (&rows, &wanted.applied),
+                std::mem::take(&mut found),
+                parts,
+            )
+            .await?;
+            rows.clear();
+        }
     }
+    if !found.is_empty() {
+        send_standing(shared, &client, (&rows, &wanted.applied), found, parts).await?;
+    }
+    shared.require_standing(&before.voided).await
+}
+
+async fn send_standing(
+    shared: &Shared,
+    client: &Client,
+    (rows, seen): (&[RowId], &VersionVector),
+    found: Vec<Option<Texts>>,
+    parts: &mpsc::Sender<Answer>,
+) -> Result<(), Error> {
     // This also flushes. Otherwise a crash could undo here what the peer keeps.
-    tokio::time::timeout(CAPTURE_PATIENCE, captured::last(shared, &client))
+    let read = captured::read(shared, captured::flush(client).await?);
+    let kernel = tokio::time::timeout(CAPTURE_PATIENCE, read)
         .await
         .map_err(|_| Error::TryAgain("its capture is behind".to_owned()))??;
-    shared.require_standing(&before.voided).await
+    let gone = taken_away(shared, &kernel, rows, seen).await?;
+    for (row, texts) in rows.iter().zip(found) {
+        let texts = texts.filter(|_| !gone.contains(row));
+        parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
+    }
+    Ok(())
 }
 
 /// Reads `columns` of the row with this key. Returns `None` if there is no such row or table here. A column that does
@@ -156,7 +193,7 @@ async fn known_columns(
     let row = RowId { table: table.id, key };
     if let Ok(kernel) = read
         && texts.is_some()
-        && is_another(shared, &*kernel?, row, &seen).await?
+        && !taken_away(shared, &*kernel?, &[row], &seen).await?.is_empty()
     {
         texts = None;
     }
