@@ -9,16 +9,20 @@ mod moves;
 #[path = "../faults_on_postgres/network.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod network;
+mod overlaps;
+mod prepared;
 mod protocol;
 #[path = "../faults_on_postgres/proxy.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod proxy;
 mod quorum;
 mod raw;
+mod read_laws;
 mod readers;
 mod rounds;
 mod state;
 mod types;
+mod unwell;
 mod void;
 
 use std::path::PathBuf;

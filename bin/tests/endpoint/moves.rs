@@ -196,7 +196,7 @@ async fn a_drained_node_that_is_stopped_is_not_offered_for_removal() {
 }
 
 impl Cluster {
-    async fn until_warning(&self, node: &str, wanted: &str) {
+    pub(crate) async fn until_warning(&self, node: &str, wanted: &str) {
         let is_there = async || {
             self.status(node).await["warnings"]
                 .to_string()

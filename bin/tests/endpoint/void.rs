@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, What};
 use crate::raw::Raw;
 use crate::{THREE, has, start_with};
 
-const KEYS: &str = "wait-timeout = '3m', failover-after = '6s'";
+pub(crate) const KEYS: &str = "wait-timeout = '3m', failover-after = '6s'";
 const TABLES: [&str; 7] = ["t", "users", "notes", "stock", "merged", "log", "bulk"];
 const SCHEMA: &str = "SET ROLE app;
     CREATE TABLE users (id int PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY, mail text UNIQUE, bio text,
@@ -33,7 +33,7 @@ const IN_DOUBT: [&str; 10] = [
 ];
 
 /// Kills the writer while these transactions wait for a quorum. Returns their clients.
-async fn lose(cluster: &mut Cluster, [writer, a, b]: &[String; 3], transactions: &[&str]) -> Vec<Raw> {
+pub(crate) async fn lose(cluster: &mut Cluster, [writer, a, b]: &[String; 3], transactions: &[&str]) -> Vec<Raw> {
     cluster.settle().await;
     cluster.hold(writer, a).await;
     cluster.hold(writer, b).await;

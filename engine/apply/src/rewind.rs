@@ -11,7 +11,7 @@ use std::time::Duration;
 use synapse_engine_identity::{Hlc, VersionVector};
 use synapse_engine_local::captured;
 use synapse_engine_local::error::Error;
-use synapse_engine_local::provisional::{OwnTerm, Voided};
+use synapse_engine_local::provisional::{OwnTerm, UndoStep, Voided, committing};
 use synapse_engine_local::stream::lock;
 use synapse_engine_replication::{Marker, MarkerKind};
 use synapse_engine_session::{Begin, Session, Transaction};
@@ -24,9 +24,6 @@ use crate::orphans::Keys;
 use orphans::Suspects;
 use tail::Tail;
 
-/// A process that has called `synapse.provisional()`, and whose transaction has not ended.
-const COMMITTING: &str = "SELECT min(pid) FROM pg_locks WHERE (locktype, classid, objid, objsubid, mode) = ('advisory', 1937337968, 1886547830, 2, 'ShareLock') \
-    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 /// Whether the rows were taken back before a crash. And an id far ahead, which lets every row pass the guard.
 const BEFORE: &str = "SELECT EXISTS (SELECT FROM synapse.voided WHERE origin = $1 AND lsn = $2::text::pg_lsn), \
     greatest((pg_snapshot_xmax(pg_current_snapshot())::text::int8 + 1000000) % 4294967296, 3)::oid";
@@ -46,14 +43,21 @@ impl Applier {
                 .send_if_modified(|fates| std::mem::replace(&mut fates.rewinding, why) != fates.rewinding)
         };
         while let Some(term) = shared.state().term.filter(|_| shared.is_in_doubt()) {
-            let end = shared.fates.borrow().agreed.terms().end(shared.me, term.epoch);
-            let Some(end) = end else {
-                say((began.elapsed() > PATIENCE)
-                    .then(|| "it waits for a quorum or a new writer to decide on them".to_owned()));
-                sleep(LOOK_EVERY).await;
-                continue;
+            let step = {
+                let fates = shared.fates.borrow();
+                term.next(fates.epoch, fates.agreed.terms().end(shared.me, term.epoch))
             };
-            match self.end_term(term, end).await {
+            let done = match step {
+                UndoStep::Wait => {
+                    say((began.elapsed() > PATIENCE)
+                        .then(|| "it waits for a quorum or a new writer to decide on them".to_owned()));
+                    sleep(LOOK_EVERY).await;
+                    continue;
+                }
+                UndoStep::Close => self.close_term(term.epoch).await.map(|()| false).map_err(Failure::from),
+                UndoStep::Undo(end) => self.end_term(term.epoch, end).await,
+            };
+            match done {
                 Ok(any) => rewound = any,
                 Err(failure) if self.catalog.is_closed() || self.sessions.values().any(Session::is_closed) => {
                     return Err(failure.into_error());
@@ -71,13 +75,15 @@ impl Applier {
         Ok(rewound)
     }
 
-    async fn end_term(&mut self, OwnTerm { epoch, marks }: OwnTerm, end: Lsn) -> Result<bool, Failure> {
+    async fn close_term(&self, epoch: u64) -> Result<(), Error> {
+        self.until_committed().await?;
+        self.until_journalled().await?;
+        self.shared
+            .change_state(|state| state.term = Some(OwnTerm { epoch, marks: false }))
+    }
+
+    async fn end_term(&mut self, epoch: u64, end: Lsn) -> Result<bool, Failure> {
         let shared = Arc::clone(&self.shared);
-        if marks {
-            self.until_committed().await?;
-            self.until_journalled().await?;
-            shared.change_state(|state| state.term = Some(OwnTerm { epoch, marks: false }))?;
-        }
         self.until_journalled().await?;
         self.applying.refresh(&mut self.catalog).await?;
         let tail = Tail::read(&shared, &self.kernel, epoch, end).await?;
@@ -115,12 +121,7 @@ impl Applier {
     /// The gate is shut, but a commit may have passed it before.
     async fn until_committed(&self) -> Result<(), Error> {
         let began = Instant::now();
-        while let Some(pid) = self
-            .catalog
-            .query_one(COMMITTING, &[])
-            .await?
-            .try_get::<_, Option<i32>>(0)?
-        {
+        while let Some(pid) = committing(&self.catalog).await? {
             if began.elapsed() > PATIENCE {
                 return Err(Error::TryAgain(format!(
                     "process {pid} is still committing; hint: SELECT pg_terminate_backend({pid})"

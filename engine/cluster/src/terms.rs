@@ -54,6 +54,47 @@ pub enum Fate {
     Void,
 }
 
+/// A node's own term as the writer, until it has undone its void commits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct OwnTerm {
+    /// Its epoch.
+    pub epoch: u64,
+    /// Whether capture heeds marks. Anybody can write one, so none must count after the void commits were looked for.
+    pub marks: bool,
+}
+
+/// What a node does next while its database may show a void commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UndoStep {
+    /// A quorum or a successor has to decide first.
+    Wait,
+    /// It waits until each provisional commit is in its journal, and then stops heeding marks. A successor that hears of that
+    /// inherits them all.
+    Close,
+    /// It undoes the provisional commits behind this end, and forgets the term.
+    Undo(Lsn),
+}
+
+impl OwnTerm {
+    /// Whether the database may show a void commit. `known` is the latest epoch. A crash has made the commits up to `resumed`
+    /// visible, with a quorum or without, and those up to `standing` are known to stand.
+    #[must_use]
+    pub fn is_in_doubt(self, known: u64, resumed: Option<Lsn>, standing: Lsn) -> bool {
+        known > self.epoch || resumed.is_none_or(|last| standing < last)
+    }
+
+    /// The next step of a node that is in doubt. `end` is where the term has ended.
+    #[must_use]
+    pub const fn next(self, known: u64, end: Option<Lsn>) -> UndoStep {
+        match end {
+            _ if self.marks && (known > self.epoch || end.is_some()) => UndoStep::Close,
+            Some(end) => UndoStep::Undo(end),
+            None => UndoStep::Wait,
+        }
+    }
+}
+
 impl Terms {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()

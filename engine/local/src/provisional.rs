@@ -9,9 +9,11 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_change::{Block, Transaction};
 use synapse_engine_cluster::State as Agreed;
 use synapse_engine_cluster::terms::{Certain, Fate};
+pub use synapse_engine_cluster::terms::{OwnTerm, UndoStep};
 use synapse_engine_identity::{Origin, TxnId};
 use synapse_engine_journal::EncodedBlock;
 use synapse_wal_types::Lsn;
+use tokio_postgres::Client;
 
 use crate::error::Error;
 use crate::shared::Shared;
@@ -20,15 +22,12 @@ use crate::shared::Shared;
 pub const MARK: &str = "synapse-provisional";
 /// How long rows that were read for a peer wait for their commits to become certain.
 const QUORUM_MAX: Duration = Duration::from_secs(5);
+const COMMITTING: &str = "SELECT min(pid) FROM pg_locks WHERE (locktype, classid, objid, objsubid, mode) = ('advisory', 1937337968, 1886547830, 2, 'ShareLock') \
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
 
-/// This node's term as the writer, until it has taken back its void commits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct OwnTerm {
-    /// Its epoch.
-    pub epoch: u64,
-    /// Whether capture heeds marks. Anybody can write one, so none must count after the void commits were looked for.
-    pub marks: bool,
+/// A process that has called `synapse.provisional()`, and whose transaction has not ended.
+pub async fn committing(client: &Client) -> Result<Option<i32>, Error> {
+    Ok(client.query_one(COMMITTING, &[]).await?.try_get(0)?)
 }
 
 /// Void commits in the journal that have no effect in this node's database. It is known before the metadata log is open.
@@ -103,10 +102,7 @@ impl Shared {
     pub fn is_in_doubt(&self) -> bool {
         self.state().term.is_some_and(|term| {
             let fates = self.fates.borrow();
-            fates.epoch > term.epoch
-                || fates
-                    .resumed
-                    .is_none_or(|last| fates.standing(self.me, term.epoch) < last)
+            term.is_in_doubt(fates.epoch, fates.resumed, fates.standing(self.me, term.epoch))
         })
     }
 

@@ -9,14 +9,31 @@ CREATE TABLE IF NOT EXISTS synapse.voided (
 );
 COMMENT ON TABLE synapse.voided IS 'SynapseDB: commits of this node that had reached no quorum at a failover, and were taken back';
 
+-- With ANY, or with more names than it waits for, the server would acknowledge a commit that no quorum has.
+CREATE OR REPLACE FUNCTION synapse.require_all_standbys() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT {waits for all} THEN
+        RAISE object_not_in_prerequisite_state USING
+            MESSAGE = 'synchronous_standby_names lets a commit on this node return without a quorum',
+            DETAIL = 'Nothing was committed.',
+            HINT = 'It must wait for all of its names, like FIRST 2 ("synapsed capture", archive).';
+    END IF;
+END $$;
+
 -- An endpoint calls it before a commit. A schema change or a TRUNCATE could not be taken back; p_look says that one is likely.
 -- By the lock the daemon sees that such a transaction can still commit.
 CREATE OR REPLACE FUNCTION synapse.provisional(p_look boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF pg_current_xact_id_if_assigned() IS NULL OR current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply')
-       OR current_setting('synchronous_standby_names') = '' OR current_setting('synapse.ddl_replicates', true) <> '' THEN
+    IF pg_current_xact_id_if_assigned() IS NULL OR current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
+        RETURN false;
+    ELSIF current_setting('synchronous_standby_names') <> '"synapsed capture"' THEN
+        PERFORM synapse.require_all_standbys();
+    END IF;
+    IF current_setting('synchronous_standby_names') = '' OR current_setting('synapse.ddl_replicates', true) <> '' THEN
         RETURN false;
     ELSIF p_look THEN
         IF EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode = 'AccessExclusiveLock') THEN
@@ -37,6 +54,7 @@ BEGIN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'commits on this node cannot wait for a quorum',
             HINT = 'synapsed must run with an [endpoint] section, and the server needs synchronous_standby_names = ''"synapsed capture"''.';
     END IF;
+    PERFORM synapse.require_all_standbys();
     IF NOT synapse.check_quorum() THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'this node reaches no majority of the members',
             HINT = 'Nothing was executed. `synapsectl node list` shows who is missing.';
@@ -101,5 +119,5 @@ BEGIN
      WHERE CASE WHEN a.wait_event = 'SyncRep' THEN pg_cancel_backend(a.pid) END;
 END $$;
 
-REVOKE ALL ON FUNCTION synapse.follow_password, synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
+REVOKE ALL ON FUNCTION synapse.require_all_standbys, synapse.follow_password, synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.provisional, synapse.require_quorum, synapse.execute_with_quorum TO PUBLIC;

@@ -30,6 +30,9 @@ pub(crate) const POLICY: &str = include_str!("../sql/policy.sql");
 pub(crate) const CLUSTER: &str = include_str!("../sql/cluster.sql");
 /// What endpoints and their clients need.
 const ENDPOINT: &str = include_str!("../sql/endpoint.sql");
+/// An expression: whether `synchronous_standby_names` waits for each of its names. Otherwise another standby can release a
+/// commit in the place of capture.
+pub const WAITS_FOR_ALL_STANDBYS: &str = include_str!("../sql/standbys.sql");
 /// The publication.
 pub(crate) const PUBLICATION: &str = include_str!("../sql/publication.sql");
 /// Reads all tables and what is known about them, one JSON text in each row. `{version}` stands for [`VERSION`].
@@ -90,7 +93,7 @@ pub(crate) fn objects() -> String {
         TABLES,
         POLICY,
         CLUSTER,
-        ENDPOINT,
+        &ENDPOINT.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS),
         DDL_TRIGGERS,
     ]
     .join("\n")

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::Error;
 use tokio::time::{sleep, timeout};
 
 use crate::Writer;
-use crate::lease::PATIENCE;
+use crate::failing::Failing;
 use crate::messages::Question;
 use crate::roles::digest;
 use crate::status::NAMED_MAX;
@@ -49,21 +50,19 @@ impl Writer {
         }
         // Questions that wait for a server that hangs would fill the link.
         let silent = |_| Error::TryAgain("its server does not answer".to_owned());
-        let profile = timeout(PATIENCE, self.profile()).await.map_err(silent)??;
+        let profile = timeout(DISK_TIMEOUT, self.profile()).await.map_err(silent)??;
         Ok((digest(&profile) != known).then_some(profile))
     }
 
     pub(crate) async fn compare_profiles(&self) {
+        let mut failing = Failing::default();
         loop {
             sleep(LOOK_EVERY).await;
-            match self.profile().await {
-                Ok(own) => {
-                    let others: BTreeMap<NodeId, Option<Profile>> =
-                        self.gather(&Question::Profile(digest(&own)), PATIENCE, |_| false).await;
-                    let differing = others.iter().filter_map(|(node, it)| Some((*node, it.as_ref()?)));
-                    self.state().differences = differing.flat_map(|(node, it)| own.warnings(node, it)).collect();
-                }
-                Err(error) => tracing::debug!(%error, "cannot compare roles and settings with the other nodes"),
+            if let Some(own) = failing.note("compare roles and settings with the other nodes", self.profile().await) {
+                let others: BTreeMap<NodeId, Option<Profile>> =
+                    self.ask_all(&Question::Profile(digest(&own)), DISK_TIMEOUT).await;
+                let differing = others.iter().filter_map(|(node, it)| Some((*node, it.as_ref()?)));
+                self.state().differences = differing.flat_map(|(node, it)| own.warnings(node, it)).collect();
             }
         }
     }

@@ -7,6 +7,7 @@ use synapse_shard_route::{Catalog, Code, Effect, Function};
 use synapse_shard_types::{Form, Type, Types};
 
 use crate::Writer;
+use crate::failing::Failing;
 use crate::roles::digest;
 
 /// How soon a changed function is noticed. A new one counts as a write until then.
@@ -69,10 +70,10 @@ const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c
 impl Writer {
     pub(crate) async fn watch_catalog(&self) {
         let version = async || Ok::<i64, Error>(self.session().await?.query_one(VERSION, &[]).await?.try_get(0)?);
+        let mut failing = Failing::default();
         loop {
-            match version().await {
-                Ok(version) => self.state().catalog = digest(&(version, self.shared.directory().fingerprint)),
-                Err(error) => tracing::debug!(%error, "cannot look for changed functions"),
+            if let Some(version) = failing.note("look for changed functions", version().await) {
+                self.state().catalog = digest(&(version, self.shared.directory().fingerprint));
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

@@ -1,31 +1,35 @@
-//! Planned moves: the writer's lease to another node, and all clients away from this one.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
+//! What operators ask for: the writer's lease to another node, and all clients away from this one.
 
 use futures_util::future::BoxFuture;
-use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_failover::handover::{Move, hand_over};
+use synapse_engine_failover::{DISK_TIMEOUT, Server, Unfinished, witness};
+use synapse_engine_identity::NodeId;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::provisional::committing;
 use synapse_shard_gate::Gate;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
-use crate::lease::PATIENCE;
+use crate::Writer;
 use crate::messages::Question;
-use crate::{Standing, Writer};
 
-/// How long open transactions may take when a node is drained or stopped. Then they are repeated on another node.
-const GRACE: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const PREPARED: &str =
+    "SELECT ARRAY(SELECT gid FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared)";
 
-/// A planned move of the writer.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Move {
-    /// The next writer; `None` for the best one.
-    pub to: Option<NodeId>,
-    /// How long open transactions may take. New ones wait meanwhile.
-    pub patience: Duration,
-    /// Whether it goes on when transactions are still open after that.
-    pub force: bool,
+/// Why the writer has not moved.
+#[derive(Debug, thiserror::Error)]
+pub enum NotMoved {
+    /// The cluster has never had a writer.
+    #[error("no node has the writer lease")]
+    NoLease,
+    /// A failover is due.
+    #[error(
+        "{0} does not renew the writer lease, so it cannot hand over; a majority of the members chooses the next writer by \
+         itself; `synapsectl writer show` says which answer"
+    )]
+    Silent(NodeId),
+    /// The writer has refused, or has not answered.
+    #[error(transparent)]
+    Refused(#[from] synapse_engine_failover::Error),
 }
 
 impl Writer {
@@ -33,127 +37,49 @@ impl Writer {
     ///
     /// # Errors
     /// Why not, for an operator.
-    pub fn move_writer(&self, wanted: Move) -> BoxFuture<'_, Result<NodeId, String>> {
+    pub fn move_writer(&self, wanted: Move) -> BoxFuture<'_, Result<NodeId, NotMoved>> {
         Box::pin(async move {
-            let holder = self
-                .lease()
-                .and_then(|lease| lease.holder)
-                .ok_or("no node has the writer lease")?;
-            if self.misses_writer() {
-                return Err(format!(
-                    "{} does not renew the writer lease, so it cannot hand over; a majority of the members chooses the next writer by itself; `synapsectl writer show` says which answer",
-                    holder.node
-                ));
+            let holder = witness::lease(self).and_then(|lease| lease.holder);
+            let holder = holder.ok_or(NotMoved::NoLease)?;
+            if witness::misses_writer(self) {
+                return Err(NotMoved::Silent(holder.node));
             }
-            self.ask(holder, &Question::Move(wanted), wanted.patience + 12 * PATIENCE)
-                .await
+            let limit = wanted.patience + 12 * DISK_TIMEOUT;
+            Ok(self.ask(holder, &Question::Move(wanted), limit).await?)
         })
     }
 
-    pub(crate) async fn hand_over(&self, wanted: Move) -> Result<NodeId, String> {
-        let (me, _moving) = (self.shared.me.node, self.moving.lock().await);
-        let (lease, gate) = (self.lease(), self.state().term.clone());
-        let gate =
-            gate.ok_or_else(|| format!("{me} does not write at the moment; `synapsectl writer show` says why"))?;
-        if wanted.to == Some(me) {
-            return Ok(me);
-        }
-        let to = self.successor(wanted.to).await?;
-        // Most of its lag goes while clients still write.
-        self.bring_up(to).await?;
-        gate.set_closing(true);
-        self.notify();
-        let given = async {
-            let open = until_empty(&gate, Instant::now() + wanted.patience).await;
-            if open > 0 && !wanted.force {
-                let patience = humantime::format_duration(wanted.patience);
-                return Err(format!(
-                    "transactions are still open on {me} after {patience} ({open}), so it stays the writer; see its pg_stat_activity, and add --force or a longer --timeout"
-                ));
-            }
-            if open > 0 {
-                gate.shut();
-            }
-            self.bring_up(to).await?;
-            self.give_lease(lease.as_ref(), to).await
-        };
-        if let Err(why) = given.await {
-            gate.set_closing(false);
-            self.notify();
-            return Err(why);
-        }
-        gate.shut();
-        let writes = async {
-            while !self
-                .ask(to, &Question::Standing, PATIENCE)
-                .await
-                .is_ok_and(|it: Standing| it.writes)
-            {
-                sleep(LOOK_EVERY).await;
-            }
-            to.node
-        };
-        timeout(2 * PATIENCE, writes)
-            .await
-            .map_err(|_| format!("{} has the lease, and does not write yet", to.node))
-    }
-
-    async fn successor(&self, wanted: Option<NodeId>) -> Result<Origin, String> {
-        let enough = |nodes: &BTreeMap<_, Standing>| wanted.is_some_and(|to| nodes.contains_key(&to));
-        let nodes = self
-            .gather(&Question::Standing, self.config.failover_after.min(PATIENCE), enough)
-            .await;
-        let to = wanted.or_else(|| self.best(&nodes)).ok_or("no other node can write")?;
-        let origin = self.shared.members().origins().find(|origin| origin.node == to);
-        match (origin, nodes.get(&to)) {
-            (_, Some(Standing { unfit: Some(why), .. })) => Err(format!("{to} cannot write: {why}")),
-            (Some(origin), Some(_)) => Ok(origin),
-            (None, _) | (_, None) => Err(format!("{to} does not answer")),
-        }
-    }
-
-    /// Waits until a node has applied all that has committed here.
-    async fn bring_up(&self, node: Origin) -> Result<(), String> {
-        let me = self.shared.me.node;
-        let position = timeout(PATIENCE, self.position()).await.map_err(|_| {
-            format!("capture on {me} is too far behind, so the next writer would miss commits; see `synapsectl status` there")
-        })?;
-        self.ask(
-            node,
-            &Question::CatchUp(position.map_err(|error| error.to_string())?),
-            2 * PATIENCE,
-        )
-        .await
+    pub(crate) async fn read_unfinished(&self) -> Result<Unfinished, Error> {
+        let session = self.session().await?;
+        let prepared: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;
+        // The endpoints hear of them before the next writer begins.
+        self.note_prepared(&prepared);
+        Ok(Unfinished {
+            prepared,
+            is_committing: committing(&session).await?.is_some(),
+        })
     }
 
     /// Sends all clients of this node's server to other nodes, until [`Writer::admit`].
     pub fn empty(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let deadline = Instant::now() + GRACE;
+            let deadline = Instant::now() + Move::AWAY.patience;
             let general = {
                 let mut state = self.state();
                 state.leaving = true;
                 state.general.clone().inspect(|gate| gate.set_closing(true))
             };
-            self.notify();
-            if let Err(why) = self
-                .hand_over(Move {
-                    to: None,
-                    patience: GRACE,
-                    force: true,
-                })
-                .await
+            self.announce();
+            if let Err(why) = hand_over(self, Move::AWAY).await
+                && let Some(gate) = self.write_gate()
             {
-                let term = self.state().term.clone();
-                if let Some(gate) = term {
-                    tracing::warn!(why, "the writer leaves without a successor");
-                    gate.set_closing(true);
-                    self.notify();
-                    until_empty(&gate, deadline).await;
-                }
+                tracing::warn!(%why, "the writer leaves without a successor");
+                gate.set_closing(true);
+                self.announce();
+                let_end(&gate, deadline).await;
             }
             if let Some(gate) = general {
-                until_empty(&gate, deadline).await;
+                let_end(&gate, deadline).await;
             }
             self.shut_gates();
         })
@@ -165,11 +91,8 @@ impl Writer {
     }
 }
 
-/// Returns how many connections are left.
-async fn until_empty(gate: &Gate, deadline: Instant) -> usize {
-    let mut connections = gate.connections();
-    let emptied = timeout_at(deadline, connections.wait_for(|count| *count == 0))
-        .await
-        .is_ok();
-    if emptied { 0 } else { *connections.borrow() }
+async fn let_end(gate: &Gate, deadline: Instant) {
+    if timeout_at(deadline, gate.until_empty()).await.is_err() {
+        tracing::debug!("transactions are still open; the endpoints retry them on another node");
+    }
 }

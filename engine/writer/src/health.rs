@@ -1,35 +1,49 @@
 //! Whether this node's server can take clients.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_failover::{GIVE_UP, Server};
 use synapse_engine_local::config::endpoint::Quorum;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::server::Phase;
 use synapse_engine_local::sql;
 use synapse_engine_local::stream::lock;
+use synapse_engine_setup::WAITS_FOR_ALL_STANDBYS;
 use synapse_shard_gate::Gate;
 use synapse_wal_types::Lsn;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::Writer;
-use crate::writer::GIVE_UP;
+use crate::read_only::READ_ONLY;
 
-/// Whether commits can wait for capture. The session's name is read by `synapse.applied_by_all`.
-const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum'), set_config('application_name', $2, false) \
+/// Whether commits wait for capture, and the prepared transactions. It locks no table of the catalogue. The session's name is
+/// read by `synapse.applied_by_all`.
+const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum') AND {waits for all}, \
+    ARRAY(SELECT gid FROM pg_prepared_xact() WHERE dbid = s.datoid ORDER BY prepared), set_config('application_name', $2, false) \
     FROM pg_get_replication_slots() s JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid \
     WHERE s.slot_name = $1 AND w.state = 'streaming' AND w.flush_lsn IS NOT NULL";
 /// Capture starts again after many a passing error. Clients stay for this long meanwhile.
 const RECAPTURE_MAX: Duration = Duration::from_secs(15);
+/// So many prepared transactions are named in each report to an endpoint.
+const PREPARED_MAX: usize = 256;
 pub(crate) const FROZEN: &str =
     "its server does not answer; hint: see whether its processes are stopped, or its machine is overloaded";
-pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits cannot wait for it; hint: set synchronous_commit = local and synchronous_standby_names = '\"synapsed capture\"' on its server";
+pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits cannot wait for it; hint: set synchronous_commit = local and synchronous_standby_names = '\"synapsed capture\"' on its server; with further names it must wait for all of them, like FIRST 2 (\"synapsed capture\", archive)";
 
 #[derive(Clone, Debug)]
 pub(crate) enum Health {
     /// The server has answered at this moment.
     Up(Instant),
     Down(String),
+}
+
+impl Health {
+    /// Whether the server has missed a few pings. It may be frozen.
+    pub(crate) fn is_silent(&self, failover_after: Duration) -> bool {
+        matches!(self, Health::Up(at) if at.elapsed() > failover_after / 3)
+    }
 }
 
 impl Writer {
@@ -74,7 +88,8 @@ impl Writer {
             run => run,
         };
         client.batch_execute("SET lock_timeout = 0").await?;
-        let (ping, slot) = (client.prepare(PING).await?, shared.server.slot.to_string());
+        let ping = PING.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
+        let (ping, slot) = (client.prepare(&ping).await?, shared.server.slot.to_string());
         let (mut captured, mut applied) = (Instant::now(), Lsn::ZERO);
         loop {
             if let Some(kernel) = kernel() {
@@ -93,6 +108,7 @@ impl Writer {
             .await;
             if let Some(row) = row.map_err(|_| Error::TryAgain(FROZEN.to_owned()))?? {
                 shared.stream.synchronous.store(row.try_get(0)?, Ordering::Relaxed);
+                self.note_prepared(&row.try_get::<_, Vec<String>>(1)?);
             }
             self.answered(server_run, unusable());
             sleep(self.tick()).await;
@@ -107,10 +123,30 @@ impl Writer {
                 state.health = Health::Down(why);
                 return;
             }
-            state.general = Some(Gate::new(rand::random(), server_run));
-            self.notify();
+            state.general = Some(self.general_gate(server_run));
+            self.announce();
+        }
+        let is_closing = |gate: &&Arc<Gate>| gate.state().is_some_and(|it| it.closing);
+        if let Some(gate) = state.general.as_ref().filter(is_closing)
+            && !state.leaving
+            && !self.shared.is_in_doubt()
+        {
+            gate.set_closing(false);
+            self.announce();
         }
         state.health = Health::Up(Instant::now());
+    }
+
+    /// It admits no reader while the database may show a void commit.
+    pub(crate) fn general_gate(&self, server_run: u64) -> Arc<Gate> {
+        let gate = Gate::new(rand::random(), server_run);
+        gate.set_closing(self.shared.is_in_doubt());
+        gate
+    }
+
+    pub(crate) fn note_prepared(&self, names: &[String]) {
+        let names = (names.len() <= PREPARED_MAX).then(|| names.to_vec());
+        self.state().prepared = names;
     }
 
     /// Why this node cannot go on as the writer.
@@ -121,11 +157,6 @@ impl Writer {
             Health::Down(why) => Some(why.clone()),
             Health::Up(_) => (!waits).then(|| NOT_SYNCHRONOUS.to_owned()),
         }
-    }
-
-    /// Whether the server has missed a few pings. It may be frozen.
-    pub(crate) fn is_silent(&self) -> bool {
-        matches!(self.state().health, Health::Up(at) if at.elapsed() > self.config.failover_after / 3)
     }
 
     /// A node whose term is still open may become the writer: that ends the term.
@@ -147,11 +178,23 @@ impl Writer {
             .iter()
             .find(|(_, peer)| peer.stop.is_some())
             .map(|(node, _)| *node);
-        self.unable()
-            .or_else(|| leaving.then(|| "it is drained".to_owned()))
+        leaving
+            .then(|| "it is drained".to_owned())
             .or_else(|| self.is_silent().then(|| "its server does not answer".to_owned()))
             .or_else(|| (self.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
             .or_else(|| self.cannot_rewind())
             .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
+    }
+
+    /// Why writes on this node fail or wait.
+    pub(crate) fn impaired(&self) -> Option<String> {
+        let state = self.state();
+        let limit = self.config.failover_after * GIVE_UP;
+        let is_stalled = state.stall.as_ref().is_some_and(|stall| stall.has_outlasted(limit));
+        let why = [
+            (state.is_read_only, READ_ONLY),
+            (is_stalled, "its commits wait for capture, which does not move"),
+        ];
+        why.into_iter().find_map(|(holds, why)| holds.then(|| why.to_owned()))
     }
 }

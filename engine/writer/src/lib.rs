@@ -1,33 +1,35 @@
-//! A node's part in the one address: who writes, what a quorum holds, and the way to its server.
+//! A node's part in the one address: it runs the writer protocol, and is the way of endpoints to its server.
 //!
-//! *What it is.* [`Writer`] runs on every node. Each answers as a witness. One with `[endpoint]` also serves endpoints, counts the
-//! quorum of its own commits, and may take the writer lease.
+//! *What it is.* [`Writer`] runs on every node, as the host of [`synapse_engine_failover`]. Each node answers as a witness. One
+//! with `[endpoint]` also serves endpoints, counts the quorum of its own commits, and may take the writer lease.
 //!
 //! *The picture.* Floor 8.
 //!
 //! ```text
-//! health -> general gate        lease: campaign -> seal -> catch up -> writer's gate -> handover
+//! health -> general gate        host: clock, links, journal and server for the protocol -> writer's gate
 //! quorum -> capture's confirm   serve <- endpoints           witness <- other nodes
 //! ```
 //!
-//! *The laws.* Those of [`succession`](synapse_engine_cluster::succession).
+//! *The laws.* Those of the protocol. And: a commit counts as synchronous only if the server cannot release it without capture.
 //!
-//! *What it is not.* It promotes nothing: every server is writable at all times. What a lost writer had committed and not sent
-//! comes later, as any concurrent transaction does.
+//! *What it is not.* It decides nothing about a failover. It promotes nothing: every server is writable at all times.
 //!
-//! *Where to start.* `lease`.
+//! *Where to start.* `host`.
 
 mod alike;
 mod catalog;
 mod deadlock;
+mod failing;
+mod fence;
 mod handover;
 mod health;
-mod lease;
+mod host;
 mod logins;
 mod messages;
 mod outcome;
 mod positions;
 mod quorum;
+mod read_only;
 mod roles;
 mod serve;
 mod stall;
@@ -36,7 +38,8 @@ mod term;
 mod witness;
 mod writer;
 
-pub use handover::Move;
+pub use handover::NotMoved;
 pub use messages::Standing;
 pub use status::{Overview, WriterStatus};
+pub use synapse_engine_failover::handover::Move;
 pub use writer::Writer;

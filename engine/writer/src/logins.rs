@@ -2,6 +2,7 @@
 
 use std::io;
 
+use synapse_engine_failover::GIVE_UP;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_session::Error::Refused;
@@ -11,7 +12,6 @@ use tokio::time::{sleep, timeout};
 use tokio_postgres::error::SqlState;
 
 use crate::Writer;
-use crate::writer::GIVE_UP;
 
 /// How the reasons begin.
 pub(crate) const NO_LOGINS: &str = "its server takes no new connections";

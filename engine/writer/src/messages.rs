@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::terms::Certain;
+use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
 use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
 use synapse_engine_local::messages::{decode, encode};
+use synapse_shard_gate::Appended;
 use synapse_wal_types::Lsn;
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ pub(crate) enum Question {
     Renew { epoch: u64, valid: Duration },
     /// `()`. The asker has shut its gate.
     Resign,
-    /// `Seal`.
+    /// `(Seal, Appended<Option<OwnTerm>>)`.
     Seal { epoch: u64 },
     /// `Lsn`: how far the asker's stream is durable, once that is `until`. All of that was read in this run of the server or before.
     Hold { server_run: u64, until: Lsn },
@@ -65,46 +65,72 @@ pub struct Standing {
 }
 
 impl Writer {
+    /// Sends a request of the protocol.
+    pub(crate) async fn request(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
+        let question = match request.clone() {
+            Request::Candidate => Question::Standing,
+            Request::Renew { epoch, valid } => Question::Renew { epoch, valid },
+            Request::Resign => Question::Resign,
+            Request::Seal(epoch) => Question::Seal { epoch },
+            Request::Hold(until) => Question::Hold {
+                server_run: self.server_run(),
+                until,
+            },
+            Request::Keep(txn) => Question::Keep(txn),
+            Request::CatchUp(wanted) => Question::CatchUp(wanted),
+        };
+        let bytes = self.exchange(to, &question, limit).await?;
+        let (epoch, ()) = read(to, &bytes)?;
+        let reply = match request {
+            Request::Candidate => {
+                let (_, it): (_, Standing) = read(to, &bytes)?;
+                Reply::Candidate(Candidate {
+                    writes: it.writes,
+                    unfit: it.unfit,
+                    misses_writer: it.misses_writer,
+                })
+            }
+            Request::Seal(_) => {
+                let (_, (seal, Appended(own_term))) = read(to, &bytes)?;
+                Reply::Sealed(Sealed { seal, own_term })
+            }
+            Request::Hold(_) => Reply::Held(read(to, &bytes)?.1),
+            Request::Renew { .. } | Request::Resign | Request::Keep(_) | Request::CatchUp(_) => Reply::Done,
+        };
+        Ok(Answer { epoch, reply })
+    }
+
     /// Asks a node, perhaps this one. A newer epoch in the answer has shut the gate by the time that this returns.
     pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         to: Origin,
         question: &Question,
-        patience: Duration,
-    ) -> Result<T, String> {
-        let answer = if to == self.shared.me {
-            timeout(patience, self.witness(to, question.clone()))
-                .await
-                .map_err(|_| format!("{} has not answered", to.node))??
-        } else {
-            self.membership
-                .ask_about_writer(to, encode(question).into(), patience)
-                .await?
-        };
-        let (epoch, answer) =
-            decode(&answer).map_err(|error| format!("cannot read the answer of {}: {error}", to.node))?;
-        self.learn(epoch);
+        limit: Duration,
+    ) -> Result<T, Error> {
+        let (epoch, answer) = read(to, &self.exchange(to, question, limit).await?)?;
+        witness::learn(self, epoch);
         Ok(answer)
     }
 
-    /// Asks all members at once, until the answers are enough.
-    pub(crate) async fn gather<T: DeserializeOwned>(
+    /// Asks all members at once. Returns the answers that have come in time.
+    pub(crate) async fn ask_all<T: DeserializeOwned>(
         &self,
         question: &Question,
-        patience: Duration,
-        enough: impl Fn(&BTreeMap<NodeId, T>) -> bool,
+        limit: Duration,
     ) -> BTreeMap<NodeId, T> {
-        let ask = |to: Origin| async move { (to.node, self.ask(to, question, patience).await) };
-        let mut asked: FuturesUnordered<_> = self.shared.members().origins().map(ask).collect();
-        let mut answers = BTreeMap::new();
-        while !enough(&answers)
-            && let Some((node, answer)) = asked.next().await
-        {
-            match answer {
-                Ok(answer) => drop(answers.insert(node, answer)),
-                Err(why) => tracing::debug!(%node, why, "no answer about the writer"),
-            }
-        }
-        answers
+        gather(&self.shared.members(), |to| self.ask(to, question, limit), |_| false).await
     }
+
+    async fn exchange(&self, to: Origin, question: &Question, limit: Duration) -> Result<Vec<u8>, Error> {
+        if to == self.shared.me {
+            let answer = timeout(limit, self.witness(to, question.clone())).await;
+            return answer.map_err(|_| Error::NoAnswer(to.node))?;
+        }
+        let answer = self.membership.ask_about_writer(to, encode(question).into(), limit);
+        answer.await.map_err(Error::Host)
+    }
+}
+
+fn read<T: DeserializeOwned>(from: Origin, answer: &[u8]) -> Result<(u64, T), Error> {
+    decode(answer).map_err(|error| Error::Host(format!("cannot read the answer of {}: {error}", from.node)))
 }

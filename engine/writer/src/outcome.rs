@@ -69,7 +69,7 @@ impl Writer {
             (Some("committed"), _, Some(_)) => {}
             _ => return Ok(Outcome::Unknown),
         }
-        let last = self.position().await?.get(doubt.origin);
+        let last = self.committed().await?.get(doubt.origin);
         // After two crashes the time misleads. The id has then gone to a transaction of the daemon, which the journal lacks.
         Ok(match self.search(doubt, last).await? {
             Outcome::Unknown if !restarted => Outcome::Committed(last),

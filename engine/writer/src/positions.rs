@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use synapse_engine_failover::{DISK_TIMEOUT, Journal, POLL_TIMEOUT};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
-use synapse_engine_journal::EncodedBlock;
+use synapse_engine_journal::{EncodedBlock, Log};
 use synapse_engine_links::peer_rpc;
 use synapse_engine_local::captured;
 use synapse_engine_local::error::Error;
@@ -13,18 +14,13 @@ use synapse_wal_types::Lsn;
 use tokio::time::timeout;
 
 use crate::Writer;
-use crate::lease::PATIENCE;
 
 /// A link that still ships brings a block within this time. Fetching it as well would only disturb.
 const SHIPPING: Duration = Duration::from_millis(30);
 
 impl Writer {
-    /// What a query here sees, with this node's own transactions as far as they are captured.
-    pub(crate) fn applied(&self) -> VersionVector {
-        self.known_applied().unwrap_or_default()
-    }
-
-    fn known_applied(&self) -> Option<VersionVector> {
+    /// What a query here sees. `None` while capture starts again.
+    pub(crate) fn known_applied(&self) -> Option<VersionVector> {
         self.shared.stream.kernel().map(|kernel| {
             let kernel = lock(&kernel);
             let mut applied = kernel.frontier().clone();
@@ -34,7 +30,7 @@ impl Writer {
     }
 
     /// All that has committed here by now.
-    pub(crate) async fn position(&self) -> Result<VersionVector, Error> {
+    pub(crate) async fn committed(&self) -> Result<VersionVector, Error> {
         let session = self.session().await?;
         let rows = session
             .query_typed("SELECT (pg_current_wal_insert_lsn() - '0/0')::int8", &[])
@@ -49,45 +45,61 @@ impl Writer {
         Ok(self.of_members(applied.iter()))
     }
 
-    /// The last transaction of each member in the journal. What is pruned, all have applied.
-    pub(crate) fn holds(&self) -> VersionVector {
-        let logs = self.shared.logs.journal.open_logs().into_iter();
-        self.of_members(
-            logs.filter(|(_, log)| log.end() > log.begin())
-                .map(|(origin, log)| (origin, log.end())),
-        )
-    }
-
     pub(crate) fn of_members(&self, positions: impl Iterator<Item = (Origin, Lsn)>) -> VersionVector {
         let members = self.shared.members();
         positions.filter(|(origin, _)| members.contains(*origin)).collect()
     }
 
-    pub(crate) async fn has_applied(&self, wanted: &VersionVector, patience: Duration) -> bool {
+    pub(crate) async fn has_applied(&self, wanted: &VersionVector, limit: Duration) -> bool {
+        timeout(limit, self.until_applied(wanted)).await.is_ok()
+    }
+
+    /// Waits for something that only the applier brings about.
+    pub(crate) async fn until_applier(&self, is_done: impl Fn() -> bool) {
         let mut moved = self.shared.applier_wakeup.subscribe();
-        let applied = async { while !self.applied().covers_all(wanted) && moved.changed().await.is_ok() {} };
-        timeout(patience, applied).await.is_ok()
+        while !is_done() && moved.changed().await.is_ok() {}
+    }
+
+    /// Waits a moment for a log to reach `until`. Returns how far it is durable.
+    pub(crate) async fn sync_log(&self, origin: Origin, until: Lsn) -> Result<Lsn, Error> {
+        let logs = &self.shared.logs;
+        let (log, mut grown) = (logs.journal.log(origin)?, logs.growth.of(origin));
+        let arrived = timeout(POLL_TIMEOUT, async {
+            while log.end() < until && grown.changed().await.is_ok() {}
+        })
+        .await;
+        let _syncing = self.syncing.lock().await;
+        if arrived.is_err() || log.durable() >= until {
+            return Ok(log.durable());
+        }
+        // The syncer tells the other tasks in its next round. They would delay the answer.
+        let sync = if self.is_synchronous() {
+            Log::sync_often
+        } else {
+            Log::sync
+        };
+        Ok(tokio::task::block_in_place(|| sync(&log))?)
     }
 
     /// Brings into the journal what `from` holds.
-    pub(crate) async fn catch_up(&self, from: NodeId, wanted: &VersionVector) -> Result<(), String> {
+    pub(crate) async fn catch_up(&self, from: NodeId, wanted: &VersionVector) -> Result<(), Error> {
         // Its copy says where its logs begin.
         if !self.shared.joining.follows() {
-            return Err(format!("{} waits for its first copy", self.shared.me.node));
+            let me = self.shared.me.node;
+            return Err(Error::TryAgain(format!("{me} waits for its first copy")));
         }
         for (origin, until) in wanted
             .iter()
             .filter(|(origin, _)| *origin != self.shared.me && origin.node != from)
         {
-            let fetched = timeout(PATIENCE, self.fetch(from, origin, until)).await;
+            let fetched = timeout(DISK_TIMEOUT, self.fetch_blocks(from, origin, until)).await;
             fetched
-                .map_err(|_| format!("it fetches transactions of {} from {from}", origin.node))?
-                .map_err(|error| error.to_string())?;
+                .map_err(|_| Error::TryAgain(format!("it fetches transactions of {} from {from}", origin.node)))??;
         }
         Ok(())
     }
 
-    async fn fetch(&self, from: NodeId, origin: Origin, until: Lsn) -> Result<(), Error> {
+    async fn fetch_blocks(&self, from: NodeId, origin: Origin, until: Lsn) -> Result<(), Error> {
         let (log, mut grown) = (
             self.shared.logs.journal.log(origin)?,
             self.shared.logs.growth.of(origin),

@@ -6,13 +6,14 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::time::Duration;
 
+use synapse_engine_failover::{DISK_TIMEOUT, witness};
 use synapse_engine_identity::Origin;
 use synapse_engine_local::error::Error;
 use synapse_shard_gate::Role;
 use tokio_postgres::types::Type;
 
 use crate::Writer;
-use crate::lease::PATIENCE;
+use crate::failing::Failing;
 use crate::messages::Question;
 
 /// `ALTER ROLE` fires no event.
@@ -78,26 +79,29 @@ impl Writer {
     }
 
     pub(crate) async fn passwords_unless(&self, known: u64) -> Result<Option<Passwords>, Error> {
-        if self.state().term.is_none() {
+        if self.write_gate().is_none() {
             return Err(Error::TryAgain("it is not the writer".to_owned()));
         }
         Ok(Some(self.passwords().await?.0).filter(|passwords| digest(passwords) != known))
     }
 
     pub(crate) async fn follow_passwords(&self) {
+        let mut failing = Failing::default();
         loop {
-            if let Some(writer) = self.lease().and_then(|lease| lease.holder) {
-                self.take_passwords(writer).await;
+            if let Some(writer) = witness::lease(self).and_then(|lease| lease.holder) {
+                failing.note(
+                    "compare the passwords with the writer's",
+                    self.take_passwords(writer).await,
+                );
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
 
-    pub(crate) async fn take_passwords(&self, writer: Origin) {
-        match self.compare_passwords(writer).await {
-            Ok(odd) => self.state().odd_roles = odd,
-            Err(error) => tracing::debug!(%error, "cannot compare the passwords with the writer's"),
-        }
+    pub(crate) async fn take_passwords(&self, writer: Origin) -> Result<(), Error> {
+        let odd = self.compare_passwords(writer).await?;
+        self.state().odd_roles = odd;
+        Ok(())
     }
 
     /// Returns the roles that still differ.
@@ -107,9 +111,9 @@ impl Writer {
         }
         let (own, _) = self.passwords().await?;
         let theirs: Option<Passwords> = self
-            .ask(writer, &Question::Passwords(digest(&own)), PATIENCE)
+            .ask(writer, &Question::Passwords(digest(&own)), DISK_TIMEOUT)
             .await
-            .map_err(Error::TryAgain)?;
+            .map_err(|error| Error::TryAgain(error.to_string()))?;
         self.set_passwords(&own, theirs.unwrap_or_default(), writer).await
     }
 
@@ -118,9 +122,10 @@ impl Writer {
         let asked = self.ask(
             from,
             &Question::DatedPasswords,
-            self.config.failover_after.min(PATIENCE),
+            self.config.failover_after.min(DISK_TIMEOUT),
         );
-        let (mut theirs, their_times): (Passwords, Changed) = asked.await.map_err(Error::TryAgain)?;
+        let (mut theirs, their_times): (Passwords, Changed) =
+            asked.await.map_err(|error| Error::TryAgain(error.to_string()))?;
         let (own, times) = self.passwords().await?;
         theirs.retain(|role, _| their_times.get(role) > times.get(role));
         self.set_passwords(&own, theirs, from).await.map(drop)

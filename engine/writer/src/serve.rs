@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use synapse_engine_failover::{DISK_TIMEOUT, GIVE_UP, Journal, Server, quorum};
+use synapse_engine_local::config::endpoint::Writes;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_transport::Tunnel;
-use synapse_shard_gate::{Answer, FromNode, Gate, GateState, Node, Opening, Question, Report, connect, receive, send};
+use synapse_shard_gate::{Answer, Appended, FromNode, Gate, Node, Opening, Question, Report, connect, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::{copy_bidirectional, duplex, split};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::Writer;
-use crate::lease::PATIENCE;
-use crate::writer::GIVE_UP;
 
 /// Questions of one endpoint that are answered at once.
 const ANSWERING_MAX: usize = 256;
@@ -74,14 +74,14 @@ impl Writer {
     }
 
     async fn open(&self, mut tunnel: Box<dyn Duplex>) -> io::Result<()> {
-        match timeout(PATIENCE, receive(&mut tunnel)).await?? {
+        match timeout(DISK_TIMEOUT, receive(&mut tunnel)).await?? {
             Opening::Control(number) => {
                 self.state().controls.insert(number, watch::Sender::default());
                 let ended = self.converse(tunnel).await;
                 self.state().controls.remove(&number);
                 ended
             }
-            Opening::Cancel => timeout(PATIENCE, self.pass(tunnel, None)).await?,
+            Opening::Cancel => timeout(DISK_TIMEOUT, self.pass(tunnel, None)).await?,
             Opening::Session { control, gate: id } => {
                 let control = self.state().controls.get(&control).map(watch::Sender::subscribe);
                 let (Some(mut control), Some(gate)) = (control, self.gate(id)) else {
@@ -112,7 +112,7 @@ impl Writer {
             io::Result::Ok(Some((question, from)))
         });
         let answer = |(number, question)| async move {
-            let answer = timeout(PATIENCE, self.answer_endpoint(question)).await;
+            let answer = timeout(DISK_TIMEOUT, self.answer_endpoint(question)).await;
             let answer = answer.unwrap_or_else(|_| Err(Error::TryAgain("its server does not answer".to_owned())));
             Ok(answer
                 .map_err(|error| error.to_string())
@@ -128,6 +128,10 @@ impl Writer {
                 _ = changed.changed() => Some(self.report()),
                 _ = ticks.tick() => Some(self.report()),
             };
+            // An answer that was made after this node's term has ended must not pass the report of that.
+            if matches!(message, Some(FromNode::Answer(..))) && changed.borrow_and_update().has_changed() {
+                timeout(silence, send(&mut to, &self.report())).await??;
+            }
             if let Some(message) = message {
                 timeout(silence, send(&mut to, &message)).await??;
             }
@@ -137,10 +141,11 @@ impl Writer {
     fn report(&self) -> FromNode {
         let shared = &self.shared;
         let members = shared.members();
-        let (unfit, quorum, applied) = (self.unfit(), self.quorum_size(), self.of_members(self.applied().iter()));
+        let (unfit, quorum) = (self.fitness().why(), quorum::size(self));
+        let applied = self.of_members(self.applied().iter());
         let durable = shared.logs.durable.borrow().clone();
+        let memory = self.memory.lock();
         let state = self.state();
-        let of = |gate: &Option<Arc<Gate>>| -> Option<GateState> { gate.as_ref()?.state() };
         FromNode::Report(Box::new(Report {
             origin: shared.me,
             database: shared.config.postgres.dsn.database().to_owned(),
@@ -148,20 +153,26 @@ impl Writer {
                 .iter()
                 .filter_map(|(node, member)| Some((node, member.address.clone()?)))
                 .collect(),
-            epoch: state.witness.epoch(),
-            writer: of(&state.term),
-            general: of(&state.general),
-            unfit: unfit.or_else(|| state.delayed.clone()),
+            epoch: memory.epoch(),
+            writer: memory.fence().and_then(|fence| fence.gate.state()),
+            general: state.general.as_ref().and_then(|gate| gate.state()),
+            unfit: unfit.or_else(|| memory.delayed().map(ToString::to_string)),
             in_doubt: shared.is_in_doubt(),
             provisional: self.wants_marks(),
             leaving: state.leaving,
             synchronous: shared.stream.synchronous.load(Ordering::Relaxed),
-            quorum: if state.quorum.degraded { 1 } else { quorum },
+            quorum: if memory.count().is_degraded() { 1 } else { quorum },
             weight: self.config.weight.get(),
-            inherited: state.inherited.clone(),
+            inherited: memory.inherited().clone(),
             catalog: state.catalog,
             applied,
             durable,
+            prepared: Appended(
+                state
+                    .prepared
+                    .clone()
+                    .filter(|_| state.general.is_some() || state.leaving),
+            ),
         }))
     }
 
@@ -171,7 +182,13 @@ impl Writer {
             Question::Role(name) => Answer::Role(self.role(&name).await?),
             Question::Catalog => Answer::Catalog(Box::new(self.catalog().await?)),
             Question::Types => Answer::Types(self.types().await?),
-            Question::Position => Answer::Position(self.position().await?),
+            Question::Position => {
+                let position = self.committed().await?;
+                if self.config.writes == Writes::One && self.memory.lock().has_lapsed() {
+                    return Err(Error::TryAgain("it could not renew the writer lease".to_owned()));
+                }
+                Answer::Position(position)
+            }
             Question::Applied(wanted) => {
                 self.shared.applier_awaited.send_replace(());
                 Answer::Whether(self.has_applied(&wanted, CATCH_UP_MAX).await)

@@ -12,8 +12,9 @@ use crate::Writer;
 
 /// Capture may need so long for an ordinary transaction on a busy machine.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
-/// The WAL sender and the processes that block it, if commits wait while WAL after `$2` exists.
-const WAITS: &str = "SELECT active_pid, pg_blocking_pids(active_pid) FROM pg_get_replication_slots() \
+/// The WAL sender, the processes that block it, and how far it has read, if commits wait while WAL after `$2` exists.
+const WAITS: &str = "SELECT active_pid, pg_blocking_pids(active_pid), \
+    (SELECT (sent_lsn - '0/0')::int8 FROM pg_stat_get_wal_senders() WHERE pid = active_pid) FROM pg_get_replication_slots() \
     WHERE slot_name = $1 AND active_pid IS NOT NULL AND pg_current_wal_flush_lsn() - '0/0' > $2::int8 \
       AND EXISTS (SELECT FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep')";
 
@@ -22,6 +23,9 @@ const WAITS: &str = "SELECT active_pid, pg_blocking_pids(active_pid) FROM pg_get
 pub(crate) struct Stall {
     read: i64,
     since: Instant,
+    /// How far the WAL sender has read, and the size of the journal. One of them grows during a large transaction.
+    work: (Option<i64>, u64),
+    worked: Instant,
     sender: i32,
     blockers: Vec<i32>,
 }
@@ -34,11 +38,18 @@ impl Writer {
         let slot = self.shared.server.slot.to_string();
         let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&slot, Type::TEXT), (&read, Type::INT8)];
         let found = session.query_typed(WAITS, &parameters).await;
+        let journal_bytes = self.shared.logs.journal.bytes();
         let mut state = self.state();
         let before = state.stall.take().filter(|stall| stall.read == read);
         if let Some(row) = found?.first() {
+            let work = (row.try_get(2)?, journal_bytes);
+            let idle = before
+                .as_ref()
+                .filter(|stall| stall.work.0 == work.0 && stall.work.1 >= work.1);
             state.stall = Some(Stall {
                 read,
+                work,
+                worked: idle.map_or_else(Instant::now, |stall| stall.worked),
                 since: before.map_or_else(Instant::now, |stall| stall.since),
                 sender: row.try_get(0)?,
                 blockers: row.try_get(1)?,
@@ -49,6 +60,11 @@ impl Writer {
 }
 
 impl Stall {
+    /// Whether nothing has moved for this long. A problem in `status` comes first.
+    pub(crate) fn has_outlasted(&self, limit: Duration) -> bool {
+        self.worked.elapsed() > limit.max(2 * REPORT_AFTER)
+    }
+
     /// For operators, once it has lasted.
     pub(crate) fn problem(&self, node: NodeId) -> Option<String> {
         let (waited, sender) = (self.since.elapsed(), self.sender);

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
+use synapse_engine_failover::{Clock, GIVE_UP, handover, quorum, witness};
 use synapse_engine_identity::NodeId;
+use synapse_engine_local::config::endpoint::Writes;
 
 use crate::health::{FROZEN, NOT_SYNCHRONOUS};
 use crate::logins::NO_LOGINS;
 use crate::messages::Question;
+use crate::read_only::READ_ONLY;
 use crate::{Standing, Writer};
 
 /// A shorter wait is no problem, and a node answers within this time.
@@ -49,32 +52,44 @@ impl Writer {
     /// `None` if this node has no `[endpoint]`, and knows no writer.
     #[must_use]
     pub fn status(&self) -> Option<WriterStatus> {
-        let node = self
-            .lease()
-            .and_then(|lease| lease.holder)
-            .filter(|_| !self.misses_writer())
-            .map(|holder| holder.node);
-        let quorum = self
-            .shared
-            .stream
-            .synchronous
-            .load(Ordering::Relaxed)
-            .then(|| self.quorum_size());
-        let state = self.state();
+        let holder = witness::lease(self).and_then(|lease| lease.holder);
+        let node = holder.filter(|_| !witness::misses_writer(self)).map(|it| it.node);
+        let quorum = self.is_synchronous().then(|| quorum::size(self));
+        let memory = self.memory.lock();
+        let ((epoch, seen), mut state) = (memory.seen(), self.state());
+        if state.shown.0 != epoch {
+            let ago = Duration::from_micros(self.now().0.saturating_sub(seen.0));
+            state.shown = (epoch, SystemTime::now() - ago);
+        }
         (node.is_some() || self.shared.config.endpoint.is_some()).then(|| WriterStatus {
             node,
-            epoch: state.seen.0,
-            since: humantime::format_rfc3339_seconds(state.seen.1).to_string(),
+            epoch,
+            since: humantime::format_rfc3339_seconds(state.shown.1).to_string(),
             quorum,
-            degraded: state.quorum.degraded,
+            degraded: memory.count().is_degraded(),
             deadlocks: self.deadlocks.load(Ordering::Relaxed),
         })
+    }
+
+    /// Logs once when a failover does not come.
+    pub(crate) async fn watch_vacancy(&self) {
+        let mut looks = 0;
+        loop {
+            tokio::time::sleep(self.config.failover_after).await;
+            let is_vacant = witness::lease(self).is_some() && witness::misses_writer(self);
+            looks = if is_vacant { looks + 1 } else { 0 };
+            if looks == GIVE_UP {
+                tracing::warn!(
+                    "this node hears of no writer; hint: the next one needs a majority of the members, see `synapsectl writer show`"
+                );
+            }
+        }
     }
 
     /// Asks all members.
     pub fn overview(&self) -> BoxFuture<'_, Overview> {
         Box::pin(async move {
-            let mut answers = self.gather(&Question::Standing, USUAL, |_| false).await;
+            let mut answers = self.ask_all(&Question::Standing, USUAL).await;
             Overview {
                 writer: self.status(),
                 nodes: self
@@ -103,11 +118,14 @@ impl Writer {
                 "this node applies nothing, because its last commits as the writer may have to be taken back: {why}"
             )
         }));
+        let memory = self.memory.lock();
         let state = self.state();
+        if state.is_read_only && memory.fence().is_some() {
+            problems.push(format!("this node is the writer, and {READ_ONLY}"));
+        }
         problems.extend(
-            state
-                .delayed
-                .iter()
+            memory
+                .delayed()
                 .map(|why| format!("this node has the writer lease, and does not write yet: {why}")),
         );
         problems.extend(
@@ -117,16 +135,11 @@ impl Writer {
                 .and_then(|stall| stall.problem(self.shared.me.node)),
         );
         let hint = "hint: `synapsectl wait` says which node is behind";
-        if state.quorum.degraded {
+        if memory.count().is_degraded() {
             problems.push(format!(
                 "commits go on without a quorum, and can be lost with this node; {hint}"
             ));
-        } else if let Some(waited) = state
-            .quorum
-            .stuck
-            .map(|since| since.elapsed())
-            .filter(|waited| *waited > USUAL)
-        {
+        } else if let Some(waited) = memory.count().stuck_for(self.now()).filter(|waited| *waited > USUAL) {
             problems.push(format!(
                 "a commit has waited for a quorum for {} s; {hint}",
                 waited.as_secs()
@@ -138,13 +151,24 @@ impl Writer {
     /// What will fail after a failover.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
+        let is_former = self.config.writes == Writes::One && self.write_gate().is_none();
         let state = self.state();
+        let prepared = state.prepared.as_ref().filter(|names| is_former && !names.is_empty());
+        let prepared = prepared.map(|names| {
+            format!(
+                "this node is not the writer, and has prepared transactions, which keep their locks: {}; hint: run COMMIT PREPARED or ROLLBACK PREPARED on its own server",
+                handover::names(names)
+            )
+        });
         let odd = state.odd_roles.chunks(NAMED_MAX).next().map(|named| {
             format!(
                 "roles that are missing here, or have another stored password than on the writer, cannot use this node through an endpoint: {}; hint: create them, and copy rolpassword from the writer's pg_authid",
                 named.join(", ")
             )
         });
-        odd.into_iter().chain(state.differences.iter().cloned()).collect()
+        odd.into_iter()
+            .chain(prepared)
+            .chain(state.differences.iter().cloned())
+            .collect()
     }
 }

@@ -6,9 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
-use synapse_engine_cluster::succession::Witness;
-use synapse_engine_cluster::{Lease, LeaseName};
-use synapse_engine_identity::{Origin, VersionVector};
+use synapse_engine_failover::{Host, Memory, Server, handover, lease};
+use synapse_engine_identity::Origin;
 use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
@@ -18,14 +17,11 @@ use synapse_engine_replication::Monotonic;
 use synapse_shard_gate::Gate;
 use synapse_wal_types::Lsn;
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 use tokio_postgres::Client;
 
+use crate::fence::WriteFence;
 use crate::health::Health;
-
-/// The longest pause between two renewals, two reports, or two looks at the server.
-const TICK_MAX: Duration = Duration::from_millis(200);
-/// After so many times `failover-after`, clients stop waiting for a node that is silent and has no successor.
-pub(crate) const GIVE_UP: u32 = 5;
 
 /// This node's part in the one address.
 #[derive(Debug)]
@@ -33,15 +29,16 @@ pub struct Writer {
     pub(crate) shared: Arc<Shared>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) config: EndpointSection,
-    pub(crate) lease_name: LeaseName,
     pub(crate) runtime: tokio::runtime::Handle,
+    /// The zero of the protocol's clock.
+    pub(crate) started: Instant,
+    /// It is locked before `state`, never after it.
+    pub(crate) memory: Memory<WriteFence>,
     state: Mutex<State>,
-    /// Wakes the reports to endpoints, and the lease.
+    /// Wakes the reports to endpoints.
     pub(crate) changed: watch::Sender<()>,
     /// An endpoint has wanted a new connection to the server.
     pub(crate) entered: Notify,
-    /// Held during a handover.
-    pub(crate) moving: tokio::sync::Mutex<()>,
     /// Held during an fsync for a peer's commit. Those that wait for it share the next one.
     pub(crate) syncing: tokio::sync::Mutex<()>,
     /// How far a quorum has this node's stream on disk.
@@ -53,12 +50,8 @@ pub struct Writer {
 
 #[derive(Debug)]
 pub(crate) struct State {
-    pub(crate) witness: Witness,
-    /// The last epoch that this node has seen in the metadata log, and when.
-    pub(crate) seen: (u64, SystemTime),
-    /// The writer's gate, of the witness's epoch.
-    pub(crate) term: Option<Arc<Gate>>,
-    pub(crate) inherited: VersionVector,
+    /// The last epoch that `status` has shown, and when it came.
+    pub(crate) shown: (u64, SystemTime),
     pub(crate) general: Option<Arc<Gate>>,
     pub(crate) health: Health,
     /// Whether the journal holds all that this node has shipped before its start.
@@ -69,10 +62,10 @@ pub(crate) struct State {
     pub(crate) vouched: BTreeMap<Origin, (u64, Lsn)>,
     /// Each is dropped when the control connection with that number ends.
     pub(crate) controls: HashMap<u64, watch::Sender<()>>,
-    pub(crate) quorum: crate::quorum::Count,
     pub(crate) stall: Option<crate::stall::Stall>,
-    /// Why this node has the lease, and does not write yet.
-    pub(crate) delayed: Option<String>,
+    pub(crate) is_read_only: bool,
+    /// The names of the server's prepared transactions. `None` if there are too many to report.
+    pub(crate) prepared: Option<Vec<String>>,
     /// Roles that can sign in on the writer, and not in the same way here.
     pub(crate) odd_roles: Vec<String>,
     /// Warnings of what other nodes do not have as this one.
@@ -85,10 +78,7 @@ impl Writer {
     pub fn new(shared: Arc<Shared>, membership: Arc<Membership>) -> Arc<Self> {
         let config = shared.config.endpoint.clone().unwrap_or_default();
         let state = State {
-            witness: Witness::new(0, after(&shared, config.failover_after)),
-            seen: (0, SystemTime::now()),
-            term: None,
-            inherited: VersionVector::new(),
+            shown: (0, SystemTime::now()),
             general: None,
             health: Health::Down("it starts".to_owned()),
             has_streamed: false,
@@ -96,19 +86,19 @@ impl Writer {
             catalog: 0,
             vouched: BTreeMap::new(),
             controls: HashMap::new(),
-            quorum: crate::quorum::Count::default(),
             stall: None,
-            delayed: None,
+            is_read_only: false,
+            prepared: None,
             odd_roles: Vec::new(),
             differences: Vec::new(),
         };
         let writer = Arc::new(Writer {
-            lease_name: "writer".parse().expect("it is a word"),
             runtime: tokio::runtime::Handle::current(),
+            started: Instant::now(),
+            memory: Memory::new(Monotonic(0), config.failover_after),
             state: Mutex::new(state),
             changed: watch::Sender::default(),
             entered: Notify::new(),
-            moving: tokio::sync::Mutex::default(),
             syncing: tokio::sync::Mutex::default(),
             held: watch::Sender::default(),
             deadlocks: AtomicU64::new(0),
@@ -138,7 +128,9 @@ impl Writer {
                 // The last writer may have lost its `[endpoint]` before its last commits were certain.
                 () = self.count_quorum(), if serves || self.shared.state().term.is_some() => {}
                 () = self.watch_server(&unusable), if serves => {}
-                () = self.follow_lease(), if serves => {}
+                () = lease::follow(&*self), if serves => {}
+                () = handover::give_way(&*self), if serves => {}
+                () = self.watch_read_only(), if serves => {}
                 () = self.free_capture(), if serves => {}
                 () = self.watch_vacancy(), if serves => {}
                 () = self.watch_catalog(), if serves => {}
@@ -154,53 +146,32 @@ impl Writer {
         self.state.lock().expect(UNPOISONED)
     }
 
-    pub(crate) fn notify(&self) {
-        self.changed.send_replace(());
-    }
-
     pub(crate) fn tick(&self) -> Duration {
-        (self.config.failover_after / 10).min(TICK_MAX)
+        self.settings().tick()
     }
 
     pub(crate) fn server_run(&self) -> u64 {
         self.shared.stream.server_run.load(Ordering::SeqCst)
     }
 
+    /// The writer's gate, while this node writes.
+    pub(crate) fn write_gate(&self) -> Option<Arc<Gate>> {
+        self.memory.lock().fence().map(|fence| Arc::clone(&fence.gate))
+    }
+
     pub(crate) fn gates(&self) -> Vec<Arc<Gate>> {
-        let state = self.state();
-        state.term.iter().chain(&state.general).cloned().collect()
+        let of_writer = self.write_gate();
+        of_writer.into_iter().chain(self.state().general.clone()).collect()
     }
 
     pub(crate) fn shut_gates(&self) {
-        let mut state = self.state();
-        for gate in [state.term.take(), state.general.take()].into_iter().flatten() {
-            gate.shut();
-            self.notify();
+        // This one first: the protocol opens the writer's gate only beside a general one.
+        let general = self.state().general.take().inspect(|gate| gate.shut());
+        let mut memory = self.memory.lock();
+        if general.is_some() || memory.fence().is_some() {
+            memory.shut();
+            self.announce();
         }
-    }
-
-    /// A new epoch ends this node's term.
-    pub(crate) fn learn(&self, epoch: u64) {
-        let mut state = self.state();
-        if state.witness.learn(epoch) {
-            state.term.take().inspect(|gate| gate.shut());
-            self.shared.fates.send_modify(|fates| fates.epoch = epoch);
-            self.shared.wake_applier();
-            self.notify();
-        }
-    }
-
-    /// The lease as this node's metadata log has it. A new holder gets the time to renew it.
-    pub(crate) fn lease(&self) -> Option<Lease> {
-        let lease = self.membership.state()?.lease(&self.lease_name)?.clone();
-        self.learn(lease.epoch);
-        let mut state = self.state();
-        if state.seen.0 < lease.epoch {
-            state.seen = (lease.epoch, SystemTime::now());
-            let until = after(&self.shared, Duration::from_millis(lease.valid_ms.into()));
-            state.witness.renew(lease.holder?.node, lease.epoch, until);
-        }
-        Some(lease)
     }
 
     /// The session for short questions to the server.
@@ -213,16 +184,4 @@ impl Writer {
             session.insert(Arc::new(sql::connect(&self.shared, "endpoint").await?)),
         ))
     }
-}
-
-/// The moment that is `time` from now.
-pub(crate) fn after(shared: &Shared, time: Duration) -> Monotonic {
-    Monotonic(
-        shared
-            .stream
-            .clock
-            .monotonic()
-            .0
-            .saturating_add(u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
-    )
 }

@@ -17,6 +17,7 @@ use crate::balance::Breaker;
 use crate::clients::Activity;
 use crate::directory::Directory;
 use crate::door::{Access, Door};
+use crate::prepared::OtherNodes;
 use crate::session::{Lent, Over, Session, read_only};
 use crate::{Endpoint, lock};
 
@@ -168,6 +169,30 @@ impl Session {
             .await
     }
 
+    /// A session that keeps its connection to a reader waits before each transaction until that node is current.
+    pub(crate) async fn catch_up(&mut self, door: &Door) -> Result<(), Over> {
+        let endpoint = Arc::clone(&self.endpoint);
+        let is_current = async {
+            let floor = endpoint.floor(Instant::now()).await;
+            loop {
+                match door.contact.ask(Question::Applied((*floor).clone())).await {
+                    Ok(Answer::Whether(true)) => return,
+                    Ok(_) => {}
+                    Err(_) => sleep(AGAIN).await,
+                }
+            }
+        };
+        let limit = endpoint.config.wait_timeout;
+        if timeout(limit, door.gone.run_until_cancelled(is_current)).await.is_ok() {
+            return Ok(());
+        }
+        let what = format!("{} has not caught up with a writer within {limit:?}", door.origin.node);
+        let problem = Problem::new("57P03", what)
+            .detail("The session keeps its server connection, so it cannot read on another node.")
+            .hint("Connect again. `synapsectl status` says more.");
+        Err(self.end(&problem))
+    }
+
     /// The inner error is worth another attempt.
     async fn open(
         &mut self,
@@ -185,6 +210,7 @@ impl Session {
         let of_node = |problem: &Problem| problem.code.starts_with("57") || problem.code.starts_with("53");
         let why = match opened {
             Ok(mut server) => {
+                server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node));
                 if access == Access::Read {
                     // For `target_session_attrs=standby`.
                     server.backend.reported.set("in_hot_standby", b"on");
@@ -309,6 +335,8 @@ impl Endpoint {
                 .gone
                 .run_until_cancelled(door.contact.ask(Question::Position))
                 .await
+                // A node that has lost the lease reports that before it answers.
+                && !door.is_shut()
             {
                 *floor = Some((asked, Arc::new(position)));
             } else {

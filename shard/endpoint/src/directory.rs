@@ -301,6 +301,18 @@ impl Directory {
             .map(|known| (Arc::clone(&known.contact), Arc::clone(&known.report)))
     }
 
+    /// The names of the prepared transactions of each member but this one. `None` for one that does not tell.
+    pub(crate) fn prepared_besides(&self, node: NodeId) -> Vec<(NodeId, Option<Vec<String>>)> {
+        let members = self.nodes.get(&node).into_iter().flat_map(|known| &known.report.peers);
+        let names = |other| {
+            let known = self.nodes.get(other)?;
+            let is_fresh = known.heard.elapsed() <= self.config.failover_after;
+            known.report.prepared.0.clone().filter(|_| is_fresh)
+        };
+        let others = members.filter(|(other, _)| *other != node);
+        others.map(|(other, _)| (*other, names(other))).collect()
+    }
+
     pub(crate) fn doors(&self) -> Vec<Arc<Door>> {
         self.nodes
             .values()

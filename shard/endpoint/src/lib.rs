@@ -28,6 +28,7 @@ mod endpoint;
 mod listen;
 mod login;
 mod metrics;
+mod prepared;
 mod pump;
 mod recover;
 mod session;

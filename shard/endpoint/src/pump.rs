@@ -14,6 +14,7 @@ use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
+use crate::door::Access;
 use crate::session::{Lent, Over, Session};
 use crate::{Endpoint, lock};
 
@@ -27,6 +28,8 @@ thread_local! {
 pub(crate) enum Event {
     Step(Step),
     Cancel,
+    /// A transaction is about to begin on a reader that the session has kept.
+    Read,
 }
 
 impl Endpoint {
@@ -199,7 +202,12 @@ impl Session {
             }
             match self.pump_client(context) {
                 Err(_) => return step(Step::End),
-                Ok(true) if is_kept => *began = Instant::now(),
+                Ok(true) if is_kept => {
+                    *began = Instant::now();
+                    if lent.access == Access::Read && self.endpoint.config.read_your_writes {
+                        return Poll::Ready(Event::Read);
+                    }
+                }
                 Ok(moved) if moved || drained => {}
                 Ok(_) if self.client.wants_cancel() && !self.turn(lent).is_preparing() => {
                     return Poll::Ready(Event::Cancel);

@@ -145,6 +145,7 @@ impl Session {
         loop {
             match poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)).await {
                 Event::Cancel => Box::pin(self.cancel(&mut lent)).await,
+                Event::Read => Box::pin(self.catch_up(&lent.door)).await?,
                 Event::Step(Step::Idle) => {
                     let now = now();
                     self.ended(&lent, now - began);

@@ -2,12 +2,22 @@
 
 use std::io;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// A catalogue of several hundred thousand functions fits.
 const FRAME_BYTES_MAX: u32 = 16 << 20;
+
+/// The last field of a message, which version 0.1.0 does not have. That version ignores it, and its own messages get the default.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Appended<T>(pub T);
+
+impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Appended<T> {
+    fn deserialize<D: Deserializer<'de>>(rest: D) -> Result<Self, D::Error> {
+        Ok(Appended(T::deserialize(rest).unwrap_or_default()))
+    }
+}
 
 /// Sends a message.
 ///
@@ -34,3 +44,6 @@ pub async fn receive<T: DeserializeOwned>(from: &mut (impl AsyncRead + Unpin)) -
     from.read_exact(&mut frame).await?;
     postcard::from_bytes(&frame).map_err(io::Error::other)
 }
+
+#[cfg(test)]
+mod tests;

@@ -106,6 +106,18 @@ impl Gate {
         );
     }
 
+    /// Whether bytes for the server pass now.
+    #[must_use]
+    pub fn is_held(&self) -> bool {
+        !self.is_shut.load(SeqCst) && self.opened.elapsed() < Duration::from_micros(self.tenure.load(SeqCst))
+    }
+
+    /// Ends when no connection goes through it.
+    pub async fn until_empty(&self) {
+        let emptied = self.connections().wait_for(|count| *count == 0).await.map(drop);
+        emptied.expect("the gate has the sender");
+    }
+
     /// How many connections go through it.
     #[must_use]
     pub fn connections(&self) -> watch::Receiver<usize> {

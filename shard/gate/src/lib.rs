@@ -21,6 +21,6 @@ mod frames;
 mod gate;
 mod messages;
 
-pub use frames::{receive, send};
+pub use frames::{Appended, receive, send};
 pub use gate::{Gate, Node, connect};
 pub use messages::{Answer, Doubt, FromNode, GateState, Opening, Outcome, Question, Report, Role};

@@ -6,6 +6,8 @@ use synapse_shard_route::Catalog;
 use synapse_shard_types::Types;
 use synapse_wal_types::Lsn;
 
+use crate::Appended;
+
 /// The first message of a tunnel. The node answers the last two with a `Result<(), String>`, and then passes bytes on.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Opening {
@@ -68,6 +70,8 @@ pub struct Report {
     pub inherited: VersionVector,
     /// Changes with its [`Catalog`] and its [`Types`]; 0 while it has none.
     pub catalog: u64,
+    /// The names of the prepared transactions on its server. `None` if it cannot tell.
+    pub prepared: Appended<Option<Vec<String>>>,
 }
 
 /// A gate that is not shut.

@@ -215,7 +215,12 @@ impl Turn<'_> {
                     .push(b'E', &rolled_back("Its savepoints were lost with it.").body("ERROR"));
             }
             Some(_) | None => {
-                relay.output.push(b'E', message.body);
+                let is_unprepared = message.field(b'R') == b"LockGXact" && message.field(b'C') == b"42704";
+                let other_nodes = backend.other_nodes.as_ref().filter(|_| is_unprepared);
+                match other_nodes.and_then(|nodes| nodes.find(&String::from_utf8_lossy(message.field(b'M')))) {
+                    Some(problem) => relay.output.push(b'E', &problem.body("ERROR")),
+                    None => relay.output.push(b'E', message.body),
+                }
                 let is_lost = message.field(b'C') == b"26000"
                     && String::from_utf8_lossy(message.field(b'M')).contains("synapse_");
                 let is_outdated = is_lost || message.field(b'R') == b"RevalidateCachedQuery";

@@ -7,6 +7,12 @@ use crate::types::Rows;
 use crate::wire::put;
 use crate::{Problem, Settings};
 
+/// Knows the prepared transactions of the other nodes.
+pub trait FindPrepared: std::fmt::Debug + Send + Sync {
+    /// The server has said in this message that a prepared transaction does not exist. Returns the error to give instead.
+    fn find(&self, message: &str) -> Option<Problem>;
+}
+
 /// The state of a server connection. It outlives its clients.
 #[derive(Debug, Default)]
 pub struct Backend {
@@ -16,6 +22,8 @@ pub struct Backend {
     pub reported: Settings,
     /// Whether its commits ask to be provisional.
     pub provisional: bool,
+    /// Where else a prepared transaction may be.
+    pub other_nodes: Option<Box<dyn FindPrepared>>,
     /// What it had reported when `settings` was last known to be complete.
     pub(crate) baseline: Settings,
     /// What was set since it was opened.

@@ -35,7 +35,7 @@ mod statements;
 mod types;
 pub mod wire;
 
-pub use backend::Backend;
+pub use backend::{Backend, FindPrepared};
 pub use commit::Ticket;
 pub use loss::Loss;
 pub use relay::{Need, Pooling, Relay, Step, Turn};

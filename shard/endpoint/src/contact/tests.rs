@@ -43,6 +43,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         durable: VersionVector::new(),
         inherited: VersionVector::new(),
         catalog: 0,
+        prepared: synapse_shard_gate::Appended(None),
     };
     directory.hear(contact, report, at);
     directory.review();

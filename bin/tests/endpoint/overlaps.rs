@@ -1,0 +1,111 @@
+//! Failovers that meet another fault, or rows that have moved meanwhile.
+
+use rustix::process::Signal;
+
+use crate::cluster::{Cluster, What};
+use crate::rounds::signal;
+use crate::void::{KEYS, lose};
+use crate::{THREE, has, start_with};
+
+impl Cluster {
+    /// Waits until one of these nodes has the writer lease by its own status.
+    pub(crate) async fn until_holder(&self, among: &[&String]) -> String {
+        let look = async || {
+            for node in among {
+                if self.status(node).await["writer"]["node"] == node.as_str() {
+                    return Some((*node).clone());
+                }
+            }
+            None
+        };
+        self.until("a node has the lease", look).await
+    }
+
+    pub(crate) async fn wal_sender(&self, node: &str) -> i64 {
+        self.number(node, "SELECT active_pid::int8 FROM pg_replication_slots")
+            .await
+    }
+
+    /// The writer's server crashes with a commit that its daemon has not read.
+    async fn crash_in_commit(&mut self, writer: &str) {
+        let mut client = self.client(writer).await;
+        client.value("UPDATE t SET v = v + 1 WHERE id = 2").await;
+        let sender = self.wal_sender(writer).await;
+        signal(sender, Signal::STOP);
+        // It cannot be retried with the same result.
+        client
+            .value("BEGIN; UPDATE t SET v = v + 100 WHERE id = 1 RETURNING random()")
+            .await;
+        client.send("Q COMMIT").await;
+        self.until_waiting(writer, "SyncRep").await;
+        signal(sender, Signal::KILL);
+        self.kill(writer, What::Postgres).await;
+    }
+}
+
+/// The law **writes resume**.
+#[tokio::test]
+async fn writers_that_crash_in_turn_leave_every_majority_able_to_write() {
+    let mut cluster = start_with(&THREE, "wait-timeout = '3m', failover-after = '4s'").await;
+    let [first, a, b] = &cluster.by_role().await;
+    cluster.sql(first, "INSERT INTO t VALUES (1, 0), (2, 0)").await;
+    cluster.settle().await;
+    cluster.crash_in_commit(first).await;
+    let second = &cluster.until_holder(&[a, b]).await;
+    let third = if second == a { b } else { a };
+    cluster.crash_in_commit(second).await;
+    // If the third went on, the other two would both need its rows for their undo.
+    cluster
+        .until_problem(third, "too few nodes are free of void commits")
+        .await;
+    cluster.kill(third, What::Both).await;
+    cluster.start_again(first, What::Postgres).await;
+    cluster.start_again(second, What::Postgres).await;
+    let mut client = cluster.client(first).await;
+    client.value("UPDATE t SET v = v + 1 WHERE id = 2").await;
+    cluster.start_again(third, What::Both).await;
+    cluster.until_ready().await;
+    cluster.equal(&["t"]).await;
+    // The first unanswered commit is void. The second writer has returned in time to pass on its own.
+    assert_eq!(client.value("SELECT array_agg(v ORDER BY id) FROM t").await, "{100,3}");
+}
+
+#[tokio::test]
+async fn an_undo_leaves_no_value_of_the_row_that_has_taken_a_key() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let schema = "SET ROLE app; CREATE TABLE docs (id int PRIMARY KEY, v int, body text);
+        ALTER TABLE docs ALTER body SET STORAGE EXTERNAL";
+    cluster.sql_all(schema).await;
+    let rows = "INSERT INTO docs SELECT n, 0, repeat(chr(96 + n), 9000) FROM generate_series(1, 5) n";
+    cluster.sql("n1", rows).await;
+    let nodes @ [writer, a, _] = &cluster.by_role().await;
+    let mut clients = lose(&mut cluster, nodes, &["UPDATE docs SET v = v + 1"]).await;
+    has(&clients[0].read("Z").await, "UPDATE 5 ZI");
+    for later in [
+        // Another row takes its key.
+        "UPDATE docs SET id = 9 WHERE id = 1",
+        "INSERT INTO docs VALUES (1, 0, repeat('z', 9000))",
+        // Two swap their keys.
+        "BEGIN; UPDATE docs SET id = 0 WHERE id = 2; UPDATE docs SET id = 2 WHERE id = 3; UPDATE docs SET id = 3 WHERE id = 0; END",
+        // One moves twice, and both of its keys are taken again.
+        "UPDATE docs SET id = 7 WHERE id = 4",
+        "UPDATE docs SET id = 4 WHERE id = 5",
+        "UPDATE docs SET id = 8 WHERE id = 7",
+        "INSERT INTO docs VALUES (7, 0, repeat('y', 9000))",
+    ] {
+        clients[0].value(later).await;
+    }
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    cluster.until_ready().await;
+    cluster.settle().await;
+    let all = "SELECT string_agg(concat(id, left(body, 1), v), ' ' ORDER BY id) FROM docs";
+    for node in [a, writer] {
+        assert_eq!(
+            cluster.value(node, all).await.unwrap(),
+            "1z0 2c1 3b1 4e1 7y0 8d1 9a1",
+            "on {node}"
+        );
+    }
+    cluster.equal(&["docs"]).await;
+}

@@ -1,0 +1,180 @@
+//! A switchover: the writer gives its lease to another node, after that node has applied all its commits.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_replication::Monotonic;
+
+use crate::messages::Call;
+use crate::time::{after, between, timeout};
+use crate::{Candidate, DISK_TIMEOUT, Error, Fence, Fitness, Host, Reply, Request, Unfinished, lease, witness};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// How many prepared transactions a message names.
+const NAMED_MAX: usize = 5;
+
+/// A planned move of the writer.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Move {
+    /// The next writer; `None` for the best one.
+    pub to: Option<NodeId>,
+    /// How long open transactions may take. New ones wait meanwhile.
+    pub patience: Duration,
+    /// Whether it goes on when transactions are still open after that.
+    pub force: bool,
+}
+
+impl Move {
+    /// The writer has to go. Transactions that are open after five seconds are retried on its successor.
+    pub const AWAY: Move = Move {
+        to: None,
+        patience: Duration::from_secs(5),
+        force: true,
+    };
+}
+
+/// Runs for ever on each node that may write. A writer whose writes fail or wait gives way to a node that is fit.
+pub async fn give_way(host: &impl Host) {
+    loop {
+        host.sleep(host.settings().tick()).await;
+        let fence = host.memory().lock().fence.clone();
+        let (Some(fence), Fitness::Impaired(why)) = (fence, host.fitness()) else {
+            continue;
+        };
+        if successor(host, None).await.is_ok() {
+            tracing::warn!(why, "this node gives up the writer lease");
+            if let Err(error) = hand_over(host, Move::AWAY).await {
+                tracing::warn!(%error, "cannot hand over; the other nodes choose the next writer");
+                fence.shut();
+            }
+        }
+        host.sleep(host.settings().failover_after).await;
+    }
+}
+
+/// Runs on the writer. Returns the node that writes now.
+///
+/// # Errors
+/// Why not, for an operator. This node then stays the writer, unless the move was forced.
+pub async fn hand_over(host: &impl Host, wanted: Move) -> Result<NodeId, Error> {
+    let (me, _handover) = (host.me().node, host.memory().handover.lock().await);
+    let lease = witness::lease(host);
+    let (epoch, fence) = {
+        let memory = host.memory().lock();
+        (memory.epoch(), memory.fence.clone().ok_or(Error::NotWriting(me))?)
+    };
+    if wanted.to == Some(me) {
+        return Ok(me);
+    }
+    let to = successor(host, wanted.to).await?;
+    // Most of its lag goes while clients still write.
+    bring_up(host, to).await?;
+    let given = async {
+        let is_quiet = close(host, &fence, wanted).await?;
+        bring_up(host, to).await?;
+        host.memory().lock().handed_over = is_quiet.then_some(epoch);
+        lease::give(host, lease.as_ref(), to).await
+    };
+    if let Err(why) = given.await {
+        host.memory().lock().handed_over = None;
+        fence.set_closing(false);
+        host.announce();
+        return Err(why);
+    }
+    fence.shut();
+    let writes = async {
+        let call = Call(Request::Candidate, DISK_TIMEOUT, Reply::candidate);
+        while !call.to(host, to).await.is_ok_and(|it| it.writes) {
+            host.sleep(POLL_INTERVAL).await;
+        }
+        to.node
+    };
+    let writer = timeout(host, 2 * DISK_TIMEOUT, writes).await;
+    writer.ok_or(Error::NotWritingYet(to.node))
+}
+
+/// Lets the open transactions end, and no new one begin. Returns whether it is certain that no provisional commit follows.
+async fn close<H: Host>(host: &H, fence: &H::Fence, wanted: Move) -> Result<bool, Error> {
+    let (node, waited, deadline) = (host.me().node, wanted.patience, after(host.now(), wanted.patience));
+    loop {
+        // `COMMIT PREPARED` begins a transaction of the endpoint, so the fence stays open for it.
+        until_unprepared(host, wanted, deadline).await?;
+        fence.set_closing(true);
+        host.announce();
+        timeout(host, between(host.now(), deadline), fence.until_empty()).await;
+        let count = fence.connections();
+        if count > 0 && !wanted.force {
+            return Err(Error::StillOpen { node, waited, count });
+        }
+        if count > 0 {
+            fence.shut();
+        }
+        let left = unfinished(host).await?;
+        if !left.prepared.is_empty() {
+            if !wanted.force || host.now() < deadline {
+                fence.set_closing(false);
+                host.announce();
+                continue;
+            }
+            tracing::warn!(
+                names = names(&left.prepared),
+                "prepared transactions stay on this node; hint: finish them on its own server"
+            );
+        }
+        return Ok(count == 0 && !left.is_committing);
+    }
+}
+
+async fn until_unprepared(host: &impl Host, wanted: Move, deadline: Monotonic) -> Result<(), Error> {
+    loop {
+        let (prepared, is_late) = (unfinished(host).await?.prepared, host.now() >= deadline);
+        if prepared.is_empty() || is_late && wanted.force {
+            return Ok(());
+        }
+        if is_late {
+            return Err(Error::StillPrepared {
+                node: host.me().node,
+                waited: wanted.patience,
+                names: names(&prepared),
+            });
+        }
+        host.sleep(POLL_INTERVAL).await;
+    }
+}
+
+async fn unfinished(host: &impl Host) -> Result<Unfinished, Error> {
+    let answer = timeout(host, DISK_TIMEOUT, host.unfinished()).await;
+    answer.ok_or(Error::NoAnswer(host.me().node))?
+}
+
+/// The first few names of prepared transactions, for a message.
+#[must_use]
+pub fn names(prepared: &[String]) -> String {
+    let named = prepared.iter().take(NAMED_MAX).map(|name| format!("{name:?}"));
+    let more = (prepared.len() > NAMED_MAX).then(|| "and more".to_owned());
+    named.chain(more).collect::<Vec<_>>().join(", ")
+}
+
+async fn successor(host: &impl Host, wanted: Option<NodeId>) -> Result<Origin, Error> {
+    let enough = |nodes: &BTreeMap<NodeId, Candidate>| wanted.is_some_and(|to| nodes.contains_key(&to));
+    let limit = host.settings().failover_after.min(DISK_TIMEOUT);
+    let call = Call(Request::Candidate, limit, Reply::candidate);
+    let mut nodes = call.to_all(host, enough).await;
+    let node = wanted.or_else(|| lease::best(host, &nodes)).ok_or(Error::NoSuccessor)?;
+    let origin = host.members().origins().find(|origin| origin.node == node);
+    match (origin, nodes.remove(&node)) {
+        (_, Some(Candidate { unfit: Some(why), .. })) => Err(Error::Unfit { node, why }),
+        (Some(origin), Some(_)) => Ok(origin),
+        (None, _) | (_, None) => Err(Error::NoAnswer(node)),
+    }
+}
+
+/// Waits until a node has applied all that has committed here.
+async fn bring_up(host: &impl Host, node: Origin) -> Result<(), Error> {
+    let position = timeout(host, DISK_TIMEOUT, host.position()).await;
+    let position = position.ok_or(Error::CaptureBehind(host.me().node))??;
+    let call = Call(Request::CatchUp(position), 2 * DISK_TIMEOUT, Reply::done);
+    call.to(host, node).await
+}

@@ -1,0 +1,139 @@
+//! What every member does: it learns epochs, grants renewals, and answers a successor.
+
+use std::time::Duration;
+
+use synapse_engine_cluster::{Lease, LeaseName};
+use synapse_engine_identity::{Origin, TxnId, VersionVector};
+
+use crate::time::{after, timeout};
+use crate::{Answer, Candidate, DISK_TIMEOUT, Error, Host, POLL_TIMEOUT, Reply, Request, Sealed};
+
+pub(crate) fn lease_name() -> LeaseName {
+    "writer".parse().expect("it is a word")
+}
+
+/// A new epoch ends this node's term.
+pub fn learn(host: &impl Host, epoch: u64) {
+    let mut memory = host.memory().lock();
+    if !memory.witness.learn(epoch) {
+        return;
+    }
+    memory.shut();
+    host.note_epoch(epoch);
+    // The law **no read is void**. Peers store a void commit too, and the server shows it as soon as they have said so.
+    if host
+        .own_term()
+        .is_some_and(|term| term.marks && term.epoch < epoch && memory.handed_over != Some(term.epoch))
+    {
+        host.end_reads();
+    }
+    host.announce();
+}
+
+/// The lease as this node's metadata log has it. A new holder gets the time to renew it.
+pub fn lease(host: &impl Host) -> Option<Lease> {
+    let lease = host.agreed()?.lease(&lease_name())?.clone();
+    learn(host, lease.epoch);
+    let (mut memory, now) = (host.memory().lock(), host.now());
+    if memory.seen.0 < lease.epoch {
+        memory.seen = (lease.epoch, now);
+        let until = after(now, Duration::from_millis(lease.valid_ms.into()));
+        memory.witness.renew(lease.holder?.node, lease.epoch, until);
+    }
+    Some(lease)
+}
+
+/// Whether no writer has a renewal from this node.
+pub fn misses_writer(host: &impl Host) -> bool {
+    let holder = lease(host).and_then(|lease| lease.holder);
+    holder.is_none_or(|holder| host.memory().lock().witness.misses(holder.node, host.now()))
+}
+
+/// What this node says of itself.
+pub fn candidate(host: &impl Host) -> Candidate {
+    let writes = host.memory().lock().fence.is_some();
+    Candidate {
+        writes,
+        unfit: host.fitness().why(),
+        misses_writer: misses_writer(host),
+    }
+}
+
+/// Answers a member.
+///
+/// # Errors
+/// When the asker is no member, or this node cannot do what is asked yet.
+pub async fn answer(host: &impl Host, from: Origin, request: Request) -> Result<Answer, Error> {
+    admit(host, from)?;
+    let reply = match request {
+        Request::Candidate => Reply::Candidate(candidate(host)),
+        Request::Renew { epoch, valid } => {
+            learn(host, epoch);
+            let until = after(host.now(), valid);
+            host.memory().lock().witness.renew(from.node, epoch, until);
+            Reply::Done
+        }
+        Request::Resign => {
+            host.memory().lock().witness.resign(from.node);
+            Reply::Done
+        }
+        Request::Seal(epoch) => Reply::Sealed(seal(host, epoch).await?),
+        Request::Hold(until) => Reply::Held(host.make_durable(from, until).await?),
+        Request::Keep(txn) => {
+            keep(host, from, txn).await?;
+            Reply::Done
+        }
+        Request::CatchUp(wanted) => {
+            host.fetch(from.node, &wanted).await?;
+            let applied = timeout(host, DISK_TIMEOUT, host.until_applied(&wanted)).await;
+            applied.ok_or(Error::Behind(host.me().node))?;
+            Reply::Done
+        }
+    };
+    // The epoch is read last: a position that came after a seal is sent with the seal's epoch.
+    let epoch = host.memory().lock().epoch();
+    Ok(Answer { epoch, reply })
+}
+
+/// Comes before any answer. After a restart only the metadata log tells which epoch this node was sealed for.
+///
+/// # Errors
+/// When the asker is no member.
+pub fn admit(host: &impl Host, from: Origin) -> Result<(), Error> {
+    if !host.members().contains(from) {
+        return Err(Error::NoMember(from.node));
+    }
+    lease(host);
+    Ok(())
+}
+
+async fn seal(host: &impl Host, epoch: u64) -> Result<Sealed, Error> {
+    learn(host, epoch);
+    if !host.has_own_stream() {
+        return Err(Error::StreamUnread);
+    }
+    host.agreed().ok_or(Error::LogClosed)?;
+    let logged = async {
+        loop {
+            let changed = host.until_agreed();
+            if lease(host).is_some_and(|lease| lease.epoch >= epoch) {
+                return;
+            }
+            changed.await;
+        }
+    };
+    timeout(host, POLL_TIMEOUT, logged).await.ok_or(Error::LogBehind)?;
+    host.remember().await?;
+    // In this order: a term without marks has all its provisional commits in the journal.
+    let (own_term, holds) = (host.own_term(), host.holds());
+    let seal = host.memory().lock().witness.seal(holds, host.now());
+    Ok(Sealed { seal, own_term })
+}
+
+async fn keep(host: &impl Host, from: Origin, TxnId { origin, lsn }: TxnId) -> Result<(), Error> {
+    host.fetch(from.node, &VersionVector::from_iter([(origin, lsn)]))
+        .await?;
+    // This node's own server has flushed all that a peer can have of it.
+    let kept = origin == host.me() || host.make_durable(origin, lsn).await? >= lsn;
+    kept.then_some(()).ok_or(Error::Lacks(origin.node))
+}

@@ -1,0 +1,55 @@
+//! Whether an operator has made this node's server read-only. The daemon's usual sessions override that setting.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql::{Server, Tls};
+use tokio::time::sleep;
+use tokio_postgres::Client;
+
+use crate::Writer;
+use crate::failing::Failing;
+
+pub(crate) const READ_ONLY: &str = "its server is read-only; hint: turn off default_transaction_read_only";
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// What a new session of an application would get. A setting of the daemon's own role says nothing about that.
+const IS_READ_ONLY: &str = "SELECT coalesce( \
+    (SELECT pg_catalog.split_part(c, '=', 2)::bool FROM pg_catalog.pg_db_role_setting s, pg_catalog.unnest(s.setconfig) c \
+      WHERE s.setrole = 0 AND s.setdatabase = (SELECT oid FROM pg_catalog.pg_database WHERE datname = pg_catalog.current_database()) \
+        AND pg_catalog.starts_with(c, 'default_transaction_read_only=')), \
+    CASE WHEN pg_catalog.current_setting('default_transaction_read_only')::bool THEN \
+    (SELECT source NOT IN ('user', 'database user', 'database', 'client') FROM pg_catalog.pg_settings \
+      WHERE name = 'default_transaction_read_only') END, false)";
+
+impl Writer {
+    pub(crate) async fn watch_read_only(&self) {
+        let mut failing = Failing::default();
+        loop {
+            let Err(error) = self.follow_read_only(&mut failing).await;
+            failing.note("see whether the server is read-only", Err::<(), _>(error));
+            sleep(2 * POLL_INTERVAL).await;
+        }
+    }
+
+    async fn follow_read_only(&self, failing: &mut Failing) -> Result<Infallible, Error> {
+        let Server { config, tls } = Server::of(&self.shared.config.postgres.dsn)?;
+        let session = connect(config, tls).await?;
+        let query = session.prepare(IS_READ_ONLY).await?;
+        loop {
+            let is_read_only = session.query_one(&query, &[]).await?.try_get(0)?;
+            (self.state().is_read_only, *failing) = (is_read_only, Failing::No);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+async fn connect(mut config: tokio_postgres::Config, tls: Tls) -> Result<Client, Error> {
+    config.application_name("synapsed settings");
+    let (client, connection) = config.connect(tls).await?;
+    // Its end shows in the client's next query.
+    tokio::spawn(connection);
+    let own = "SET search_path = pg_catalog, pg_temp; SET idle_session_timeout = 0; SET statement_timeout = 0";
+    client.batch_execute(own).await?;
+    Ok(client)
+}
