@@ -18,6 +18,7 @@
 mod app;
 mod catalog;
 mod disk;
+pub mod failover;
 mod faults;
 mod laws;
 mod leases;
@@ -36,8 +37,6 @@ mod steward;
 mod violation;
 mod workload;
 mod world;
-#[cfg(test)]
-mod writer;
 
 pub use options::{Options, Report, WrongFlag};
 pub use postgres::Table;

@@ -1,0 +1,71 @@
+//! The daemon's own writer protocol, among servers that crash and links that lose or delay messages.
+//!
+//! Each daemon is a host of [`synapse_engine_failover`], and the metadata log has the daemon's state machine. A transaction has
+//! no rows here: it is a position in its node's stream. When the faults end, a random majority runs and is linked, and has to
+//! acknowledge a commit.
+
+mod clients;
+mod daemon;
+mod faults;
+mod host;
+mod laws;
+mod tasks;
+mod world;
+
+pub use laws::Law;
+use world::World;
+
+/// A rule that a host breaks on purpose, to show that the laws notice. The protocol itself has no switches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// An acknowledgement does not name its sender's epoch.
+    AcknowledgementWithoutEpoch,
+    /// A restart forgets the epoch that the node was sealed for.
+    SealNotDurable,
+    /// A seal does not tell what its node holds.
+    SealWithoutPositions,
+    /// A renewal binds nobody.
+    RenewalWithoutGrant,
+    /// A restart forgets the renewals that the node has granted.
+    GrantsEndAtRestart,
+    /// Peers apply a provisional commit at once.
+    AppliedBeforeCertain,
+    /// What is certain in one term counts for another.
+    CertainWithoutEpoch,
+    /// Peers do not store the end of a term.
+    EndNotKept,
+    /// A seal does not tell that its node may have void commits.
+    SealWithoutOwnTerm,
+    /// An old writer heeds marks until its term has ended.
+    NoEarlyClose,
+    /// A writer tells readers its position after its lease has lapsed.
+    PositionWithoutLease,
+    /// Readers stay on a node whose term has ended.
+    ReadersStay,
+}
+
+/// What has happened in a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Terms in which a node has taken a transaction.
+    pub terms: usize,
+    /// Terms whose void commits were undone.
+    pub undone: usize,
+    /// Commits that were acknowledged.
+    pub acknowledged: usize,
+}
+
+/// Runs one seed.
+///
+/// # Errors
+/// The first law that is broken.
+pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
+    let world = World::new(seed, mutant);
+    world.tasks.spawn(tasks::Owner::World, clients::run(world.clone()));
+    world.tasks.run_until(faults::run(world.clone()));
+    let terms = world.agreed().terms().clone();
+    world.history.borrow().judge(&terms, &world.journalled())
+}
+
+#[cfg(test)]
+mod tests;
