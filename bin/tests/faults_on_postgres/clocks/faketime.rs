@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::cluster::{Cluster, Programs, Server};
 
 /// Where `.ci/prerequisites` puts a link to the library.
-const LIBRARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.servers/libfaketime.so.1");
+pub(crate) const LIBRARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../.servers/libfaketime.so.1");
 
 impl Cluster {
     /// A cluster of nodes with these servers, all ready. Their clocks are right until [`Cluster::set_clock`] changes
@@ -54,7 +54,7 @@ fn environment(library: &Path, clock: &str) -> String {
 }
 
 /// Creates a directory with wrappers that run the programs of `bin` with the clock of `node`.
-fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf) -> PathBuf {
+pub(crate) fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf) -> PathBuf {
     let file = clock(dir, node);
     write(&file, "+0\n", 0o644);
     let faked = dir.join("servers").join(node);
@@ -78,7 +78,7 @@ fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf) -> PathBuf
 
 /// Creates a wrapper for the daemon. It uses the clock of the node whose configuration it is given; the name of the
 /// configuration's directory is the node's name.
-fn faked_synapsed(dir: &Path, library: &Path) -> PathBuf {
+pub(crate) fn faked_synapsed(dir: &Path, library: &Path) -> PathBuf {
     let of_node = format!(
         "'{}'/\"$(basename \"$(dirname \"$2\")\")\"",
         dir.join("clocks").display()

@@ -1,0 +1,96 @@
+//! Which fault comes when. The plan follows from the seed alone.
+
+use std::time::Duration;
+
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{Rng, SeedableRng};
+
+use crate::cluster::What;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Fault {
+    Kill,
+    /// An orderly shutdown.
+    Stop,
+    /// SIGSTOP.
+    Freeze,
+    /// All processes of a node die at once, and what they had not synced is lost.
+    PowerLoss,
+    /// A node is cut off from its peers. Clients still reach it.
+    Cut,
+    /// What one node sends to another is lost.
+    OneWay,
+    FullDisk,
+    Clock,
+    /// Another node becomes the writer.
+    Move,
+    Drain,
+    /// A member is removed, and joins again as a copy of another one.
+    Leave,
+}
+
+/// The faults, by their names in `FAULTS`.
+pub(crate) const FAULTS: [(&str, Fault); 11] = [
+    ("kill", Fault::Kill),
+    ("stop", Fault::Stop),
+    ("freeze", Fault::Freeze),
+    ("power-loss", Fault::PowerLoss),
+    ("cut", Fault::Cut),
+    ("one-way", Fault::OneWay),
+    ("full-disk", Fault::FullDisk),
+    ("clock", Fault::Clock),
+    ("move", Fault::Move),
+    ("drain", Fault::Drain),
+    ("leave", Fault::Leave),
+];
+
+impl Fault {
+    pub(crate) fn name(self) -> &'static str {
+        FAULTS.iter().find(|(_, fault)| *fault == self).unwrap().0
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Strike {
+    /// From the strike before it.
+    pub(super) after: Duration,
+    pub(super) lasts: Duration,
+    pub(super) fault: Fault,
+    /// Whether it hits the writer of that moment, if there is one, in place of `node`.
+    pub(super) seeks_writer: bool,
+    pub(super) node: usize,
+    /// How many places further the second node is, for a fault that needs one.
+    pub(super) peer: usize,
+    pub(super) what: What,
+    /// For a choice between two forms of a fault.
+    pub(super) heads: bool,
+    /// How far a clock jumps. Peers hold a node's transactions back for as long as its clock was ahead.
+    pub(super) seconds: i32,
+}
+
+/// Strikes without end, in bursts that overlap. Every fault comes before any comes again, but kills come three times.
+pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize) -> impl Iterator<Item = Strike> + use<> {
+    let mut random = StdRng::seed_from_u64(seed);
+    let kills = faults.iter().filter(|fault| **fault == Fault::Kill);
+    let all: Vec<Fault> = faults.iter().chain(kills.clone()).chain(kills).copied().collect();
+    let mut deck = Vec::new();
+    std::iter::from_fn(move || {
+        if deck.is_empty() {
+            deck.clone_from(&all);
+            deck.shuffle(&mut random);
+        }
+        let after = if random.random() { 0..1_500 } else { 3_000..7_000 };
+        Some(Strike {
+            fault: deck.pop()?,
+            after: Duration::from_millis(random.random_range(after)),
+            lasts: Duration::from_millis(random.random_range(500..5_000)),
+            seeks_writer: random.random_ratio(3, 5),
+            node: random.random_range(0..nodes),
+            peer: random.random_range(1..nodes),
+            what: *[What::Engine, What::Postgres, What::Both].choose(&mut random)?,
+            heads: random.random(),
+            seconds: random.random_range(1..12),
+        })
+    })
+}

@@ -1,0 +1,20 @@
+//! `make history`: clients work through the endpoints while faults overlap, and all that they were told is checked.
+//!
+//! `workloads` make the histories, `faults` disturb the cluster, and `checks` judge. Start at `round`.
+#![cfg(test)]
+
+mod checks;
+#[path = "../cluster/mod.rs"]
+#[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
+mod cluster;
+#[path = "../faults_on_postgres/clocks/faketime.rs"]
+#[expect(dead_code, reason = "other tests use the rest of it")]
+mod faketime;
+mod faults;
+#[path = "../faults_on_postgres/proxy.rs"]
+#[expect(dead_code, reason = "other tests use the rest of it")]
+mod proxy;
+mod round;
+mod settings;
+mod stage;
+mod workloads;

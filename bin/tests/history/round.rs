@@ -1,0 +1,176 @@
+//! One round: a new cluster, load under faults, recovery without an operator, and the checks.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::pin::pin;
+use std::time::Instant;
+
+use crate::checks::ending::{self, Ending};
+use crate::checks::{Kind, Violation};
+use crate::faults::Faults;
+use crate::settings::Settings;
+use crate::stage::{Diary, PATIENCE, Stage, patiently};
+use crate::workloads::load::Load;
+
+/// How many violations of one kind are printed for each workload.
+const SHOWN: usize = 3;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_history_under_overlapping_faults_has_a_violation() {
+    let (mut transactions, mut faults) = (0, 0);
+    for settings in Settings::from_environment().rounds() {
+        println!("round: {settings}");
+        let round = run(&settings).await;
+        transactions += round.transactions;
+        faults += round.faults;
+        println!(
+            "in all: {transactions} transactions, {faults} faults, {} violations",
+            round.violations
+        );
+        assert_eq!(round.violations, 0, "replay: {settings}");
+    }
+}
+
+struct Counts {
+    /// Those that were acknowledged.
+    transactions: u64,
+    faults: u32,
+    violations: usize,
+}
+
+async fn run(settings: &Settings) -> Counts {
+    let mut stage = Stage::new(settings).await;
+    let (load, endpoints) = (Load::new(&stage.schema), stage.endpoints());
+    if let Err(why) = stage.create(&load.tables()).await {
+        panic!("the tables are not made {why}\n{}", stage.cluster.report().await);
+    }
+    let diary = Diary { start: Instant::now() };
+    let mut faults = Faults::new(&mut stage, diary);
+    let stuck = disturb(
+        settings,
+        &load,
+        load.run(settings, &endpoints, diary.start),
+        &mut faults,
+    )
+    .await
+    .err();
+    let (took, (struck, ended)) = (diary.start.elapsed(), faults.finish());
+
+    let mut ending = Ending {
+        stuck,
+        ended,
+        ..Ending::default()
+    };
+    let mut found = Vec::new();
+    // A cluster that is stuck has no last state to check a history against.
+    if ending.stuck.is_none() {
+        compare(&stage, &mut ending).await;
+        for (workload, _) in &load.workloads {
+            found.push((workload.name(), workload.check(&stage).await));
+        }
+    }
+    found.push(("the end", ending::check(&ending)));
+
+    let mut transactions = 0;
+    for (workload, tally) in &load.workloads {
+        println!("{:20}{:?}", workload.name(), tally.borrow());
+        transactions += tally.borrow().committed;
+    }
+    let count = |fault: &_| struck.get(fault).copied().unwrap_or(0);
+    let counts: Vec<_> = settings
+        .faults
+        .iter()
+        .map(|fault| format!("{} {}", fault.name(), count(fault)))
+        .collect();
+    println!("faults: {}", counts.join(", "));
+    println!(
+        "{transactions} transactions in {took:.0?}, {} a second",
+        transactions / took.as_secs().max(1)
+    );
+    let violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
+    if violations > 0 {
+        keep_logs(&stage, settings).await;
+    }
+    Counts {
+        transactions,
+        faults: struck.values().sum(),
+        violations,
+    }
+}
+
+/// Faults begin when each workload has committed something, so that no check is empty.
+async fn disturb(
+    settings: &Settings,
+    load: &Load,
+    clients: impl Future<Output = ()>,
+    faults: &mut Faults<'_>,
+) -> Result<(), String> {
+    let mut clients = pin!(clients);
+    let strikes = async {
+        patiently(async || load.idle().map_or(Ok(()), Err)).await?;
+        faults.run(settings).await
+    };
+    tokio::select! {
+        recovered = strikes => recovered?,
+        () = &mut clients => unreachable!("clients go on until they are stopped"),
+    }
+    load.stop();
+    let answered = tokio::time::timeout(PATIENCE, clients).await;
+    answered.map_err(|_| "a client gets no answer from a cluster that is well".to_owned())?;
+    faults.recover().await
+}
+
+async fn compare(stage: &Stage, ending: &mut Ending) {
+    let (cluster, names) = (&stage.cluster, stage.cluster.names());
+    // The tables that schema changes make are empty, and have a check of their own.
+    let tables = "SELECT 'app.' || tablename FROM pg_tables WHERE schemaname = 'app' AND tablename !~ '^made_'";
+    for table in cluster.query(&names[0], tables).await.into_iter().flatten().flatten() {
+        for node in &names {
+            let digest = format!("{:?}", cluster.digest(node, &table).await);
+            ending.digests.entry(table.clone()).or_default().push(digest);
+        }
+    }
+    for node in &names {
+        let count = cluster.number(node, "SELECT count(*) FROM synapse.conflict_log").await;
+        ending.conflicts.insert(node.clone(), count);
+    }
+    for command in [&["verify"][..], &["schema", "diff"]] {
+        // On a busy machine a node may fail to answer in time. A difference stays.
+        let run = async || stage.ctl(&names[0]).run(command).await;
+        if run().await.is_err() && run().await.is_err() {
+            ending.complaints.extend(run().await.err());
+        }
+    }
+}
+
+/// Prints violations, and returns their number.
+fn show(name: &str, violations: &[Violation]) -> usize {
+    let mut by_kind: BTreeMap<Kind, Vec<&str>> = BTreeMap::new();
+    for Violation { kind, detail } in violations {
+        by_kind.entry(*kind).or_default().push(detail);
+    }
+    for (kind, details) in by_kind {
+        println!("VIOLATION in {name}: {kind:?}, {} times", details.len());
+        details.iter().take(SHOWN).for_each(|detail| println!("    {detail}"));
+    }
+    violations.len()
+}
+
+async fn keep_logs(stage: &Stage, settings: &Settings) {
+    let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("history-{}", settings.seed));
+    fs::create_dir_all(&dir).unwrap();
+    let mut report = stage.cluster.report().await;
+    for name in stage.cluster.names() {
+        let node = stage.cluster.node(&name);
+        fs::copy(&node.log, dir.join(format!("{name}-synapsed.log"))).unwrap();
+        fs::copy(&node.postgres_log, dir.join(format!("{name}-postgres.log"))).unwrap();
+        let conflicts = "SELECT left(c::text, 1000) FROM synapse.conflict_log c LIMIT 20";
+        report += &format!(
+            "--- conflicts of {name}: {:#?}\n",
+            stage.cluster.try_sql(&name, conflicts).await
+        );
+    }
+    fs::write(dir.join("report.txt"), report).unwrap();
+    println!("the logs are in {}", dir.display());
+}

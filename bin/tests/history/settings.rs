@@ -1,0 +1,114 @@
+//! The variables of `make history`. Each arrives as `SYNAPSE_HISTORY_…`.
+
+use std::fmt;
+use std::str::FromStr;
+use std::time::Duration;
+
+use crate::faults::plan::{FAULTS, Fault};
+
+/// A longer run is made of rounds, each with a new cluster and the next seed. That bounds memory, disks and a replay.
+const ROUND_MAX: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Debug)]
+pub(crate) struct Settings {
+    pub(crate) duration: Duration,
+    /// It decides the faults and what each client does. It does not decide how they interleave.
+    pub(crate) seed: u64,
+    pub(crate) nodes: usize,
+    pub(crate) quorum: String,
+    pub(crate) major: &'static str,
+    /// Clients begin about so many transactions a second, if the cluster keeps up.
+    pub(crate) rate: u32,
+    pub(crate) faults: Vec<Fault>,
+}
+
+impl Settings {
+    /// Without variables it is a light minute that needs no root.
+    pub(crate) fn from_environment() -> Settings {
+        let all = FAULTS.iter().map(|(_, fault)| *fault);
+        let faults = match variable::<String>("FAULTS").as_deref() {
+            None => all.filter(|fault| *fault != Fault::FullDisk).collect(),
+            Some("all") => all.collect(),
+            Some("none") => Vec::new(),
+            Some(names) => names.split(',').map(fault).collect(),
+        };
+        let settings = Settings {
+            duration: Duration::from_secs_f64(variable("MINUTES").unwrap_or(1.0) * 60.0),
+            seed: variable("SEED").unwrap_or_else(|| rand::random::<u32>().into()),
+            nodes: variable("NODES").unwrap_or(3),
+            quorum: variable("QUORUM").unwrap_or_else(|| "durable".to_owned()),
+            major: variable::<String>("MAJOR").map_or("15", |major| major.leak()),
+            rate: variable("RATE").unwrap_or(100),
+            faults,
+        };
+        assert!(
+            !settings.duration.is_zero() && settings.rate > 0,
+            "MINUTES and RATE are above 0"
+        );
+        assert!(settings.nodes >= 3, "NODES is at least 3: fewer have no failover");
+        assert!(
+            ["durable", "applied"].contains(&&*settings.quorum),
+            "QUORUM is durable or applied"
+        );
+        settings
+    }
+
+    pub(crate) fn rounds(&self) -> impl Iterator<Item = Settings> {
+        (0..).map_while(|n| {
+            let left = self
+                .duration
+                .checked_sub(ROUND_MAX * n)
+                .filter(|left| !left.is_zero())?;
+            Some(Settings {
+                duration: left.min(ROUND_MAX),
+                seed: self.seed.wrapping_add(n.into()),
+                ..self.clone()
+            })
+        })
+    }
+}
+
+/// The command that runs with these settings.
+impl fmt::Display for Settings {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Settings {
+            duration,
+            seed,
+            nodes,
+            quorum,
+            major,
+            rate,
+            faults,
+        } = self;
+        let names: Vec<_> = faults.iter().map(|fault| fault.name()).collect();
+        let faults = if names.is_empty() {
+            "none".to_owned()
+        } else {
+            names.join(",")
+        };
+        let minutes = duration.as_secs_f64() / 60.0;
+        write!(
+            out,
+            "make history SEED={seed} MINUTES={minutes} NODES={nodes} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults}"
+        )
+    }
+}
+
+fn variable<T: FromStr<Err: fmt::Display>>(name: &str) -> Option<T> {
+    let text = std::env::var(format!("SYNAPSE_HISTORY_{name}"))
+        .ok()
+        .filter(|text| !text.is_empty())?;
+    Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error}")))
+}
+
+fn fault(name: &str) -> Fault {
+    let known = FAULTS.iter().find(|(known, _)| *known == name);
+    known
+        .unwrap_or_else(|| {
+            panic!(
+                "FAULTS has {name:?}: say all, none, or some of {:?}",
+                FAULTS.map(|it| it.0)
+            )
+        })
+        .1
+}

@@ -1,0 +1,111 @@
+//! Things that only one client may get: a unique name, and a job of a queue.
+
+use std::cell::RefCell;
+
+use futures_util::future::LocalBoxFuture;
+use rand::Rng;
+
+use super::{Client, Port, Workload};
+use crate::checks::Violation;
+use crate::checks::receipts::{self, Receipt};
+use crate::stage::Stage;
+
+/// Runs a statement that returns one value or none, alone or in a transaction. Its first parameter is the token.
+async fn claim(client: &mut Client, sql: &str, more: &[i64]) -> Receipt {
+    let is_alone = client.random.random();
+    let (call, rows) = client
+        .call(async |session, token| {
+            let values = [&[token], more].concat();
+            if is_alone {
+                return session.alone(sql, &values).await;
+            }
+            session.send("BEGIN").await?;
+            let rows = session.query(sql, &values).await?;
+            session.commit("COMMIT").await.map(|()| rows)
+        })
+        .await;
+    let answer = rows.and_then(|rows| rows.concat().pop());
+    Receipt { call, answer }
+}
+
+#[derive(Default)]
+pub(super) struct Names(RefCell<Vec<Receipt>>);
+
+impl Workload for Names {
+    fn name(&self) -> &'static str {
+        "names"
+    }
+
+    fn tables(&self) -> String {
+        "CREATE TABLE names (id bigserial PRIMARY KEY, name bigint UNIQUE, owner bigint);".to_owned()
+    }
+
+    fn clients(&self) -> &'static [Port] {
+        &[Port::Writer; 2]
+    }
+
+    fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            // About three calls want each name.
+            let name = i64::try_from(self.0.borrow().len() / 3).unwrap() + client.random.random_range(0..2);
+            let sql = "INSERT INTO names (owner, name) VALUES ($1, $2) ON CONFLICT (name) DO NOTHING RETURNING name";
+            let receipt = claim(client, sql, &[name]).await;
+            self.0.borrow_mut().push(receipt);
+        })
+    }
+
+    fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>> {
+        Box::pin(async move {
+            let stored = stage.pairs("SELECT owner, name FROM names").await;
+            receipts::check(&self.0.borrow(), &stored)
+        })
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Queue {
+    added: RefCell<Vec<Receipt>>,
+    taken: RefCell<Vec<Receipt>>,
+}
+
+impl Workload for Queue {
+    fn name(&self) -> &'static str {
+        "queue"
+    }
+
+    fn tables(&self) -> String {
+        "CREATE TABLE queue (id bigserial PRIMARY KEY, author bigint, worker bigint);
+         CREATE INDEX ON queue (id) WHERE worker IS NULL;"
+            .to_owned()
+    }
+
+    fn clients(&self) -> &'static [Port] {
+        &[Port::Writer; 2]
+    }
+
+    fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (receipts, sql) = if client.random.random() {
+                (&self.added, "INSERT INTO queue (author) VALUES ($1) RETURNING id")
+            } else {
+                let take = "UPDATE queue SET worker = $1 WHERE id =
+                    (SELECT id FROM queue WHERE worker IS NULL ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED) RETURNING id";
+                (&self.taken, take)
+            };
+            let receipt = claim(client, sql, &[]).await;
+            receipts.borrow_mut().push(receipt);
+        })
+    }
+
+    fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>> {
+        Box::pin(async move {
+            let added = stage.pairs("SELECT author, id FROM queue").await;
+            let taken = stage
+                .pairs("SELECT worker, id FROM queue WHERE worker IS NOT NULL")
+                .await;
+            let mut found = receipts::check(&self.added.borrow(), &added);
+            found.extend(receipts::check(&self.taken.borrow(), &taken));
+            found
+        })
+    }
+}

@@ -1,0 +1,52 @@
+//! What applications do. A workload has its tables, its clients and its history, and hands that to a check.
+//!
+//! Clients are an ordinary role, and use the endpoints only. They keep to what can become void in a failover: no string
+//! of several statements writes rows.
+
+mod bank;
+mod claims;
+pub(crate) mod client;
+mod documents;
+mod families;
+mod lists;
+pub(crate) mod load;
+mod schema;
+pub(crate) mod session;
+
+use futures_util::future::LocalBoxFuture;
+
+use crate::checks::Violation;
+use crate::checks::lists::Isolation;
+use crate::stage::{SchemaLock, Stage};
+use client::Client;
+use session::Port;
+
+pub(crate) trait Workload {
+    fn name(&self) -> &'static str;
+
+    /// The statements that make its tables and first rows.
+    fn tables(&self) -> String;
+
+    /// The port of each of its clients.
+    fn clients(&self) -> &'static [Port];
+
+    /// Makes one call, and notes it.
+    fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()>;
+
+    /// Checks its history against what is stored. All clients have ended, and all nodes have caught up.
+    fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>>;
+}
+
+fn all(schema: &SchemaLock) -> Vec<Box<dyn Workload>> {
+    vec![
+        Box::new(lists::Appends::new(Isolation::ReadCommitted)),
+        Box::new(lists::Appends::new(Isolation::Serializable)),
+        Box::new(bank::Bank::new(bank::Business::Transfers)),
+        Box::new(bank::Bank::new(bank::Business::Swaps)),
+        Box::new(claims::Names::default()),
+        Box::new(claims::Queue::default()),
+        Box::new(families::Families::default()),
+        Box::new(documents::Documents::default()),
+        Box::new(schema::Changes::new(schema.clone())),
+    ]
+}
