@@ -56,6 +56,11 @@ pub(crate) struct Programs {
 impl Cluster {
     /// Starts a cluster of nodes with these servers. All are ready when it returns. Schema changes stay on their node.
     pub(crate) async fn start(servers: &[Server]) -> Cluster {
+        Cluster::start_manual(servers).await
+    }
+
+    /// Starts a cluster in which schema changes stay on their node. It is for tests of that mode.
+    pub(crate) async fn start_manual(servers: &[Server]) -> Cluster {
         Cluster::start_in(servers, Some("manual")).await
     }
 
@@ -71,7 +76,9 @@ impl Cluster {
             schema_changes,
             endpoint: None,
         };
-        Cluster::start_with(servers, |_| programs).await
+        let cluster = Cluster::start_with(servers, |_| programs).await;
+        cluster.until_mode(schema_changes.unwrap_or("replicate")).await;
+        cluster
     }
 
     /// Starts a cluster whose programs may be created in its directory.

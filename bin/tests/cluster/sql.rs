@@ -1,6 +1,6 @@
 //! Runs SQL on the servers, as applications do.
 
-use synapse_engine_sandbox::{Error, StatementResult, run_sql};
+use synapse_engine_sandbox::{Error, StatementResult, run_sql, run_sql_alone};
 use tokio_postgres::{Client, NoTls};
 
 use super::Cluster;
@@ -20,10 +20,37 @@ impl Cluster {
         }
     }
 
-    /// Runs statements on every node, one after the other.
+    /// Changes the schema as applications do: on one node. Returns when every node has made the change.
+    #[track_caller]
+    pub(crate) fn ddl(&self, sql: &str) -> impl Future<Output = ()> {
+        let (changed, settled) = (self.sql("n1", sql), self.settle());
+        async move {
+            changed.await;
+            settled.await;
+            for name in self.names() {
+                self.until_value(&name, "SELECT count(*) FROM synapse.fences()", "0")
+                    .await;
+            }
+        }
+    }
+
+    /// Runs statements on a node. Their schema changes stay there, and need no other node.
+    #[track_caller]
+    pub(crate) fn sql_alone(&self, node: &str, sql: &str) -> impl Future<Output = ()> {
+        let caller = std::panic::Location::caller();
+        async move {
+            let database = &self.sandbox().record().database;
+            if let Err(error) = run_sql_alone(self.node(node), database, sql).await {
+                panic!("{caller}: {error}\nin: {sql}\n{}", self.report().await);
+            }
+        }
+    }
+
+    /// Runs statements on every node, one after the other, as [`Cluster::sql_alone`] does. It is for roles, settings and
+    /// rows, and for schema changes that cannot travel: in manual mode, or while a link is held or stopped.
     pub(crate) async fn sql_all(&self, sql: &str) {
         for name in self.names() {
-            self.sql(&name, sql).await;
+            self.sql_alone(&name, sql).await;
         }
     }
 

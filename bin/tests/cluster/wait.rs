@@ -91,6 +91,14 @@ impl Cluster {
         }
     }
 
+    /// Waits until every node has this mode of schema changes.
+    pub(crate) async fn until_mode(&self, mode: &str) {
+        for name in self.names() {
+            let look = async || (self.status(&name).await["schema_changes"] == mode).then_some(());
+            self.until(&format!("{name} has the mode {mode}"), look).await;
+        }
+    }
+
     /// Every node's status and the ends of its logs.
     pub(crate) async fn report(&self) -> String {
         let mut report = String::new();
