@@ -19,6 +19,8 @@ MAJORS ?= 15 16 17 18
 RELEASE := f56b5d0
 RELEASED := target/released
 export SYNAPSE_DEMO_DIR
+# Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
+soak soak-schema soak-failover: export SYNAPSE_TEST_DIR ?= /tmp
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z%-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)

@@ -9,6 +9,7 @@ mod api;
 mod contents;
 pub(crate) mod pgbench;
 mod processes;
+mod scratch;
 mod servers;
 mod sql;
 mod wait;
@@ -16,7 +17,6 @@ mod wait;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -83,8 +83,7 @@ impl Cluster {
 
     /// Starts a cluster whose programs may be created in its directory.
     pub(crate) async fn start_with(servers: &[Server], programs: impl FnOnce(&Path) -> Programs) -> Cluster {
-        let dir = tempfile::Builder::new().prefix("syn").tempdir_in("/tmp").unwrap();
-        fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
+        let dir = scratch::directory();
         let programs = programs(dir.path());
         let mut options = Options {
             nodes: servers.len(),

@@ -102,8 +102,8 @@ fn assert_peaks(cluster: &Cluster, rows: i64, code: &mut u64) -> String {
             let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             line.trim().trim_end_matches("kB").trim().parse::<u64>().unwrap()
         };
-        // The system may take pages of code away again after the peak.
-        *code = read("RssFile:").max(*code);
+        // The system may take pages of code away again after the peak. A copy of the program in tmpfs counts as shared memory.
+        *code = (read("RssFile:") + read("RssShmem:")).max(*code);
         let kilobytes = read("VmHWM:") - code.saturating_sub(CODE >> 10);
         assert!(
             kilobytes << 10 < MEMORY_MAX,
