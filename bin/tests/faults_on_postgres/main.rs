@@ -2,6 +2,7 @@
 //! larger than memory, servers of different majors, other users, and servers that accept only encrypted sessions.
 #![cfg(test)]
 
+mod applications;
 mod bank;
 mod clocks;
 #[path = "../cluster/mod.rs"]
@@ -14,6 +15,7 @@ mod encrypted;
 mod journal_limit;
 mod kills;
 mod large;
+mod left_behind;
 mod links;
 mod lost_end;
 mod majors;

@@ -217,7 +217,7 @@ impl Applier {
             return Err(Failure::NotVisible);
         }
         transaction.commit().await?;
-        self.applying.left_behind.add(self.unsent.drain(..));
+        self.applying.left_behind.take_from(&mut self.unsent, &self.kernel);
         self.tell_orphans(looked);
         if let Some(last) = txns.last() {
             let conflicts = std::mem::take(&mut done.conflicts);

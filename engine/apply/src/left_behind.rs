@@ -1,115 +1,107 @@
-//! Writes TOAST values again that an UPDATE of the key did not send, if another write conflicted with it
-//! (`docs/decisions/0016-values-left-behind.md`).
+//! Writes TOAST values again that an UPDATE of the key did not send, if another write conflicted with it.
+//!
+//! The law: such a write does not win against a later write of an application. It is made only after a conflict, and
+//! only when this node has applied all that every member has committed. What is committed elsewhere from then on is
+//! newer than its stamp, unless this node has seen something newer still. It carries no other column
+//! ([`synapse_engine_local::sent_again`]).
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+mod caught_up;
+mod rows;
+
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_change::{Change, Value};
-use synapse_engine_identity::{ColumnId, RowId, Stamp, TableId};
+use synapse_engine_identity::VersionVector;
 use synapse_engine_local::error::Error;
-use synapse_engine_local::server::Phase;
+use synapse_engine_local::sent_again::SentAgain;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
-use synapse_engine_local::stream::NodeKernel;
-use synapse_engine_plan::{Mapping, Table, left_behind};
-use synapse_engine_session::{Until, Whole, act_as_owner, send_again};
+use synapse_engine_local::stream::{NodeKernel, lock};
+use synapse_engine_session::{Until, act_as_owner, send_again};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use crate::applying::Applying;
+use crate::walk;
+use caught_up::{Behind, caught_up};
+use rows::Rows;
+pub(crate) use rows::{Found, Unsent};
 
 /// How often what could not be done is tried again.
 const AGAIN_EVERY: Duration = Duration::from_secs(1);
-
-/// A row with columns in which nodes may have different values, and whose values are in no journal.
-#[derive(Clone, Debug)]
-pub(crate) struct Unsent {
-    pub table: TableId,
-    pub key: Whole,
-    pub columns: Vec<ColumnId>,
-}
-
-impl Unsent {
-    /// The table as it is now, and those of the columns that it still has.
-    fn now(&self, shared: &Shared) -> Option<(Arc<Table>, Vec<ColumnId>)> {
-        let table = Arc::clone(shared.directory().by_id(self.table)?);
-        let columns = self.columns.iter().copied().filter(|id| table.at(*id).writable);
-        let columns: Vec<ColumnId> = columns.collect();
-        (!columns.is_empty()).then_some((table, columns))
-    }
-}
-
-/// A row that a key change brought without all of its values, as found in the journals at the start.
-#[derive(Debug)]
-pub(crate) struct Came {
-    pub row: RowId,
-    pub stamp: Stamp,
-    pub(crate) unsent: Unsent,
-}
-
-impl Came {
-    pub(crate) fn by(mapping: &Mapping, change: &Change<'_>, stamp: &Stamp) -> Option<Came> {
-        let row = left_behind(mapping, change)?;
-        let Change::Update { old, new, .. } = *change else {
-            return None;
-        };
-        let table = mapping.table();
-        let values = mapping.whole(old, new);
-        let columns = mapping
-            .columns()
-            .filter(|id| values[usize::from(id.0)] == Value::Unchanged);
-        Some(Came {
-            row,
-            stamp: stamp.clone(),
-            unsent: Unsent {
-                table: table.id,
-                key: Whole::of(table.columns.len(), []).with(&mapping.key_row(new)),
-                columns: columns.collect(),
-            },
-        })
-    }
-}
+/// After so many rows this node makes sure again that it has caught up.
+const ROUND_ROWS_MAX: u64 = 64;
+/// How often the log says that rows cannot be sent.
+const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The rows whose values are still to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct LeftBehind {
-    rows: Mutex<VecDeque<Unsent>>,
+    waiting: Mutex<Waiting>,
     more: Notify,
 }
 
+#[derive(Debug, Default)]
+struct Waiting {
+    rows: Rows,
+    /// The rows have followed the key changes of the transactions up to here.
+    followed: VersionVector,
+}
+
+/// Why a round has not sent its rows.
+#[derive(Debug, thiserror::Error)]
+enum Unable {
+    #[error(transparent)]
+    Behind(#[from] Behind),
+    #[error(transparent)]
+    Failed(#[from] Error),
+}
+
 impl LeftBehind {
-    /// Adds rows. The transaction that found them must be committed.
-    pub(crate) fn add(&self, rows: impl IntoIterator<Item = Unsent>) {
-        let mut known = self.rows.lock().expect(UNPOISONED);
-        known.extend(rows);
-        if !known.is_empty() {
-            self.more.notify_one();
+    /// Takes the rows that a transaction of the applier has found. It must be committed.
+    pub(crate) fn take_from(&self, rows: &mut Vec<Unsent>, kernel: &Mutex<NodeKernel>) {
+        if !rows.is_empty() {
+            let known = walk::known(&lock(kernel));
+            self.add(std::mem::take(rows), known);
         }
     }
 
-    /// Adds those of the rows that another write met: they may not have been sent before the daemon ended.
-    pub(crate) fn found(&self, came: Vec<Came>, kernel: &mut NodeKernel) {
-        let registers = kernel.registers_mut();
-        let met = came
-            .into_iter()
-            .filter(|came| registers.met(&came.stamp, came.row).is_some());
-        let met: Vec<Unsent> = met.map(|came| came.unsent).collect();
-        self.add(met);
+    /// Adds rows under the keys that they have after the transactions `known`.
+    pub(crate) fn add(&self, rows: Vec<Unsent>, known: VersionVector) {
+        let mut waiting = self.waiting();
+        if waiting.rows.is_empty() {
+            waiting.followed = known;
+        }
+        for unsent in rows {
+            waiting.rows.add(unsent);
+        }
+        self.more.notify_one();
     }
 
-    fn next(&self) -> Option<Unsent> {
-        self.rows.lock().expect(UNPOISONED).front().cloned()
+    /// Follows the rows through the key changes that this node has come to know since the last call.
+    fn follow(&self, shared: &Shared) -> Result<(), Error> {
+        let Some(kernel) = shared.stream.kernel() else {
+            return Ok(());
+        };
+        let known = walk::known(&lock(&kernel));
+        let after = self.waiting().followed.clone();
+        let mut visited = VersionVector::new();
+        walk::changes(shared, &after, &known, |stamp, mapping, change| {
+            self.waiting().rows.follow(mapping, change);
+            visited.advance(stamp.txn.origin, stamp.txn.lsn);
+        })?;
+        self.waiting().followed.join(&visited);
+        Ok(())
     }
 
-    fn done(&self) {
-        self.rows.lock().expect(UNPOISONED).pop_front();
+    fn is_empty(&self) -> bool {
+        self.waiting().rows.is_empty()
     }
 
-    /// Moves the first row to the end: a row that cannot be sent now must not hold up the others.
-    fn put_last(&self) {
-        self.rows.lock().expect(UNPOISONED).rotate_left(1);
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().expect(UNPOISONED)
     }
 }
 
@@ -119,64 +111,84 @@ impl LeftBehind {
 /// None: what cannot be sent now is tried again.
 pub fn run(applying: Arc<Applying>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
-        let shared = &applying.shared;
-        let mut failed = false;
-        loop {
-            let sent = tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                sent = send_all(&applying) => sent,
-            };
-            match &sent {
-                Ok(0) => {}
-                Ok(rows) => tracing::info!(
-                    rows,
-                    "wrote column values again, because nodes may differ in them after a conflict over a changed key"
-                ),
-                // It is tried again every second, and logged once.
-                Err(error) if !failed => {
-                    tracing::warn!(%error, "cannot write column values again after a conflict over a changed key; retrying");
-                }
-                Err(_) => {}
-            }
-            failed = sent.is_err();
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                () = applying.left_behind.more.notified() => {}
-                () = tokio::time::sleep(AGAIN_EVERY), if applying.left_behind.next().is_some() => {}
-            }
-        }
+        let shutdown = &applying.shared.shutdown;
+        shutdown.run_until_cancelled(send_for_ever(&applying)).await;
+        Ok(())
     })
 }
 
-/// Returns the number of rows whose values were sent.
-async fn send_all(applying: &Applying) -> Result<u64, Error> {
-    let shared = &applying.shared;
-    let (mut client, mut rows): (Option<Client>, u64) = (None, 0);
-    while let Some(unsent) = applying.left_behind.next() {
-        // Before that phase a node may not know yet that the row is gone.
-        if shared.server.phase() != Phase::Streaming {
-            return Ok(rows);
+async fn send_for_ever(applying: &Arc<Applying>) {
+    let mut warn_at = None;
+    loop {
+        while applying.left_behind.is_empty() {
+            applying.left_behind.more.notified().await;
         }
-        let Some((table, columns)) = unsent.now(shared) else {
-            applying.left_behind.done();
-            continue;
-        };
-        let client = match &client {
-            Some(client) => client,
-            None => client.insert(connect(shared).await?),
-        };
-        act_as_owner(client, &table, Until::Disconnect).await?;
-        if let Err(error) = send_again(client, &table, &unsent.key.row(), &columns).await {
-            applying.left_behind.put_last();
-            return Err(error.into());
+        match round(applying).await {
+            Ok(rows) => {
+                warn_at = None;
+                tracing::info!(
+                    rows,
+                    "wrote column values again, because nodes may differ in them after a conflict over a changed key"
+                );
+            }
+            Err(error) => {
+                // It is usual to lag for a moment.
+                let grace = match error {
+                    Unable::Behind(_) => WARN_EVERY,
+                    Unable::Failed(_) => Duration::ZERO,
+                };
+                if *warn_at.get_or_insert(Instant::now() + grace) <= Instant::now() {
+                    warn_at = Some(Instant::now() + WARN_EVERY);
+                    tracing::warn!(
+                        %error,
+                        "cannot write column values again after a conflict over a changed key, so nodes may differ in them; retrying"
+                    );
+                }
+                tokio::time::sleep(AGAIN_EVERY).await;
+            }
         }
-        applying.left_behind.done();
-        rows += 1;
     }
-    Ok(rows)
 }
 
-/// An ordinary session, whose transactions are captured and stamped like any; no trigger acts on what it writes.
+/// Returns the number of rows that no longer wait.
+async fn round(applying: &Arc<Applying>) -> Result<u64, Unable> {
+    let (shared, left_behind) = (&applying.shared, &applying.left_behind);
+    let is_caught_up = caught_up(shared).await;
+    // Also while this node is behind: the journals forget what all members have applied.
+    let following = Arc::clone(applying);
+    let followed = tokio::task::spawn_blocking(move || following.left_behind.follow(&following.shared));
+    followed.await.map_err(|error| Error::TryAgain(error.to_string()))??;
+    is_caught_up?;
+    let mut client = connect(shared).await?;
+    for sent in 0..ROUND_ROWS_MAX {
+        let Some(unsent) = left_behind.waiting().rows.take() else {
+            return Ok(sent);
+        };
+        if let Err(error) = send(shared, &mut client, &unsent).await {
+            left_behind.waiting().rows.add(unsent);
+            return Err(error.into());
+        }
+    }
+    Ok(ROUND_ROWS_MAX)
+}
+
+/// One row in a transaction: it holds no lock while it waits for another.
+async fn send(shared: &Shared, client: &mut Client, unsent: &Unsent) -> Result<(), Error> {
+    let Some((table, columns)) = unsent.now(shared) else {
+        return Ok(());
+    };
+    let named = table.key.iter().chain(&columns).map(|id| table.at(*id).name.clone());
+    let message = SentAgain {
+        columns: named.collect(),
+    };
+    let transaction = client.transaction().await?;
+    message.announce(shared, transaction.client()).await?;
+    act_as_owner(&transaction, &table, Until::Commit).await?;
+    send_again(transaction.client(), &table, &unsent.key.row(), &columns).await?;
+    Ok(transaction.commit().await?)
+}
+
+/// A session whose transactions are captured as local ones; no trigger acts on what it writes.
 async fn connect(shared: &Shared) -> Result<Client, Error> {
     let client = sql::connect(shared, "values left behind").await?;
     client.batch_execute(sql::WITHOUT_TRIGGERS).await?;

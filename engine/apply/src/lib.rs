@@ -24,6 +24,7 @@ pub mod batch;
 pub mod displaced;
 pub mod rebuild;
 mod rewind;
+mod walk;
 
 pub mod conflicts;
 pub mod left_behind;

@@ -7,6 +7,7 @@ mod local;
 mod out;
 mod pace;
 mod relations;
+mod sent_again;
 mod stream;
 
 use std::collections::VecDeque;
@@ -180,6 +181,7 @@ impl Capture {
             }
             Step::ChunkChange { xid, .. } if self.streams.is_ours(xid.0) => Ok(()),
             Step::Change(change) => {
+                let change = sent_again::narrow(&self.shared, assembler.first(), change);
                 self.relations.push(&mut self.open, &change, 0).await?;
                 if self.open.bytes() > IN_MEMORY_MAX {
                     self.streams.spill(Streams::COMMITTED, &mut self.open)?;
@@ -187,6 +189,7 @@ impl Capture {
                 Ok(())
             }
             Step::ChunkChange { xid, subxid, change } => {
+                let change = sent_again::narrow(&self.shared, assembler.first(), change);
                 let set = self.streams.open(xid.0);
                 self.relations.push(set, &change, subxid.0).await?;
                 self.streams.spill_if_large(xid.0)
@@ -325,7 +328,7 @@ impl Capture {
         (
             kernel.stamp_local(
                 committed.end_lsn,
-                committed.commit_ts,
+                sent_again::clock_time(&self.shared, committed),
                 self.shared.stream.clock.monotonic(),
             ),
             false,

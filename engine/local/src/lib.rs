@@ -39,6 +39,7 @@ pub mod damage;
 pub mod logs;
 pub mod provisional;
 pub mod schema;
+pub mod sent_again;
 pub mod server;
 pub mod stream;
 

@@ -89,7 +89,7 @@ impl<'a> Exact<'a> {
                 (live(table, values, span, &winners, (came, lacking)), made)
             }
         };
-        let met = |stamp: &&Stamp| registers.met(stamp, row).is_some();
+        let met = |stamp: &&Stamp| registers.met_other_origins(stamp, row).is_some();
         let unsent = match &write {
             ExactWrite::Live {
                 unknown, left_behind, ..

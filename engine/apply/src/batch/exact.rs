@@ -166,7 +166,7 @@ impl Applier {
         };
         let unsent = exacts.iter().filter(|exact| !exact.unsent.is_empty());
         let unsent = unsent.map(|exact| Unsent {
-            table: exact.table.id,
+            row: exact.row,
             key: locked_rows::key_alone(exact),
             columns: exact.unsent.clone(),
         });

@@ -137,7 +137,7 @@ impl Applier {
             .look_for_orphans(&mut transaction, (origin, &stamp), &[], done.gone)
             .await?;
         transaction.commit().await?;
-        self.applying.left_behind.add(self.unsent.drain(..));
+        self.applying.left_behind.take_from(&mut self.unsent, &self.kernel);
         self.tell_orphans(looked);
         self.reported.note((origin, last), decided_at, done.conflicts);
         self.applying

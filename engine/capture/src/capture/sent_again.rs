@@ -1,0 +1,32 @@
+//! Transactions in which the daemon sends values again: they carry no other column, and are as old as they can be.
+
+use synapse_engine_local::sent_again::SentAgain;
+use synapse_engine_local::shared::Shared;
+use synapse_wal_pgoutput::{Change, Committed, First, Value};
+use synapse_wal_types::PgTimestamp;
+
+/// Leaves out the columns that the transaction with this first item does not send.
+pub(super) fn narrow<'a>(shared: &Shared, first: Option<&First>, mut change: Change<'a>) -> Change<'a> {
+    if let Change::Update { relation, new, .. } = &mut change
+        && let Some(sent) = first.and_then(|first| announced(shared, first))
+    {
+        for (column, value) in relation.columns.iter().zip(&mut new.values) {
+            if !sent.columns.contains(&column.name) {
+                *value = Value::UnchangedToast;
+            }
+        }
+    }
+    change
+}
+
+/// The clock's time by which a transaction is stamped. Without one, its stamp follows the last that this node has seen.
+pub(super) fn clock_time(shared: &Shared, committed: &Committed) -> PgTimestamp {
+    announced(shared, &committed.first).map_or(committed.commit_ts, |_| PgTimestamp(0))
+}
+
+fn announced(shared: &Shared, first: &First) -> Option<SentAgain> {
+    let First::Message { prefix, content } = first else {
+        return None;
+    };
+    SentAgain::read(shared, prefix, content)
+}
