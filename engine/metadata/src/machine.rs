@@ -33,7 +33,8 @@ struct Applied {
 pub(crate) struct Machine {
     disk: Arc<Disk>,
     applied: Arc<Mutex<Applied>>,
-    stored: Arc<Mutex<Option<Applied>>>,
+    /// Locked while a state is written, so that states reach the disk one at a time.
+    stored: Arc<tokio::sync::Mutex<Option<Applied>>>,
     state: Arc<watch::Sender<Arc<State>>>,
 }
 
@@ -46,7 +47,7 @@ impl Machine {
             disk,
             state: Arc::new(watch::Sender::new(Arc::clone(&applied.state))),
             applied: Arc::new(Mutex::new(applied)),
-            stored: Arc::new(Mutex::new(stored)),
+            stored: Arc::new(tokio::sync::Mutex::new(stored)),
         })
     }
 
@@ -74,10 +75,15 @@ impl Machine {
         self.store(self.applied()).await
     }
 
+    /// The stored state never goes back: the entries that have led to it may be purged already.
     async fn store(&self, applied: Applied) -> Result<()> {
+        let mut stored = self.stored.lock().await;
+        if stored.as_ref().is_some_and(|stored| stored.last > applied.last) {
+            return Ok(());
+        }
         let written = self.disk.persist(vec![log::set(Item::Snapshot, &applied)]).await;
         written.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
-        *self.stored.lock().expect(UNPOISONED) = Some(applied);
+        *stored = Some(applied);
         Ok(())
     }
 }
@@ -160,7 +166,7 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<Types>>> {
-        let stored = self.stored.lock().expect(UNPOISONED);
+        let stored = self.stored.lock().await;
         Ok(stored.as_ref().map(Applied::snapshot))
     }
 }

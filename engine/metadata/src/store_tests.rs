@@ -1,9 +1,10 @@
-//! openraft's own tests of a store, on ours.
+//! openraft's own tests of a store, on ours, and what they leave out.
 
 use std::sync::Arc;
 
-use openraft::StorageError;
+use openraft::storage::RaftStateMachine;
 use openraft::testing::{StoreBuilder, Suite};
+use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, RaftSnapshotBuilder, StorageError};
 use synapse_engine_identity::{Incarnation, Origin};
 use tempfile::TempDir;
 
@@ -39,4 +40,26 @@ impl StoreBuilder<Types, Log, Machine, TempDir> for Stores {
 #[test]
 fn the_store_is_what_openraft_expects() {
     Suite::test_all(Stores).unwrap();
+}
+
+#[tokio::test]
+async fn a_state_that_is_remembered_does_not_replace_a_newer_one_that_is_being_installed() {
+    let (_dir, _, mut leader) = Stores.build().await.unwrap();
+    let log_id = LogId::new(CommittedLeaderId::new(1, Voter::from(1)), 600);
+    let payload = EntryPayload::Blank;
+    leader.apply([Entry { log_id, payload }]).await.unwrap();
+    let newer = leader.build_snapshot().await.unwrap();
+
+    let dir = tempfile::tempdir().unwrap();
+    let (disk, stored) = Disk::open(dir.path()).await.unwrap();
+    let disk = Arc::new(disk);
+    let behind = Machine::new(Arc::clone(&disk), &stored).unwrap();
+    let mut installing = behind.clone();
+    let installed = installing.install_snapshot(&newer.meta, newer.snapshot);
+    tokio::try_join!(installed, behind.remember()).unwrap();
+    disk.close().await;
+
+    let (disk, stored) = Disk::open(dir.path()).await.unwrap();
+    let mut restarted = Machine::new(Arc::new(disk), &stored).unwrap();
+    assert_eq!(restarted.applied_state().await.unwrap().0, Some(log_id));
 }
