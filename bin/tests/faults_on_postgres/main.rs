@@ -10,6 +10,7 @@ mod clocks;
 mod cluster;
 mod cuts;
 mod damage;
+mod distance;
 mod drain;
 mod encrypted;
 mod journal_limit;

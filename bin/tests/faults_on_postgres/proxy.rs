@@ -1,10 +1,17 @@
-//! A TCP proxy in front of a node. It can cut or stall a link, or lose what goes one way.
+//! A TCP proxy in front of a node. It can cut or stall or delay a link, or lose what goes one way.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep_until};
+
+/// How many reads may be on their way on a link with a delay.
+const ON_THE_WAY_MAX: usize = 4_096;
 
 /// A direction, seen from the side that connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +25,14 @@ enum Passes {
     All,
     Nothing,
     AllBut(Way),
+    Late(Duration),
 }
 
 /// A proxy for connections to one address.
 pub(crate) struct Proxy {
     /// Where it listens.
     pub(crate) address: SocketAddr,
-    /// What passes. Existing connections are closed when this changes to [`Passes::All`].
+    /// What passes. Existing connections are closed when this changes to [`Passes::All`] or [`Passes::Late`].
     passes: watch::Sender<Passes>,
     accepting: JoinHandle<()>,
 }
@@ -62,6 +70,11 @@ impl Proxy {
         self.passes.send_replace(Passes::AllBut(way));
     }
 
+    /// Cuts every connection. On new ones, all takes this long each way.
+    pub(crate) fn delay(&self, by: Duration) {
+        self.passes.send_replace(Passes::Late(by));
+    }
+
     /// Closes the stalled connections and lets new ones through.
     pub(crate) fn open(&self) {
         self.passes
@@ -89,7 +102,9 @@ async fn pass(mut incoming: TcpStream, target: String, mut passes: watch::Receiv
         }
     }
     // Both sockets are kept open until then. An error means that the proxy is gone.
-    let _ = passes.wait_for(|passes| *passes == Passes::All).await;
+    let _ = passes
+        .wait_for(|passes| matches!(passes, Passes::All | Passes::Late(_)))
+        .await;
 }
 
 /// Copies what passes, until the connection is closed. Errors end it, as they do without a proxy.
@@ -103,6 +118,35 @@ async fn copy(dialler: &mut TcpStream, target: &mut TcpStream, passes: Passes) {
             let (mut from, mut to) = (dialler.split().0, target.split().1);
             tokio::io::copy(&mut from, &mut to).await.map(|_| ())
         }
+        Passes::Late(by) => {
+            let ((from_dialler, to_dialler), (from_target, to_target)) = (dialler.split(), target.split());
+            tokio::select! {
+                ended = copy_late(from_dialler, to_target, by) => ended,
+                ended = copy_late(from_target, to_dialler, by) => ended,
+            }
+        }
         Passes::All | Passes::Nothing => tokio::io::copy_bidirectional(dialler, target).await.map(|_| ()),
     };
+}
+
+/// Passes on each read `by` later. Reads do not wait for each other, as on a long wire.
+async fn copy_late(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, by: Duration) -> std::io::Result<()> {
+    to.as_ref().set_nodelay(true)?;
+    let (sender, mut on_the_way) = mpsc::channel(ON_THE_WAY_MAX);
+    let read = async move {
+        loop {
+            let mut bytes = Vec::with_capacity(16 << 10);
+            if from.read_buf(&mut bytes).await? == 0 || sender.send((Instant::now() + by, bytes)).await.is_err() {
+                return Ok::<(), std::io::Error>(());
+            }
+        }
+    };
+    let write = async {
+        while let Some((due, bytes)) = on_the_way.recv().await {
+            sleep_until(due).await;
+            to.write_all(&bytes).await?;
+        }
+        Ok(())
+    };
+    tokio::try_join!(read, write).map(drop)
 }

@@ -17,7 +17,7 @@ use synapse_engine_local::config::Config;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::state::Join;
-use synapse_engine_metadata::{Carrier, Metadata};
+use synapse_engine_metadata::{Carrier, Metadata, Timing};
 use synapse_engine_transport::Keys;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -70,6 +70,12 @@ impl fmt::Debug for Membership {
     }
 }
 
+/// An operator says by `failover-after` how far the nodes may be from each other.
+fn timing(shared: &Shared) -> Timing {
+    let endpoint = shared.config.endpoint.as_ref();
+    endpoint.map_or(Timing::NEAR, |endpoint| Timing::following(endpoint.failover_after))
+}
+
 impl Membership {
     /// Knows what the configuration says, until the log is open.
     #[must_use]
@@ -78,7 +84,12 @@ impl Membership {
             post: Post::new(Weak::clone(me) as Weak<dyn Addressee>),
             log: watch::Sender::new(None),
             opening: tokio::sync::Mutex::default(),
-            presence: Mutex::new(Presence::new(shared.me, rand::random(), Duration::ZERO)),
+            presence: Mutex::new(Presence::new(
+                shared.me,
+                timing(&shared).slack(),
+                rand::random(),
+                Duration::ZERO,
+            )),
             began: Instant::now(),
             removed: watch::Sender::new(None),
             drained: watch::Sender::new(false),
@@ -144,7 +155,7 @@ impl Membership {
         // The log has the key of the cluster's authority.
         std::fs::set_permissions(&dir, Permissions::from_mode(0o700)).map_err(file)?;
         let carrier = Arc::new(LogCarrier(Arc::downgrade(self)));
-        let opened = Metadata::open(&dir, self.shared.me, carrier).await;
+        let opened = Metadata::open(&dir, self.shared.me, timing(&self.shared), carrier).await;
         let opened = opened.map_err(|error| Error::Refused(error.to_string()))?;
         self.follow(&opened.watch().borrow());
         self.log.send_replace(Some(opened));

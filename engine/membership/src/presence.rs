@@ -143,7 +143,8 @@ impl Runtime<Name> for Orders {
     }
 }
 
-fn config() -> Config {
+/// Gossip is as frequent between distant nodes as between near ones: only what waits for an answer gets `slack`.
+fn config(slack: Duration) -> Config {
     let often = |frequency| {
         Some(PeriodicParams {
             frequency,
@@ -151,11 +152,11 @@ fn config() -> Config {
         })
     };
     Config {
-        probe_period: PROBE,
-        probe_rtt: ANSWER,
+        probe_period: PROBE + slack * 3 / 2,
+        probe_rtt: ANSWER + slack,
         num_indirect_probes: NonZeroUsize::new(3).expect("it is not zero"),
         max_transmissions: NonZeroU8::new(10).expect("it is not zero"),
-        suspect_to_down_after: SUSPICION,
+        suspect_to_down_after: SUSPICION + slack * 2,
         remove_down_after: None,
         notify_down_members: true,
         periodic_announce_to_down_members: often(RETURN),
@@ -165,11 +166,12 @@ fn config() -> Config {
 }
 
 impl Presence {
-    /// What `me` knows when it starts: nothing. `now` is the time since any moment.
+    /// What `me` knows when it starts: nothing. `now` is the time since any moment. Answers may take `slack` longer than
+    /// between near nodes.
     #[must_use]
-    pub fn new(me: Origin, seed: u64, now: Duration) -> Self {
+    pub fn new(me: Origin, slack: Duration, seed: u64, now: Duration) -> Self {
         Presence {
-            foca: Foca::new(name(me), config(), StdRng::seed_from_u64(seed), PostcardCodec),
+            foca: Foca::new(name(me), config(slack), StdRng::seed_from_u64(seed), PostcardCodec),
             orders: Orders::default(),
             lived: Duration::ZERO,
             last: now,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use synapse_engine_cluster::{Command, Founding, Profile};
 use synapse_engine_identity::{Incarnation, Origin};
-use synapse_engine_metadata::{Carrier, Metadata};
+use synapse_engine_metadata::{Carrier, Metadata, Timing};
 
 const COMMANDS: u64 = 1_000_000;
 /// Proposals that wait at the same time. They share entries.
@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         node: "n1".parse()?,
         incarnation: Incarnation(1),
     };
-    let log = Metadata::open(dir.path(), me, Arc::new(Nobody)).await?;
+    let log = Metadata::open(dir.path(), me, Timing::NEAR, Arc::new(Nobody)).await?;
     let profile = Profile {
         address: "127.0.0.1:1".to_owned(),
         commands: Command::VERSION,

@@ -22,6 +22,7 @@ mod machine;
 mod metadata;
 mod peers;
 mod recovery;
+mod timing;
 mod types;
 mod voters;
 
@@ -29,6 +30,7 @@ pub use error::Error;
 pub use metadata::{Metadata, Progress};
 pub use peers::Carrier;
 pub use recovery::go_on_with;
+pub use timing::Timing;
 
 #[cfg(test)]
 mod store_tests;

@@ -20,6 +20,7 @@ use crate::error::Error;
 use crate::log::Log;
 use crate::machine::Machine;
 use crate::peers::{Answer, Carrier, Letter, Message, Peers, encode};
+use crate::timing::Timing;
 use crate::types::{Commands, Types, Voter};
 use crate::voters;
 
@@ -35,6 +36,7 @@ const AGAIN: Duration = Duration::from_millis(100);
 /// The metadata log of a running node.
 pub struct Metadata {
     me: Voter,
+    timing: Timing,
     raft: Raft<Types>,
     disk: Arc<Disk>,
     log: Log,
@@ -68,18 +70,14 @@ pub struct Progress {
 /// the leader.
 type Proposal = (Vec<Command>, oneshot::Sender<Result<Option<Vec<Reply>>, Error>>);
 
-fn config() -> Config {
+fn config(timing: Timing) -> Config {
     Config {
         cluster_name: "synapse".to_owned(),
-        // A follower begins an election 0.9 to 1.2 s after it has last heard from the leader.
-        heartbeat_interval: 200,
-        election_timeout_min: 300,
-        election_timeout_max: 600,
         install_snapshot_timeout: 10_000,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(ENTRIES),
         max_in_snapshot_log_to_keep: ENTRIES,
         replication_lag_threshold: ENTRIES,
-        ..Config::default()
+        ..timing.config()
     }
 }
 
@@ -89,7 +87,7 @@ impl Metadata {
     ///
     /// # Errors
     /// [`Error::Open`], or [`Error::Stopped`] if what was stored cannot be used.
-    pub async fn open(dir: &Path, me: Origin, carrier: Arc<dyn Carrier>) -> Result<Arc<Self>, Error> {
+    pub async fn open(dir: &Path, me: Origin, timing: Timing, carrier: Arc<dyn Carrier>) -> Result<Arc<Self>, Error> {
         let unusable = |source| Error::Open {
             path: dir.to_owned(),
             source,
@@ -99,7 +97,7 @@ impl Metadata {
         let log = Log::new(Arc::clone(&disk), &stored).map_err(unusable)?;
         let machine = Machine::new(Arc::clone(&disk), &stored).map_err(unusable)?;
         let (me, peers) = (Voter(me), Peers(carrier));
-        let config = Arc::new(config().validate().expect("these settings fit together"));
+        let config = Arc::new(config(timing).validate().expect("these settings fit together"));
         let raft = Raft::new(me, config, peers.clone(), log.clone(), machine.clone())
             .await
             .map_err(stopped)?;
@@ -107,8 +105,10 @@ impl Metadata {
         tokio::spawn(propose_together(raft.clone(), coming));
         let state = machine.watch();
         tokio::spawn(follow_members(raft.clone(), state));
+        tokio::spawn(timing.keep_pace(raft.clone()));
         Ok(Arc::new(Metadata {
             me,
+            timing,
             raft,
             disk,
             log,
@@ -205,6 +205,7 @@ impl Metadata {
 
     /// Asks the leader until it answers. A node that is not the leader any more says so, and the next one is asked.
     async fn ask_leader(&self, message: Message, patience: Duration) -> Result<Answer, Error> {
+        let patience = self.timing.patience(patience);
         let deadline = Instant::now() + patience;
         let mut metrics = self.raft.metrics();
         let mut why = "no leader is known".to_owned();

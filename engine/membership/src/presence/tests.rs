@@ -19,6 +19,7 @@ struct World {
     busy: Vec<Duration>,
     /// Messages on their way: when they arrive, from whom, to whom.
     flying: Vec<(Duration, usize, usize, Vec<u8>)>,
+    round_trip: Duration,
 }
 
 fn node(number: usize) -> Origin {
@@ -30,7 +31,11 @@ fn node(number: usize) -> Origin {
 
 impl World {
     fn new(nodes: usize, seed: u64) -> Self {
-        let at = |number| Presence::new(node(number), seed * 100 + number as u64, Duration::ZERO);
+        World::distant(nodes, seed, Duration::ZERO, Duration::ZERO)
+    }
+
+    fn distant(nodes: usize, seed: u64, round_trip: Duration, slack: Duration) -> Self {
+        let at = |number| Presence::new(node(number), slack, seed * 100 + number as u64, Duration::ZERO);
         let mut world = World {
             rng: StdRng::seed_from_u64(seed),
             now: Duration::ZERO,
@@ -39,6 +44,7 @@ impl World {
             broken: BTreeSet::new(),
             busy: vec![Duration::ZERO; nodes],
             flying: Vec::new(),
+            round_trip,
         };
         for one in 0..nodes {
             for other in (0..nodes).filter(|other| *other != one) {
@@ -74,7 +80,7 @@ impl World {
                 let to = (0..self.nodes.len()).find(|number| node(*number).node == to).unwrap();
                 let link = (at.min(to), at.max(to));
                 if !self.broken.contains(&link) {
-                    let delay = Duration::from_millis(self.rng.random_range(0..20));
+                    let delay = self.round_trip / 2 + Duration::from_millis(self.rng.random_range(0..20));
                     self.flying.push((self.now + delay, at, to, message));
                 }
             }
@@ -187,5 +193,23 @@ fn a_node_that_is_cut_off_after_links_came_and_went_gives_the_others_up() {
             let has_gone = verdicts.iter().flatten().all(|health| *health == Health::Failed);
             assert!(has_gone, "n{of}, seed {seed}: {verdicts:?}");
         }
+    }
+}
+
+#[test]
+fn distant_nodes_are_not_suspected_and_a_dead_one_is_still_seen() {
+    let slack = synapse_engine_metadata::Timing::following(Duration::from_secs(6)).slack();
+    for (nodes, seed) in [(3, 1), (5, 2)] {
+        let mut world = World::distant(nodes, seed, Duration::from_millis(300), slack);
+        world.run(Duration::from_secs(5), 0);
+        for _ in 0..3_000 {
+            world.step(0);
+            for of in 0..nodes {
+                assert_eq!(world.verdicts(of), [Some(Health::Alive)].into(), "{nodes} nodes");
+            }
+        }
+        world.dead.insert(1);
+        world.run(Duration::from_secs(6), 0);
+        assert_eq!(world.verdicts(1), [Some(Health::Failed)].into(), "{nodes} nodes");
     }
 }

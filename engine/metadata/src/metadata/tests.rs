@@ -18,6 +18,7 @@ struct Net {
     nodes: Mutex<BTreeMap<Origin, Arc<Metadata>>>,
     /// Nodes that nobody reaches, and that reach nobody.
     cut: Mutex<BTreeSet<Origin>>,
+    round_trip: Mutex<Duration>,
 }
 
 #[derive(Debug)]
@@ -33,6 +34,10 @@ impl Carrier for Wire {
             if is_cut(&self.from) || is_cut(&to) {
                 return Err("the network is cut".to_owned());
             }
+            let round_trip = *self.net.round_trip.lock().unwrap();
+            if !round_trip.is_zero() {
+                tokio::time::sleep(round_trip).await;
+            }
             let node = self.net.nodes.lock().unwrap().get(&to).cloned();
             let node = node.ok_or("it does not run")?;
             Ok(node.answer(&message).await)
@@ -43,6 +48,7 @@ impl Carrier for Wire {
 struct Cluster {
     net: Arc<Net>,
     dirs: BTreeMap<Origin, TempDir>,
+    timing: fn(Origin) -> Timing,
 }
 
 fn life(number: u16) -> Origin {
@@ -54,9 +60,14 @@ fn life(number: u16) -> Origin {
 
 impl Cluster {
     async fn new(nodes: u16) -> Self {
+        Cluster::timed(nodes, |_| Timing::NEAR).await
+    }
+
+    async fn timed(nodes: u16, timing: fn(Origin) -> Timing) -> Self {
         let mut cluster = Cluster {
             net: Arc::default(),
             dirs: BTreeMap::new(),
+            timing,
         };
         for number in 1..=nodes {
             cluster.start(life(number)).await;
@@ -79,7 +90,9 @@ impl Cluster {
         let dir = self.dirs.entry(node).or_insert_with(|| tempfile::tempdir().unwrap());
         let net = Arc::clone(&self.net);
         let wire = Arc::new(Wire { from: node, net });
-        let opened = Metadata::open(dir.path(), node, wire).await.unwrap();
+        let opened = Metadata::open(dir.path(), node, (self.timing)(node), wire)
+            .await
+            .unwrap();
         self.net.nodes.lock().unwrap().insert(node, opened);
     }
 
@@ -224,4 +237,25 @@ async fn the_rest_of_a_cluster_goes_on_without_nodes_that_are_lost_for_good() {
     let removed = [1, 2].map(|lost| Command::Member(MemberChange::Remove(life(lost))));
     let replies = cluster.node(4).propose(removed.into(), PATIENCE).await.unwrap();
     assert_eq!(replies, [Reply::Changed, Reply::Changed]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn distant_nodes_agree_read_and_choose_another_leader() {
+    let cluster = Cluster::timed(3, |_| Timing::following(Duration::from_secs(6))).await;
+    *cluster.net.round_trip.lock().unwrap() = Duration::from_millis(300);
+    let leader = cluster.leader().await;
+    let other = (1..=3).find(|number| life(*number) != leader).unwrap();
+    cluster.set(other, "with it").await.unwrap();
+    cluster.stop(leader).await;
+    cluster.set(other, "without it").await.unwrap();
+    assert_eq!(cluster.get(other).await.as_deref(), Some("without it"));
+}
+
+#[test]
+fn a_failover_after_a_second_waits_for_no_longer_election_than_near_nodes_need() {
+    assert_eq!(Timing::following(Duration::from_secs(1)), Timing::NEAR);
+    for (failover_after, answer_ms) in [(1, 200), (4, 400), (6, 600), (60, 600)] {
+        let config = config(Timing::following(Duration::from_secs(failover_after)));
+        assert_eq!(config.validate().unwrap().heartbeat_interval, answer_ms);
+    }
 }
