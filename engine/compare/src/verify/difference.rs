@@ -13,9 +13,10 @@ use super::VerifyError;
 use super::collect;
 use super::compare::Readings;
 use super::plan::TablePlan;
+use super::read::summary;
 use super::verdict::Difference;
 
-/// Values with more bytes of JSON than this are shown as their length only.
+/// Values with more bytes of JSON than this are shown by their length and digest.
 const SHOWN_MAX: usize = 4096;
 
 /// Reads the values of rows that differ from every node.
@@ -54,7 +55,7 @@ fn show(plan: &TablePlan, key: &RowKey, readings: &Readings, nodes: &[BTreeMap<R
     let of_node = |row: &RowValues| {
         let values = differing
             .iter()
-            .filter_map(|at| Some((plan.part.columns[*at].clone(), raw(row.columns.get(*at)?))));
+            .filter_map(|at| Some((plan.part.columns[*at].clone(), value(row, *at)?)));
         values.collect()
     };
     let nodes = plan
@@ -94,6 +95,15 @@ fn counts(nodes: &[NodeId], readings: &Readings) -> BTreeMap<NodeId, Option<BTre
 fn key_of_text(plan: &TablePlan, key: &RowKey) -> Box<RawValue> {
     let named: BTreeMap<&String, &String> = plan.part.key.iter().zip(key).collect();
     raw(&serde_json::to_string(&named).expect("a map of text is JSON"))
+}
+
+/// A column of a node's row.
+fn value(row: &RowValues, at: usize) -> Option<Box<RawValue>> {
+    let (json, digest) = (row.columns.get(at)?, row.digests.get(at)?);
+    Some(match json.len() <= SHOWN_MAX {
+        true => raw(json),
+        false => raw(&summary(json, digest)),
+    })
 }
 
 /// Keeps JSON as the server wrote it, so that numbers lose no digit.

@@ -15,8 +15,10 @@ use super::statement;
 
 /// The number of rows in one part of an answer.
 const PART_ROWS: usize = 1_000;
-/// A value with more bytes of JSON than this is replaced by its length. Such a value is shown by its length anyway.
+/// A value with more bytes of JSON than this is replaced by its length and digest. It is shown so anyway.
 const JSON_MAX: usize = 8 << 10;
+/// So many digits of a digest tell the values of a few nodes apart.
+const DIGITS_SHOWN: usize = 8;
 
 /// A session that reads rows. If the asker goes away before the end, the running statement is cancelled.
 pub(crate) struct Reader {
@@ -167,11 +169,13 @@ pub async fn give<T>(
 /// A row of [`statement::values`].
 pub(crate) fn row_values(row: &Row, width: usize) -> Result<RowValues, Error> {
     let columns: Vec<String> = row.try_get(width + 1)?;
+    let digests: Vec<String> = row.try_get(width + 2)?;
+    let columns = columns.into_iter().zip(&digests);
     Ok(RowValues {
         key: key(row, width)?,
         key_json: row.try_get(width)?,
-        columns: columns.into_iter().map(shortened).collect(),
-        digests: row.try_get(width + 2)?,
+        columns: columns.map(|(json, digest)| shortened(json, digest)).collect(),
+        digests,
     })
 }
 
@@ -215,11 +219,17 @@ pub fn parameters<'a>(columns: &'a [Vec<&'a str>]) -> Vec<&'a (dyn ToSql + Sync)
     columns.iter().map(|column| column as &(dyn ToSql + Sync)).collect()
 }
 
-fn shortened(json: String) -> String {
+fn shortened(json: String, digest: &str) -> String {
     if json.len() <= JSON_MAX {
         return json;
     }
-    serde_json::Value::from(format!("({} bytes)", json.len())).to_string()
+    summary(&json, digest)
+}
+
+/// What stands for a long value, as JSON. Nodes that have the same value show the same digest.
+pub(super) fn summary(json: &str, digest: &str) -> String {
+    let digest = digest.get(..DIGITS_SHOWN).unwrap_or(digest);
+    serde_json::Value::from(format!("({} bytes, digest {digest})", json.len())).to_string()
 }
 
 /// Parses the server's sum of signed 64-bit halves and reduces it modulo 2^64.

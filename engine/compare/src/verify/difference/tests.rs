@@ -72,3 +72,14 @@ fn a_number_keeps_its_digits_and_a_long_value_is_shown_by_its_length() {
     );
     assert_eq!(raw(&format!("\"{}\"", "x".repeat(SHOWN_MAX))).get(), "\"(4098 bytes)\"");
 }
+
+#[test]
+fn long_values_of_one_length_are_told_apart_by_their_digests() {
+    let long = |letter: &str| row("1", &format!("{}0", letter.repeat(SHOWN_MAX)));
+    let shown = shown(&plan(&["id"]), vec![None, None], &[long("1"), long("2")]);
+    let expected = serde_json::json!({
+        "n1": {"b": "(4097 bytes, digest 11111111)"},
+        "n2": {"b": "(4097 bytes, digest 22222222)"},
+    });
+    assert_eq!(shown["nodes"], expected);
+}
