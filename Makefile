@@ -132,6 +132,8 @@ soak-pitr: ## Random recovery targets, and clusters that go back in time (TARGET
 	@.ci/prerequisites test
 	@SYNAPSE_PITR_TARGETS=$(TARGETS) SYNAPSE_PITR_LIVES=$(LIVES) $(if $(SEED),SYNAPSE_PITR_SEED=$(SEED)) \
 	  cargo test --quiet -p synapse-backup-restore --test on_postgres -- --nocapture stock_recovery each_moment_of_a_life
+	@SYNAPSE_PITR_LIVES=$(LIVES) $(if $(SEED),SYNAPSE_PITR_SEED=$(SEED)) \
+	  cargo test --quiet -p synapse-bin-backup --test on_postgres -- --nocapture each_moment_of_a_life
 
 bench: ## Every benchmark, and the report
 	@.ci/prerequisites bench

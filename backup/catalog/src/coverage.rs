@@ -123,8 +123,10 @@ impl Coverage {
         if let Some(bytes) = files.segments.get(&segment.number) {
             return Some(Held::Segment(segment, *bytes));
         }
-        let (_, piece) = files.pieces.range(..=lsn).next_back()?;
-        (lsn < piece.end()).then_some(Held::Piece(*piece))
+        // Pieces may overlap: the one that is pushed from a stopped server's file reaches past those of a receiver.
+        let mut pieces = files.pieces.range(segment.start()..=lsn).rev();
+        let (_, piece) = pieces.find(|(_, piece)| lsn < piece.end())?;
+        Some(Held::Piece(*piece))
     }
 
     /// The position up to which a recovery along `history` that begins at `from` finds all WAL.

@@ -49,6 +49,24 @@ fn pieces_carry_on_where_segments_end() {
 }
 
 #[test]
+fn each_byte_of_a_stretch_is_found_however_its_pieces_overlap() {
+    let spans: Vec<(u64, u64)> = (0..4)
+        .flat_map(|from| (from + 1..=4).map(move |to| (from, to)))
+        .collect();
+    for chosen in 0..1_u32 << spans.len() {
+        let spans = spans.iter().enumerate().filter(|(at, _)| chosen >> at & 1 == 1);
+        let path = |(from, to): &(u64, u64)| format!("wal/00000001/000000010000000000000001/{from:08X}-{to:08X}.zst");
+        let paths: Vec<String> = spans.map(|(_, span)| path(span)).collect();
+        let coverage = coverage(&paths.iter().map(String::as_str).collect::<Vec<_>>());
+        for stretch in coverage.stretches(TimelineId(1)) {
+            for at in stretch.start.0..=stretch.end.0 {
+                assert_eq!(coverage.reach(&first(), Lsn(at)), stretch.end, "{paths:?}");
+            }
+        }
+    }
+}
+
+#[test]
 fn a_history_goes_through_its_ancestors_and_not_past_where_it_left_them() {
     let old = [
         "wal/00000001/000000010000000000000001.zst",

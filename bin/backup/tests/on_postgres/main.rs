@@ -6,5 +6,6 @@ mod copies;
 mod golden;
 mod info;
 mod kills;
+mod lives;
 mod page;
 mod splits;
