@@ -19,7 +19,7 @@ pub struct Place {
     /// The file with the key that the archive is encrypted with
     #[arg(long, env = "SYNAPSE_KEY_FILE", value_name = "FILE")]
     pub key_file: Option<PathBuf>,
-    /// Bytes that pass to and from the archive in a second at most, like 20MB; at least 64kB
+    /// Maximum bytes per second to and from the archive, like 20MB; at least 64kB
     #[arg(long, env = "SYNAPSE_LIMIT", value_name = "BYTES", value_parser = limit)]
     pub limit: Option<Bytes>,
 }

@@ -12,13 +12,13 @@ use crate::api::Reach;
 use crate::exit::Exit;
 use synapse_bin_console::Output;
 
-/// Print the command with which a new node joins the cluster, once. It fetches the node's certificate, too
+/// Print a single-use command with which a new node gets its certificate and joins the cluster
 #[derive(Args)]
 pub(crate) struct AddOptions {
-    /// The name that the new node must have [default: any that is free]. A lost node may be replaced under its name
+    /// The name that the new node must have [default: any that is free]. Use a failed node's name to replace it
     #[arg(value_name = "NODE")]
     name: Option<NodeId>,
-    /// For how long the command works
+    /// How long the command stays valid
     #[arg(long, default_value = "1h", value_parser = humantime::parse_duration)]
     valid: Duration,
     /// Print only the token, which `synapsed join` takes from $SYNAPSE_JOIN_TOKEN, too

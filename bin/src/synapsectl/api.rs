@@ -28,7 +28,7 @@ pub(crate) struct Reach {
     /// The daemon's configuration file [default: /etc/synapse/synapse.toml, if no daemon is named otherwise]
     #[arg(long, global = true, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The file with the token that changes ask for [default: from --config, else $SYNAPSE_TOKEN_FILE]
+    /// The file with the API token, which changes need [default: from --config, else $SYNAPSE_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }

@@ -14,17 +14,17 @@ use synapse_bin_console::columns::has_key;
 /// List, retry or skip transactions that a node cannot apply
 #[derive(Subcommand)]
 pub(crate) enum Apply {
-    /// List what is stopped, and why
+    /// List the transactions that cannot be applied, with the reason
     List,
-    /// Try again what is stopped, after its cause was mended
+    /// Retry stopped transactions, after the cause has been fixed
     Retry {
-        /// Only what comes from this node
+        /// Only transactions from this node
         #[arg(long)]
         from: Option<String>,
     },
-    /// Go on without a transaction; synapse.skipped keeps what it would have changed
+    /// Skip a transaction; synapse.skipped keeps its changes
     Skip {
-        /// The node that it comes from
+        /// The node that the transaction comes from
         #[arg(long)]
         from: String,
         /// The transaction, as `apply list` shows it

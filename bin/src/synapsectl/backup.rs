@@ -18,13 +18,13 @@ const PAUSE: Duration = Duration::from_millis(250);
 /// Take and list base backups of this node's server
 #[derive(Subcommand)]
 pub(crate) enum Backup {
-    /// Take a backup, and wait until it can be restored. The daemon goes on with it if this command is interrupted
+    /// Take a backup, and wait until it can be restored. The backup continues if this command is interrupted
     Take {
-        /// Read every block, also where an earlier backup has it
+        /// Take a full backup: read every block, even if an earlier backup has it
         #[arg(long)]
         full: bool,
     },
-    /// List the backups in the archive, and what each restores
+    /// List the backups in the archive, with their recovery windows
     List,
     /// Show the running backup and the last one; exit 1 if that one failed
     Status,

@@ -17,12 +17,13 @@ use synapse_bin_console::{Output, narrate};
 /// How many digits of a fingerprint are shown. That is enough to tell the certificates of a cluster apart.
 const DIGITS: usize = 16;
 
-/// Make the certificates that links between nodes need; list, renew and revoke those of a running cluster
+/// Create, list, renew and revoke the certificates for links between nodes
 #[derive(Subcommand)]
 pub(crate) enum Cert {
-    /// Make a cluster's authority: ca.crt, which every node needs, and ca.key, to be kept safe
+    /// Create a cluster's certificate authority (CA): ca.crt, which every node needs, and ca.key, which must stay
+    /// secret
     Init {
-        /// Where; made when it does not exist
+        /// The output directory; created if it does not exist
         #[arg(long)]
         dir: PathBuf,
         /// The cluster's name
@@ -31,10 +32,10 @@ pub(crate) enum Cert {
     },
     /// Issue a node's certificate: node.crt and node.key
     Issue {
-        /// The directory of the authority
+        /// The directory of the CA
         #[arg(long)]
         ca_dir: PathBuf,
-        /// Where; made when it does not exist
+        /// The output directory; created if it does not exist
         #[arg(long)]
         out_dir: PathBuf,
         /// The node's name
@@ -44,22 +45,23 @@ pub(crate) enum Cert {
         #[arg(long)]
         san: Vec<String>,
     },
-    /// The authorities of the cluster, and the certificates of its nodes
+    /// List the cluster's CAs and the certificates of its nodes
     List,
-    /// Give the nodes the key of their authority: then they renew their certificates, and certify new nodes
+    /// Give the nodes the key of their CA, so that they renew their certificates and issue those of new nodes
     Adopt {
-        /// The directory that `cert init` has made
+        /// The directory that `cert init` created
         #[arg(long)]
         ca_dir: PathBuf,
     },
-    /// Have a node issue itself a new certificate, before the old one expires
+    /// Renew a node's certificate now
     Renew {
         /// The node
         node: String,
     },
-    /// Replace the authority, while all links go on. The old one ends when each node has a certificate of the new one
+    /// Replace the CA without interrupting links. The old CA is trusted until every node has a certificate from the new
+    /// one
     Rotate,
-    /// Have no node accept a certificate any more. Links that were made with it end. A running node gets another one first
+    /// Revoke a certificate, and close the links that use it. A running node gets a new certificate first
     Revoke {
         /// A node, or the fingerprint of a certificate: 64 hexadecimal digits
         #[arg(value_name = "NODE|FINGERPRINT")]
@@ -94,7 +96,10 @@ impl Cert {
         match self {
             Cert::Init { dir, cluster } => {
                 cert::init_ca(&dir, &cluster).map_err(|error| failed(&error))?;
-                narrate(&format!("made the authority of {cluster} in {}", dir.display()));
+                narrate(&format!(
+                    "created the certificate authority of {cluster} in {}",
+                    dir.display()
+                ));
             }
             Cert::Issue {
                 ca_dir,
@@ -155,7 +160,7 @@ impl Certificates {
             text += &match authority.waits_for.as_slice() {
                 [] => format!("the nodes have the key of authority {id}, which expires on {expires}\n"),
                 names => format!(
-                    "authority {id} takes over as soon as {} has a certificate of it\n",
+                    "authority {id} takes over as soon as {} has a certificate signed by it\n",
                     names.join(" and ")
                 ),
             };

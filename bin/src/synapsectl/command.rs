@@ -11,7 +11,7 @@ use synapse_bin_console::Output;
 /// What can be asked for.
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Show a node: its peers, positions, lag, slot and conflicts
+    /// Show a node's problems, peers, positions, lag, slot and conflicts
     Status,
     Health(health::Health),
     Wait(wait::Wait),
@@ -39,7 +39,7 @@ pub(crate) enum Command {
     /// Run a local cluster
     #[command(subcommand)]
     Sandbox(sandbox::Sandbox),
-    /// Show it all at work: a local cluster, load on every node, convergence, comparison
+    /// Run the demo: start a local cluster, write on every node, wait for convergence, and compare the nodes
     Demo(demo::Demo),
 }
 

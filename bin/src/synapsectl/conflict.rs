@@ -16,27 +16,27 @@ use crate::printable::printable;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, row};
 
-/// Show conflicts that a node has decided, and try functions that are to decide
+/// Show the conflicts that a node has resolved, and test custom conflict functions
 #[derive(Subcommand)]
 pub(crate) enum Conflict {
-    /// List what its log holds, the latest first
+    /// List the node's conflict log, newest first
     List {
         #[command(flatten)]
         filter: Filter,
-        /// How many at most
+        /// Maximum number of conflicts
         #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=500))]
         limit: u32,
-        /// Only those below this number: the last one shown leads to those before it
+        /// Only conflicts with a lower id; pass the last id shown to get the next page
         #[arg(long, value_name = "NUMBER")]
         before: Option<u64>,
     },
-    /// Count what its log holds, by table, kind, policy and verdict
+    /// Count the logged conflicts by table, kind, policy and verdict
     Stats {
         #[command(flatten)]
         filter: Filter,
     },
-    /// Try a function for `custom`: is it commutative, associative and idempotent, on rows of the table and rows made from
-    /// them? Nothing is written. Exit code 1 when it is not
+    /// Test that a function for the policy `custom` is commutative, associative and idempotent, on the table's rows and
+    /// on variations of them. Writes nothing. Exits with 1 if it is not
     Check {
         /// The table, with or without its schema
         #[arg(long)]
@@ -50,19 +50,19 @@ pub(crate) enum Conflict {
 /// Which conflicts.
 #[derive(Args)]
 pub(crate) struct Filter {
-    /// Of this table: schema.table
+    /// Only conflicts of this table: schema.table
     #[arg(long)]
     table: Option<String>,
-    /// Of this kind, like `update_origin_differs`
+    /// Only conflicts of this kind, like `update_origin_differs`
     #[arg(long)]
     kind: Option<String>,
-    /// Decided by this policy, like `last-write-wins`
+    /// Only conflicts resolved by this policy, like `last-write-wins`
     #[arg(long)]
     policy: Option<String>,
-    /// With this outcome: `remote`, `local` or `both`
+    /// Only conflicts with this outcome: `remote`, `local` or `both`
     #[arg(long)]
     verdict: Option<String>,
-    /// Decided since: a length of time like 1h, or a time in UTC like 2026-01-31T12:00:00Z
+    /// Only conflicts since then: a duration like 1h, or a time in UTC like 2026-01-31T12:00:00Z
     #[arg(long, value_name = "WHEN")]
     since: Option<String>,
 }

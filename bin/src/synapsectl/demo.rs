@@ -14,7 +14,7 @@ pub(crate) struct Demo {
     /// The cluster's directory [default: $SYNAPSE_DEMO_DIR, else ./.demo]
     #[arg(long)]
     dir: Option<PathBuf>,
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: usize,
     /// How long the load runs, in seconds

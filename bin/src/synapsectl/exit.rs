@@ -4,7 +4,7 @@ use std::fmt;
 use std::process::ExitCode;
 
 /// Shown below `--help`.
-pub(crate) const HELP: &str = "Exit codes: 0 done, 1 the answer is no, 2 usage or configuration, 3 cannot reach, \
+pub(crate) const HELP: &str = "Exit codes: 0 success, 1 a check failed, 2 usage or configuration error, 3 unreachable, \
 4 timed out, 5 refused (needs --confirm, or not in this state)";
 
 /// The exit code of a command.

@@ -17,13 +17,13 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// The pause between two questions of `--wait`.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Exit with 0 if this node replicates and takes writes, whatever its peers do; otherwise with 1
+/// Exit with 0 if this node replicates and takes writes, regardless of its peers; otherwise with 1
 #[derive(Args)]
 pub(crate) struct Health {
-    /// Ask only whether the daemon answers: for checks that restart it
+    /// Liveness check: ask only whether the daemon answers
     #[arg(long, conflicts_with = "ready")]
     live: bool,
-    /// Ask instead whether it has caught up and all its links stand, as /readyz does
+    /// Readiness check: ask whether the node has caught up and all its links are up, as /readyz does
     #[arg(long)]
     ready: bool,
     /// Ask again until the answer is yes, for at most this time, like 60s

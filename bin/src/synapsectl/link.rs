@@ -10,12 +10,12 @@ use crate::api::Reach;
 use crate::exit::Exit;
 use synapse_bin_console::Output;
 
-/// Hold and resume what one node sends to another
+/// Pause and resume replication from one node to another
 #[derive(Subcommand)]
 pub(crate) enum Link {
-    /// Hold what one node sends to another, until it is resumed
+    /// Pause replication from one node to another, until it is resumed
     Hold(Direction),
-    /// Resume sending
+    /// Resume replication from one node to another
     Resume(Direction),
 }
 

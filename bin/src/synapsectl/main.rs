@@ -33,11 +33,11 @@ use synapse_bin_console::Output;
 #[command(
     name = "synapsectl",
     version,
-    about = "Asks and steers a SynapseDB cluster, and runs local ones",
+    about = "Inspects and controls a SynapseDB cluster, and runs local test clusters",
     after_help = exit::HELP
 )]
 struct Arguments {
-    /// How data are printed on stdout
+    /// The output format
     #[arg(long, global = true, value_enum, default_value_t)]
     output: Output,
     #[command(flatten)]

@@ -20,22 +20,24 @@ use synapse_bin_console::columns::{aligned, row};
 /// A running daemon answers within this time.
 const ALIVE: Duration = Duration::from_secs(2);
 
-/// List the members, add one, copy a node from another one, remove one, or uninstall SynapseDB from a database
+/// List, add, resync, drain and remove nodes, or uninstall SynapseDB from a database
 #[derive(Subcommand)]
 pub(crate) enum Node {
-    /// The members of the cluster, and who of them is alive
+    /// List the members of the cluster, and whether each is alive
     List,
     Add(add::AddOptions),
     Join(JoinOptions),
-    /// Send a node's clients elsewhere, have it refuse writes, and wait until all others have what it committed: then it can be stopped for good
+    /// Move a node's clients elsewhere, make it refuse writes, and wait until all other nodes have its commits. It can
+    /// then be stopped safely
     Drain(DrainOptions),
-    /// Have a drained node take writes again
+    /// Let a drained node take writes again
     Resume(OneNode),
     Remove(RemoveOptions),
     Detach(DetachOptions),
 }
 
-/// Copy another node to the node that --api or --config names: when it begins, or in place of its own rows
+/// Copy another node's rows to the node that --api or --config names: its initial copy, or a resync that replaces its
+/// rows
 #[derive(Args)]
 pub(crate) struct JoinOptions {
     /// The node to copy
@@ -49,14 +51,14 @@ pub(crate) struct JoinOptions {
     confirm: bool,
 }
 
-/// Remove members from the cluster. Those that run refuse writes, and their last transactions are fetched first. Those that
-/// are lost for good are named together, if the rest is no majority
+/// Remove members from the cluster. A running node refuses writes, and its last transactions are fetched first. If the
+/// remaining nodes are not a majority, name all failed nodes in one command
 #[derive(Args)]
 pub(crate) struct RemoveOptions {
-    /// The nodes to remove. Another one has to be asked: --api or --config name it
+    /// The nodes to remove. --api or --config must name a node that stays
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// Really remove it
+    /// Really remove them
     #[arg(long)]
     confirm: bool,
 }
@@ -65,7 +67,7 @@ pub(crate) struct RemoveOptions {
 pub(crate) struct DrainOptions {
     #[command(flatten)]
     node: OneNode,
-    /// Also when no other node can take the writes of endpoints
+    /// Drain the node even if no other node can become the writer
     #[arg(long)]
     force: bool,
 }
@@ -115,17 +117,17 @@ struct Joining {
     replaced: bool,
 }
 
-/// Uninstall SynapseDB from the database of --config: slot, publication, origins, triggers and schema go, sequences are
-/// restored. The other nodes go on keeping changes for this node, so use it when all nodes are taken down
+/// Uninstall SynapseDB from the database of --config: drop the slot, publication, origins, triggers and schema, and
+/// restore the sequences. The other nodes keep retaining changes for this node, so remove it first, or detach all nodes
 #[derive(Args)]
 pub(crate) struct DetachOptions {
     /// Really remove it all
     #[arg(long)]
     confirm: bool,
-    /// Also when synapse.skipped holds transactions, which are lost then
+    /// Continue even if synapse.skipped holds transactions; they are lost
     #[arg(long)]
     discard_skipped: bool,
-    /// Also when synapse.displaced holds rows, which are lost then
+    /// Continue even if synapse.displaced holds rows; they are lost
     #[arg(long)]
     discard_displaced: bool,
 }
@@ -230,7 +232,7 @@ impl DrainOptions {
         let name = &self.node.name;
         if !self.force && endpoints().is_some_and(|it| it.able().eq([name])) {
             let what = format!("{name} is the last node that can take the writes of endpoints");
-            let hint = "`synapsectl writer show` says why the others cannot; add --force to drain it all the same";
+            let hint = "`synapsectl writer show` shows why no other node can write; add --force to drain it anyway";
             return Err(Failure::new(Exit::Refused, what).hint(hint).into());
         }
         let (drained, body) = reach.change::<Drained>("/v1/node/drain", &json!({ "node": name }))?;
@@ -299,7 +301,11 @@ impl JoinOptions {
         let wanted = json!({ "from": from, "replace_local": replace_local, "confirm": confirm });
         let (joining, body) = reach.change::<Joining>("/v1/node/join", &wanted)?;
         output.pass(&body, || {
-            let how = if joining.replaced { "begins anew, and is" } else { "is" };
+            let how = if joining.replaced {
+                "has started again, and is"
+            } else {
+                "is"
+            };
             format!(
                 "this node {how} copied from {}; `synapsectl status` shows how far it is\n",
                 joining.from

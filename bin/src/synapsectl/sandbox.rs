@@ -12,14 +12,14 @@ use synapse_bin_console::{Output, narrate};
 /// Run a local cluster.
 #[derive(Subcommand)]
 pub(crate) enum Sandbox {
-    /// Make a cluster, or start one with kept data, and wait until it is healthy
+    /// Create a cluster, or start one whose data was kept, and wait until it is healthy
     Up(Up),
     /// Stop a cluster and remove it
     Down {
         /// The cluster's directory
         #[arg(long)]
         dir: PathBuf,
-        /// Stop it only
+        /// Stop the cluster, and keep its data
         #[arg(long)]
         keep_data: bool,
     },
@@ -48,10 +48,10 @@ pub(crate) enum Sandbox {
 /// Options of `up`.
 #[derive(Args)]
 pub(crate) struct Up {
-    /// The cluster's directory; made if it is not there
+    /// The cluster's directory; created if it does not exist
     #[arg(long)]
     dir: PathBuf,
-    /// How many nodes
+    /// Number of nodes
     #[arg(long, default_value_t = 3)]
     nodes: usize,
     /// The first port: node i (from 0) has PostgreSQL at base + 10 i, its link at + 1, its API at + 2
@@ -63,7 +63,7 @@ pub(crate) struct Up {
     /// The database to replicate
     #[arg(long, default_value = "app")]
     database: String,
-    /// Whether schema changes travel [default: replicate]
+    /// Whether schema changes are replicated [default: replicate]
     #[arg(long, value_name = "MODE", value_parser = ["replicate", "manual"])]
     schema_changes: Option<String>,
     /// Give each node an endpoint with quorum commit: writer port at + 3, reader port at + 4. KEYS is like 'pool-size = 5, split = true'
@@ -83,7 +83,7 @@ pub(crate) struct OneNode {
     /// The node
     #[arg(long)]
     node: String,
-    /// Which of its servers
+    /// Which of the node's processes
     #[arg(long, value_enum, default_value_t)]
     what: What,
 }

@@ -21,7 +21,7 @@ pub(crate) enum Schema {
         /// Only objects whose kind and name contain this, like public.orders or role
         object: Option<String>,
     },
-    /// Run the migrations that have not run, on one node. They travel from there
+    /// Run the pending migrations on one node. They are replicated from there
     Apply {
         #[command(flatten)]
         migrations: Migrations,
@@ -31,7 +31,7 @@ pub(crate) enum Schema {
     },
     /// List the migrations: applied, pending, changed or missing
     Status(Migrations),
-    /// Check that the applied files are unchanged, and that the others can follow. Exit 1 if not
+    /// Check that the applied files are unchanged, and that the pending ones can run. Exit 1 if not
     Verify(Migrations),
     /// Run the down file of the last migration
     Rollback {
@@ -40,7 +40,7 @@ pub(crate) enum Schema {
         /// Roll back all that ran after this number; 0 for all
         #[arg(long, value_name = "NUMBER")]
         to: Option<i64>,
-        /// Do it. Without this, only say what would be rolled back
+        /// Really roll back. Without this, only print the plan
         #[arg(long)]
         confirm: bool,
     },

@@ -17,8 +17,7 @@ use synapse_bin_console::columns::{aligned, row};
 pub(crate) enum Table {
     /// List every table, and why one is not replicated
     List,
-    /// Set how conflicts over a table's rows are decided, or what becomes of rows whose foreign key refers to nothing,
-    /// on all nodes
+    /// Set a table's conflict policy, or its rule for broken foreign keys, on all nodes
     #[command(group = ArgGroup::new("what").args(["policy", "foreign_keys"]).required(true))]
     Set {
         /// The table, with or without its schema

@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// Restart or upgrade daemons or servers, one node at a time
 #[derive(Subcommand)]
 pub(crate) enum Upgrade {
-    /// The order of the nodes, and what stands in the way. Exits with 1 if something does
+    /// Show the order of the nodes, and any obstacles. Exits with 1 if there are obstacles
     Plan(Nodes),
     /// Drain each node, run a command for it, check it, and resume it. Exits with 1 if a node has failed
     Run(Run),
@@ -38,13 +38,13 @@ pub(crate) struct Nodes {
 pub(crate) struct Run {
     #[command(flatten)]
     nodes: Nodes,
-    /// What upgrades and restarts the node $NODE. `sh` runs it on this machine
+    /// The command that upgrades and restarts the node $NODE. `sh` runs it on this machine
     #[arg(long)]
     command: String,
-    /// Your own check of $NODE, before it gets clients again
+    /// A command that checks $NODE before it gets clients again
     #[arg(long, value_name = "COMMAND")]
     check: Option<String>,
-    /// What undoes it. After a failure it runs for that node, and then for the earlier ones
+    /// The command that undoes the upgrade. After a failure it runs for that node, and then for the earlier ones
     #[arg(long, value_name = "COMMAND")]
     rollback: Option<String>,
     /// Let the first node serve for this time, and check it again, before the others follow
@@ -53,7 +53,7 @@ pub(crate) struct Run {
     /// How long a node may take to be healthy again, and how long --check may take
     #[arg(long, default_value = "5m", value_parser = humantime::parse_duration)]
     timeout: Duration,
-    /// Really do it
+    /// Really run the upgrade
     #[arg(long)]
     confirm: bool,
 }
@@ -83,7 +83,7 @@ impl Upgrade {
             let hint = if plan.obstacles.is_empty() {
                 "add --confirm"
             } else {
-                "mend what stands in the way"
+                "resolve the listed obstacles first"
             };
             return Err(Failure::new(Exit::Refused, "nothing was changed").hint(hint).into());
         }

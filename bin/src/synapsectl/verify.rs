@@ -28,7 +28,7 @@ pub(crate) struct Verify {
     /// Only this table, with or without its schema; may be repeated
     #[arg(long = "table", value_name = "TABLE")]
     tables: Vec<String>,
-    /// Go on where an earlier run was cut off: what it named as it ended
+    /// Continue an interrupted run, with the value that it printed
     #[arg(long, value_name = "TOKEN")]
     resume: Option<Token>,
     #[command(flatten)]
@@ -37,13 +37,13 @@ pub(crate) struct Verify {
 
 #[derive(Args)]
 struct RepairOptions {
-    /// Make rows that differ equal; without --confirm say what would be done
+    /// Repair the rows that differ; without --confirm only print the plan
     #[arg(long, requires = "how")]
     repair: bool,
     /// The node whose rows are right; rows that it does not have are deleted elsewhere
     #[arg(long, value_name = "NODE", group = "how", requires = "repair")]
     from: Option<String>,
-    /// Of each row the one that the conflict policy prefers is right; a row that is missing somewhere comes back
+    /// Keep the version of each row that the conflict policy prefers; a row that is missing on some nodes is restored
     #[arg(long, group = "how", requires = "repair")]
     by_policy: bool,
     /// Really overwrite and delete rows that differ
@@ -108,7 +108,7 @@ async fn compare(reach: &Reach, output: Output, tables: &[String], resume: Optio
 
 /// Reports that the run was cut off, and how to resume it.
 fn cut_off(ended: Ended, token: Option<Token>) -> anyhow::Result<ExitCode> {
-    let hint = token.map(|token| format!("`--resume {token}` goes on behind {}", token.after));
+    let hint = token.map(|token| format!("`--resume {token}` continues after {}", token.after));
     match (ended, hint) {
         (Ended::Failed(failure), None) => Err(failure.into()),
         (Ended::Failed(failure), Some(hint)) => Err(failure.and_hint(&hint).into()),

@@ -11,10 +11,10 @@ use crate::exit::Exit;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::bytes;
 
-/// Wait until every node has applied what every other had committed at this moment
+/// Wait until every node has applied all transactions committed so far
 #[derive(Args)]
 pub(crate) struct Wait {
-    /// How long at most
+    /// The longest time to wait
     #[arg(long, default_value = "60s", value_parser = humantime::parse_duration)]
     timeout: Duration,
 }
@@ -65,7 +65,7 @@ impl Waited {
         }
         let detail = self.detail.as_deref().unwrap_or("not everything is applied");
         let why = match self.reason {
-            Some(Reason::Stands) => "it stands still: ",
+            Some(Reason::Stands) => "replication is stalled: ",
             Some(Reason::Timeout) | None => "timed out: ",
         };
         let behind = self.behind.iter();

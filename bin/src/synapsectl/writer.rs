@@ -14,12 +14,12 @@ use synapse_bin_console::columns::{aligned, row};
 use crate::api::{PATIENCE, Reach};
 use crate::exit::Exit;
 
-/// Show or move the node that gets the writes of endpoints
+/// Show the current writer, or switch over to another node
 #[derive(Subcommand)]
 pub(crate) enum Writer {
-    /// Who writes, and who could. Exits with 1 if nobody does
+    /// Show the current writer and the candidates. Exits with 1 if there is no writer
     Show,
-    /// Make another node the writer. Open transactions end first, and new ones wait
+    /// Switch over to another writer. Open transactions finish first, and new ones wait
     Move {
         /// The next writer [default: any node that can]
         #[arg(long, value_name = "NODE")]
@@ -27,7 +27,7 @@ pub(crate) enum Writer {
         /// How long open transactions may take, at most 20s. After that the writer stays
         #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
         timeout: Duration,
-        /// Move after that time all the same. The transactions are repeated on the next writer, or fail
+        /// Switch over after that time anyway. Open transactions are retried on the new writer, or fail
         #[arg(long)]
         force: bool,
     },

@@ -16,19 +16,19 @@ use crate::first::First;
 #[derive(Debug, Parser)]
 #[command(name = "synapsed", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {
-    /// The configuration file; `docs/synapse.example.toml` shows every key
+    /// The configuration file; `docs/reference/configuration.md` lists every key
     #[arg(long, global = true)]
     pub(crate) config: Option<PathBuf>,
-    /// List every requirement that the server does not meet, with the statement to run, and end
+    /// List every requirement that the server does not meet, with the statement to run, and exit
     #[arg(long)]
     pub(crate) check: bool,
-    /// Print what an administrator runs once, as superuser and in the node's database, where the daemon's role is none
+    /// Print the setup script that a superuser runs in the node's database, if the daemon's role is not a superuser
     #[arg(long, conflicts_with = "check")]
     pub(crate) admin_script: bool,
-    /// How to log to stderr
+    /// The format of the log on stderr
     #[arg(long, value_enum, default_value_t = logging::Format::Text, global = true)]
     pub(crate) log_format: logging::Format,
-    /// With --check: how to print the findings
+    /// With --check: the output format
     #[arg(long, value_enum, default_value_t = check::Output::Text)]
     pub(crate) output: check::Output,
     #[command(subcommand)]
@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
 pub(crate) enum Command {
     #[command(flatten)]
     First(First),
-    /// Run only an endpoint, without a server: beside an application
+    /// Run only an endpoint, without a PostgreSQL server, for example beside an application
     Endpoint {
         /// At the first start without a certificate: the token that `synapsectl node add` has printed
         #[arg(long, env = "SYNAPSE_JOIN_TOKEN", hide_env_values = true)]

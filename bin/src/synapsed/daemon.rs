@@ -15,7 +15,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), Error>>>(
     match start(shutdown, reload).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tracing::error!(%error, "the daemon ends");
+            tracing::error!(%error, "the daemon is exiting");
             eprintln!("error: {error}");
             ExitCode::from(if error.class() == ErrorClass::Definite { 2 } else { 1 })
         }

@@ -10,13 +10,13 @@ use synapse_engine_node::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum First {
-    /// Run the script of --admin-script as a superuser, and end. It may be repeated
+    /// Run the script of --admin-script as a superuser, and exit. It is safe to run again
     Prepare {
-        /// How the superuser connects, as libpq takes it. The database is that of the configuration
+        /// The superuser's connection string. The database is taken from the configuration
         #[arg(long, env = "SYNAPSE_ADMIN_DSN", hide_env_values = true)]
         admin_dsn: String,
     },
-    /// Begin a cluster with this node, and run it. Others join with `synapsectl node add`
+    /// Create a cluster with this node, and run the node. Others join with `synapsectl node add`
     Create(Common),
     /// Join a cluster, and run this node. `synapsectl node add` on a member prints the whole command
     Join {
@@ -38,7 +38,7 @@ pub(crate) enum First {
 
 #[derive(Debug, Args)]
 pub(crate) struct Common {
-    /// Get the certificate, and end: a service manager starts the node
+    /// Get the certificate and exit, so that a service manager can start the node
     #[arg(long)]
     no_start: bool,
 }

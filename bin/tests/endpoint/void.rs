@@ -191,7 +191,7 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
     cluster.sql(writer, direct).await;
     cluster.start_again(writer, What::Engine).await;
     cluster.resume_all().await;
-    cluster.until_problem(writer, "rested on a void commit").await;
+    cluster.until_problem(writer, "depended on a void commit").await;
     let stuck = "SELECT string_agg(foreign_key, ' ') FROM synapse.orphans WHERE foreign_key = 'lines_of_fkey' OR refs = '[\"3\"]'";
     cluster.until_value(writer, stuck, "lines_of_fkey").await;
     let named = "SELECT bool_and(v::text LIKE '%orders%') FROM synapse.orphans o JOIN synapse.voided v ON v.lsn::text = o.gone_by ->> 'lsn'

@@ -57,8 +57,8 @@ async fn numbered_files_run_once_in_the_cluster() {
     cluster.sql_all("ALTER ROLE app CREATEROLE").await;
     let said = schema("n1", &["apply"], 0);
     has(&said, "WARNING: synapse: the number after RESTART does not hold");
-    has(&said, "4_bad.sql, line 1 does not travel");
-    assert_eq!(said.matches("does not travel").count(), 1, "{said}");
+    has(&said, "4_bad.sql, line 1 is not replicated");
+    assert_eq!(said.matches("is not replicated").count(), 1, "{said}");
     cluster
         .run("n1", "ALTER SEQUENCE u_id_seq START WITH 50000000 RESTART")
         .await;

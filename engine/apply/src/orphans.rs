@@ -1,5 +1,5 @@
 //! Rows whose foreign key refers to nothing, because nodes wrote at the same time: found by the applier, mended by the
-//! node that wrote them, in an ordinary transaction of its own (`docs/decisions/0013-foreign-keys.md`).
+//! node that wrote them, in an ordinary transaction of its own (`docs/internals/decisions/0013-foreign-keys.md`).
 
 mod delete;
 mod entry;

@@ -1,4 +1,4 @@
-//! A node whose term as the writer has ended takes back its void commits (`docs/decisions/0023-void-commits.md`).
+//! A node whose term as the writer has ended takes back its void commits (`docs/internals/decisions/0023-void-commits.md`).
 
 mod orphans;
 mod rows;

@@ -178,7 +178,9 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
 
 fn both_hold(me: NodeId, other: NodeId) -> Error {
     Error::Refused(format!(
-        "{me} holds rows, and so does {other}, and the cluster cannot tell which are right: what is written to {me} reaches no other node; hint: to replace the rows of {me} by those of {other}: synapsectl node join --from {other} --replace-local --confirm"
+        "{me} holds rows, and so does {other}, and the cluster cannot tell which are right: writes on {me} are not \
+         replicated; hint: to replace the rows of {me} by those of {other}: synapsectl node join --from {other} \
+         --replace-local --confirm"
     ))
 }
 

@@ -62,7 +62,9 @@ async fn server_end(shared: &Arc<Shared>) -> Lsn {
 
 fn went_back(shared: &Shared, peer: NodeId, last: Lsn) -> Error {
     let why = format!(
-        "{peer} holds transactions of this node up to {last}, and this server does not have them: the server or its machine was restored from an older copy; what was written here since then is on no other node; hint: save it with pg_dump, and copy this node again: {RESYNC}"
+        "{peer} holds transactions of this node up to {last}, and this server does not have them: the server or its \
+         machine was restored from an older copy; later writes on this node were not replicated; hint: save them with \
+         pg_dump, and resync this node: {RESYNC}"
     );
     shared.server.went_back.send_replace(Some(why.clone()));
     Error::Refused(why)

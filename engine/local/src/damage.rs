@@ -105,7 +105,8 @@ pub fn unrepaired(shared: &Shared) -> Vec<String> {
     tried
         .map(|(place, why)| {
             format!(
-                "the journal of {} is damaged: {} at byte {}: {why}; this is retried automatically; hint: start a peer that has the missing changes, or copy this node anew: {RESYNC}",
+                "the journal of {} is damaged: {} at byte {}: {why}; this is retried automatically; hint: start a \
+                 peer that has the missing changes, or resync this node: {RESYNC}",
                 place.origin,
                 place.path.display(),
                 place.offset

@@ -5,7 +5,7 @@ use synapse_wal_types::Lsn;
 use crate::error::Error;
 use crate::shared::Shared;
 
-/// Positions in one stream. The comment on each says what is true of everything before it. `docs/architecture.md` shows
+/// Positions in one stream. The comment on each says what is true of everything before it. `docs/internals/architecture.md` shows
 /// them as a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Positions {

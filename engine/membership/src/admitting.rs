@@ -156,7 +156,8 @@ impl Membership {
             self.until_handed_over().await;
             let state = self.trusting().await.map_err(|error| match error {
                 NotChanged::NotNow(why) => NotChanged::NotNow(format!(
-                    "{why}; hint: if nodes are lost for good, remove them first: synapsectl node remove NODE --confirm"
+                    "{why}; hint: if nodes have failed permanently, remove them first: synapsectl node remove NODE \
+                     --confirm"
                 )),
                 refused @ (NotChanged::Refused(_) | NotChanged::Unknown(_)) => refused,
             })?;

@@ -20,7 +20,8 @@ use crate::removing::{NOT_AGREED, NotChanged};
 /// How long a member may take to issue itself a new certificate.
 const RENEW_MAX: Duration = Duration::from_secs(10);
 /// What to do when nobody has the key of the authority.
-pub(crate) const NO_KEY: &str = "no member has the key of the authority; hint: `synapsectl cert adopt --ca-dir DIR` gives it to them, and `synapsectl cert rotate` makes a new authority";
+pub(crate) const NO_KEY: &str = "no member has the key of the certificate authority; hint: `synapsectl cert adopt --ca-dir DIR` gives it to them, \
+     and `synapsectl cert rotate` makes a new authority";
 
 /// The certificates of the cluster, as this node knows them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
@@ -113,7 +114,11 @@ impl Membership {
                 return Err(refused(format!("it is the authority of the cluster {cluster}")));
             }
             if !self.keys.current().authorities().any(|trusted| trusted == id) {
-                return Err(refused("this cluster's certificates are of another authority; hint: compare `synapsectl cert list` with `openssl x509 -fingerprint -sha256 -in ca.crt`".to_owned()));
+                return Err(refused(
+                    "this cluster's certificates were signed by another certificate authority; hint: compare \
+                     `synapsectl cert list` with `openssl x509 -fingerprint -sha256 -in ca.crt`"
+                        .to_owned(),
+                ));
             }
             self.found_alone().await?;
             let state = self.trusting().await?;

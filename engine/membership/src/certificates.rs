@@ -32,7 +32,7 @@ impl Membership {
     /// Trusts the authorities that the members trust, and accepts no certificate that they have revoked.
     pub(crate) fn follow_trust(&self, state: &State) {
         if let Err(error) = self.keys.follow(agreed_trust(state.trust())) {
-            let what = "cannot follow what the members have agreed on about certificates; retrying";
+            let what = "cannot follow the cluster's certificate changes; retrying";
             self.complain(what, &error.to_string());
         }
     }
@@ -95,7 +95,7 @@ impl Membership {
         if leads && last.is_some_and(is_old) {
             match new_authority(trust, &shown) {
                 Ok(command) => due.push(command),
-                Err(error) => tracing::error!(%error, "cannot make the next authority"),
+                Err(error) => tracing::error!(%error, "cannot create the next certificate authority"),
             }
         }
         due
@@ -146,7 +146,7 @@ fn why_renew(
     if is_called_revoked || trust.revoked().contains_key(&certificate) {
         Some("the one before was revoked")
     } else if record.is_some_and(|record| record.renew && record.now.certificate == certificate) {
-        Some("somebody has asked for it")
+        Some("an operator requested it")
     } else if is_old(shown.expiry().node, NODE_VALIDITY, SystemTime::now()) {
         Some("the one before expires")
     } else if authority != Some(issuing) {

@@ -22,7 +22,10 @@ impl Membership {
                 let awaited: Vec<String> = state.members().uncounted_by(me.node).map(|n| n.to_string()).collect();
                 return (!awaited.is_empty()).then(|| {
                     let names = awaited.join(" and ");
-                    format!("waits until {names} keeps what this node lacks; hint: a node that is lost for good has to be removed first")
+                    format!(
+                        "waits until {names} retains the changes that this node needs; hint: remove a permanently \
+                         failed node first"
+                    )
                 });
             }
             let mut why = None;
@@ -74,7 +77,7 @@ impl Membership {
             .and_then(|member| member.address.clone());
         let Some(address) = entrant.address.or(reached) else {
             return Reply::NotNow(format!(
-                "nobody knows where {} is reached; hint: set [cluster] advertise in its configuration",
+                "the address of {} is not known; hint: set [cluster] advertise in its configuration",
                 node.node
             ));
         };
@@ -98,7 +101,7 @@ impl Membership {
                     return Reply::NotNow(format!("no majority agrees: {why}"));
                 }
                 match self.go_on_without(&log, &state, &[node.node].into()).await {
-                    Ok(()) => Reply::NotNow("the members go on without its earlier incarnation".to_owned()),
+                    Ok(()) => Reply::NotNow("the members continue without its earlier incarnation".to_owned()),
                     Err(reason) => Reply::NotNow(format!("no majority agrees: {why}; {reason}")),
                 }
             }
@@ -124,7 +127,7 @@ impl Membership {
         }
         tracing::warn!(
             ?lost,
-            "voters of the metadata log are lost for good; the others go on without them"
+            "voters of the metadata log have failed permanently; the others continue without them"
         );
         let _opening = self.opening.lock().await;
         self.log.send_replace(None);

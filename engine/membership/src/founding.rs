@@ -63,7 +63,7 @@ fn address(node: &Standing, nodes: &[Standing]) -> Result<String, String> {
     let reached = |(peer, address): &(Origin, Option<String>)| address.clone().filter(|_| *peer == node.origin);
     let mut seen = nodes.iter().flat_map(|other| &other.peers).filter_map(reached);
     let named = node.address.clone().or_else(|| seen.next());
-    named.ok_or_else(|| format!("nobody has reached {} yet", node.origin.node))
+    named.ok_or_else(|| format!("no member has reached {} yet", node.origin.node))
 }
 
 #[cfg(test)]

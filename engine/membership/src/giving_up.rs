@@ -64,10 +64,11 @@ impl Membership {
         for member in long_away.filter(|member| self.is_why_it_is_full(*member)) {
             match log.propose(vec![Command::GiveUp(member)], PATIENCE).await {
                 Ok(replies) if replies == [Reply::Changed] => {
-                    tracing::warn!(%member, "the journal is nearly full, and this member has been away for long: the others go on without it. It is filled again when it comes back");
+                    tracing::warn!(%member, "the journal is nearly full, and this member has been unreachable for too long: it is \
+                         evicted, and is resynced when it returns");
                 }
                 Ok(_) => {}
-                Err(error) => tracing::debug!(%member, %error, "cannot go on without this member"),
+                Err(error) => tracing::debug!(%member, %error, "cannot evict this member"),
             }
         }
     }

@@ -290,7 +290,7 @@ impl Membership {
             Err(error) => Err(error),
         };
         if let Err(error) = said {
-            tracing::debug!(%error, "the others do not know yet what this node has to say");
+            tracing::debug!(%error, "this node's details have not reached the other members yet");
         }
     }
 

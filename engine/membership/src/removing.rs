@@ -149,7 +149,8 @@ impl Membership {
             ),
         };
         Err(NotChanged::NotNow(format!(
-            "{why}; hint: try again, or stop its daemon first: what only that node has is lost then"
+            "{why}; hint: try again, or stop its daemon first: its transactions that no other node has received are \
+             then lost"
         )))
     }
 

@@ -28,7 +28,9 @@ pub struct JoinToken {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidToken {
     /// It begins differently.
-    #[error("this is no join token: it does not begin with {MARK}; hint: `synapsectl node add` on a member prints one")]
+    #[error(
+        "this is not a join token: it does not begin with {MARK}; hint: `synapsectl node add` on a member prints one"
+    )]
     Other,
     /// Something is missing or changed.
     #[error("the join token is damaged; hint: copy the whole line that `synapsectl node add` has printed")]

@@ -183,7 +183,7 @@ impl Database {
             done.map_err(|error| Error::at(&format!("{path}, line {line}"), &error))?;
             if stays_on_its_node(&statement) {
                 (self.hear)(&format!(
-                    "WARNING: {path}, line {line} does not travel; run it on the other nodes too"
+                    "WARNING: {path}, line {line} is not replicated; run it on the other nodes too"
                 ));
             }
         }

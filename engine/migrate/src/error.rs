@@ -31,7 +31,7 @@ impl Error {
     /// The server's error, after the name of a place.
     pub(crate) fn at(place: &str, error: &tokio_postgres::Error) -> Error {
         let Some(db) = error.as_db_error() else {
-            let hint = "`synapsectl schema status` says what is applied";
+            let hint = "`synapsectl schema status` lists the applied migrations";
             return Error::Unreachable(format!("{place}: {error}\nhint: {hint}"));
         };
         let code = db.code().code();

@@ -85,7 +85,8 @@ impl<'a> Plan<'a> {
             && let Some((late, _)) = open.range(..last).find(|(_, file)| file.up.requires.is_none())
         {
             return Err(Error::Refused(format!(
-                "migration {late} has not run, and the later {last} has\nhint: give it a higher number, or say what it needs in a first line like: -- requires: 1, 2"
+                "migration {late} has not run, and the later {last} has\nhint: give it a higher number, or name its \
+                 prerequisites in a first line like: -- requires: 1, 2"
             )));
         }
         let mut order = Vec::new();

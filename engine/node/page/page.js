@@ -190,7 +190,7 @@ function conflictFacts({ conflicts, displaced, orphans }) {
     rest.length && fact(counted(rest.length, "other table"), number(rest.reduce((sum, [, count]) => sum + count, 0))),
     fact("Displaced rows", number(displaced), displaced && "warn"),
     fact("Orphans", number(standing), standing && "warn"),
-    fact("Orphans mended", number(orphans.restored + orphans.deleted)),
+    fact("Orphans repaired", number(orphans.restored + orphans.deleted)),
   ];
 }
 

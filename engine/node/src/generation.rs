@@ -64,7 +64,7 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
     let mut client = sql::connect(shared, "catalogue").await?;
     applying.refresh(&mut client).await?;
     let progress = rebuild::progress(shared)?
-        .ok_or_else(|| Error::Refused("the journal holds no progress; hint: copy this node again".to_owned()))?;
+        .ok_or_else(|| Error::Refused("the journal holds no progress; hint: resync this node".to_owned()))?;
     let known = progress.captured.max(shared.logs.own()?.end());
     same_server(shared, &client, known).await?;
     let slot = synapse_engine_setup::slot_state(&client, &shared.server.slot).await?;
@@ -72,14 +72,16 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
     if confirmed > progress.captured {
         if let Some(lost) = shared.logs.own()?.progress_lost() {
             return Err(Error::Refused(format!(
-                "{} is damaged at byte {}, and no copy exists of this node's progress up to {confirmed}; hint: copy this node again: {}",
+                "{} is damaged at byte {}, and no copy exists of this node's progress up to {confirmed}; hint: resync \
+                 this node: {}",
                 lost.path.display(),
                 lost.offset,
                 damage::RESYNC
             )));
         }
         return Err(Error::Refused(format!(
-            "the journal ends at {}, and the slot was confirmed up to {confirmed}: the data directory was lost or restored; hint: copy this node again: synapsectl node join --from PEER --replace-local --confirm",
+            "the journal ends at {}, and the slot was confirmed up to {confirmed}: the data directory was lost or \
+             restored; hint: resync this node: synapsectl node join --from PEER --replace-local --confirm",
             progress.captured
         )));
     }

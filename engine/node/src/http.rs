@@ -85,7 +85,7 @@ fn router(api: Arc<Api>) -> Router {
         .with_state(api)
 }
 
-/// All that is served. `docs/operations.md` has the same list.
+/// All that is served. `docs/reference/http.md` has the same list.
 fn routes() -> Vec<Route> {
     let parts = [
         about_the_node(),
@@ -101,10 +101,10 @@ fn routes() -> Vec<Route> {
 fn about_the_node() -> Vec<Route> {
     vec![
         get("/", "The cluster at a glance, for a browser", page::page),
-        get("/healthz", "Whether the process lives", queries::healthz),
+        get("/healthz", "Whether the daemon is running", queries::healthz),
         get(
             "/readyz",
-            "Whether the node has caught up with its own stream and all links stand",
+            "Whether the node has caught up with its own WAL and all links are up",
             queries::readyz,
         ),
         get("/metrics", "Metrics for Prometheus", metrics::metrics),
@@ -117,7 +117,7 @@ fn about_the_node() -> Vec<Route> {
         ),
         get(
             "/v1/certificates",
-            "Authorities, the nodes' certificates, and what is revoked",
+            "Certificate authorities, node certificates and revocations",
             certificates::list,
         ),
     ]
@@ -125,11 +125,7 @@ fn about_the_node() -> Vec<Route> {
 
 fn of_the_writer() -> Vec<Route> {
     vec![
-        get(
-            "/v1/writer",
-            "Who gets the writes of endpoints, and who could",
-            writer::show,
-        ),
+        get("/v1/writer", "The current writer, and the candidates", writer::show),
         change("/v1/writer/move", "Makes another node the writer", writer::move_to),
     ]
 }
@@ -143,13 +139,13 @@ fn about_the_data() -> Vec<Route> {
         ),
         ask(
             "/v1/wait",
-            "Waits until every node has applied what had been committed",
+            "Waits until every node has applied all transactions committed so far",
             queries::wait,
         )
         .with_number("timeout_ms", "for how long at most"),
         ask("/v1/verify", "Compares the rows of all nodes", verify::verify)
             .with("table", "a table to compare; may be repeated; without any, all are")
-            .with("after", "begin behind this table")
+            .with("after", "resume after this table")
             .with("follow", "`true`: answer in lines of JSON, as they come")
             .gives::<synapse_engine_compare::verify::Verdict>()
             .or_lines(),
@@ -179,7 +175,7 @@ fn changes_of_the_cluster() -> Vec<Route> {
     vec![
         change(
             "/v1/node/add",
-            "Makes a token with which one node can join",
+            "Creates a token with which one node can join",
             certificates::add,
         ),
         change("/v1/node/join", "Copies this node from another one", join::join),
@@ -192,7 +188,7 @@ fn changes_of_the_cluster() -> Vec<Route> {
         change("/v1/node/resume", "Has a node take writes again", members::resume),
         change(
             "/v1/certificates/adopt",
-            "Gives the members the key of their authority",
+            "Gives the members the key of their certificate authority",
             certificates::adopt,
         ),
         change(
@@ -200,14 +196,10 @@ fn changes_of_the_cluster() -> Vec<Route> {
             "Has a member issue itself a new certificate",
             certificates::renew,
         ),
-        change(
-            "/v1/certificates/revoke",
-            "Has no member accept a certificate any more",
-            certificates::revoke,
-        ),
+        change("/v1/certificates/revoke", "Revokes a certificate", certificates::revoke),
         change(
             "/v1/certificates/rotate",
-            "Replaces the authority, while all links go on",
+            "Replaces the certificate authority without interrupting links",
             certificates::rotate,
         ),
     ]
@@ -222,7 +214,7 @@ fn changes_of_the_data() -> Vec<Route> {
         ),
         change(
             "/v1/apply/skip",
-            "Goes on without a transaction that cannot be applied",
+            "Skips a transaction that cannot be applied",
             stops::skip,
         ),
         change(
@@ -237,11 +229,15 @@ fn changes_of_the_data() -> Vec<Route> {
         ),
         change(
             "/v1/link/hold",
-            "Holds what this node sends to another one",
+            "Pauses replication from one node to another",
             links::hold,
         ),
-        change("/v1/link/resume", "Sends it again", links::resume),
-        change("/v1/repair", "Makes rows that differ equal", verify::repair)
+        change(
+            "/v1/link/resume",
+            "Resumes replication from one node to another",
+            links::resume,
+        ),
+        change("/v1/repair", "Repairs rows that differ between nodes", verify::repair)
             .gives::<verify::Answered>()
             .or_lines(),
     ]
@@ -257,7 +253,7 @@ fn of_backups() -> Vec<Route> {
         ),
         get(
             "/v1/backups",
-            "The backups in the archive, and what each restores",
+            "The backups in the archive, with their recovery windows",
             backups::list,
         ),
     ]

@@ -28,13 +28,15 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
     match recorded {
         Some((origin, _)) if origin != shared.me && state.slot_created => {
             return Err(Error::Refused(format!(
-                "the database belongs to {origin}, the data directory to {}; one of them was restored or replaced; hint: copy this node again",
+                "the database belongs to {origin}, the data directory to {}; one of them was restored or replaced; \
+                 hint: resync this node",
                 shared.me
             )));
         }
         Some((origin, _)) if origin.node == shared.me.node && (origin != shared.me || !state.set_up) => {
             return Err(Error::Refused(format!(
-                "the database was set up as {origin}, and the data directory is new; hint: bring the data directory back, or copy this node again: synapsectl node join --from PEER --replace-local --confirm"
+                "the database was set up as {origin}, and the data directory is new; hint: restore the data \
+                 directory, or resync this node: synapsectl node join --from PEER --replace-local --confirm"
             )));
         }
         Some((_, recorded)) => {
@@ -85,7 +87,7 @@ pub(crate) async fn same_server(shared: &Arc<Shared>, client: &Client, known: Ls
     }
     let Some((_, recorded)) = synapse_engine_setup::recorded_node(client).await? else {
         return Err(Error::Refused(format!(
-            "the database does not have the schema `synapse` any more; hint: copy this node again: {RESYNC}"
+            "the database does not have the schema `synapse` any more; hint: resync this node: {RESYNC}"
         )));
     };
     let slot = Some(shared.server.slot.clone());
@@ -97,7 +99,8 @@ pub(crate) async fn same_server(shared: &Arc<Shared>, client: &Client, known: Ls
     let end = sql::wal_end(shared).await?;
     if end < known {
         return Err(Error::Refused(format!(
-            "the server's WAL ends at {end}, and this node has read it up to {known}: the server was restored from an older copy; hint: save with pg_dump what was written since, and copy this node again: {RESYNC}"
+            "the server's WAL ends at {end}, and this node has read it up to {known}: the server was restored from an \
+             older copy; hint: save later writes with pg_dump, and resync this node: {RESYNC}"
         )));
     }
     Ok(())

@@ -53,7 +53,8 @@ async fn leave(daemon: &Arc<Daemon>) {
             Ok(kept) => {
                 tracing::warn!(
                     kept,
-                    "the others went on without this node, because it was away for too long; synapse.skipped has what only this node had"
+                    "this node was evicted, because it was unreachable for too long; synapse.skipped has the \
+                     transactions that no other node received"
                 );
                 match replace(shared, removal.by) {
                     Ok(()) => return shared.shutdown.cancel(),
@@ -62,14 +63,14 @@ async fn leave(daemon: &Arc<Daemon>) {
             }
             // A person has to look at what cannot be kept.
             Err(Error::Refused(reason)) => {
-                why = format!("the others went on without this node, because it was away for too long: {reason}");
+                why = format!("this node was evicted, because it was unreachable for too long: {reason}");
                 break;
             }
-            Err(error) => tracing::warn!(%error, "cannot keep yet what only this node has; retrying"),
+            Err(error) => tracing::warn!(%error, "cannot save this node's unreplicated transactions yet; retrying"),
         }
         tokio::time::sleep(AGAIN).await;
     }
-    let why = format!("{why}; hint: save with pg_dump what only this node has, and copy it again: {RESYNC}");
+    let why = format!("{why}; hint: save unreplicated rows with pg_dump, and resync this node: {RESYNC}");
     tracing::error!("{why}");
     shared.server.went_back.send_replace(Some(why));
 }

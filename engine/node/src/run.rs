@@ -167,7 +167,8 @@ async fn open_journal(dir: &Path, options: Options) -> Result<Journal, Error> {
             }
             Err(error @ JournalError::Damaged { .. }) => {
                 return Err(Error::Refused(format!(
-                    "the journal is damaged, and no peer's blocks can repair it: {error}; give this node a new data directory, start it, and copy it again: {}",
+                    "the journal is damaged, and no peer's blocks can repair it: {error}; give this node a new data \
+                     directory, start it, and resync it: {}",
                     damage::RESYNC
                 )));
             }

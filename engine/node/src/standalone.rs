@@ -63,7 +63,8 @@ async fn keys(config: &Standalone, token: Option<JoinToken>) -> Result<Arc<Keys>
     let issued = Issued::at(dir.join("certificates"));
     if config.tls.is_none() && !issued.exists() {
         let lacks = format!(
-            "this endpoint has no certificate; hint: add --token with what `synapsectl node add {node}` prints, or name files in [tls]"
+            "this endpoint has no certificate; hint: add --token with the token from `synapsectl node add {node}`, or \
+             name files in [tls]"
         );
         let token = token.ok_or(Error::Refused(lacks))?;
         std::fs::create_dir_all(dir).map_err(|source| Error::File {

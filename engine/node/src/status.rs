@@ -254,7 +254,11 @@ fn warnings(
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
     if view.agreed && view.leader.is_none() {
-        warnings.push("no majority of the members is connected: replication goes on, and changes of the cluster wait; hint: `synapsectl node list` shows who is missing".to_owned());
+        warnings.push(
+            "no majority of the members is connected: replication continues, and membership changes wait; hint: \
+             `synapsectl node list` shows who is missing"
+                .to_owned(),
+        );
     }
     if *daemon.membership.drained().borrow() {
         let node = shared.me.node;

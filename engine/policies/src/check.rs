@@ -33,7 +33,7 @@ pub fn problems<'a>(
         problems.extend(
             shared
                 .is_in_doubt()
-                .then(|| "it may have void commits to take back; try again".to_owned()),
+                .then(|| "it may have void commits to undo; try again".to_owned()),
         );
         problems.extend(of_nodes(policy, &shared.nodes().into_iter().collect::<Vec<_>>()));
         let client = sql::connect(shared, "policy").await?;

@@ -68,7 +68,7 @@ async fn answer(shared: &Arc<Shared>, text: &str) -> Result<(), Error> {
     // A session that gives up first withdraws its request and then checks whether it was taken up. So the request is
     // checked again after it was taken up.
     if !waits(&client, text).await? {
-        let withdrawn = "the request was withdrawn before it was taken up: nothing has changed, on no node";
+        let withdrawn = "the request was withdrawn before it was taken up: nothing has changed on any node";
         return failed(&client, &request.id, (withdrawn, None), &SqlState::QUERY_CANCELED).await;
     }
     tracing::info!(

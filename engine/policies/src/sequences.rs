@@ -1,6 +1,6 @@
 //! Watches sequences. Each one draws its values from windows that belong to this node alone
 //! (`engine/setup/sql/sequence.sql`). `setval`, TRUNCATE … RESTART IDENTITY and rows with explicit ids can move it out
-//! of them. The watch notices that and moves it back (`docs/decisions/0017-sequences.md`).
+//! of them. The watch notices that and moves it back (`docs/internals/decisions/0017-sequences.md`).
 
 mod place;
 

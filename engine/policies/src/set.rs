@@ -79,9 +79,9 @@ impl SetError {
         match self {
             SetError::Missing { .. } => Some("`synapsectl status` shows who is missing"),
             SetError::Problems { setting, .. } => Some(match setting {
-                Setting::Policy => "nothing has changed, on no node",
+                Setting::Policy => "nothing has changed on any node",
                 Setting::ForeignKeys => {
-                    "nothing has changed, on no node; the rule belongs to the table that refers, of a partitioned table to the whole of it"
+                    "nothing has changed on any node; the rule belongs to the table that refers, of a partitioned table to the whole of it"
                 }
             }),
             SetError::Refused { hint, .. } => hint.as_deref(),

@@ -1,4 +1,4 @@
-//! The daemon's role. It has exactly the rights that `docs/getting-started.md` gives it, so that a daemon that needs
+//! The daemon's role. It has exactly the rights that `docs/start/own-servers.md` gives it, so that a daemon that needs
 //! more fails here first.
 
 use tokio_postgres::Client;

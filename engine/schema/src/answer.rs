@@ -65,7 +65,10 @@ impl Changes {
         let me = self.shared.me;
         if asker.is_some() {
             let unfit = [
-                (!self.shared.schema.replicates(), "schema changes do not travel there"),
+                (
+                    !self.shared.schema.replicates(),
+                    "schema changes are not replicated there",
+                ),
                 (self.notes().wrong_key, obstacle::WRONG_KEY),
                 (!self.shared.logs.journal.room(), "its journal is full"),
             ];

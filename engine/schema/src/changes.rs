@@ -103,7 +103,8 @@ impl Changes {
             fenced.map(|(since, what)| format!("{what}: applications have waited for {} s", since.elapsed().as_secs()));
         let job = notes.job.iter().filter(|(since, _)| since.elapsed() > LONG).map(|(since, job)| {
             let seconds = since.elapsed().as_secs();
-            format!("a peer's `{job}` has run here for {seconds} s, and schema changes wait; hint: what it waits for: SELECT pg_blocking_pids(pid) FROM pg_stat_activity WHERE application_name = 'synapsed job'")
+            format!("a peer's `{job}` has run here for {seconds} s, and schema changes wait; hint: to see what blocks it: \
+                 SELECT pg_blocking_pids(pid) FROM pg_stat_activity WHERE application_name = 'synapsed job'")
         });
         let stale = notes.stale.iter().map(|refresh| {
             format!("a peer's `{refresh}` has failed here, so the view is stale; hint: the log says why; run it on the peer again")
@@ -123,7 +124,7 @@ impl Changes {
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let undecided = self.shared.schema.mode.borrow().is_none();
-        undecided.then(|| "the nodes have not agreed yet whether schema changes travel".to_owned())
+        undecided.then(|| "the nodes have not agreed yet whether schema changes are replicated".to_owned())
     }
 
     pub(crate) fn notes(&self) -> MutexGuard<'_, Notes> {

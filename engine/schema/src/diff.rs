@@ -61,7 +61,7 @@ fn least(streams: &[Facts]) -> Option<(String, String)> {
 fn with_hint(error: &AskError) -> String {
     let text = error.to_string();
     let hint = if text.contains("(55P03)") {
-        "a migration holds a lock there; repeat this when it has ended"
+        "a migration holds a lock there; retry when it has ended"
     } else if text.contains("unreadable request") {
         "upgrade its daemon"
     } else {

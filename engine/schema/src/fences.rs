@@ -182,7 +182,7 @@ impl Changes {
                     return Ok(());
                 }
                 self.notes().stuck = Some(match last {
-                    Some(_) => format!("the change is not applied here yet; hint: mend or resume the link from {node}"),
+                    Some(_) => format!("the change is not applied here yet; hint: fix or resume the link from {node}"),
                     None => format!(
                         "{node} does not say whether it has committed; hint: bring {node} back, or `synapsectl node remove {node}`"
                     ),

@@ -10,7 +10,7 @@
 //!
 //! *What it is not.* It carries no statement: `setup/sql/ddl` puts these into the stream, and the applier replays them.
 //!
-//! *Where to start.* docs/decisions/0021-schema-changes.md, then `turn.rs`.
+//! *Where to start.* docs/internals/decisions/0021-schema-changes.md, then `turn.rs`.
 
 mod changes;
 

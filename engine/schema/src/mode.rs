@@ -112,7 +112,7 @@ impl Changes {
                     Switch::Refused(why) | Switch::Later(why) => {
                         self.take(Some(Mode::Manual)).await?;
                         let wanted = wish.is_some() || self.stored().await?.is_some_and(|(_, fresh)| fresh);
-                        self.note_mode(wanted.then(|| format!("schema changes do not travel yet: {why}")));
+                        self.note_mode(wanted.then(|| format!("schema changes are not replicated yet: {why}")));
                         due = Instant::now() + asked.elapsed().max(PAUSE) * REST_FACTOR;
                     }
                 }

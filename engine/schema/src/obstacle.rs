@@ -33,12 +33,13 @@ pub(crate) fn unfit(node: NodeId, why: &str) -> Obstacle {
 pub(crate) fn taken(holder: Option<NodeId>) -> Obstacle {
     let why = match holder {
         Some(node) => format!("a transaction on {node} is changing the schema"),
-        None => "the members have not agreed whose turn it is".to_owned(),
+        None => "the members have not agreed who holds the DDL lock".to_owned(),
     };
     new(
         BUSY,
         why,
-        "One schema change runs at a time. Run this one again; `synapsectl status` of each node says what lasts.",
+        "One schema change runs at a time. Run this one again; `synapsectl status` of each node shows long-running \
+         changes.",
     )
 }
 
@@ -72,7 +73,7 @@ pub(crate) fn no_role(node: NodeId, role: &Role) -> Obstacle {
     new(
         "42704",
         why,
-        format!("Roles do not travel. Run on each node that lacks it: {statement}"),
+        format!("Roles are not replicated. Run on each node that lacks it: {statement}"),
     )
 }
 

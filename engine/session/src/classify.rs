@@ -118,7 +118,8 @@ impl Refusal {
 
 /// "configuration_limit_exceeded": what the applier's sessions meet is the limit of replication origins.
 const CONFIGURATION_LIMIT: &str = "53400";
-const MORE_ORIGINS: &str = "; hint: raise max_replication_slots (from PostgreSQL 18 on max_active_replication_origins) and restart the server: each peer takes a replication origin, and the earlier one of a peer that was copied anew stays for a while";
+const MORE_ORIGINS: &str = "; hint: raise max_replication_slots (from PostgreSQL 18 on max_active_replication_origins) and restart the \
+     server: each peer takes a replication origin, and the earlier one of a peer that was resynced stays for a while";
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

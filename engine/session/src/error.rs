@@ -11,7 +11,8 @@ use crate::classify::{Refusal, Remedy};
 pub enum Error {
     /// A peer's schema change fails here, or gives another result.
     #[error(
-        "failed to replay `{summary}`: {refusal}; hint: `synapsectl schema diff` compares the nodes and their roles; mend this one, its objects under SET synapse.ddl = 'alone', and the change is retried automatically"
+        "failed to replay `{summary}`: {refusal}; hint: `synapsectl schema diff` compares the nodes and their roles; \
+         fix this node, changing objects under SET synapse.ddl = 'alone', and the change is retried automatically"
     )]
     Replay {
         /// The beginning of the statement.

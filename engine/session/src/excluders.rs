@@ -124,7 +124,7 @@ async fn ask_standing(
     images: &[Row<'_>],
     found: &mut Exclusions,
 ) -> Result<()> {
-    let doing = || Error::doing("ask which standing rows exclude others");
+    let doing = || Error::doing("ask which existing rows conflict with others");
     let columns = answered(table);
     for part in cut(images.iter().map(row_bytes)) {
         let arrays = arrays(table, constraint, &images[part.clone()])?;

@@ -65,7 +65,7 @@ BEGIN
         PERFORM set_config('synapse.adopting', 'off', true);
     EXCEPTION WHEN OTHERS THEN
         RAISE WARNING 'synapse: % left a table or sequence unfit for replication: %', tg_tag, SQLERRM
-            USING HINT = 'synapsed mends it at its next start.';
+            USING HINT = 'synapsed repairs it at its next start.';
     END;
 END $$;
 

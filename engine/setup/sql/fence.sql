@@ -3,7 +3,7 @@ CREATE OR REPLACE FUNCTION synapse.refuse_write() RETURNS trigger
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RAISE EXCEPTION 'this node takes no writes: it is being filled from another one, is drained, or was removed'
+    RAISE EXCEPTION 'this node takes no writes: it is being copied from another node, is drained, or was removed'
         USING ERRCODE = 'read_only_sql_transaction', HINT = 'synapsectl status says which';
 END $$;
 

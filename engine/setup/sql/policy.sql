@@ -95,7 +95,7 @@ BEGIN
     SELECT n.nspname, c.relname, c.relowner INTO v_schema, v_name, v_owner
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = v_table;
     IF NOT FOUND THEN
-        RAISE EXCEPTION 'there is no table with the number %', v_table::oid USING ERRCODE = 'undefined_table';
+        RAISE EXCEPTION 'there is no table with OID %', v_table::oid USING ERRCODE = 'undefined_table';
     END IF;
     IF NOT pg_has_role(v_role, v_owner, 'USAGE') THEN
         RAISE EXCEPTION 'role % must own table %.% to set its conflict policy', v_role, v_schema, v_name
@@ -106,7 +106,7 @@ BEGIN
         LOCK TABLE synapse.answer IN SHARE UPDATE EXCLUSIVE MODE;
     EXCEPTION WHEN lock_not_available THEN
         RAISE EXCEPTION 'another transaction is setting a conflict policy on this node'
-            USING ERRCODE = 'lock_not_available', HINT = 'One at a time: say it again when that one has ended.';
+            USING ERRCODE = 'lock_not_available', HINT = 'Retry when that transaction has ended.';
     END;
     v_request := jsonb_build_object('id', v_id, 'pid', pg_backend_pid(), 'role', v_role,
                                     'schema', v_schema, 'table', v_name, 'policy', policy);
@@ -133,7 +133,7 @@ BEGIN
             PERFORM setval('synapse.request', 0);
             SELECT * INTO v_answer FROM synapse.answer WHERE request = v_id;
             IF NOT FOUND THEN
-                RAISE EXCEPTION 'synapsed has not taken up the request within 20 s: nothing has changed, on no node'
+                RAISE EXCEPTION 'synapsed has not taken up the request within 20 s: nothing has changed on any node'
                     USING ERRCODE = 'connection_exception',
                           HINT = 'Is synapsed of this node running? `synapsectl status` shows how far it has read.';
             END IF;

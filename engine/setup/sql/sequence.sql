@@ -1,5 +1,5 @@
 -- Every node counts in windows of its own. A sequence stays as its owner defined it; only its position is moved. What is
--- written here is the one place where that is decided; docs/decisions/0017-sequences.md says why.
+-- written here is the one place where that is decided; docs/internals/decisions/0017-sequences.md says why.
 
 -- Of version 0.1.0.
 DROP FUNCTION IF EXISTS synapse.stride(bigint, bigint, bigint, bigint, boolean, bigint, boolean, integer, integer);

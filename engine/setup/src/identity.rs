@@ -34,7 +34,7 @@ pub struct DatabaseIdentity {
 pub enum Refusal {
     /// Another server answers.
     #[error(
-        "refused to go on: the server's system identifier is {found}, not {recorded}: it was initialised anew{}",
+        "refused to continue: the server's system identifier is {found}, not {recorded}: it was initialised again{}",
         RESYNC
     )]
     SystemChanged {
@@ -45,7 +45,7 @@ pub enum Refusal {
     },
     /// The server was promoted or restored.
     #[error(
-        "refused to go on: the server is on timeline {found}, not {recorded}: it was promoted or restored{}",
+        "refused to continue: the server is on timeline {found}, not {recorded}: it was promoted or restored{}",
         RESYNC
     )]
     TimelineChanged {
@@ -56,7 +56,7 @@ pub enum Refusal {
     },
     /// The slot is gone.
     #[error(
-        "refused to go on: replication slot {slot} does not exist any more, so changes may be missing{}",
+        "refused to continue: replication slot {slot} does not exist any more, so changes may be missing{}",
         RESYNC
     )]
     SlotMissing {
@@ -65,7 +65,7 @@ pub enum Refusal {
     },
     /// The slot is there, its WAL is not.
     #[error(
-        "refused to go on: replication slot {slot} has lost WAL that was not read yet{}",
+        "refused to continue: replication slot {slot} has lost WAL that was not read yet{}",
         RESYNC
     )]
     SlotLost {

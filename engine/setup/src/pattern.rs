@@ -16,7 +16,7 @@ pub struct Pattern {
 
 /// The text is no pattern.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid table pattern {text:?}: {problem}; expected schema.table, where * stands for any characters")]
+#[error("invalid table pattern {text:?}: {problem}; expected schema.table, where * matches any characters")]
 pub struct InvalidPattern {
     /// What was given.
     pub text: String,
@@ -56,7 +56,7 @@ impl FromStr for Pattern {
         let rest = rest.strip_prefix('.').ok_or_else(|| invalid("it has no dot"))?;
         let (table, rest) = Glob::parse(rest).map_err(invalid)?;
         if !rest.is_empty() {
-            return Err(invalid("it goes on after the table's name"));
+            return Err(invalid("there is text after the table's name"));
         }
         Ok(Pattern {
             text: text.to_owned(),
@@ -96,7 +96,7 @@ impl Glob {
             return Err("a side of it is empty");
         }
         if side.contains('"') || side.trim() != side {
-            return Err("a quote or space stands where none may");
+            return Err("a quote or space is not allowed there");
         }
         Ok((Glob(side.split('*').map(str::to_owned).collect()), rest))
     }

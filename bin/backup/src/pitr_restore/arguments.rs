@@ -11,78 +11,79 @@ use synapse_bin_backup::{Place, server_programs, starting};
 use synapse_bin_console::{Output, narrate};
 use synapse_wal_types::{Lsn, Xid};
 
-/// Restores a cluster as it was at a moment: files from a base backup, then WAL up to exactly there. What cannot be reached is refused
-/// before anything is written, with the nearest moment that can.
+/// Restores a PostgreSQL server to a point in time: files from a base backup, then WAL up to the target. An unreachable
+/// target is refused before anything is written, and the error names the nearest reachable one.
 #[derive(Parser)]
 #[command(
     name = "pitr-restore",
     version,
-    after_help = "Exit codes: 0 done, 1 the plan has obstacles, 2 usage, 3 failed, or there is no such target"
+    after_help = "Exit codes: 0 success, 1 the plan has obstacles, 2 usage error, 3 failed, or the target cannot be reached"
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) place: Place,
-    /// The data directory to write; a new or an empty one, unless --delta
+    /// The data directory to write; it must be new or empty, unless --delta is given
     #[arg(long, env = "PGDATA", value_name = "DIR")]
     pub(crate) pgdata: PathBuf,
     #[command(flatten)]
     target: Targets,
-    /// Stop before what the target names, not behind it: a time, a position or a transaction
+    /// Stop just before the target time, position or transaction, instead of just after it
     #[arg(long, conflicts_with_all = ["target_name", "immediate", "latest"])]
     exclusive: bool,
-    /// Make a standby of this server, which replays the archive and then follows it: its connection string
+    /// Create a standby that replays the archive and then follows the primary with this connection string
     #[arg(
         long,
         value_name = "DSN",
         conflicts_with_all = ["target_time", "target_lsn", "target_xid", "target_name", "immediate", "exclusive", "timeline", "action"]
     )]
     primary: Option<String>,
-    /// Let it archive, wait for synchronous standbys, and run subscriptions and jobs as the old server did, in whose place it comes
+    /// Keep the old server's archiving, synchronous standbys, subscriptions and jobs. Use it when the restored server
+    /// replaces the old one
     #[arg(long)]
     keep_duties: bool,
-    /// Have the restored server archive its WAL here, in an archive of its own; restored again, it continues there on a new timeline
+    /// A separate archive for the restored server's WAL; a later restore continues there on a new timeline
     #[arg(long, value_name = "URL", conflicts_with_all = ["keep_duties", "primary", "restore_command"])]
     archive_to: Option<StoreUrl>,
     /// latest, current (the backup's own), or a number
     #[arg(long, default_value = "latest")]
     timeline: Timeline,
-    /// Begin with this backup, not with the newest that serves
+    /// Start from this backup instead of the newest suitable one
     #[arg(long, value_name = "ID")]
     backup: Option<BackupId>,
-    /// What the server does when it is there: pause, promote or shutdown
+    /// The action at the recovery target: pause, promote or shutdown
     #[arg(long, default_value = "pause")]
     action: Action,
-    /// Frames that are restored at once
+    /// Number of frames to restore in parallel
     #[arg(long, default_value_t = 4)]
     jobs: usize,
-    /// Turn what stands in the directory into the backup: only blocks that differ are written, other files are removed
+    /// Restore over the existing directory: only blocks that differ are written, and other files are removed
     #[arg(long)]
     delta: bool,
-    /// Lose what the directory's WAL holds and the archive does not, instead of archiving it first
+    /// Discard WAL in the directory that the archive lacks, instead of archiving it first
     #[arg(long, requires = "delta")]
     discard_wal: bool,
-    /// Bring only this database, beside those of the server itself; may be given again
+    /// Restore only this database and the system databases; may be repeated
     #[arg(long = "database", value_name = "NAME")]
     databases: Vec<String>,
-    /// Put a tablespace elsewhere
+    /// Restore a tablespace to another directory
     #[arg(long = "tablespace", value_name = "OLD=NEW")]
     relocations: Vec<Relocation>,
-    /// What the server fetches WAL with; `wal-archive fetch` by default
+    /// The server's restore_command; `wal-archive fetch` by default
     #[arg(long)]
     restore_command: Option<String>,
-    /// Say what would be done, and do nothing
+    /// Print the plan, and change nothing
     #[arg(long)]
     pub(crate) plan: bool,
-    /// Start the server, wait until it is there, and say where that is
+    /// Start the server, wait until recovery reaches the target, and print where it ended
     #[arg(long, conflicts_with = "plan")]
     pub(crate) start: bool,
-    /// Where postgres and pg_ctl are; by default where Debian puts them for the backup's version
+    /// The directory of postgres and pg_ctl; by default Debian's for the backup's version
     #[arg(long, env = "PG_BIN", value_name = "DIR")]
     pg_bin: Option<PathBuf>,
     /// Further options for the server, like "-p 5433"
     #[arg(long, default_value = "", allow_hyphen_values = true, value_name = "OPTIONS")]
     server_options: String,
-    /// How data are printed on stdout
+    /// The output format
     #[arg(long, value_enum, default_value_t)]
     pub(crate) output: Output,
 }
@@ -91,22 +92,22 @@ pub(crate) struct Arguments {
 #[derive(Args)]
 #[group(multiple = false)]
 struct Targets {
-    /// At a time with its offset from UTC, like "2026-12-17 15:18:00+01"
+    /// Stop at this time, with its offset from UTC, like "2026-12-17 15:18:00+01"
     #[arg(long, value_name = "TIME")]
     target_time: Option<Moment>,
-    /// At a position in the WAL
+    /// Stop at this WAL position
     #[arg(long, value_name = "LSN")]
     target_lsn: Option<Lsn>,
-    /// At the end of a transaction
+    /// Stop at the end of this transaction
     #[arg(long, value_name = "XID")]
     target_xid: Option<u32>,
-    /// At a name that pg_create_restore_point gave
+    /// Stop at this restore point of pg_create_restore_point
     #[arg(long, value_name = "NAME")]
     target_name: Option<String>,
-    /// As soon as the backup is consistent
+    /// Stop as soon as the backup is consistent
     #[arg(long)]
     immediate: bool,
-    /// With the last record of the archive: the default
+    /// Stop at the last record of the archive; this is the default
     #[arg(long)]
     latest: bool,
 }
@@ -174,7 +175,8 @@ impl Arguments {
             jobs: self.jobs.max(1),
         };
         let archived = rest.archive(compression).await;
-        archived.with_context(|| format!("cannot archive {wal}; hint: what it holds is lost with --discard-wal"))?;
+        archived
+            .with_context(|| format!("cannot archive {wal}; hint: pass --discard-wal to continue and lose that WAL"))?;
         narrate(&format!("archived {wal}"));
         Ok(())
     }

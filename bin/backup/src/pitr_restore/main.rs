@@ -53,7 +53,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let warnings = [arguments.duties_left(), restore.plan().shortfall()];
     warnings.iter().flatten().for_each(|said| narrate(said));
     let Some(starting) = starting else {
-        narrate("restored; start the server, and it recovers up to there");
+        narrate("restored; start the server to recover up to the target");
         return Ok(ExitCode::SUCCESS);
     };
     let progress = Progress::new("replay");

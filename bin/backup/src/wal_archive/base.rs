@@ -21,28 +21,28 @@ use synapse_bin_backup::Place;
 pub(crate) struct Base {
     #[command(flatten)]
     place: Place,
-    /// The server, as libpq takes it
+    /// The server's connection string
     #[arg(long)]
     dsn: Dsn,
-    /// Read every block, also where an earlier backup has it
+    /// Take a full backup: read every block, even if an earlier backup has it
     #[arg(long, conflicts_with = "incremental")]
     full: bool,
-    /// Fail where a full backup would be needed
+    /// Fail if a full backup would be needed
     #[arg(long)]
     incremental: bool,
     /// Let the server spread its checkpoint: slower, with less load
     #[arg(long)]
     spread: bool,
-    /// Sessions that read, and threads that compress
+    /// Number of reading sessions and of compression threads
     #[arg(long, default_value_t = 2)]
     jobs: usize,
-    /// Read files through the server also where they lie on this machine
+    /// Read files over SQL even if they are on this machine
     #[arg(long)]
     over_sql: bool,
-    /// Keep it for good, and say why
+    /// Keep the backup permanently, with this note
     #[arg(long, value_name = "NOTE")]
     keep: Option<String>,
-    /// Leave the WAL to another archiver
+    /// Do not archive the backup's WAL; another archiver does
     #[arg(long)]
     no_wal: bool,
 }

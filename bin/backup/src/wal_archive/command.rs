@@ -10,34 +10,34 @@ use crate::{base, copy, fetch, info, inspect, keep, key, list, prune, push, rece
 pub(crate) enum Command {
     /// Stream WAL from a server as it is written
     Receive(receive::Receive),
-    /// For archive_command: archive a file of pg_wal, and what is ready behind it
+    /// For archive_command: archive a file of pg_wal, and the following files that are ready
     Push(push::Push),
-    /// For restore_command: write a file of the archive where the server wants it
+    /// For restore_command: fetch a file from the archive
     Fetch(fetch::Fetch),
-    /// Keep WAL ready for a server that recovers; `fetch` starts it by itself
+    /// Prefetch WAL for a recovering server; `fetch` starts this automatically
     #[command(hide = true)]
     Ahead(fetch::Ahead),
-    /// Take a base backup: full the first time, then only what changed
+    /// Take a base backup: full the first time, then incremental
     Base(base::Base),
     /// List backups and WAL
     List(list::List),
-    /// Say from when to when the cluster can be restored; exit 1 when backup or WAL is too old
+    /// Show the recovery window; exit 1 if the newest backup or WAL is too old
     Info(info::Info),
     /// Read everything back and check it
     Verify(verify::Verify),
-    /// Delete what is not needed any more: a dry run unless --confirm
+    /// Delete expired backups and WAL: a dry run unless --confirm
     Prune(prune::Prune),
-    /// Keep a backup for good, whatever `prune` deletes
+    /// Keep a backup permanently, so that `prune` does not delete it
     Keep(keep::Keep),
-    /// Say that the server of a timeline has been stopped for good, when two wrote into one archive
+    /// Mark a timeline's server as permanently stopped, after two servers wrote into one archive
     Retire(retire::Retire),
-    /// Copy what a second archive does not have yet
+    /// Copy new backups and WAL to a second archive
     Copy(copy::Copy),
     /// Print WAL records as pg_waldump does
     Inspect(inspect::Inspect),
-    /// Make a key for an encrypted archive
+    /// Create a key for an encrypted archive
     Key(key::Key),
-    /// Say what belongs into postgresql.conf
+    /// Test the store, and print the settings for postgresql.conf
     Setup(setup::Setup),
 }
 

@@ -14,7 +14,7 @@ use synapse_bin_backup::Place;
 pub(crate) struct Copy {
     #[command(flatten)]
     place: Place,
-    /// Where the second archive is, or is to be; a directory must exist
+    /// The second archive, existing or new; a directory must exist
     #[arg(long, value_name = "URL")]
     to: StoreUrl,
     /// The file with the second archive's key, if it is to be encrypted

@@ -14,14 +14,14 @@ use synapse_bin_backup::Place;
 pub(crate) struct Fetch {
     #[command(flatten)]
     place: Place,
-    /// The file that is wanted: `%f`
+    /// The file to fetch: `%f`
     name: String,
-    /// Where to: `%p`
+    /// The destination path: `%p`
     to: PathBuf,
-    /// Bring only this file, and none that will be wanted next
+    /// Fetch only this file, without prefetching
     #[arg(long)]
     alone: bool,
-    /// An archive that this server will write: timelines that it has are taken
+    /// The archive that this server will write to: its timeline numbers count as used
     #[arg(long, value_name = "URL", hide = true)]
     taken: Option<StoreUrl>,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Fetch {
 pub(crate) struct Ahead {
     #[command(flatten)]
     place: Place,
-    /// Where they are to stand
+    /// The directory for the segments
     directory: PathBuf,
     /// The segment before them
     after: String,

@@ -97,7 +97,7 @@ fn of_backups(windows: &[Window], last: Option<&Window>) -> Option<String> {
     };
     if last.gap.is_some() {
         let gap =
-            "WAL is missing behind the newest backup, and nothing after it can be restored; hint: take a backup now";
+            "WAL is missing after the newest backup, and nothing after it can be restored; hint: take a backup now";
         return Some(gap.to_owned());
     }
     let newest = windows
@@ -116,8 +116,8 @@ async fn of_servers(archive: &Archive) -> anyhow::Result<Vec<String>> {
         let refused = archive.heard(Object::Refused(timeline)).await?;
         if refused.is_some_and(|refused| age(refused.time) < REFUSED_LATELY) {
             wrong.push(format!(
-                "a server was refused because its WAL differs from the archive's: it and a clone of it both write timeline {timeline}; hint: see \"A clone of \
-                 the server\" in docs/backup.md"
+                "a server was refused because its WAL differs from the archive's: it and a clone of it both write \
+                 timeline {timeline}; hint: see docs/reference/archive.md#a-clone-of-the-server"
             ));
         }
     }

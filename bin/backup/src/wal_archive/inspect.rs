@@ -35,18 +35,18 @@ pub(crate) struct Inspect {
     /// The timeline to follow in the archive; the latest by default
     #[arg(long)]
     timeline: Option<u32>,
-    /// Begin at the first record at or behind this position
+    /// Start at the first record at or after this position
     #[arg(long, value_name = "LSN")]
     start: Option<Lsn>,
-    /// End before the first record at or behind this position
+    /// Stop before the first record at or after this position
     #[arg(long, value_name = "LSN")]
     end: Option<Lsn>,
     #[command(flatten)]
     filter: Filter,
-    /// End after so many records
+    /// Stop after this many records
     #[arg(long, short = 'n')]
     limit: Option<u64>,
-    /// Count instead: by resource manager, or by kind of record
+    /// Print counts instead: by resource manager, or by kind of record
     #[arg(long, value_enum)]
     stats: Option<By>,
 }

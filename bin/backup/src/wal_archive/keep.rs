@@ -14,12 +14,12 @@ use synapse_bin_backup::Place;
 pub(crate) struct Keep {
     #[command(flatten)]
     place: Place,
-    /// Which one, as `list` names it
+    /// The backup, as `list` names it
     backup: BackupId,
-    /// Why, for `list`
+    /// A reason, which `list` shows
     #[arg(long, default_value = "", conflicts_with = "release")]
     note: String,
-    /// Let it go again
+    /// Stop keeping the backup
     #[arg(long)]
     release: bool,
 }

@@ -40,7 +40,7 @@ impl List {
                     .until
                     .map_or("nothing: a file or its WAL is missing".to_owned(), moment);
                 if let Some(note) = &window.kept {
-                    until += &format!(", kept for good: {note}");
+                    until += &format!(", kept permanently: {note}");
                 }
                 if !window.lives {
                     until += &format!(", on timeline {}, which the cluster has left", window.timeline);

@@ -28,15 +28,15 @@ use synapse_bin_console::{Output, explain};
 #[derive(Parser)]
 #[command(name = "wal-archive", version, after_help = HELP)]
 struct Arguments {
-    /// How data are printed on stdout
+    /// The output format
     #[arg(long, global = true, value_enum, default_value_t)]
     output: Output,
     #[command(subcommand)]
     command: Command,
 }
 
-const HELP: &str = "Exit codes: 0 done, 1 the answer is no, 2 usage or configuration, 3 failed. `fetch` ends as restore_command must: \
-0 found, 1 not in the archive, 2 try again, 126 stop recovery.";
+const HELP: &str = "Exit codes: 0 success, 1 a check failed, 2 usage or configuration error, 3 failed. `fetch` exits as \
+     restore_command requires: 0 found, 1 not in the archive, 2 try again, 126 stop recovery.";
 
 fn main() -> ExitCode {
     let Arguments { output, command } = synapse_bin_console::parse();

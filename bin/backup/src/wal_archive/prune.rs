@@ -15,13 +15,13 @@ use synapse_bin_backup::Place;
 pub(crate) struct Prune {
     #[command(flatten)]
     place: Place,
-    /// Keep the newest backups, at least so many
+    /// Keep at least this many of the newest backups
     #[arg(long, value_name = "N", default_value_t = Unneeded::KEEP_BACKUPS)]
     keep_backups: usize,
-    /// Keep every moment of this time reachable, like 14d
+    /// Keep a recovery window of this length, like 14d
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     keep_window: Option<Duration>,
-    /// Delete
+    /// Really delete
     #[arg(long)]
     confirm: bool,
 }

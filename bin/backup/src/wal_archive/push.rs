@@ -16,10 +16,10 @@ pub(crate) struct Push {
     place: Place,
     /// The file: `%p`
     path: PathBuf,
-    /// Segments to archive in the same call when the server has them ready
+    /// Number of further ready segments to archive in the same call
     #[arg(long, default_value_t = 31)]
     ahead: usize,
-    /// zstd's level
+    /// The zstd compression level
     #[arg(long, default_value_t = LEVEL_DEFAULT, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
 }

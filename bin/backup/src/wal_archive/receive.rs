@@ -19,22 +19,23 @@ use synapse_bin_backup::Place;
 pub(crate) struct Receive {
     #[command(flatten)]
     place: Place,
-    /// A server of the cluster, as libpq takes it; again for its standbys, which are tried in turn
+    /// The server's connection string; repeat it for standbys, which are tried in turn
     #[arg(long = "dsn", required = true)]
     upstreams: Vec<Dsn>,
-    /// The replication slot that keeps WAL for this archive; it is made if there is none
+    /// The replication slot that retains WAL for this archive; it is created if it does not exist
     #[arg(long, default_value = "synapse_archive")]
     slot: SlotName,
-    /// Use no slot: WAL that the server removes while nobody receives is lost
+    /// Use no slot: WAL that the server removes while no receiver runs is lost
     #[arg(long, conflicts_with = "slot")]
     no_slot: bool,
-    /// The most WAL, as time, that a lost server may take along. 0 stores it as fast as it comes, for synchronous_standby_names
+    /// The longest time that WAL waits before it is stored, and can be lost with the server. 0 stores it immediately,
+    /// for synchronous_standby_names
     #[arg(long, default_value = "1s", value_parser = duration)]
     tail: Duration,
-    /// zstd's level
+    /// The zstd compression level
     #[arg(long, default_value_t = LEVEL_DEFAULT, value_parser = clap::value_parser!(i32).range(1..=19))]
     level: i32,
-    /// How to log to stderr
+    /// The format of the log on stderr
     #[arg(long, value_enum, default_value_t = logging::Format::Text)]
     log_format: logging::Format,
 }

@@ -13,7 +13,7 @@ use synapse_bin_backup::Place;
 pub(crate) struct Retire {
     #[command(flatten)]
     place: Place,
-    /// Which one, as `list` names it
+    /// The timeline, as `list` names it
     timeline: u32,
 }
 
@@ -22,7 +22,10 @@ impl Retire {
         runtime()?.block_on(async {
             let archive = Archive::open(self.place.open().await?).await?;
             archive.retire(TimelineId(self.timeline)).await?;
-            narrate("what was written there can still be restored, with --timeline; if more comes, `wal-archive info` says so");
+            narrate(
+                "the WAL of that timeline can still be restored, with --timeline; `wal-archive info` warns if more \
+                 arrives",
+            );
             Ok(ExitCode::SUCCESS)
         })
     }

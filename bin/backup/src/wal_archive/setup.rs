@@ -11,7 +11,7 @@ use synapse_bin_backup::Place;
 pub(crate) struct Setup {
     #[command(flatten)]
     place: Place,
-    /// Print the lines
+    /// Print the settings
     #[arg(long, required = true)]
     print: bool,
 }

@@ -15,10 +15,11 @@ use synapse_bin_backup::Place;
 pub(crate) struct Verify {
     #[command(flatten)]
     place: Place,
-    /// Also restore the latest state into this new directory, start it, run pg_amcheck over everything, and remove it
+    /// Also run a restore drill: restore the latest state into this new directory, start it, run pg_amcheck, and remove
+    /// it
     #[arg(long, value_name = "DIR")]
     restore: Option<PathBuf>,
-    /// For --restore: along which timeline, if two servers write into the archive
+    /// For --restore: the timeline to follow, if two servers write into the archive
     #[arg(long, default_value = "latest", requires = "restore")]
     timeline: Timeline,
     /// Where postgres and pg_ctl are, for --restore

@@ -114,7 +114,7 @@ fn a_backup_that_is_kept_for_good_outlives_what_is_pruned() {
     }
     archive(&["prune", "--keep-backups", "1", "--confirm"]);
     let listed = archive(&["list"]);
-    assert!(listed.contains("kept for good: before release 5"), "{listed}");
+    assert!(listed.contains("kept permanently: before release 5"), "{listed}");
     archive(&["verify"]);
     let kept = listed.lines().nth(1).unwrap().split(' ').next().unwrap();
     let new = Server::empty(server.version, server.size);

@@ -61,9 +61,7 @@ impl Diff {
             text += &format!("and {more} more; hint: name an object\n");
         }
         for (node, statements) in &self.statements {
-            text += &format!(
-                "\nIf {node} should have what the others have, run this there in psql. It sets no passwords.\n"
-            );
+            text += &format!("\nTo make {node} match the other nodes, run this on it in psql. It sets no passwords.\n");
             text.extend(
                 statements
                     .iter()

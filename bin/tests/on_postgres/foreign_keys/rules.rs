@@ -146,7 +146,7 @@ async fn a_rule_that_cannot_be_is_refused() {
             "report",
             5,
             "the rule for foreign keys cannot take effect: n1, n2, n3: there is no table public.t with a foreign key\n\
-             hint: nothing has changed, on no node; the rule belongs to the table that refers, of a partitioned table to the whole of it\n",
+             hint: nothing has changed on any node; the rule belongs to the table that refers, of a partitioned table to the whole of it\n",
         ),
     ];
     // The first node gives the reason. Another node passes it on.

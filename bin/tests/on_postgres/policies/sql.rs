@@ -110,7 +110,7 @@ async fn what_cannot_be_set_is_refused_in_sql_as_by_the_command() {
     let (state, message, hint) = ask(&local, "k", "first-write-wins").await.unwrap_err();
     assert_eq!(
         (state.as_str(), hint.as_str()),
-        ("55000", "nothing has changed, on no node")
+        ("55000", "nothing has changed on any node")
     );
     assert!(message.contains("n1, n2: public.k has no key"), "{message}");
 
@@ -189,7 +189,7 @@ async fn a_request_outlives_a_restart_of_the_daemon_and_not_the_session_that_wai
     assert_eq!(state, "08000");
     assert_eq!(
         message,
-        "synapsed has not taken up the request within 20 s: nothing has changed, on no node"
+        "synapsed has not taken up the request within 20 s: nothing has changed on any node"
     );
     let waits = tokio::spawn(async move { ask(&patient, "t", "first-write-wins").await });
     // The function must be waiting before the daemon starts that can read its request.

@@ -37,7 +37,7 @@ async fn a_run_that_was_cut_off_goes_on_behind_the_last_table_that_was_done() {
         .unwrap();
     let output = verify(&cluster, &[], 3);
     assert!(
-        stderr(&output).contains("`--resume public.a/equal` goes on behind public.a"),
+        stderr(&output).contains("`--resume public.a/equal` continues after public.a"),
         "{}",
         stderr(&output)
     );

@@ -25,20 +25,28 @@ impl Applier {
             && let Some((column, its_type)) = self.misfit(next).await
         {
             return format!(
-                "a value of column {column} does not fit its type {its_type} here (SQLSTATE {code}); hint: bring the type to \
-                 what it is on {on}, an enum by ALTER TYPE … ADD VALUE; it is then retried automatically"
+                "a value of column {column} does not fit its type {its_type} here (SQLSTATE {code}); hint: make this \
+                 type's definition match the one on {on} (for an enum: ALTER TYPE … ADD VALUE); it is then retried \
+                 automatically"
             );
         }
+        let align = format!(
+            "make this table's definition match the one on {on}, or skip the transaction with `synapsectl apply skip`"
+        );
         let hint = match code {
-            "42501" => "`synapsed --check` lists what the daemon's role lacks, with the statements to run",
-            "23502" => "bring the table to what it is there, or skip the transaction with `synapsectl apply skip`",
-            "23514" => {
-                "changes of several nodes may together break the constraint: drop it on every node; or bring the table to what it is there, or skip the transaction with `synapsectl apply skip`"
+            "42501" => {
+                "`synapsed --check` lists the missing privileges of the daemon's role, with the statements to run"
             }
+            "23502" => &align,
+            "23514" => &format!(
+                "changes of several nodes may together break the constraint: drop it on every node; or {align}"
+            ),
             "22003" => {
                 "numbers that several nodes have added up may not fit the column: give it a larger type on every node"
             }
-            "42883" | "42P01" | "42704" => "a function of the table may name what its search path does not show",
+            "42883" | "42P01" | "42704" => {
+                "a function used by the table may refer to an object outside its search path"
+            }
             _ => return text,
         };
         format!("{text}; {on} could write it; hint: {hint}; this is retried automatically")

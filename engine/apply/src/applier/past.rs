@@ -26,7 +26,7 @@ impl Applier {
                 Ok(_) => {
                     let _pruning = self.shared.logs.pruning.lock().await;
                     self.shared.logs.journal.remove(origin)?;
-                    tracing::info!(%origin, "dropped what this node kept of a removed member");
+                    tracing::info!(%origin, "dropped the local state of a removed member");
                 }
                 Err(synapse_engine_setup::Error::OriginActive { .. }) => {}
                 Err(error) => return Err(error.into()),

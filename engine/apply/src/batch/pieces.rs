@@ -1,4 +1,4 @@
-//! Cuts a transaction at its schema changes. These are rows of the origin's `synapse.ddl_outbox` (docs/formats.md).
+//! Cuts a transaction at its schema changes. These are rows of the origin's `synapse.ddl_outbox` (docs/internals/formats.md).
 
 use std::ops::Range;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Lets commits gather that have come one by one for the sake of a quorum. Their origin could not (`docs/decisions/0007-pace.md`).
+//! Lets commits gather that have come one by one for the sake of a quorum. Their origin could not
+//! (`docs/internals/decisions/0007-pace.md`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -25,8 +25,8 @@ const AGAIN_EVERY: Duration = Duration::from_secs(1);
 /// How often entries that were reported and stay are looked at again.
 const TOLD_EVERY: Duration = Duration::from_secs(5);
 
-const AFTER_VOID: &str = "a write on this node rested on a void commit, which was taken back; hint: synapse.orphans shows the \
-    references and synapse.voided the commit: let the rows refer to another row, or delete them";
+const AFTER_VOID: &str = "a write on this node depended on a void commit, which was undone; hint: synapse.orphans \
+     shows the references and synapse.voided the commit: point the rows at another row, or delete them";
 
 /// The result for an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -52,7 +52,7 @@ pub(super) fn refusal(plan: &TablePlan) -> Option<Refusal> {
     if plan.part.key.is_empty() {
         return Some(Refusal {
             why: "it has no key that is the same on all nodes, so its rows cannot be told apart".to_owned(),
-            hint: "give it a primary key on every node, or copy a node anew with `synapsectl node join --replace-local`",
+            hint: "give it a primary key on every node, or resync a node with `synapsectl node join --replace-local`",
         });
     }
     None

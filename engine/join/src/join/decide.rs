@@ -63,7 +63,7 @@ pub(crate) fn decide(
                 why: format!("{holder} holds rows, and is no member yet"),
             },
             (None, None) => Decision::Wait {
-                why: "another node is being filled, and no member is linked".to_owned(),
+                why: "another node is running its initial copy, and no member is linked".to_owned(),
             },
         },
     }

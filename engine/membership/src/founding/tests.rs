@@ -74,7 +74,7 @@ fn the_log_begins_only_when_all_agree_on_who_they_are() {
         refused(|nodes| nodes
             .iter_mut()
             .for_each(|node| node.peers.iter_mut().for_each(|peer| peer.1 = None))),
-        "nobody has reached n1 yet"
+        "no member has reached n1 yet"
     );
 }
 

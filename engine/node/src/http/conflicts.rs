@@ -130,7 +130,7 @@ fn not_read(error: Error) -> Failure {
             .hint("ask for less: a shorter time with since")
     } else if code == Some(&SqlState::UNDEFINED_TABLE) {
         Failure::refused("this database has no synapse.conflict_log")
-            .hint("it is made when synapsed prepares the database: look at `synapsectl status`")
+            .hint("it is created when synapsed prepares the database: look at `synapsectl status`")
     } else {
         Failure::from(error)
     }

@@ -76,7 +76,7 @@ pub(crate) async fn join(
     }
     let Join::New { .. } = shared.state().join else {
         return Err(Failure::refused(format!("{me} has begun already"))
-            .hint("say --replace-local to have its rows replaced by those of the other node"));
+            .hint("pass --replace-local to replace its rows with those of the other node"));
     };
     shared.change_state(|state| {
         if let Join::New { from: wanted, .. } = &mut state.join {
@@ -147,10 +147,16 @@ async fn loss(shared: &Shared) -> String {
     };
     match tokio::time::timeout(COUNT_MAX, counted).await {
         Ok(Ok((tables, rows))) => {
-            format!("{me} would lose {rows} rows in {tables} tables, and what it has not sent to its peers")
+            format!(
+                "{me} would lose {rows} rows in {tables} tables, and the transactions that it has not sent to its \
+                 peers"
+            )
         }
         Ok(Err(_)) | Err(_) => {
-            format!("{me} would lose all rows of its replicated tables, and what it has not sent to its peers")
+            format!(
+                "{me} would lose all rows of its replicated tables, and the transactions that it has not sent to its \
+                 peers"
+            )
         }
     }
 }

@@ -57,7 +57,8 @@ pub(crate) async fn remove(
                 format!("{node} would refuse writes from now on, and get no further changes")
             } else {
                 format!(
-                    "{node} does not answer: what no other node has got from it would be lost, and if it runs where nobody reaches it, it would go on by itself"
+                    "{node} does not answer: removing it loses the transactions that no other node has received. If \
+                     {node} is still running, it keeps accepting writes"
                 )
             }
         };

@@ -205,7 +205,7 @@ impl Page {
             (
                 telemetry::QUORUM_DEGRADED,
                 "gauge",
-                "Whether commits go on without a quorum",
+                "Whether commits continue without a quorum",
                 writer.degraded.into(),
             ),
             (
@@ -223,7 +223,7 @@ impl Page {
     fn archive(&mut self, archive: &Archived) {
         let lag = "WAL of the server that the archive does not hold durably";
         let received = "WAL that was received for the archive";
-        let gaps = "Places where the archive lacks WAL";
+        let gaps = "Gaps in the archived WAL";
         for (name, kind, help, value) in [
             (telemetry::ARCHIVE_LAG_BYTES, "gauge", lag, archive.lag_bytes),
             (
@@ -261,7 +261,7 @@ impl Page {
     fn health(&mut self, status: &Status) {
         self.gauge(
             telemetry::STREAMING,
-            "Whether this node reads its server and applies what peers send (1)",
+            "Whether this node is capturing and applying changes (1)",
             u8::from(status.streaming),
         );
         self.gauge(telemetry::PROBLEMS, "Problems in the status", status.problems.len());
@@ -275,7 +275,7 @@ impl Page {
             "WAL that the server keeps for the daemon's slot",
             status.slot.retained_bytes,
         );
-        self.family(telemetry::LINK_UP, "gauge", "Whether the link from a peer stands (1)");
+        self.family(telemetry::LINK_UP, "gauge", "Whether the link from a peer is up (1)");
         for peer in &status.peers {
             self.sample(
                 telemetry::LINK_UP,
@@ -334,7 +334,7 @@ impl Page {
     }
 
     fn orphans(&mut self, orphans: &Orphans) {
-        let help = "References to missing rows, by what became of the referring rows";
+        let help = "Rows with a broken foreign key, by how they were handled";
         self.family(telemetry::ORPHANS, "counter", help);
         let ended = [
             ("restored", orphans.restored),

@@ -217,7 +217,7 @@ pub(super) fn document(routes: &[Route]) -> Value {
         "info": {
             "title": "synapsed",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "What the daemon beside a PostgreSQL server answers on loopback. Questions need no token, changes do.",
+            "description": "The HTTP API of the daemon, on a loopback address. Read-only requests need no token, changes do.",
         },
         "paths": paths,
         "components": {

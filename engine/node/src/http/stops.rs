@@ -106,7 +106,7 @@ fn chosen(skip: &Skip, stopped: Option<TxnId>) -> Result<TxnId, Failure> {
     // The position alone identifies a transaction among those of one node.
     if skip.txn != stopped.to_string() && skip.txn != stopped.lsn.to_string() {
         return Err(Failure::refused(format!(
-            "{} is not what is stopped: that is {stopped}",
+            "{} is not the stopped transaction: that is {stopped}",
             skip.txn
         )));
     }

@@ -132,7 +132,7 @@ pub(super) async fn repair(
 
 /// The answer if the daemon is stopped meanwhile. A comparison may take hours, and the daemon does not wait for it.
 fn stopping() -> Failure {
-    Failure::unreachable("the daemon is being stopped").hint("go on once it is started again")
+    Failure::unreachable("the daemon is being stopped").hint("continue once it has started again")
 }
 
 type Work<T> = BoxFuture<'static, Result<T, Failure>>;
@@ -230,8 +230,9 @@ impl From<RepairError> for Failure {
             RepairError::Verify(error) => Failure::from(error),
             RepairError::UnknownNode { .. } => Failure::unknown(text).hint("`synapsectl status` names the peers"),
             RepairError::Refused { hint, .. } => Failure::refused(text).hint(hint),
-            RepairError::Rows { .. } => Failure::unreachable(text)
-                .hint("none of these rows was changed; what was repaired before stays repaired"),
+            RepairError::Rows { .. } => {
+                Failure::unreachable(text).hint("none of these rows was changed; earlier repairs are kept")
+            }
         }
     }
 }

@@ -62,5 +62,5 @@ pub(crate) async fn move_to(
     let moved = moved.expect("moving the writer does not panic");
     moved
         .map(|writer| Json(Moved { writer }))
-        .map_err(|why| Failure::refused(why.to_string()).hint("`synapsectl writer show` says how each node stands"))
+        .map_err(|why| Failure::refused(why.to_string()).hint("`synapsectl writer show` shows the state of each node"))
 }

@@ -53,7 +53,7 @@ pub(super) fn trouble(expiry: Expiry, now: SystemTime) -> (Option<String>, Optio
         (
             expiry.authority,
             "the certificate of the cluster's authority",
-            "`synapsectl cert rotate` replaces it, while all links go on",
+            "`synapsectl cert rotate` replaces it without interrupting links",
         ),
     ];
     let (mut problem, mut warning) = (None, None);

@@ -58,8 +58,8 @@ impl PeerStatus {
             PeerState::Stopped => {
                 let txn = self.error.as_ref()?.txn.as_ref()?;
                 Some(format!(
-                    "`synapsectl schema diff` may show the cause; mend it, then `synapsectl apply retry --from {node}`; \
-                     or do without it: `synapsectl apply skip --from {node} --txn {txn} --confirm`"
+                    "`synapsectl schema diff` may show the cause; fix it, then run `synapsectl apply retry --from \
+                     {node}`; or skip the transaction: `synapsectl apply skip --from {node} --txn {txn} --confirm`"
                 ))
             }
             PeerState::Connecting if self.health == Health::Alive => Some(format!(

@@ -43,7 +43,7 @@ pub(super) fn problems(
     }
     if let Some(WalStatus::Lost) = slot.and_then(|slot| slot.wal_status) {
         problems.push(format!(
-            "the slot {} has lost its WAL; hint: copy this node again: {}",
+            "the slot {} has lost its WAL; hint: resync this node: {}",
             shared.server.slot,
             damage::RESYNC
         ));
@@ -196,11 +196,13 @@ pub(super) fn of_silent(peers: &[PeerStatus], drained: &BTreeSet<NodeId>) -> Vec
     let warning = |node: &&str| {
         if is_drained(node) {
             format!(
-                "{node} is drained and does not answer, and the others keep what it lacks; hint: start it, then: synapsectl node resume {node}"
+                "{node} is drained and does not answer, and the others retain the changes that it has missed; hint: \
+                 start it, then: synapsectl node resume {node}"
             )
         } else {
             format!(
-                "{node} does not answer anybody, and the others keep what it lacks; hint: bring it back, or remove the nodes that are lost for good: {removal}{caution}"
+                "{node} does not answer anybody, and the others retain the changes that it has missed; hint: bring it \
+                 back, or remove the permanently failed nodes: {removal}{caution}"
             )
         }
     };

@@ -132,7 +132,7 @@ impl fmt::Display for Report {
         if let Some(failover) = &self.failover {
             writeln!(f, "Or use one address for all:\n  psql '{}'", failover.dsn)?;
         }
-        writeln!(f, "It lies in {}; make demo-down removes it.", self.dir)
+        writeln!(f, "It is in {}; make demo-down removes it.", self.dir)
     }
 }
 

@@ -135,7 +135,7 @@ impl Server {
             if now != off {
                 findings.push(
                     Finding::warning(format!(
-                        "{name} is {now}: a daemon that is down for longer has to copy all data anew"
+                        "{name} is {now}: a daemon that is down for longer needs a resync"
                     ))
                     .fix(format!("ALTER SYSTEM SET {name} = {off};"))
                     .after(RestartNeeded::Reload),

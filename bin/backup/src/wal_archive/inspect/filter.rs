@@ -4,16 +4,16 @@ use synapse_wal_xlog::Record;
 /// Which records are wanted; all of what is given must hold.
 #[derive(Args)]
 pub(crate) struct Filter {
-    /// Only of this resource manager, by its name in pg_waldump; again for others
+    /// Only records of this resource manager, by its name in pg_waldump; may be repeated
     #[arg(long = "rmgr", value_name = "NAME")]
     rmgrs: Vec<String>,
-    /// Only of this transaction
+    /// Only records of this transaction
     #[arg(long)]
     xid: Option<u32>,
-    /// Only those that change this relation: TABLESPACE/DATABASE/RELFILENODE
+    /// Only records that change this relation: TABLESPACE/DATABASE/RELFILENODE
     #[arg(long, value_name = "T/D/R")]
     relation: Option<String>,
-    /// Only those that change this block, of any relation or the one given
+    /// Only records that change this block, of any relation or the one given
     #[arg(long)]
     block: Option<u32>,
 }

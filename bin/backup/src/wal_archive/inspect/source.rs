@@ -84,7 +84,8 @@ pub(super) fn archive(
         }
         if !any {
             bail!(
-                "the archive has no WAL at {from} for timeline {timeline}; hint: `wal-archive list` shows what it has"
+                "the archive has no WAL at {from} for timeline {timeline}; hint: `wal-archive list` shows the \
+                 archived WAL"
             );
         }
         Ok(())
