@@ -35,10 +35,15 @@ async fn start(servers: &[Server]) -> Cluster {
     cluster
 }
 
-/// SQLSTATE, message and hint of a statement that must fail.
+/// SQLSTATE, message and hint of a statement that must fail. A refused schema change must not show our call stack.
 async fn refusal(session: &Client, sql: &str) -> String {
     let error = session.batch_execute(sql).await.expect_err(sql);
     let error = error.as_db_error().unwrap();
+    if error.message().starts_with("schema change refused") {
+        let context = error.where_().unwrap_or_default();
+        let ours = context.lines().filter(|line| line.contains("function synapse."));
+        assert_eq!(ours.count(), 1, "{context}");
+    }
     format!(
         "{} {} {}",
         error.code().code(),

@@ -4,7 +4,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::cluster::Server;
+use crate::cluster::{MIXED, Server};
 use crate::{has, refusal, start};
 
 #[tokio::test]
@@ -172,4 +172,35 @@ async fn strings_are_cut_where_the_server_cuts_them() {
         assert_eq!(session.simple_query(&string).await.unwrap().len(), 3 * statements.len());
         assert_eq!(cut(&string).await, statements);
     }
+}
+
+#[tokio::test]
+async fn a_refusal_has_one_line_of_our_context_and_keeps_the_users() {
+    let cluster = start(&MIXED).await;
+    cluster.run("n1", "CREATE TABLE t AS SELECT 1 AS id").await;
+    cluster.sql("n1", "CREATE ROLE lonely").await;
+    let session = cluster.app("n1").await;
+    let rewrite = "SET synapse.ddl_resend_limit = '1'; ALTER TABLE t ADD r float DEFAULT random()";
+    let temporary = "CREATE TEMP TABLE scratch (a int); CREATE TABLE u (LIKE scratch)";
+    // Refused at the start of a statement, in its rewrite, at its end, and inside the user's code.
+    for (sql, code, hint, lines) in [
+        ("GRANT SELECT ON t TO lonely", "42704", "Roles are not replicated", 1),
+        (rewrite, "54000", "ddl_resend_limit", 1),
+        (temporary, "0A000", "an ordinary one", 1),
+        (
+            "DO $$ BEGIN GRANT SELECT ON t TO lonely; END $$",
+            "42704",
+            "Roles are not replicated",
+            3,
+        ),
+    ] {
+        let error = session.batch_execute(sql).await.expect_err(sql);
+        let error = error.as_db_error().unwrap();
+        assert_eq!(error.code().code(), code, "{error:?}");
+        has(error.message(), "schema change refused: ");
+        has(error.hint().unwrap(), hint);
+        assert_eq!(error.where_().unwrap().lines().count(), lines, "{error:?}");
+    }
+    cluster.sql("n1", "DROP ROLE lonely").await;
+    cluster.all_equal().await;
 }

@@ -76,6 +76,7 @@ DECLARE
     s         synapse.statement;
     v_behind  oid[];
     v_table   regclass;
+    v_hint    text;
 BEGIN
     IF NOT synapse.is_captured(tg_tag, 1) OR synapse.ddl_way() = 'alone' THEN
         RETURN;
@@ -108,6 +109,12 @@ BEGIN
     IF synapse.opening(tg_tag, s) IS NOT NULL THEN
         PERFORM synapse.refuse_nested(), synapse.emit(synapse.note('opened', synapse.opening(tg_tag, s)));
     END IF;
+EXCEPTION WHEN OTHERS THEN
+    IF SQLERRM NOT LIKE 'schema change refused: %' THEN
+        RAISE;
+    END IF;
+    GET STACKED DIAGNOSTICS v_hint = PG_EXCEPTION_HINT;
+    RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, HINT = v_hint;
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.refuse_nested() RETURNS void
@@ -148,7 +155,7 @@ BEGIN
     IF synapse.is_concurrent(s) THEN
         RETURN;
     ELSIF v_late AND (SELECT changes - 1 FROM synapse.ddl_count) IS DISTINCT FROM synapse.noted('seen', NULL)::bigint THEN
-        PERFORM synapse.refuse_ddl('another one came between', 'Run it again.', '40001');
+        PERFORM synapse.refuse_ddl('another schema change ran at the same time', 'Run it again.', '40001');
     END IF;
     IF p_tag IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO') THEN
         PERFORM synapse.note('made', (synapse.noted('made', '{}')::oid[] || p_objects)::text);
@@ -240,6 +247,7 @@ AS $$
 DECLARE
     v_context text;
     s         synapse.statement;
+    v_hint    text;
 BEGIN
     IF NOT synapse.is_captured(tg_tag, -1) THEN
         RETURN;
@@ -257,4 +265,10 @@ BEGIN
         END IF;
     END IF;
     PERFORM synapse.note('dropped', NULL);
+EXCEPTION WHEN OTHERS THEN
+    IF SQLERRM NOT LIKE 'schema change refused: %' THEN
+        RAISE;
+    END IF;
+    GET STACKED DIAGNOSTICS v_hint = PG_EXCEPTION_HINT;
+    RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, HINT = v_hint;
 END $$;

@@ -13,7 +13,7 @@ BEGIN
         RETURN CASE tg_op WHEN 'DELETE' THEN old ELSE new END;
     END IF;
     RAISE serialization_failure USING MESSAGE = format('table %s is being changed on node %s', tg_relid::regclass, tg_argv[0]),
-        HINT = 'Repeat the transaction. If this lasts, synapsectl status says why.';
+        HINT = 'Retry the transaction. If this lasts, synapsectl status says why.';
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.fences() RETURNS TABLE (relation regclass, name name, raised boolean, turn text)

@@ -25,6 +25,7 @@ DECLARE
     -- AT_REWRITE_* of event_trigger.h: 1 is SET LOGGED or UNLOGGED, 2 a new column, 4 a new type.
     v_reason  integer := pg_event_trigger_table_rewrite_reason();
     v_was     "char" := (SELECT relpersistence FROM pg_class WHERE oid = pg_event_trigger_table_rewrite_oid() AND relkind = 'r');
+    v_hint    text;
 BEGIN
     IF synapse.is_captured(tg_tag, 0) AND synapse.ddl_way() = 'replicate' THEN
         GET DIAGNOSTICS v_context = PG_CONTEXT;
@@ -39,6 +40,12 @@ BEGIN
                 USING HINT = 'SET LOGGED sends the rows again. Do that before you add a constraint.';
         END IF;
     END IF;
+EXCEPTION WHEN OTHERS THEN
+    IF SQLERRM NOT LIKE 'schema change refused: %' THEN
+        RAISE;
+    END IF;
+    GET STACKED DIAGNOSTICS v_hint = PG_EXCEPTION_HINT;
+    RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, HINT = v_hint;
 END $$;
 
 -- Runs a statement over all rows of a table as its owner, because planning it runs the owner's functions. No trigger fires.
@@ -104,7 +111,7 @@ BEGIN
                                                         v_table::regclass, '(' || v_columns || ')', coalesce(v_columns, '1'), v_columns), v_settings);
         EXCEPTION WHEN check_violation OR not_null_violation THEN
             PERFORM synapse.refuse_ddl(format('all rows of %s have to be sent again, and some break a constraint that is NOT VALID', v_table::regclass),
-                                       'Mend these rows first, or add the constraint afterwards.', SQLSTATE);
+                                       'Fix these rows first, or add the constraint afterwards.', SQLSTATE);
         END;
         PERFORM synapse.emit('end');
     END LOOP;

@@ -31,7 +31,7 @@ CREATE SEQUENCE IF NOT EXISTS synapse.ddl_place MINVALUE 0 START 0;
 CREATE UNLOGGED TABLE IF NOT EXISTS synapse.ddl_places (source text NOT NULL, place integer NOT NULL);
 
 -- A row is inserted and deleted at once. That puts it into the stream, in its place among the rows of its transaction.
--- docs/formats.md lists the kinds.
+-- docs/internals/formats.md lists the kinds.
 CREATE TABLE IF NOT EXISTS synapse.ddl_outbox (
     id          uuid PRIMARY KEY DEFAULT pg_catalog.gen_random_uuid(),
     kind        text NOT NULL,
@@ -114,6 +114,8 @@ CREATE OR REPLACE FUNCTION synapse.note(p_name text, p_value text) RETURNS text
 LANGUAGE sql
 AS $$ SELECT set_config('synapse.ddl_' || p_name, coalesce(p_value, ''), true) $$;
 
+-- The server adds a line of CONTEXT for each function and statement that an error passes. So the functions that a user's statement
+-- enters catch a refusal and raise it again. Their own line stays: PL/pgSQL cannot leave it out.
 CREATE OR REPLACE FUNCTION synapse.refuse_ddl(p_why text, p_hint text, p_code text DEFAULT '0A000') RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

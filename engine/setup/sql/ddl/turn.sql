@@ -35,7 +35,7 @@ BEGIN
         ELSIF clock_timestamp() > v_limit THEN
             PERFORM synapse.refuse_ddl('the other nodes were not ready within lock_timeout', 'Run it again, or raise lock_timeout.', '55P03');
         ELSIF v_round = 401 THEN
-            RAISE NOTICE 'synapse: this schema change waits for the other nodes' USING HINT = 'synapsectl status of each node says what lasts there.';
+            RAISE NOTICE 'synapse: this schema change waits for the other nodes' USING HINT = 'synapsectl status of each node shows the cause.';
         ELSIF v_round % 20 = 0 THEN
             IF EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database AND d.datname = current_database()
                         WHERE (l.locktype, l.classid, l.objid) = ('advisory', 1400456200, 1)) THEN
@@ -109,6 +109,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_table regclass;
+    v_hint  text;
 BEGIN
     FOR v_table IN SELECT oid FROM pg_class WHERE oid = ANY (tables) AND NOT pg_has_role(synapse.session_role(), relowner, 'USAGE') LOOP
         RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', v_table);
@@ -117,6 +118,12 @@ BEGIN
         PERFORM synapse.ask('{}', '{}', '{}');
         PERFORM synapse.ask('{}', synapse.shared_tables(ARRAY(SELECT synapse.with_heirs(t) FROM unnest(tables) AS t)), '{}');
     END IF;
+EXCEPTION WHEN OTHERS THEN
+    IF SQLERRM NOT LIKE 'schema change refused: %' THEN
+        RAISE;
+    END IF;
+    GET STACKED DIAGNOSTICS v_hint = PG_EXCEPTION_HINT;
+    RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, HINT = v_hint;
 END $$;
 COMMENT ON FUNCTION synapse.fence(regclass[]) IS 'SynapseDB: until this transaction ends, no other node uses these tables or changes the schema';
 

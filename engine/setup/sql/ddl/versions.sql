@@ -14,14 +14,22 @@ CREATE TABLE IF NOT EXISTS synapse.schema_versions (
 CREATE OR REPLACE FUNCTION synapse.lock_versions() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_hint text;
 BEGIN
     IF NOT has_database_privilege(synapse.session_role(), current_database(), 'CREATE') AND NOT EXISTS (
         SELECT FROM pg_namespace WHERE nspname !~ '^pg_' AND has_schema_privilege(synapse.session_role(), oid, 'CREATE')) THEN
         RAISE insufficient_privilege USING MESSAGE = format('role %I may create nothing in this database', synapse.session_role());
     ELSIF synapse.ddl_way() <> 'replicate' THEN
-        PERFORM synapse.refuse_ddl('schema changes do not travel here', 'Versioned migrations need [schema] changes = "replicate".', '55000');
+        PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Versioned migrations need [schema] changes = "replicate".', '55000');
     END IF;
     PERFORM synapse.ask('{}', '{}', '{}');
+EXCEPTION WHEN OTHERS THEN
+    IF SQLERRM NOT LIKE 'schema change refused: %' THEN
+        RAISE;
+    END IF;
+    GET STACKED DIAGNOSTICS v_hint = PG_EXCEPTION_HINT;
+    RAISE USING ERRCODE = SQLSTATE, MESSAGE = SQLERRM, HINT = v_hint;
 END $$;
 
 -- Notes a migration as applied. Without a checksum it is noted as not applied.
