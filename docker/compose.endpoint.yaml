@@ -1,4 +1,4 @@
-# Gives the nodes of compose.yaml one address, with quorum commit and failover. docs/containers.md is the manual.
+# Gives the nodes of compose.yaml one address, with quorum commit and failover. docs/operate/containers.md is the manual.
 x-postgres: &postgres
   command:
     - postgres

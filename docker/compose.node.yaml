@@ -1,4 +1,4 @@
-# One node on its own machine, for Compose or as a stack of Swarm. docs/containers.md has the steps.
+# One node on its own machine, for Compose or as a stack of Swarm. docs/operate/containers.md has the steps.
 services:
   postgres:
     image: ${POSTGRES_IMAGE:-postgres:17-bookworm}

@@ -1,4 +1,4 @@
-# Three nodes on one machine, with Prometheus and Grafana. ./up starts them; docs/containers.md is the manual.
+# Three nodes on one machine, with Prometheus and Grafana. ./up starts them; docs/operate/containers.md is the manual.
 # A node is a stock server (pg1) and synapsed beside it (n1). The two share the server's socket.
 name: synapse
 

@@ -1,4 +1,4 @@
-# The life of a cluster, in the commands of docs/operations.md. Steps 1 to 4 of getting started have run.
+# The life of a cluster, in the commands of docs/operate. Steps 1 to 4 of docs/start/own-servers.md have run.
 export PGHOST=/tmp PGUSER=postgres PGDATABASE=app
 cd "$TRY"
 end() {
@@ -70,6 +70,9 @@ for i in 1 3; do sql $i "SET synapse.ddl = 'alone'; ALTER TABLE visits ADD note 
 sql 1 "UPDATE visits SET note = 'seen'"
 soon says 'cannot apply' on 2 'synapsectl status'
 says 'table public.visits: column note*n2*missing' on 2 'synapsectl schema diff'
+says 'equal: yes' on 2 'synapsectl schema diff role'
+stopped=$(on 2 'synapsectl apply list' | grep -o 'n1:[0-9]*@[0-9A-F/]*' | sed -n 1p)
+says 'hint*--confirm' on 2 'synapsectl apply skip --from n1 --txn TXN' "TXN=$stopped"
 sql 2 "SET synapse.ddl = 'alone'; ALTER TABLE visits ADD note text"
 on 2 'synapsectl apply retry'
 equal

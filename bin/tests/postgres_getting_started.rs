@@ -1,10 +1,10 @@
-//! Follows `docs/getting-started.md` to the letter.
+//! Follows `docs/start/own-servers.md` to the letter.
 
 use std::process::Command;
 
 use synapse_wal_testing::Page;
 
-const PAGE: &str = include_str!("../../docs/getting-started.md");
+const PAGE: &str = include_str!("../../docs/start/own-servers.md");
 /// No configuration of that page names a peer. The first node still has to find the others when it is copied again.
 const COPIED_AGAIN: &str = r#"```bash
 synapsectl --config "$TRY/n1/synapse.toml" node join --from n3 --replace-local --confirm

@@ -1,11 +1,17 @@
-//! Runs every command of `docs/operations.md` on the servers of `docs/getting-started.md`.
+//! Runs every command of the pages for operators on the servers of `docs/start/own-servers.md`.
 
 use std::collections::BTreeSet;
 
 use synapse_wal_testing::Page;
 
-const PAGE: &str = include_str!("../../docs/operations.md");
-const GETTING_STARTED: &str = include_str!("../../docs/getting-started.md");
+const PAGE: &str = concat!(
+    include_str!("../../docs/operate/monitor.md"),
+    include_str!("../../docs/operate/nodes.md"),
+    include_str!("../../docs/operate/upgrade.md"),
+    include_str!("../../docs/operate/security.md"),
+    include_str!("../../docs/operate/troubleshooting.md")
+);
+const GETTING_STARTED: &str = include_str!("../../docs/start/own-servers.md");
 /// The order in which the commands make sense, and what each must lead to.
 const STORY: &str = include_str!("operations.sh");
 
@@ -26,7 +32,9 @@ fn commands(page: &str) -> BTreeSet<String> {
     let page = page.replace("|\n          ", "| ");
     let indented = page.lines().filter(|line| line.starts_with("    "));
     let indented = indented.filter_map(|line| line.trim().split("   ").next());
-    let within = page.lines().flat_map(|line| line.split('`').skip(1).step_by(2));
+    // Code in a heading is a message.
+    let sentences = page.lines().filter(|line| !line.starts_with('#'));
+    let within = sentences.flat_map(|line| line.split('`').skip(1).step_by(2));
     let is_command = |text: &&str| FIRST_WORDS.iter().any(|word| text.starts_with(word));
     // The name of a connection.
     let all = indented.chain(within).filter(|text| *text != "synapsed capture");

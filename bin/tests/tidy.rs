@@ -3,16 +3,20 @@
 //! Every check is a function from text to complaints, so that tests can show that it complains about bad input.
 #![cfg(test)]
 
+#[path = "manual/commands_page.rs"]
+mod commands_page;
 #[path = "tidy/floors.rs"]
 mod floors;
 #[path = "tidy/layout.rs"]
 mod layout;
+#[path = "tidy/links.rs"]
+mod links;
 #[path = "tidy/manifests.rs"]
 mod manifests;
-#[path = "tidy/operations.rs"]
-mod operations;
 #[path = "tidy/prerequisites.rs"]
 mod prerequisites;
+#[path = "tidy/reference.rs"]
+mod reference;
 #[path = "tidy/sources.rs"]
 mod sources;
 

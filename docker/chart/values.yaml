@@ -1,4 +1,4 @@
-# The pod with index 0 is the node n0, and so on. Read docs/kubernetes.md before you change this later.
+# The pod with index 0 is the node n0, and so on. Read docs/operate/kubernetes.md before you change this later.
 nodes: 3
 # The database that is replicated. It cannot be changed later.
 database: app

@@ -1,4 +1,4 @@
-# The section "Alerts" of docs/operations.md says what to do about each.
+# The section "Alerts" of docs/operate/monitor.md says what to do about each.
 groups:
   - name: synapse
     rules:

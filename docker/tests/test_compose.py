@@ -80,7 +80,7 @@ class Cluster(unittest.TestCase):
 
     def test_the_manual_replaces_a_node_whose_volumes_are_lost(self):
         sql("pg1", "INSERT INTO visits (place) VALUES ('before')")
-        recipe = re.search("```bash\n(.*?)```", (PROJECT / "docs/containers.md").read_text(), re.S)[1]
+        recipe = re.search("```bash\n(.*?)```", (PROJECT / "docs/operate/containers.md").read_text(), re.S)[1]
         run("bash", "-e", "-o", "pipefail", "-c", recipe, env=compose.env, input="")
         sql("pg3", "INSERT INTO visits (place) VALUES ('after')")
         equal()

@@ -9,7 +9,7 @@ from playwright.sync_api import expect, sync_playwright
 
 from machine import DOCKER, PATIENCE, PROJECT, Compose, get, run, until
 
-MANUAL = (PROJECT / "docs/containers.md").read_text()
+MANUAL = (PROJECT / "docs/operate/containers.md").read_text()
 
 
 class Endpoint(unittest.TestCase):

@@ -80,7 +80,7 @@ class Monitoring(unittest.TestCase):
         run("promtool", "test", "rules", scratch_file("stories.yml", {"rule_files": [str(RULES)], "tests": stories}))
 
     def test_the_manual_says_what_to_do_about_each_alert(self):
-        manual = (PROJECT / "docs/operations.md").read_text()
+        manual = (PROJECT / "docs/operate/monitor.md").read_text()
         self.assertEqual([alert["alert"] for alert in ALERTS if f"\n| `{alert['alert']}` |" not in manual], [])
 
     def test_grafana_knows_every_key_of_the_dashboard(self):

@@ -1,4 +1,4 @@
-"""The Debian package, on a machine with systemd and PostgreSQL. The steps are those of docs/install.md."""
+"""The Debian package, on a machine with systemd and PostgreSQL. The steps are those of docs/operate/install.md."""
 
 import os
 import re
@@ -8,7 +8,7 @@ from machine import DOCKER, PATIENCE, PROJECT, SCRATCH, VISITS, run, until
 
 # `make test-upgrade` names the released programs. Otherwise the present ones play their part.
 RELEASED = os.environ.get("SYNAPSE_RELEASED_PROGRAMS", SCRATCH / "programs")
-SET_UP, CREATE, ARCHIVE, BACKUPS, TAKE_OVER, REMOVE = re.findall(r"```bash\n(.*?)```", (PROJECT / "docs/install.md").read_text(), re.S)
+SET_UP, CREATE, ARCHIVE, BACKUPS, TAKE_OVER, REMOVE = re.findall(r"```bash\n(.*?)```", (PROJECT / "docs/operate/install.md").read_text(), re.S)
 # systemd needs to write to the container's own control group.
 BOOT = """
 mount -t tmpfs cgroups /sys/fs/cgroup && mount -t cgroup2 cgroups /sys/fs/cgroup

@@ -13,6 +13,7 @@ pub mod logging;
 mod manuals;
 mod output;
 mod progress;
+mod reference;
 
 pub use failure::explain;
 pub use manuals::parse;

@@ -1,14 +1,18 @@
-//! Man pages and shell completions, made from a program's own commands.
+//! Man pages, shell completions and the reference, made from a program's own commands.
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::path::Path;
 use std::{fs, io, process};
 
 use clap::{Command, Parser};
 use clap_complete::Shell;
 
+use crate::reference;
+
 /// Reads the program's arguments. `PROGRAM --write-manuals DIR` instead writes its man pages and completions into `DIR`,
-/// laid out as in `/usr/share`, and ends the program.
+/// laid out as in `/usr/share`, and ends the program. `PROGRAM --print-reference` prints its part of
+/// `docs/reference/commands.md`.
 #[must_use]
 pub fn parse<A: Parser>() -> A {
     let arguments: Vec<OsString> = std::env::args_os().collect();
@@ -20,6 +24,12 @@ pub fn parse<A: Parser>() -> A {
             process::exit(2);
         }
         process::exit(0);
+    }
+    if let [_, option] = arguments.as_slice()
+        && option == "--print-reference"
+    {
+        let printed = io::stdout().write_all(reference::markdown(A::command()).as_bytes());
+        process::exit(if printed.is_ok() { 0 } else { 2 });
     }
     A::parse_from(arguments)
 }

@@ -1,5 +1,5 @@
-//! Applications written with an ORM. They run their own migrations, as `docs/migrations.md` describes, and then a load
-//! on three nodes at once.
+//! Applications written with an ORM. They run their own migrations, as `docs/reference/manual-migrations.md`
+//! describes, and then a load on three nodes at once.
 
 use std::path::Path;
 use std::process::Command;

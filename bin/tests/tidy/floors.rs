@@ -103,7 +103,7 @@ fn floor(name: &str) -> Option<u8> {
 fn check_floors(name: &str, needs: &[&str]) -> Vec<String> {
     let Some(own) = floor(name) else {
         return vec![format!(
-            "{name} has no floor: give it one, here and in docs/architecture.md"
+            "{name} has no floor: give it one, here and in docs/internals/architecture.md"
         )];
     };
     let ours = needs.iter().filter(|need| need.starts_with("synapse-"));

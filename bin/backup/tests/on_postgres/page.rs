@@ -1,15 +1,17 @@
-//! Follows `docs/backup.md` to the letter.
+//! Follows `docs/operate/backup.md` to the letter, and `docs/operate/restore.md` before its fourth step.
 
 use std::process::Command;
 
 use synapse_wal_testing::Page;
 
-const PAGE: &str = include_str!("../../../../docs/backup.md");
+const BACKUP: &str = include_str!("../../../../docs/operate/backup.md");
+const RESTORE: &str = include_str!("../../../../docs/operate/restore.md");
 
 #[test]
 fn a_reader_of_the_backup_page_gets_the_rows_back() {
     let page = Page::reader(&[env!("CARGO_BIN_EXE_wal-archive"), env!("CARGO_BIN_EXE_pitr-restore")]);
-    let output = page.follow(PAGE);
+    let (before, after) = BACKUP.split_once("## 4.").unwrap();
+    let output = page.follow(&format!("{before}{RESTORE}\n## 4.{after}"));
     let (said, complained) = (
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr),

@@ -1,4 +1,4 @@
-"""Two releases of a tracker of tickets on three nodes, migrated as docs/migrations.md says, the second one under load.
+"""Two releases of a tracker of tickets on three nodes, migrated as docs/reference/manual-migrations.md says, the second one under load.
 
 Every node excludes public.alembic_version from replication. The environment has N1, N2 and N3 (connection strings of keywords),
 SYNAPSECTL (the program), SYNAPSE_API and SYNAPSE_TOKEN_FILE of the first node. Packages: ../requirements.txt.

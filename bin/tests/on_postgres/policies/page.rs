@@ -1,4 +1,5 @@
-//! Follows `docs/conflicts.md` to the letter on three nodes: what it says must happen, and its commands must work.
+//! Follows the two pages on conflicts to the letter on three nodes: what they say must happen, and their commands must
+//! work.
 
 mod happens;
 mod numbers;
@@ -9,7 +10,10 @@ use std::process::Command;
 use super::THREE;
 use crate::cluster::Cluster;
 
-const PAGE: &str = include_str!("../../../../docs/conflicts.md");
+const PAGE: &str = concat!(
+    include_str!("../../../../docs/concepts/conflicts.md"),
+    include_str!("../../../../docs/develop/conflict-policies.md")
+);
 
 /// The indented blocks of the page, in order.
 fn blocks() -> Vec<String> {

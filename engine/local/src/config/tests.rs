@@ -1,16 +1,77 @@
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::Config;
 
 const EXAMPLE: &str = include_str!("../../../../docs/synapse.example.toml");
+const REFERENCE: &str = include_str!("../../../../docs/reference/configuration.md");
+
+/// The keys that the parser accepts after `heading`. Its refusal of an unknown key lists them.
+fn accepted(heading: &str) -> BTreeSet<String> {
+    let error = Config::parse(&format!("{heading}\nunknown = 1")).unwrap_err();
+    let (_, expected) = error.split_once("unknown field `unknown`, expected").expect(&error);
+    expected.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+}
+
+/// The keys in the reference's table for a section, each with the cell for its default.
+fn documented(section: &str) -> impl Iterator<Item = (&'static str, &'static str)> {
+    let (_, text) = REFERENCE.split_once(&format!("\n## `[{section}]`\n")).expect(section);
+    text.lines()
+        .take_while(|line| !line.starts_with("## "))
+        .filter_map(|line| {
+            let (key, rest) = line.strip_prefix("| `")?.split_once("` | ")?;
+            Some((key, rest.split_once(" | ")?.0))
+        })
+}
+
+#[test]
+fn the_reference_and_the_example_have_exactly_the_keys_of_the_parser() {
+    let sections = accepted("");
+    assert!(sections.len() >= 10, "{sections:?}");
+    let example: Vec<&str> = EXAMPLE.lines().map(|line| line.trim_start_matches("# ")).collect();
+    for section in sections {
+        let heading = format!("[{section}]");
+        let keys = accepted(&heading);
+        let listed: BTreeSet<String> = documented(&section).map(|(key, _)| key.to_owned()).collect();
+        assert_eq!(listed, keys, "the reference of {heading}");
+        let lines = example.iter().skip_while(|line| **line != heading);
+        let shown = lines
+            .take_while(|line| !line.is_empty())
+            .filter_map(|line| line.split_once(" = "));
+        let shown: BTreeSet<String> = shown.map(|(key, _)| key.to_owned()).collect();
+        assert_eq!(shown, keys, "the example of {heading}");
+    }
+}
+
+#[test]
+fn the_defaults_in_the_reference_are_those_of_the_parser() {
+    let (required, _) = EXAMPLE.split_once("[replication]").unwrap();
+    for (section, needed) in [
+        ("replication", ""),
+        ("conflicts", ""),
+        ("endpoint", ""),
+        ("archive", "store = '/a'"),
+    ] {
+        let parse = |keys: &str| {
+            format!(
+                "{:?}",
+                Config::parse(&format!("{required}[{section}]\n{needed}\n{keys}")).unwrap()
+            )
+        };
+        let defaults = documented(section).filter(|(_, default)| default.starts_with('`'));
+        let defaults: Vec<String> = defaults
+            .map(|(key, default)| format!("{key} = {}", default.trim_matches('`')))
+            .collect();
+        assert!(!defaults.is_empty(), "{section}");
+        assert_eq!(parse(&defaults.join("\n")), parse(""), "{section}");
+    }
+}
 
 #[test]
 fn the_shipped_example_is_a_configuration_and_shows_the_defaults() {
     let config = Config::parse(EXAMPLE).unwrap();
     assert_eq!(config.node.name.as_str(), "n1");
-    let without =
-        EXAMPLE.split("[replication]").next().unwrap().to_owned() + "[tls]" + EXAMPLE.split("[tls]").nth(1).unwrap();
-    let defaults = Config::parse(&without).unwrap();
+    let defaults = Config::parse(EXAMPLE.split("[replication]").next().unwrap()).unwrap();
     assert_eq!(config.conflicts, defaults.conflicts);
     let defaults = defaults.replication;
     let shown = config.replication;
@@ -67,9 +128,10 @@ fn a_wrong_configuration_is_refused_with_its_place_and_what_was_expected() {
         ("keep-for = \"30d\"", "keep-for = \"101years\"", "at most 100 years"),
         ("log-burst = 1000", "log-burst = -1", "log-burst"),
     ];
+    let example = EXAMPLE.replace("# join = ", "join = ");
     for (right, mistake, expected) in wrong {
-        let text = EXAMPLE.replacen(right, mistake, 1);
-        assert_ne!(text, EXAMPLE, "{right} does not stand in the example");
+        let text = example.replacen(right, mistake, 1);
+        assert_ne!(text, example, "{right} does not stand in the example");
         let error = Config::parse(&text).unwrap_err();
         assert!(error.contains(expected), "{mistake}: {error}");
     }
@@ -96,6 +158,18 @@ fn the_archive_of_the_example_is_one_when_its_marks_are_taken_away() {
     assert_eq!(archive.slot.as_str(), "synapse_archive");
     assert_eq!(archive.tail, Duration::from_secs(1));
     assert!(Config::parse(EXAMPLE).unwrap().archive.is_none());
+}
+
+#[test]
+fn the_certificate_files_of_the_example_are_optional() {
+    assert!(Config::parse(EXAMPLE).unwrap().tls.is_none());
+    let (before, section) = EXAMPLE.split_once("# [tls]").unwrap();
+    let keys = section
+        .lines()
+        .filter(|line| line.contains(" = "))
+        .map(|line| &line[2..]);
+    let with = format!("{before}[tls]\n{}", keys.collect::<Vec<_>>().join("\n"));
+    assert!(Config::parse(&with).unwrap().tls.unwrap().ca.ends_with("ca.crt"));
 }
 
 #[test]
