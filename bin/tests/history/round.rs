@@ -132,8 +132,13 @@ async fn compare(stage: &Stage, ending: &mut Ending) {
         }
     }
     for node in &names {
-        let count = cluster.number(node, "SELECT count(*) FROM synapse.conflict_log").await;
-        ending.conflicts.insert(node.clone(), count);
+        let logged = "SELECT table_name, count(*) FROM synapse.conflict_log GROUP BY 1";
+        for row in cluster.query(node, logged).await {
+            let [table, count] = [&row[0], &row[1]].map(|value| value.as_deref().unwrap());
+            ending
+                .conflicts
+                .insert(format!("{table} on {node}"), count.parse().unwrap());
+        }
     }
     for command in [&["verify"][..], &["schema", "diff"]] {
         // On a busy machine a node may fail to answer in time. A difference stays.

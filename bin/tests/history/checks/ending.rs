@@ -14,7 +14,7 @@ pub(crate) struct Ending {
     pub(crate) digests: BTreeMap<String, Vec<String>>,
     /// What `verify` and `schema diff` have printed, if they have failed.
     pub(crate) complaints: Vec<String>,
-    /// The rows in each node's conflict log.
+    /// How many conflicts are logged, by table and node.
     pub(crate) conflicts: BTreeMap<String, i64>,
 }
 
@@ -29,8 +29,8 @@ pub(crate) fn check(ending: &Ending) -> Vec<Violation> {
         }
     }
     found.extend(ending.complaints.iter().map(|said| Kind::Differs.of(said.clone())));
-    for (node, count) in ending.conflicts.iter().filter(|(_, count)| **count > 0) {
-        found.push(Kind::Conflict.of(format!("{node} has logged {count}")));
+    for (place, count) in ending.conflicts.iter().filter(|(_, count)| **count > 0) {
+        found.push(Kind::Conflict.of(format!("{count} in {place}")));
     }
     found
 }

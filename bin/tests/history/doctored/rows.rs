@@ -160,7 +160,7 @@ fn a_document_with_a_wrong_body_or_count_is_found() {
 fn a_cluster_that_ends_unwell_is_found() {
     let honest = || Ending {
         digests: [("t".to_owned(), vec!["a".to_owned(); 3])].into(),
-        conflicts: [("n1".to_owned(), 0)].into(),
+        conflicts: [("t on n1".to_owned(), 0)].into(),
         ..Ending::default()
     };
     assert_finds(
@@ -173,7 +173,7 @@ fn a_cluster_that_ends_unwell_is_found() {
                 it.digests.get_mut("t").unwrap()[2] = "b".to_owned()
             }),
             (&[Kind::Differs], |it| it.complaints.push("equal: no".to_owned())),
-            (&[Kind::Conflict], |it| it.conflicts.extend([("n2".to_owned(), 1)])),
+            (&[Kind::Conflict], |it| it.conflicts.extend([("t on n2".to_owned(), 1)])),
         ],
     );
 }
