@@ -18,6 +18,7 @@ pub(crate) async fn start(endpoint: Option<&str>, schema: &str) -> Cluster {
         endpoint: endpoint.map(str::to_owned),
     };
     let cluster = Cluster::start_with(&SERVERS, |_| programs).await;
+    cluster.until_mode("replicate").await;
     cluster.sql_all("CREATE ROLE app LOGIN").await;
     cluster.sql("n1", "GRANT ALL ON SCHEMA public TO app").await;
     cluster.as_app("n1", schema).await;
