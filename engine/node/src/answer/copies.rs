@@ -127,8 +127,15 @@ async fn begins(shared: &Shared, joiner: Origin) -> Result<Vec<(Origin, Lsn)>, E
         .origins()
         .into_iter()
         .filter(|origin| *origin != joiner);
+    let start = shared.state().start;
     origins
-        .map(|origin| Ok((origin, shared.logs.journal.log(origin)?.begin())))
+        .map(|origin| {
+            // No transaction ends where this node's stream starts. If the joiner counted that position as applied, its
+            // transactions would depend on it, and the other members would hold them until this node writes.
+            let begin = shared.logs.journal.log(origin)?.begin();
+            let is_whole = origin == shared.me && begin <= start;
+            Ok((origin, if is_whole { Lsn::ZERO } else { begin }))
+        })
         .collect()
 }
 
