@@ -46,12 +46,18 @@ async fn start_with(servers: &[Server], keys: &str) -> Cluster {
             .map(|(n, server)| (format!("n{n}"), server.bin()))
             .collect(),
         synapsed: PathBuf::from(env!("CARGO_BIN_EXE_synapsed")),
-        schema_changes: Some("manual"),
+        schema_changes: None,
         endpoint: Some(keys.to_owned()),
     };
     let cluster = Cluster::start_with(servers, |_| programs).await;
-    let schema = "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app; SET ROLE app; CREATE TABLE t (id bigint PRIMARY KEY, v int)";
-    cluster.sql_all(schema).await;
+    cluster.until_mode("replicate").await;
+    // PostgreSQL 14 begins with other rights on `public`.
+    cluster
+        .sql_all("CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app")
+        .await;
+    cluster
+        .ddl("SET ROLE app; CREATE TABLE t (id bigint PRIMARY KEY, v int)")
+        .await;
     cluster
 }
 

@@ -103,7 +103,7 @@ async fn a_commit_that_blocks_capture_returns_when_a_quorum_has_it() {
     let cluster = start(&THREE, "wait-timeout = '3m'").await;
     let [writer, a, b] = &cluster.by_role().await;
     let schema = "SET ROLE app; CREATE TABLE s (id int); CREATE TABLE r (id int); CREATE TABLE u (id int PRIMARY KEY, t t, s s, r r)";
-    cluster.sql_all(schema).await;
+    cluster.ddl(schema).await;
     // A migration tool holds an advisory lock, so its session could not go on with another connection.
     let mut client = cluster.client(a).await;
     client.value("SELECT pg_advisory_lock(1)").await;

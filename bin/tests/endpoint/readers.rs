@@ -65,7 +65,7 @@ async fn readers_see_their_writes_and_leave_a_node_that_lags_or_dies() {
         assert_eq!(&cluster.runs_on(client, &sql).await, writer, "{sql}");
     }
     // A type of the user has another number on each node, and a row value carries the numbers of its fields.
-    cluster.sql_all("CREATE TYPE mood AS ENUM ('a')").await;
+    cluster.ddl("CREATE TYPE mood AS ENUM ('a')").await;
     let of_writer = format!("({}", cluster.node(writer).postgres_port);
     for (more, stays) in [
         ("1", false),
@@ -83,7 +83,7 @@ async fn readers_see_their_writes_and_leave_a_node_that_lags_or_dies() {
         }
     }
     // The grammar cannot see this write. The reader refuses it, and the writer gets it.
-    cluster.sql_all("CREATE FUNCTION put(int) RETURNS int LANGUAGE sql AS 'INSERT INTO t VALUES ($1) RETURNING 1'; CREATE OPERATOR ### (function = put, rightarg = int)").await;
+    cluster.ddl("CREATE FUNCTION put(int) RETURNS int LANGUAGE sql AS 'INSERT INTO t VALUES ($1) RETURNING 1'; CREATE OPERATOR ### (function = put, rightarg = int)").await;
     assert_eq!(client.value("SELECT ### 1000").await, "1");
     assert_eq!(client.reported["default_transaction_read_only"], "off");
     cluster.settle().await;
@@ -106,9 +106,9 @@ async fn a_split_read_of_what_only_the_writer_has_stays_there() {
         CREATE TABLE guarded (a int PRIMARY KEY); CREATE POLICY p ON guarded USING (a IN (TABLE own));
         CREATE TABLE parent (a int PRIMARY KEY); CREATE UNLOGGED TABLE child () INHERITS (parent);
         CREATE FUNCTION counts() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM t'; CREATE VIEW common AS SELECT counts()";
-    cluster.sql_all(schema).await;
+    cluster.ddl(schema).await;
     cluster
-        .sql_all("CREATE FUNCTION last() RETURNS int IMMUTABLE RETURN 1")
+        .ddl("CREATE FUNCTION last() RETURNS int IMMUTABLE RETURN 1")
         .await;
     let [writer, reader] = &cluster.by_role().await;
     let client = &mut cluster.client(writer).await;

@@ -203,7 +203,7 @@ async fn a_lost_writer_loses_nothing_doubles_nothing_and_fails_no_client() {
     let (rounds, after) = std::env::var("SYNAPSE_FAULT_ROUNDS").map_or((4, 4), |rounds| (rounds.parse().unwrap(), 1));
     let after = format!("failover-after = '{after}s'");
     let mut cluster = start_with(&THREE, &format!("wait-timeout = '3m', {after}")).await;
-    cluster.sql_all(BANK).await;
+    cluster.ddl(BANK).await;
     cluster
         .sql(
             "n1",

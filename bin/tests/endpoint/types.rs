@@ -20,7 +20,7 @@ async fn cluster() -> Cluster {
         let align = "DO $$ BEGIN WHILE pg_nextoid('pg_type', 'oid', 'pg_type_oid_index') < 30000 LOOP END LOOP; END $$";
         let mut types = TYPES;
         types.rotate_left(at);
-        cluster.sql(node, &format!("{align}; {}", types.join("; "))).await;
+        cluster.sql_alone(node, &format!("{align}; {}", types.join("; "))).await;
     }
     let count = "SELECT count(*) FROM pg_type WHERE oid >= 16384 AND typnamespace::regnamespace::text !~ '^pg_'";
     for node in cluster.names() {

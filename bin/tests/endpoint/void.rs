@@ -60,7 +60,7 @@ pub(crate) async fn lose(cluster: &mut Cluster, [writer, a, b]: &[String; 3], tr
 #[tokio::test]
 async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
     let mut cluster = start_with(&THREE, KEYS).await;
-    cluster.sql_all(SCHEMA).await;
+    cluster.ddl(SCHEMA).await;
     cluster
         .sql("n1", "SELECT synapse.set_conflict_policy('stock', 'counter(amount)')")
         .await;
@@ -118,7 +118,7 @@ async fn void_commits_are_repeated_without_their_node_and_taken_back_there() {
 async fn a_truncate_arrives_late_and_a_hidden_one_has_its_node_copied_again() {
     let mut cluster = start_with(&THREE, KEYS).await;
     cluster
-        .sql_all("SET ROLE app; CREATE FUNCTION wipe() RETURNS void LANGUAGE sql AS 'TRUNCATE t'")
+        .ddl("SET ROLE app; CREATE FUNCTION wipe() RETURNS void LANGUAGE sql AS 'TRUNCATE t'")
         .await;
     let nodes @ [writer, a, _] = &cluster.by_role().await;
     let mut clients = lose(
@@ -166,7 +166,7 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
     let schema = "SET ROLE app; CREATE TABLE orders (id bigserial PRIMARY KEY, code text UNIQUE);
         CREATE TABLE lines (id int PRIMARY KEY, of bigint REFERENCES orders, tag int REFERENCES t);
         CREATE TABLE remarks (tag int REFERENCES t)";
-    cluster.sql_all(schema).await;
+    cluster.ddl(schema).await;
     let rows = "INSERT INTO t VALUES (1), (2); INSERT INTO lines VALUES (1, NULL, 1); INSERT INTO remarks VALUES (2)";
     let nodes @ [writer, a, _] = &cluster.by_role().await;
     // A peer would mend the orphans among its own rows.
@@ -179,7 +179,7 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
         "DELETE FROM remarks WHERE current_setting('port') = (SELECT min(port) FROM lost)",
     ];
     let lost = "SET ROLE app; CREATE TABLE lost (port text PRIMARY KEY)";
-    cluster.sql_all(lost).await;
+    cluster.ddl(lost).await;
     cluster
         .sql(writer, "INSERT INTO lost VALUES (current_setting('port'))")
         .await;
