@@ -54,9 +54,9 @@ pub(crate) struct Programs {
 }
 
 impl Cluster {
-    /// Starts a cluster of nodes with these servers. All are ready when it returns. Schema changes stay on their node.
+    /// Starts a cluster of nodes with these servers. All are ready when it returns, and schema changes travel.
     pub(crate) async fn start(servers: &[Server]) -> Cluster {
-        Cluster::start_manual(servers).await
+        Cluster::start_in(servers, None).await
     }
 
     /// Starts a cluster in which schema changes stay on their node. It is for tests of that mode.

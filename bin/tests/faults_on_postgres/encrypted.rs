@@ -19,7 +19,7 @@ local all daemon reject
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_session_of_the_daemon_is_encrypted_and_the_server_is_who_it_says() {
-    let mut cluster = Cluster::start(&MIXED).await;
+    let mut cluster = Cluster::start_manual(&MIXED).await;
     let (right, wrong) = (authority("right"), authority("wrong"));
     for node in cluster.names() {
         let roots = secure(&cluster, &node, &right).await;

@@ -28,7 +28,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_larger_than_their_memory_passes_daemons_of_128_megabytes() {
     assert!(ROWS.unsigned_abs() * ROW_BYTES as u64 > MEMORY_MAX);
-    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
     for node in cluster.names() {
         let limited = |text: &str| format!("{text}\n[replication]\nmemory-limit = \"{MEMORY_LIMIT}\"\n");
         cluster.reconfigure(&node, limited).await;

@@ -10,7 +10,7 @@ const WRITTEN_MIN: i64 = 24 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_is_down_does_not_hold_the_slots_of_others() {
-    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
     let load = Load::start(&cluster, rand::random(), 0);
     cluster.kill("n3", What::Both).await;
@@ -43,7 +43,7 @@ async fn a_peer_that_is_down_does_not_hold_the_slots_of_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_nodes_last_transactions_reach_all_through_the_one_that_has_them() {
-    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT g, 'early' FROM generate_series(1, 10) g")

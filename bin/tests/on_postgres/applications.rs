@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::cluster::{Cluster, Server};
 
 async fn run(directory: &str, versions: &str, tables: &[&str]) {
-    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
     for node in cluster.names() {
         let exclude = format!("[replication]\nexclude = [\"public.{versions}\"]\n");
         cluster

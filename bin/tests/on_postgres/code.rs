@@ -18,7 +18,7 @@ const APPLICATION: &str = "
 #[tokio::test]
 async fn functions_of_a_table_find_what_its_owner_names_without_a_schema() {
     // From version 17 on the server itself requires qualified names in the functions of an index.
-    let cluster = Cluster::start(&[Server::Own, Server::Own]).await;
+    let cluster = Cluster::start_manual(&[Server::Own, Server::Own]).await;
     cluster.sql_all(APPLICATION).await;
     cluster
         .sql("n1", "INSERT INTO app.words VALUES ('fine'), ('good')")
@@ -65,7 +65,7 @@ async fn functions_of_a_table_find_what_its_owner_names_without_a_schema() {
 
 #[tokio::test]
 async fn a_function_that_resets_all_settings_takes_none_of_ours() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE FUNCTION resets(int) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN RESET ALL; RETURN true; END $$; \
@@ -86,7 +86,7 @@ async fn a_function_that_resets_all_settings_takes_none_of_ours() {
 
 #[tokio::test]
 async fn each_owners_functions_are_found_where_it_looks() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     let owner = |name: &str, rate: i32| {
         format!(
             "CREATE ROLE {name}; CREATE SCHEMA {name} AUTHORIZATION {name}; ALTER ROLE {name} SET search_path = {name}, public; \
@@ -124,7 +124,7 @@ async fn each_owners_functions_are_found_where_it_looks() {
 
 #[tokio::test]
 async fn functions_of_a_table_run_as_its_owner_on_every_node() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE ROLE app; CREATE SCHEMA app AUTHORIZATION app; SET ROLE app; \

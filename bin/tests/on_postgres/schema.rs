@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED, Server};
 
 /// A cluster with a table `t` of this definition and one row. Every daemon knows the table.
 async fn known(definition: &str, row: &str) -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all(&format!("CREATE TABLE t ({definition})")).await;
     cluster.sql("n1", &format!("INSERT INTO t VALUES ({row})")).await;
     cluster.equal(&["t"]).await;
@@ -111,7 +111,7 @@ async fn a_displaced_row_goes_with_its_table() {
 
 #[tokio::test]
 async fn a_unique_index_without_nulls_is_the_key_of_a_table_that_has_no_other() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE joins (a int NOT NULL, b int NOT NULL, note text); CREATE UNIQUE INDEX ON joins (a, b); \
@@ -149,7 +149,7 @@ async fn a_unique_index_without_nulls_is_the_key_of_a_table_that_has_no_other() 
 
 #[tokio::test]
 async fn an_application_may_write_to_generated_columns_of_every_make() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     let eighteen = "n2";
     cluster
         .sql_all(
@@ -192,7 +192,7 @@ async fn an_application_may_write_to_generated_columns_of_every_make() {
 
 #[tokio::test]
 async fn a_policy_leaves_a_table_with_a_virtual_column_writable() {
-    let cluster = Cluster::start(&[Server::Eighteen, Server::Eighteen]).await;
+    let cluster = Cluster::start_manual(&[Server::Eighteen, Server::Eighteen]).await;
     cluster
         .sql_all(
             "CREATE TABLE t (n int PRIMARY KEY, a int, g int GENERATED ALWAYS AS (n * 2)); INSERT INTO t VALUES (1, 1)",
@@ -259,7 +259,7 @@ async fn a_column_that_comes_one_node_after_the_other_keeps_what_was_written_to_
 
 #[tokio::test]
 async fn rows_from_before_their_table_had_its_key_arrive() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all("CREATE TABLE t (id int NOT NULL, a text)").await;
     cluster.sql("n1", "ALTER TABLE t ADD PRIMARY KEY (id)").await;
     cluster.sql("n2", "INSERT INTO t VALUES (1, 'n2'), (2, 'n2')").await;

@@ -27,7 +27,7 @@ const ROLES: &str = "CREATE ROLE app LOGIN; CREATE ROLE reader; GRANT CREATE ON 
 
 /// A new cluster with nothing configured, and a role `app` that may create things.
 async fn start(servers: &[Server]) -> Cluster {
-    let cluster = Cluster::start_in(servers, None).await;
+    let cluster = Cluster::start(servers).await;
     cluster.sql_all(ROLES).await;
     // PostgreSQL 14 begins with another `public`.
     let public = "ALTER SCHEMA public OWNER TO app; REVOKE CREATE ON SCHEMA public FROM PUBLIC";

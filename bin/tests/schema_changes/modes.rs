@@ -7,7 +7,7 @@ use crate::{ROLES, start};
 
 #[tokio::test]
 async fn a_switch_is_refused_until_the_nodes_are_equal() {
-    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
     cluster.sql("n2", "ALTER TABLE t ADD drift int").await;
     cluster

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn an_application_that_writes_the_same_rows_and_the_applier_wait_for_each_other_in_turn() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (id int PRIMARY KEY, n int)")
         .await;

@@ -42,7 +42,7 @@ const FUNCTIONS: [(&str, &str, Option<&str>); 7] = [
 ];
 
 async fn with_functions() -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     let table = "CREATE TABLE offer (id int PRIMARY KEY, price numeric(9, 2) CHECK (price > -5), note text NOT NULL, \
                  at timestamptz, tax numeric GENERATED ALWAYS AS (price * 0.19) STORED)";
     cluster.sql_all(table).await;

@@ -47,7 +47,7 @@ async fn tables(cluster: &Cluster) {
 
 #[tokio::test]
 async fn each_policy_decides_as_it_says_on_three_nodes() {
-    let mut cluster = Cluster::start(&THREE).await;
+    let mut cluster = Cluster::start_manual(&THREE).await;
     tables(&cluster).await;
     cluster.settle().await;
     cluster.hold_all().await;
@@ -110,7 +110,7 @@ async fn each_policy_decides_as_it_says_on_three_nodes() {
 
 #[tokio::test]
 async fn counters_lose_nothing_to_inserts_deletes_and_restarts() {
-    let mut cluster = Cluster::start(&THREE).await;
+    let mut cluster = Cluster::start_manual(&THREE).await;
     cluster
         .sql_all("CREATE TABLE counted (id int PRIMARY KEY, stock numeric(12, 2))")
         .await;
@@ -149,7 +149,7 @@ async fn counters_lose_nothing_to_inserts_deletes_and_restarts() {
 /// it are sent in two statements.
 #[tokio::test]
 async fn a_counter_counts_once_when_its_row_is_written_in_two_statements() {
-    let cluster = Cluster::start(&[Server::Own, Server::Eighteen]).await;
+    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen]).await;
     cluster
         .sql_all("CREATE TABLE counted (id int PRIMARY KEY, stock int, note text); CREATE TABLE keyless (a int)")
         .await;

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn what_cannot_be_in_force_everywhere_is_refused_and_changes_nothing() {
-    let mut cluster = Cluster::start(&MIXED).await;
+    let mut cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, n int); CREATE TABLE k (a int)")
         .await;

@@ -30,7 +30,7 @@ async fn ask(client: &Client, table: &str, policy: &str) -> Result<String, (Stri
 
 #[tokio::test]
 async fn a_policy_is_set_in_sql_on_any_node_and_in_the_words_of_the_command() {
-    let cluster = Cluster::start(&[Server::Own, Server::WithVector, Server::Eighteen]).await;
+    let cluster = Cluster::start_manual(&[Server::Own, Server::WithVector, Server::Eighteen]).await;
     cluster
         .sql_all("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE u (id int PRIMARY KEY, n int)")
         .await;
@@ -79,7 +79,7 @@ async fn a_policy_is_set_in_sql_on_any_node_and_in_the_words_of_the_command() {
 
 #[tokio::test]
 async fn what_cannot_be_set_is_refused_in_sql_as_by_the_command() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE k (a int); CREATE ROLE weak; CREATE ROLE owner; \
@@ -137,7 +137,7 @@ async fn what_cannot_be_set_is_refused_in_sql_as_by_the_command() {
 
 #[tokio::test]
 async fn where_the_answer_could_not_be_seen_or_a_node_is_down_nothing_is_set() {
-    let mut cluster = Cluster::start(&MIXED).await;
+    let mut cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     let (client, local) = (cluster.session("n2").await, cluster.session("n1").await);
     client
@@ -174,7 +174,7 @@ async fn where_the_answer_could_not_be_seen_or_a_node_is_down_nothing_is_set() {
 
 #[tokio::test]
 async fn a_request_outlives_a_restart_of_the_daemon_and_not_the_session_that_waits() {
-    let mut cluster = Cluster::start(&MIXED).await;
+    let mut cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE u (id int PRIMARY KEY, a text)")
         .await;

@@ -38,7 +38,7 @@ fn rows_of(number: i32) -> std::ops::RangeInclusive<i32> {
 
 #[tokio::test]
 async fn no_write_of_an_application_is_lost() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, n bigint NOT NULL)")
         .await;

@@ -6,7 +6,7 @@ use super::{apart, logged, stderr, stdout, verify};
 use crate::cluster::{Cluster, MIXED};
 
 async fn different() -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE keyless (a int); CREATE TABLE t (id int PRIMARY KEY, a text)")
         .await;

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, MIXED};
 const REPAIR: &[&str] = &["--repair", "--from", "n1", "--confirm"];
 
 async fn prepared(schema: &str, rows: &str, tables: &[&str]) -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all(schema).await;
     cluster.sql("n1", rows).await;
     cluster.equal(tables).await;

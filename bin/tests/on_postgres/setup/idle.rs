@@ -13,7 +13,7 @@ const BYTES_PER_SECOND_MAX: i64 = 1_000;
 
 #[tokio::test]
 async fn an_idle_cluster_writes_almost_no_wal() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     // Vacuum writes WAL for the new catalogues. That is the server's own cost.
     for node in cluster.names() {
         cluster.sql(&node, "ALTER SYSTEM SET autovacuum = off").await;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED, What};
 
 #[tokio::test]
 async fn detaching_leaves_the_database_as_it_was() {
-    let mut cluster = Cluster::start(&MIXED).await;
+    let mut cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE t (id serial PRIMARY KEY, a text); CREATE TABLE bag (a int)")
         .await;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn the_documented_role_writes_truncates_and_sees_what_others_own() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     let daemon = cluster
         .value("n1", "SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity WHERE application_name LIKE 'synapsed apply%'")
         .await;
@@ -45,7 +45,7 @@ async fn the_documented_role_writes_truncates_and_sees_what_others_own() {
 
 #[tokio::test]
 async fn large_objects_are_not_left_out_in_silence() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql("n1", "SELECT lo_create(0)").await;
     let told = |status: serde_json::Value| status["warnings"].to_string().contains("large objects").then_some(());
     cluster

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, MIXED};
 
 async fn filled(create: &str) -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all(create).await;
     cluster
         .sql("n1", "INSERT INTO t (id, v) SELECT i, i FROM generate_series(1, 100) i")

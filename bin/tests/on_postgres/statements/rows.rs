@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn every_statement_that_writes_rows_is_replicated() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE t (id int PRIMARY KEY, a text, n int DEFAULT 0); CREATE TABLE made (id int PRIMARY KEY, a text); \
@@ -49,7 +49,7 @@ async fn every_statement_that_writes_rows_is_replicated() {
 
 #[tokio::test]
 async fn copied_rows_arrive_and_a_large_delete_takes_them_away() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     let session = cluster.session("n2").await;
     let rows: String = (0..20_000).map(|id| format!("{id}\trow {id}\n")).collect();
@@ -71,7 +71,7 @@ async fn copy(session: &Client, statement: &str, rows: String) {
 
 #[tokio::test]
 async fn a_table_that_is_made_of_a_query_is_filled_where_it_is_missing() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql(
             "n1",

@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, MIXED};
 
 async fn with_table() -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE u (id int PRIMARY KEY)")
         .await;
@@ -54,7 +54,7 @@ async fn a_prepared_transaction_arrives_when_it_is_committed() {
 
 #[tokio::test]
 async fn a_deferred_constraint_that_holds_at_commit_holds_everywhere() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE p (id int PRIMARY KEY); \
@@ -121,7 +121,7 @@ async fn a_transaction_with_a_forged_marker_arrives_like_any() {
 
 #[tokio::test]
 async fn triggers_fire_where_they_are_meant_to() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE told (at text, by text, id int); \
@@ -156,7 +156,7 @@ async fn triggers_fire_where_they_are_meant_to() {
 
 #[tokio::test]
 async fn row_security_hides_nothing_from_replication() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE ROLE tenant LOGIN; CREATE TABLE t (id int PRIMARY KEY, owner text); \

@@ -5,7 +5,7 @@ use crate::cluster::{Cluster, MIXED};
 const TABLES: &[&str] = &["parent", "child", "numbered", "keyless"];
 
 async fn filled() -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE parent (id int PRIMARY KEY); \

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED, Server};
 
 #[tokio::test]
 async fn a_missing_table_stops_its_link_alone_until_it_is_made() {
-    let cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own]).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
     // The table is missing on both other nodes, so that their own writes do not depend on it.
     cluster
@@ -58,7 +58,7 @@ async fn a_missing_table_stops_its_link_alone_until_it_is_made() {
 
 #[tokio::test]
 async fn a_missing_column_stops_the_link_until_it_is_added() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
     cluster.sql("n1", "ALTER TABLE t ADD b text DEFAULT 'old'").await;
     cluster.sql("n1", "INSERT INTO t VALUES (1, 'b')").await;
@@ -76,7 +76,7 @@ async fn a_missing_column_stops_the_link_until_it_is_added() {
 
 #[tokio::test]
 async fn who_depends_on_a_stopped_link_says_on_whom_it_waits() {
-    let cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own]).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     for node in ["n1", "n3"] {
         cluster.sql(node, "CREATE TABLE late (id int PRIMARY KEY)").await;

@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, MIXED, What};
 
 /// A cluster whose second node cannot apply a transaction of the first, and that transaction.
 async fn stopped() -> (Cluster, String) {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY)")
         .await;
@@ -122,7 +122,7 @@ async fn a_stopped_link_stops_again_at_the_same_transaction_after_a_restart() {
 
 #[tokio::test]
 async fn a_value_that_does_not_fit_is_told_by_column_and_type_and_taken_once_it_does() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TYPE mood AS ENUM ('sad'); CREATE TABLE t (id int PRIMARY KEY, m mood, s varchar(3))")
         .await;
@@ -147,7 +147,7 @@ async fn a_value_that_does_not_fit_is_told_by_column_and_type_and_taken_once_it_
 
 #[tokio::test]
 async fn who_holds_a_lock_that_a_link_waits_for_is_named() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     cluster.sql("n1", "INSERT INTO t VALUES (1, 1)").await;
     cluster.equal(&["t"]).await;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED, What};
 
 /// A cluster whose databases have this encoding.
 async fn encoded(encoding: &str) -> Cluster {
-    let mut cluster = Cluster::start(&MIXED).await;
+    let mut cluster = Cluster::start_manual(&MIXED).await;
     for node in cluster.names() {
         cluster.stop(&node, What::Engine).await;
     }

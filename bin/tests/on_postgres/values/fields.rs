@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn a_row_of_many_megabytes_arrives_whole() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE files (id int PRIMARY KEY, body bytea); ALTER TABLE files ALTER body SET STORAGE EXTERNAL",

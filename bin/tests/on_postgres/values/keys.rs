@@ -29,7 +29,7 @@ const KEYS: &[(&str, &str, &str, &str)] = &[
 const FOLDING: &str = "k_folding";
 
 async fn prepared() -> Cluster {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE EXTENSION citext; CREATE TYPE mood AS ENUM ('sad', 'glad'); \

@@ -16,7 +16,7 @@ const TABLES: &[&str] = &[
 
 #[tokio::test]
 async fn names_of_any_kind_are_replicated() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE SCHEMA \"Other Schema\"; CREATE SCHEMA \"dotted.schema\"; CREATE SCHEMA other")
         .await;

@@ -6,7 +6,7 @@ const LEAVES: &[&str] = &["parts_eu_low", "parts_eu_high", "parts_us", "parts_re
 
 #[tokio::test]
 async fn generated_and_identity_columns_have_one_value_everywhere() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE sums (id int PRIMARY KEY, a int, s int GENERATED ALWAYS AS (a * 2) STORED, b text); \
@@ -60,7 +60,7 @@ async fn generated_and_identity_columns_have_one_value_everywhere() {
 
 #[tokio::test]
 async fn partitioned_tables_take_rows_through_the_root_and_between_partitions() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all(
             "CREATE TABLE parts (id int, region text, v int, PRIMARY KEY (id, region)) PARTITION BY LIST (region); \
@@ -101,7 +101,7 @@ async fn partitioned_tables_take_rows_through_the_root_and_between_partitions() 
 
 #[tokio::test]
 async fn a_table_without_a_key_loses_exactly_one_equal_row_to_each_delete() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster
         .sql_all("CREATE TABLE bag (a int, b text); CREATE TABLE odd_bag (a int, j json, p point, x xml, f float8)")
         .await;
@@ -137,7 +137,7 @@ async fn a_table_without_a_key_loses_exactly_one_equal_row_to_each_delete() {
 
 #[tokio::test]
 async fn columns_in_another_order_and_dropped_columns_do_not_confuse() {
-    let cluster = Cluster::start(&MIXED).await;
+    let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql("n1", "CREATE TABLE o (gone int, id int PRIMARY KEY, a text, b int DEFAULT 5, late text); ALTER TABLE o DROP COLUMN gone").await;
     cluster.sql("n2", "CREATE TABLE o (b int, late text, old text, a text, id int PRIMARY KEY, older int); ALTER TABLE o DROP COLUMN old, DROP COLUMN older").await;
     cluster

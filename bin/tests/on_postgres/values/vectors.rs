@@ -6,7 +6,7 @@ use crate::cluster::{Cluster, Server};
 
 #[tokio::test]
 async fn vectors_are_written_on_either_node_and_read_on_the_other() {
-    let cluster = Cluster::start(&[Server::WithVector, Server::WithVector]).await;
+    let cluster = Cluster::start_manual(&[Server::WithVector, Server::WithVector]).await;
     cluster
         .sql_all(
             "CREATE EXTENSION vector; \
