@@ -11,13 +11,14 @@ use crate::cluster::{Cluster, Server};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_archives_its_servers_wal_and_says_how_far() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
     let store = tempfile::tempdir_in("/tmp").unwrap();
     std::fs::set_permissions(store.path(), std::fs::Permissions::from_mode(0o777)).unwrap();
     let section = format!("[archive]\nstore = \"{}\"\n", store.path().display());
     cluster.reconfigure("n1", |config| format!("{config}\n{section}")).await;
+    cluster.until_ready().await;
     cluster
-        .sql("n1", "CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1)")
+        .ddl("CREATE TABLE a (id int PRIMARY KEY); INSERT INTO a VALUES (1)")
         .await;
     let end = cluster.value("n1", "SELECT pg_current_wal_flush_lsn()").await.unwrap();
     let end: Lsn = end.parse().unwrap();
@@ -35,7 +36,7 @@ async fn a_daemon_archives_its_servers_wal_and_says_how_far() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_takes_backups_with_a_role_that_it_has_prepared_and_prunes_them() {
-    let mut cluster = Cluster::start_manual(&[Server::Eighteen]).await;
+    let mut cluster = Cluster::start(&[Server::Eighteen]).await;
     assert_eq!(cluster.post("n1", "/v1/backup", json!({})).await.status, 409);
     let store = tempfile::tempdir_in("/tmp").unwrap();
     std::fs::set_permissions(store.path(), std::fs::Permissions::from_mode(0o777)).unwrap();

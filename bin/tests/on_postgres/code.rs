@@ -4,7 +4,6 @@ use crate::cluster::{Cluster, MIXED, Server};
 
 /// An application whose functions refer to each other without a schema. That works in its own sessions.
 const APPLICATION: &str = "
-    CREATE ROLE app LOGIN; ALTER DATABASE app SET search_path = app, public;
     CREATE SCHEMA app AUTHORIZATION app; SET ROLE app; SET search_path = app, public;
     CREATE TABLE words (word text PRIMARY KEY);
     CREATE FUNCTION plain(text) RETURNS text LANGUAGE sql IMMUTABLE STRICT AS 'SELECT lower(btrim($1))';
@@ -18,8 +17,11 @@ const APPLICATION: &str = "
 #[tokio::test]
 async fn functions_of_a_table_find_what_its_owner_names_without_a_schema() {
     // From version 17 on the server itself requires qualified names in the functions of an index.
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Own]).await;
-    cluster.sql_all(APPLICATION).await;
+    let cluster = Cluster::start(&[Server::Own, Server::Own]).await;
+    cluster
+        .sql_all("CREATE ROLE app LOGIN; ALTER DATABASE app SET search_path = app, public")
+        .await;
+    cluster.ddl(APPLICATION).await;
     cluster
         .sql("n1", "INSERT INTO app.words VALUES ('fine'), ('good')")
         .await;
@@ -65,9 +67,9 @@ async fn functions_of_a_table_find_what_its_owner_names_without_a_schema() {
 
 #[tokio::test]
 async fn a_function_that_resets_all_settings_takes_none_of_ours() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE FUNCTION resets(int) RETURNS boolean LANGUAGE plpgsql AS $$ BEGIN RESET ALL; RETURN true; END $$; \
              CREATE TABLE t (id int PRIMARY KEY, n int CHECK (resets(n)), at timestamptz); \
              CREATE TABLE fired (id int PRIMARY KEY); \
@@ -86,10 +88,14 @@ async fn a_function_that_resets_all_settings_takes_none_of_ours() {
 
 #[tokio::test]
 async fn each_owners_functions_are_found_where_it_looks() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
+    for name in ["ta", "tb"] {
+        let role = format!("CREATE ROLE {name}; ALTER ROLE {name} SET search_path = {name}, public");
+        cluster.sql_all(&role).await;
+    }
     let owner = |name: &str, rate: i32| {
         format!(
-            "CREATE ROLE {name}; CREATE SCHEMA {name} AUTHORIZATION {name}; ALTER ROLE {name} SET search_path = {name}, public; \
+            "CREATE SCHEMA {name} AUTHORIZATION {name}; \
              SET search_path = {name}, public; \
              CREATE FUNCTION {name}.rate(n int) RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT n * {rate}'; \
              CREATE TABLE {name}.inv (id int PRIMARY KEY, n int, g int GENERATED ALWAYS AS (public.calc(n)) STORED); \
@@ -99,9 +105,9 @@ async fn each_owners_functions_are_found_where_it_looks() {
     let calc =
         "CREATE FUNCTION public.calc(n int) RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN rate(n); END'; ";
     cluster
-        .sql_all(&(calc.to_owned() + &owner("ta", 10) + &owner("tb", 200)))
+        .ddl(&(calc.to_owned() + &owner("ta", 10) + &owner("tb", 200)))
         .await;
-    cluster.sql_all("CREATE TABLE plain (id int PRIMARY KEY, n int)").await;
+    cluster.ddl("CREATE TABLE plain (id int PRIMARY KEY, n int)").await;
     // The inserts come both in one transaction and in separate ones.
     let insert = |ids: &str| {
         let each = |name: &str| {
@@ -124,10 +130,11 @@ async fn each_owners_functions_are_found_where_it_looks() {
 
 #[tokio::test]
 async fn functions_of_a_table_run_as_its_owner_on_every_node() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.sql_all("CREATE ROLE app").await;
     cluster
-        .sql_all(
-            "CREATE ROLE app; CREATE SCHEMA app AUTHORIZATION app; SET ROLE app; \
+        .ddl(
+            "CREATE SCHEMA app AUTHORIZATION app; SET ROLE app; \
              CREATE TABLE app.ran (id int, who name); \
              CREATE FUNCTION app.told(id int) RETURNS boolean LANGUAGE plpgsql AS \
                  $$ BEGIN INSERT INTO app.ran VALUES (id, current_user); RETURN true; END $$; \

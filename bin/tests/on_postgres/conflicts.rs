@@ -15,10 +15,8 @@ use crate::cluster::{Cluster, Server};
 
 /// A cluster whose nodes hold the same rows, with every link paused.
 async fn parted_among(servers: &[Server]) -> Cluster {
-    let cluster = Cluster::start_manual(servers).await;
-    cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, b text)")
-        .await;
+    let cluster = Cluster::start(servers).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text, b text)").await;
     cluster
         .sql(
             "n1",

@@ -15,8 +15,8 @@ const THREE: [Server; 3] = [Server::Own, Server::Eighteen, Server::Own];
 
 /// Three nodes with these tables, and every link paused.
 async fn parted(tables: &str) -> Cluster {
-    let cluster = Cluster::start_manual(&THREE).await;
-    cluster.sql_all(tables).await;
+    let cluster = Cluster::start(&THREE).await;
+    cluster.ddl(tables).await;
     cluster.settle().await;
     cluster.hold_all().await;
     cluster

@@ -19,8 +19,8 @@ const WAITING: &str = "SELECT count(*) FROM synapse.orphans WHERE foreign_key IS
 
 /// A cluster with these tables, filled on n1.
 async fn parted(tables: &str, fill: &str) -> Cluster {
-    let cluster = Cluster::start_manual(&THREE).await;
-    cluster.sql_all(tables).await;
+    let cluster = Cluster::start(&THREE).await;
+    cluster.ddl(tables).await;
     cluster.sql("n1", fill).await;
     cluster.settle().await;
     cluster

@@ -6,9 +6,9 @@ const STATES: &str = "SELECT string_agg(node || ' ' || state, ', ' ORDER BY node
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_positions_and_the_quorum_are_seen_in_sql() {
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own]).await;
     cluster.until_value("n1", STATES, "n1 alive, n2 alive, n3 alive").await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     let waits = "SELECT synapse.wait_for_peers()";
     for round in 0..5 {
         cluster.sql("n1", &format!("INSERT INTO t VALUES ({round})")).await;
@@ -44,8 +44,8 @@ async fn members_positions_and_the_quorum_are_seen_in_sql() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_can_wait_until_all_nodes_have_applied_it() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     cluster
         .sql(
             "n1",

@@ -19,7 +19,7 @@ fn ask(address: SocketAddr, request: &str, token: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_second_address_serves_monitoring_only_and_shows_no_row() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
     let address = cluster.node("n1").api.replace("http://127.0.0.1", "127.0.0.2");
     let listen = format!("[api]\nmetrics-listen = \"{address}\"\n");
     cluster
@@ -50,8 +50,10 @@ async fn the_second_address_serves_monitoring_only_and_shows_no_row() {
     );
 
     // The server quotes the value that it refuses.
-    cluster.sql("n1", "CREATE TYPE mood AS ENUM ()").await;
-    cluster.sql("n2", "CREATE TYPE mood AS ENUM ('secret value')").await;
+    cluster.sql_alone("n1", "CREATE TYPE mood AS ENUM ()").await;
+    cluster
+        .sql_alone("n2", "CREATE TYPE mood AS ENUM ('secret value')")
+        .await;
     cluster.sql_all("CREATE TABLE t (id text PRIMARY KEY, a mood)").await;
     cluster
         .sql("n2", "INSERT INTO t VALUES ('secret key', 'secret value')")
@@ -79,8 +81,8 @@ async fn the_second_address_serves_monitoring_only_and_shows_no_row() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clean_restart_of_the_server_logs_no_error() {
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen]).await;
-    cluster.sql_all("CREATE TABLE t (id serial PRIMARY KEY)").await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Eighteen]).await;
+    cluster.ddl("CREATE TABLE t (id serial PRIMARY KEY)").await;
     let health = |cluster: &Cluster, node| cluster.synapsectl(node, &["health"]).status.code();
     for (node, other) in [("n1", "n2"), ("n2", "n1")] {
         cluster.stop(node, What::Postgres).await;

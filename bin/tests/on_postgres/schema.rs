@@ -3,9 +3,20 @@
 use crate::cluster::{Cluster, MIXED, Server};
 
 /// A cluster with a table `t` of this definition and one row. Every daemon knows the table.
+async fn replicating(definition: &str, row: &str) -> Cluster {
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl(&format!("CREATE TABLE t ({definition})")).await;
+    with_row(cluster, row).await
+}
+
+/// The same in manual mode, where nodes differ for a while.
 async fn known(definition: &str, row: &str) -> Cluster {
     let cluster = Cluster::start_manual(&MIXED).await;
     cluster.sql_all(&format!("CREATE TABLE t ({definition})")).await;
+    with_row(cluster, row).await
+}
+
+async fn with_row(cluster: Cluster, row: &str) -> Cluster {
     cluster.sql("n1", &format!("INSERT INTO t VALUES ({row})")).await;
     cluster.equal(&["t"]).await;
     cluster
@@ -13,13 +24,13 @@ async fn known(definition: &str, row: &str) -> Cluster {
 
 #[tokio::test]
 async fn a_changed_column_takes_values_whole_at_once() {
-    let cluster = known(
+    let cluster = replicating(
         "id int PRIMARY KEY, n int, g int GENERATED ALWAYS AS (n * 2) STORED, short varchar(3), cut numeric(6, 1), gone int",
         "1, 1, DEFAULT, 'abc', 1.5, 1",
     )
     .await;
     cluster
-        .sql_all(
+        .ddl(
             "ALTER TABLE t ALTER g DROP EXPRESSION; ALTER TABLE t ALTER short TYPE varchar(20), ALTER cut TYPE numeric(12, 6); \
              ALTER TABLE t DROP gone; ALTER TABLE t ADD gone text",
         )
@@ -40,8 +51,8 @@ async fn a_changed_column_takes_values_whole_at_once() {
 
 #[tokio::test]
 async fn a_unique_index_made_while_the_daemon_runs_decides_conflicts() {
-    let cluster = known("id int PRIMARY KEY, a text", "1, 'x'").await;
-    cluster.sql_all("CREATE UNIQUE INDEX t_a ON t (a)").await;
+    let cluster = replicating("id int PRIMARY KEY, a text", "1, 'x'").await;
+    cluster.ddl("CREATE UNIQUE INDEX t_a ON t (a)").await;
     cluster.hold_all().await;
     cluster.sql("n1", "INSERT INTO t VALUES (10, 'same')").await;
     cluster.sql("n2", "INSERT INTO t VALUES (20, 'same')").await;
@@ -89,7 +100,7 @@ async fn rows_on_their_way_to_what_is_dropped_are_left_out() {
 
 #[tokio::test]
 async fn a_displaced_row_goes_with_its_table() {
-    let cluster = known("id int PRIMARY KEY, a text UNIQUE", "1, 'x'").await;
+    let cluster = replicating("id int PRIMARY KEY, a text UNIQUE", "1, 'x'").await;
     cluster.hold_all().await;
     cluster.sql("n1", "INSERT INTO t VALUES (10, 'same')").await;
     cluster.sql("n2", "INSERT INTO t VALUES (20, 'same')").await;
@@ -98,7 +109,7 @@ async fn a_displaced_row_goes_with_its_table() {
     let displaced = "SELECT count(*) FROM synapse.displaced";
     assert_eq!(cluster.number("n1", displaced).await, 1);
     cluster
-        .sql_all("DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, r int4range, EXCLUDE USING gist (r WITH &&))")
+        .ddl("DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY, r int4range, EXCLUDE USING gist (r WITH &&))")
         .await;
     assert_eq!(cluster.number("n1", displaced).await, 0);
     cluster.hold_all().await;
@@ -111,9 +122,9 @@ async fn a_displaced_row_goes_with_its_table() {
 
 #[tokio::test]
 async fn a_unique_index_without_nulls_is_the_key_of_a_table_that_has_no_other() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE joins (a int NOT NULL, b int NOT NULL, note text); CREATE UNIQUE INDEX ON joins (a, b); \
              CREATE TABLE documents (body jsonb, id text GENERATED ALWAYS AS (body ->> 'id') STORED PRIMARY KEY)",
         )
@@ -192,9 +203,9 @@ async fn an_application_may_write_to_generated_columns_of_every_make() {
 
 #[tokio::test]
 async fn a_policy_leaves_a_table_with_a_virtual_column_writable() {
-    let cluster = Cluster::start_manual(&[Server::Eighteen, Server::Eighteen]).await;
+    let cluster = Cluster::start(&[Server::Eighteen, Server::Eighteen]).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE t (n int PRIMARY KEY, a int, g int GENERATED ALWAYS AS (n * 2)); INSERT INTO t VALUES (1, 1)",
         )
         .await;
@@ -289,7 +300,7 @@ async fn rows_from_before_their_table_had_its_key_arrive() {
 
 #[tokio::test]
 async fn a_publication_that_somebody_drops_stands_again_and_no_row_is_lost() {
-    let cluster = known("id int PRIMARY KEY, v int", "1, 1").await;
+    let cluster = replicating("id int PRIMARY KEY, v int", "1, 1").await;
     for node in cluster.names() {
         cluster.sql(&node, "DROP PUBLICATION synapse").await;
         cluster.sql(&node, "INSERT INTO t SELECT max(id) + 1, 1 FROM t").await;

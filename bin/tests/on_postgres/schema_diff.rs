@@ -133,7 +133,7 @@ async fn each_drift_is_one_difference_and_what_the_daemon_does_is_none() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_statements_for_missing_roles_make_the_nodes_equal() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen]).await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen]).await;
     let roles = r#"
         CREATE ROLE "z team"; CREATE ROLE "a';--" LOGIN NOINHERIT CONNECTION LIMIT 3 VALID UNTIL '2040-01-01' PASSWORD 'secret';
         GRANT "z team" TO "a';--" WITH ADMIN OPTION; GRANT pg_monitor TO "z team"; GRANT CREATE ON DATABASE app TO "z team";

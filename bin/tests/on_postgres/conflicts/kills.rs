@@ -22,7 +22,7 @@ async fn attempts_that_give_way_and_a_daemon_that_is_killed_log_nothing_twice() 
                 .await;
         }
     }
-    cluster.sql("n1", GATE).await;
+    cluster.sql_alone("n1", GATE).await;
     let gate = cluster.session("n1").await;
     gate.execute("SELECT pg_advisory_lock(7)", &[]).await.unwrap();
     cluster.resume("n2", "n1").await;

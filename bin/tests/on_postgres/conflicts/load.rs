@@ -18,10 +18,8 @@ const SECONDS: &str = "6";
 
 #[tokio::test]
 async fn under_load_on_the_same_rows_every_path_is_taken_and_all_nodes_are_equal() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own]).await;
-    cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, n int)")
-        .await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text, n int)").await;
     let script = cluster.dir().join("load.sql");
     std::fs::write(&script, SCRIPT).unwrap();
     let loads = cluster.names().into_iter().map(|name| load(&cluster, name, &script));

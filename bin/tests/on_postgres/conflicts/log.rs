@@ -119,7 +119,7 @@ async fn an_entry_has_whole_images_and_stamps_that_name_their_transactions() {
 async fn a_log_that_is_gone_holds_nothing_up_and_what_it_lacks_is_counted() {
     let cluster = parted().await;
     cluster
-        .sql("n1", "ALTER TABLE synapse.conflict_log RENAME TO away")
+        .sql_alone("n1", "ALTER TABLE synapse.conflict_log RENAME TO away")
         .await;
     for node in ["n1", "n2"] {
         let sql = format!("UPDATE t SET a = '{node}' WHERE id <= 5");
@@ -135,7 +135,7 @@ async fn a_log_that_is_gone_holds_nothing_up_and_what_it_lacks_is_counted() {
     let asked = cluster.synapsectl("n1", &["conflict", "list"]);
     assert_eq!(asked.status.code(), Some(5), "{asked:?}");
     cluster
-        .sql("n1", "ALTER TABLE synapse.away RENAME TO conflict_log")
+        .sql_alone("n1", "ALTER TABLE synapse.away RENAME TO conflict_log")
         .await;
     cluster.hold_all().await;
     for node in ["n1", "n2"] {

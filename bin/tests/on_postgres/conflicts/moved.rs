@@ -6,9 +6,9 @@ const SERVERS: [Server; 3] = [Server::Own, Server::Eighteen, Server::Own];
 
 /// A cluster with rows 1 to 4, each with another value of `big`. Every link is paused.
 async fn parted() -> Cluster {
-    let cluster = Cluster::start_manual(&SERVERS).await;
+    let cluster = Cluster::start(&SERVERS).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL")
         .await;
     cluster
         .sql(

@@ -4,9 +4,9 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn an_application_that_writes_the_same_rows_and_the_applier_wait_for_each_other_in_turn() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (id int PRIMARY KEY, n int)")
+        .ddl("CREATE TABLE a (id int PRIMARY KEY, n int); CREATE TABLE b (id int PRIMARY KEY, n int)")
         .await;
     cluster
         .sql("n1", "INSERT INTO a VALUES (1, 0); INSERT INTO b VALUES (1, 0)")

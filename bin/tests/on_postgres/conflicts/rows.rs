@@ -49,9 +49,9 @@ async fn the_latest_write_stays_on_every_node_and_a_row_that_went_can_come_again
 /// The values that the peer set must remain, also where old rows are sent as a whole.
 #[tokio::test]
 async fn an_update_that_waited_for_a_local_one_keeps_what_it_set() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE merged (id int PRIMARY KEY, a int, b int); \
              CREATE TABLE whole (id int PRIMARY KEY, a int, b int); ALTER TABLE whole REPLICA IDENTITY FULL",
         )

@@ -25,8 +25,8 @@ const DISPLACED: &str =
     "SELECT coalesce(string_agg(key::text || image::text, ' ' ORDER BY key::text), 'none') FROM synapse.displaced";
 
 async fn made() -> (Cluster, PathBuf) {
-    let cluster = Cluster::start_manual(&THREE).await;
-    cluster.sql_all(TABLE).await;
+    let cluster = Cluster::start(&THREE).await;
+    cluster.ddl(TABLE).await;
     let script = cluster.dir().join("load.sql");
     std::fs::write(&script, SCRIPT).unwrap();
     (cluster, script)

@@ -8,8 +8,8 @@ const KEY: &str = "CREATE EXTENSION btree_gist; \
 
 /// Three nodes of PostgreSQL 18 with `t`, which n1 has filled, and every link paused.
 async fn parted(tables: &str, fill: &str) -> Cluster {
-    let cluster = Cluster::start_manual(&[Server::Eighteen; 3]).await;
-    cluster.sql_all(tables).await;
+    let cluster = Cluster::start(&[Server::Eighteen; 3]).await;
+    cluster.ddl(tables).await;
     cluster.sql("n1", fill).await;
     cluster.settle().await;
     cluster.hold_all().await;

@@ -49,7 +49,7 @@ async fn a_child_that_others_refer_to_is_not_deleted_but_where_they_go_with_it()
     let cluster = family().await;
     let more = "CREATE TABLE note (id int PRIMARY KEY, child int REFERENCES child); \
          CREATE TABLE mark (id int PRIMARY KEY, child int REFERENCES child ON DELETE CASCADE)";
-    cluster.sql_all(more).await;
+    cluster.ddl(more).await;
     rule(&cluster, "n1", "child", "delete-child");
     cluster.settle().await;
     cluster.hold_all().await;

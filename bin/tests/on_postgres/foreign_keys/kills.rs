@@ -22,7 +22,7 @@ async fn what_was_to_be_mended_is_mended_after_the_next_start() {
         .sql("n1", "INSERT INTO c SELECT i, i FROM generate_series(1, 20) i")
         .await;
     cluster.sql("n2", "DELETE FROM p WHERE id <= 30").await;
-    cluster.sql("n1", GATE).await;
+    cluster.sql_alone("n1", GATE).await;
     let gate = cluster.session("n1").await;
     gate.execute("SELECT pg_advisory_lock(7)", &[]).await.unwrap();
     cluster.resume("n2", "n1").await;

@@ -60,13 +60,13 @@ async fn a_parent_that_comes_back_while_it_is_restored_is_no_problem() {
 async fn a_foreign_key_counts_from_the_moment_on_in_which_it_is_made() {
     let cluster = filled().await;
     cluster
-        .sql_all("CREATE TABLE late (id int PRIMARY KEY, p int, code text); CREATE UNIQUE INDEX ON p (a)")
+        .ddl("CREATE TABLE late (id int PRIMARY KEY, p int, code text); CREATE UNIQUE INDEX ON p (a)")
         .await;
     // The daemons have read the existing rows.
     cluster.sql("n2", "DELETE FROM p WHERE id = 200").await;
     cluster.settle().await;
     cluster
-        .sql_all("ALTER TABLE late ADD FOREIGN KEY (p) REFERENCES p, ADD FOREIGN KEY (code) REFERENCES p (a)")
+        .ddl("ALTER TABLE late ADD FOREIGN KEY (p) REFERENCES p, ADD FOREIGN KEY (code) REFERENCES p (a)")
         .await;
     cluster.hold_all().await;
     cluster
@@ -122,7 +122,7 @@ async fn the_node_that_wrote_the_row_mends_and_the_others_leave_it() {
 async fn a_child_that_a_later_update_brings_back_has_its_parent_again() {
     let cluster = filled().await;
     let tables = "CREATE TABLE d (id int PRIMARY KEY, p int REFERENCES p ON DELETE CASCADE, n int)";
-    cluster.sql_all(tables).await;
+    cluster.ddl(tables).await;
     cluster.sql("n1", "INSERT INTO d VALUES (1, 1, 0), (2, 2, 0)").await;
     cluster.settle().await;
     cluster.hold_all().await;
@@ -147,7 +147,7 @@ async fn a_child_that_a_later_update_brings_back_has_its_parent_again() {
 async fn a_row_that_two_nodes_wrote_is_mended_by_one_of_them() {
     let cluster = filled().await;
     cluster
-        .sql_all("CREATE TABLE counted (id int PRIMARY KEY, p int REFERENCES p, n int)")
+        .ddl("CREATE TABLE counted (id int PRIMARY KEY, p int REFERENCES p, n int)")
         .await;
     let done = cluster.synapsectl(
         "n1",
@@ -242,7 +242,7 @@ async fn a_row_that_comes_back_without_what_it_was_given_is_not_left_alone() {
     let cluster = filled().await;
     for table in ["d", "r"] {
         cluster
-            .sql_all(&format!(
+            .ddl(&format!(
                 "CREATE TABLE {table} (id int PRIMARY KEY, p int REFERENCES p ON DELETE CASCADE, n int)"
             ))
             .await;

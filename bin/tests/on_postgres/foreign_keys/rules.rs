@@ -137,8 +137,8 @@ async fn it_is_told(cluster: &Cluster) {
 
 #[tokio::test]
 async fn a_rule_that_cannot_be_is_refused() {
-    let cluster = Cluster::start_manual(&THREE).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let cluster = Cluster::start(&THREE).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     let refusals = [
         ("t", "keep", 2, "expected restore-parent, delete-child or report"),
         (

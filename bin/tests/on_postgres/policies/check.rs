@@ -42,15 +42,15 @@ const FUNCTIONS: [(&str, &str, Option<&str>); 7] = [
 ];
 
 async fn with_functions() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     let table = "CREATE TABLE offer (id int PRIMARY KEY, price numeric(9, 2) CHECK (price > -5), note text NOT NULL, \
                  at timestamptz, tax numeric GENERATED ALWAYS AS (price * 0.19) STORED)";
-    cluster.sql_all(table).await;
+    cluster.ddl(table).await;
     for (name, body, _) in FUNCTIONS {
         let function = format!(
             "CREATE FUNCTION public.{name}(a jsonb, b jsonb, sa jsonb, sb jsonb) RETURNS jsonb LANGUAGE sql IMMUTABLE AS $${body}$$"
         );
-        cluster.sql("n2", &function).await;
+        cluster.sql_alone("n2", &function).await;
     }
     cluster
         .sql(
@@ -137,7 +137,7 @@ async fn a_function_that_breaks_a_law_is_shown_with_the_rows_that_it_breaks_it_o
 #[tokio::test]
 async fn what_cannot_be_tried_is_said_and_an_empty_table_has_made_up_rows() {
     let cluster = with_functions().await;
-    cluster.sql_all("CREATE TABLE bag (a int)").await;
+    cluster.ddl("CREATE TABLE bag (a int)").await;
     let slow = "CREATE FUNCTION public.slow(jsonb, jsonb, jsonb, jsonb) RETURNS jsonb LANGUAGE sql AS \
                 'SELECT $1 FROM pg_sleep(6)'; CREATE FUNCTION public.writes(jsonb, jsonb, jsonb, jsonb) RETURNS jsonb \
                 LANGUAGE sql AS 'DELETE FROM public.offer; SELECT $1'; \

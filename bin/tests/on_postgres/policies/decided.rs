@@ -33,12 +33,12 @@ async fn tables(cluster: &Cluster) {
     let greatest = "CREATE FUNCTION public.greatest_of(a jsonb, b jsonb, jsonb, jsonb) RETURNS jsonb LANGUAGE sql IMMUTABLE AS \
         $$ SELECT a || jsonb_build_object('a', greatest(a ->> 'a', b ->> 'a'), 'stock', \
            greatest((a ->> 'stock')::int, (b ->> 'stock')::int)) $$";
-    cluster.sql_all(greatest).await;
+    cluster.ddl(greatest).await;
     for (table, policy) in POLICIES {
         let columns = "id int PRIMARY KEY, a text, b text, c text, stock int, big text";
-        cluster.sql_all(&format!("CREATE TABLE {table} ({columns})")).await;
+        cluster.ddl(&format!("CREATE TABLE {table} ({columns})")).await;
         let storage = format!("ALTER TABLE {table} ALTER big SET STORAGE EXTERNAL");
-        cluster.sql_all(&storage).await;
+        cluster.ddl(&storage).await;
         let insert = format!("INSERT INTO {table} VALUES (1, 'a', 'b', 'c', 100, repeat('x', 9000))");
         cluster.sql("n1", &insert).await;
         set(cluster, "n2", table, policy);
@@ -47,7 +47,7 @@ async fn tables(cluster: &Cluster) {
 
 #[tokio::test]
 async fn each_policy_decides_as_it_says_on_three_nodes() {
-    let mut cluster = Cluster::start_manual(&THREE).await;
+    let mut cluster = Cluster::start(&THREE).await;
     tables(&cluster).await;
     cluster.settle().await;
     cluster.hold_all().await;
@@ -110,9 +110,9 @@ async fn each_policy_decides_as_it_says_on_three_nodes() {
 
 #[tokio::test]
 async fn counters_lose_nothing_to_inserts_deletes_and_restarts() {
-    let mut cluster = Cluster::start_manual(&THREE).await;
+    let mut cluster = Cluster::start(&THREE).await;
     cluster
-        .sql_all("CREATE TABLE counted (id int PRIMARY KEY, stock numeric(12, 2))")
+        .ddl("CREATE TABLE counted (id int PRIMARY KEY, stock numeric(12, 2))")
         .await;
     set(&cluster, "n1", "public.counted", "counter(stock) update-wins");
     cluster
@@ -149,9 +149,9 @@ async fn counters_lose_nothing_to_inserts_deletes_and_restarts() {
 /// it are sent in two statements.
 #[tokio::test]
 async fn a_counter_counts_once_when_its_row_is_written_in_two_statements() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen]).await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen]).await;
     cluster
-        .sql_all("CREATE TABLE counted (id int PRIMARY KEY, stock int, note text); CREATE TABLE keyless (a int)")
+        .ddl("CREATE TABLE counted (id int PRIMARY KEY, stock int, note text); CREATE TABLE keyless (a int)")
         .await;
     set(&cluster, "n1", "public.counted", "counter(stock)");
     cluster

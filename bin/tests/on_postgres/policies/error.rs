@@ -5,8 +5,8 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn a_conflict_waits_for_a_person_and_is_decided_by_the_next_policy() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster.sql("n1", "INSERT INTO t VALUES (1, 'first')").await;
     set(&cluster, "n1", "t", "error");
     cluster.equal(&["t"]).await;

@@ -76,7 +76,7 @@ fn run(cluster: &Cluster, node: &str, commands: &str) -> String {
 
 /// The three nodes of the page.
 async fn three_nodes() -> Cluster {
-    let cluster = Cluster::start_manual(&THREE).await;
-    cluster.sql_all("CREATE SCHEMA app").await;
+    let cluster = Cluster::start(&THREE).await;
+    cluster.ddl("CREATE SCHEMA app").await;
     cluster
 }

@@ -6,12 +6,12 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn what_cannot_be_in_force_everywhere_is_refused_and_changes_nothing() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, n int); CREATE TABLE k (a int)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text, n int); CREATE TABLE k (a int)")
         .await;
     let function = "CREATE FUNCTION public.f(jsonb, jsonb, jsonb, jsonb) RETURNS jsonb LANGUAGE sql AS 'SELECT $1'";
-    cluster.sql("n1", function).await;
+    cluster.sql_alone("n1", function).await;
     let refusals = [
         ("t", "newest-wins", 2, "does not belong there"),
         ("nowhere", "merge", 5, "n1, n2: there is no table public.nowhere"),

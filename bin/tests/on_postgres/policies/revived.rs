@@ -5,9 +5,9 @@ use crate::cluster::{Cluster, Server};
 
 #[tokio::test]
 async fn what_a_row_that_comes_back_lacks_is_had_from_any_node_that_still_has_it() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own, Server::Own]).await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own, Server::Own]).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text, big text); ALTER TABLE t ALTER big SET STORAGE EXTERNAL")
         .await;
     cluster
         .sql("n1", "INSERT INTO t VALUES (1, 'a', repeat('x', 9000))")

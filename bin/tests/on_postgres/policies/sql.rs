@@ -30,9 +30,9 @@ async fn ask(client: &Client, table: &str, policy: &str) -> Result<String, (Stri
 
 #[tokio::test]
 async fn a_policy_is_set_in_sql_on_any_node_and_in_the_words_of_the_command() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::WithVector, Server::Eighteen]).await;
+    let cluster = Cluster::start(&[Server::Own, Server::WithVector, Server::Eighteen]).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE u (id int PRIMARY KEY, n int)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, n int); CREATE TABLE u (id int PRIMARY KEY, n int)")
         .await;
     cluster.sql("n1", "INSERT INTO t VALUES (1, 100)").await;
     cluster.equal(&["t"]).await;
@@ -79,10 +79,11 @@ async fn a_policy_is_set_in_sql_on_any_node_and_in_the_words_of_the_command() {
 
 #[tokio::test]
 async fn what_cannot_be_set_is_refused_in_sql_as_by_the_command() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.sql_all("CREATE ROLE weak; CREATE ROLE owner").await;
     cluster
-        .sql_all(
-            "CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE k (a int); CREATE ROLE weak; CREATE ROLE owner; \
+        .ddl(
+            "CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE k (a int); \
              CREATE TABLE owned (id int PRIMARY KEY, a text); ALTER TABLE owned OWNER TO owner",
         )
         .await;
@@ -137,8 +138,8 @@ async fn what_cannot_be_set_is_refused_in_sql_as_by_the_command() {
 
 #[tokio::test]
 async fn where_the_answer_could_not_be_seen_or_a_node_is_down_nothing_is_set() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let mut cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     let (client, local) = (cluster.session("n2").await, cluster.session("n1").await);
     client
         .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
@@ -174,9 +175,9 @@ async fn where_the_answer_could_not_be_seen_or_a_node_is_down_nothing_is_set() {
 
 #[tokio::test]
 async fn a_request_outlives_a_restart_of_the_daemon_and_not_the_session_that_waits() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE u (id int PRIMARY KEY, a text)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE u (id int PRIMARY KEY, a text)")
         .await;
     set(&cluster, "n1", "u", "update-wins");
     cluster.settle().await;

@@ -10,9 +10,9 @@ fn large(seed: u32) -> String {
 
 /// Two nodes whose rows 1 to 6 differ in every possible way. Row 7 is equal.
 async fn different() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE t (id int PRIMARY KEY, a text, big text, n int, twice int GENERATED ALWAYS AS (n * 2) STORED); \
              ALTER TABLE t ALTER big SET STORAGE EXTERNAL",
         )
@@ -84,8 +84,8 @@ async fn without_confirm_it_says_what_would_be_done_and_does_nothing() {
 
 #[tokio::test]
 async fn the_log_holds_every_nodes_row_as_it_was_and_as_it_became() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a numeric)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a numeric)").await;
     cluster
         .sql("n1", "INSERT INTO t VALUES (1, 1.000000000000000000000001)")
         .await;
@@ -107,8 +107,8 @@ async fn the_log_holds_every_nodes_row_as_it_was_and_as_it_became() {
 
 #[tokio::test]
 async fn three_nodes_that_all_differ_become_one() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT i, 'all' FROM generate_series(1, 1200) i")
         .await;

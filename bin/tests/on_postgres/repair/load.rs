@@ -38,9 +38,9 @@ fn rows_of(number: i32) -> std::ops::RangeInclusive<i32> {
 
 #[tokio::test]
 async fn no_write_of_an_application_is_lost() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, n bigint NOT NULL)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text, n bigint NOT NULL)")
         .await;
     let last = rows_of(4).end().to_owned();
     let rows = format!("INSERT INTO t SELECT i, 'right', 0 FROM generate_series(1, {last}) i");

@@ -5,8 +5,8 @@ use crate::cluster::{Cluster, Server};
 
 #[tokio::test]
 async fn the_last_write_wins_whoever_applied_it_and_a_missing_row_comes_back() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Eighteen, Server::Own]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let cluster = Cluster::start(&[Server::Own, Server::Eighteen, Server::Own]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT i, 'first' FROM generate_series(1, 5) i")
         .await;

@@ -6,9 +6,9 @@ use super::{apart, logged, stderr, stdout, verify};
 use crate::cluster::{Cluster, MIXED};
 
 async fn different() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE keyless (a int); CREATE TABLE t (id int PRIMARY KEY, a text)")
+        .ddl("CREATE TABLE keyless (a int); CREATE TABLE t (id int PRIMARY KEY, a text)")
         .await;
     cluster
         .sql("n1", "INSERT INTO keyless VALUES (1); INSERT INTO t VALUES (1, 'a')")
@@ -91,7 +91,7 @@ async fn what_makes_no_sense_is_a_matter_of_usage() {
 #[tokio::test]
 async fn a_table_with_another_column_somewhere_is_refused() {
     let cluster = different().await;
-    cluster.sql("n2", "ALTER TABLE t ADD b text").await;
+    cluster.sql_alone("n2", "ALTER TABLE t ADD b text").await;
     let output = verify(&cluster, &["--table", "t", "--repair", "--from", "n1", "--confirm"], 5);
     assert!(
         stderr(&output).contains("its column b is not on n1"),
@@ -104,7 +104,7 @@ async fn a_table_with_another_column_somewhere_is_refused() {
 async fn a_transaction_that_fails_names_its_rows_and_changes_none() {
     let cluster = different().await;
     cluster
-        .sql(
+        .sql_alone(
             "n1",
             "CREATE FUNCTION no() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'not today'; END $$; \
              CREATE TRIGGER no BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION no(); \

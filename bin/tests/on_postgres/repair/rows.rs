@@ -6,8 +6,8 @@ use crate::cluster::{Cluster, MIXED};
 const REPAIR: &[&str] = &["--repair", "--from", "n1", "--confirm"];
 
 async fn prepared(schema: &str, rows: &str, tables: &[&str]) -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all(schema).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl(schema).await;
     cluster.sql("n1", rows).await;
     cluster.equal(tables).await;
     cluster

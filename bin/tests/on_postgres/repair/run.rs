@@ -8,9 +8,9 @@ use super::{apart, stderr, verify, verify_json};
 use crate::cluster::{Cluster, MIXED, What};
 
 async fn three_tables() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY)")
+        .ddl("CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY); CREATE TABLE c (id int PRIMARY KEY)")
         .await;
     cluster
         .sql(

@@ -13,13 +13,13 @@ const BYTES_PER_SECOND_MAX: i64 = 1_000;
 
 #[tokio::test]
 async fn an_idle_cluster_writes_almost_no_wal() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     // Vacuum writes WAL for the new catalogues. That is the server's own cost.
     for node in cluster.names() {
         cluster.sql(&node, "ALTER SYSTEM SET autovacuum = off").await;
         cluster.sql(&node, "SELECT pg_reload_conf()").await;
     }
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     cluster.sql("n1", "INSERT INTO t SELECT generate_series(1, 1000)").await;
     cluster.sql("n2", "DELETE FROM t WHERE id > 500").await;
     cluster.equal(&["t"]).await;

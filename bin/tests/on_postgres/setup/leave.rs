@@ -4,9 +4,9 @@ use crate::cluster::{Cluster, MIXED, What};
 
 #[tokio::test]
 async fn detaching_leaves_the_database_as_it_was() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE t (id serial PRIMARY KEY, a text); CREATE TABLE bag (a int)")
+        .ddl("CREATE TABLE t (id serial PRIMARY KEY, a text); CREATE TABLE bag (a int)")
         .await;
     cluster
         .sql("n1", "INSERT INTO t (a) VALUES ('x'); INSERT INTO bag VALUES (1)")

@@ -28,8 +28,8 @@ fn state(cluster: &Cluster, node: &str) -> serde_json::Value {
 /// This happens if every node listens on 0.0.0.0, or if a node joins later whose address sorts first.
 #[tokio::test]
 async fn a_node_with_the_place_of_another_takes_a_free_one() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all(TABLE).await;
+    let mut cluster = Cluster::start(&MIXED).await;
+    cluster.ddl(TABLE).await;
     number(&cluster).await;
     cluster.stop("n2", What::Engine).await;
     let mut changed = state(&cluster, "n2");
@@ -56,8 +56,8 @@ async fn a_node_with_the_place_of_another_takes_a_free_one() {
 
 #[tokio::test]
 async fn a_sequence_that_is_set_alike_on_every_node_is_brought_back() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all(TABLE).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl(TABLE).await;
     number(&cluster).await;
     cluster.sql_all("SELECT setval('t_id_seq', 200)").await;
     let apart = async || {
@@ -74,8 +74,8 @@ async fn a_sequence_that_is_set_alike_on_every_node_is_brought_back() {
 
 #[tokio::test]
 async fn ids_that_another_node_brought_do_not_stand_in_the_way() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all(TABLE).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl(TABLE).await;
     number(&cluster).await;
     let last = cluster.number("n2", "SELECT last_value FROM t_id_seq").await;
     let import = format!("INSERT INTO t SELECT {last} + i, 'imported' FROM generate_series(1, 1000) i");

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn the_documented_role_writes_truncates_and_sees_what_others_own() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     let daemon = cluster
         .value("n1", "SELECT string_agg(DISTINCT usename, ',') FROM pg_stat_activity WHERE application_name LIKE 'synapsed apply%'")
         .await;
@@ -13,9 +13,10 @@ async fn the_documented_role_writes_truncates_and_sees_what_others_own() {
         Some("synapse"),
         "the daemon is no superuser in these tests"
     );
+    cluster.sql_all("CREATE ROLE app LOGIN").await;
     cluster
-        .sql_all(
-            "CREATE ROLE app LOGIN; GRANT CREATE ON SCHEMA public TO app; SET ROLE app; \
+        .ddl(
+            "GRANT CREATE ON SCHEMA public TO app; SET ROLE app; \
              CREATE TABLE numbered (id serial PRIMARY KEY, a text); \
              CREATE TABLE hidden (id int PRIMARY KEY, a text); \
              ALTER TABLE hidden ENABLE ROW LEVEL SECURITY; ALTER TABLE hidden FORCE ROW LEVEL SECURITY; \
@@ -45,7 +46,7 @@ async fn the_documented_role_writes_truncates_and_sees_what_others_own() {
 
 #[tokio::test]
 async fn large_objects_are_not_left_out_in_silence() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster.sql("n1", "SELECT lo_create(0)").await;
     let told = |status: serde_json::Value| status["warnings"].to_string().contains("large objects").then_some(());
     cluster

@@ -21,7 +21,7 @@ fn changed(cluster: &Cluster, node: &str, from: &str, to: &str) -> PathBuf {
 
 #[tokio::test]
 async fn a_server_that_lacks_something_is_told_what_and_how_to_mend_it() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     let config = cluster.node("n2").config.clone();
     let met = synapsed(&config, &["--check"]);
     assert_eq!(met.status.code(), Some(0), "{}", String::from_utf8_lossy(&met.stdout));
@@ -58,7 +58,7 @@ async fn a_server_that_lacks_something_is_told_what_and_how_to_mend_it() {
 
 #[tokio::test]
 async fn a_wrong_configuration_is_refused_with_its_place() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     for (from, to, expected) in [
         ("[cluster]", "[cluster]\ncolour = \"red\"", "colour"),
         ("name = \"n1\"", "name = 5", "line"),
@@ -82,7 +82,7 @@ async fn a_wrong_configuration_is_refused_with_its_place() {
 
 #[tokio::test]
 async fn a_node_whose_certificate_is_of_another_name_does_not_start() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster.sql("n2", "CREATE DATABASE elsewhere").await;
     for (from, to) in [
         ("name = \"sandbox\"", "name = \"another\""),
@@ -104,7 +104,7 @@ async fn a_node_whose_certificate_is_of_another_name_does_not_start() {
 
 #[tokio::test]
 async fn a_database_that_another_life_of_the_node_set_up_is_left_alone() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     cluster.stop("n2", What::Engine).await;
     let config = cluster.node("n2").config.clone();
     let kept = std::fs::read_to_string(&config).unwrap();

@@ -25,8 +25,8 @@ async fn reload(cluster: &Cluster, node: &str, expected: &str) {
 
 #[tokio::test]
 async fn a_new_certificate_is_taken_and_a_bad_one_is_not() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     let config = std::fs::read_to_string(&cluster.node("n1").config).unwrap();
     let other = std::fs::read_to_string(&cluster.node("n2").config).unwrap();
     let certificate = tls_file(&config, "certificate");

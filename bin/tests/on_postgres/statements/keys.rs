@@ -3,8 +3,8 @@
 use crate::cluster::{Cluster, MIXED};
 
 async fn filled(create: &str) -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all(create).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl(create).await;
     cluster
         .sql("n1", "INSERT INTO t (id, v) SELECT i, i FROM generate_series(1, 100) i")
         .await;
@@ -16,8 +16,7 @@ async fn filled(create: &str) -> Cluster {
 async fn keys_move_on_by_one_and_trade_places() {
     // The key is checked at the end of the statement, as `id = id + 1` needs it.
     let cluster = filled("CREATE TABLE t (id int, v int, PRIMARY KEY (id) DEFERRABLE)").await;
-    cluster.sql("n1", "ALTER TABLE t REPLICA IDENTITY FULL").await;
-    cluster.sql("n2", "ALTER TABLE t REPLICA IDENTITY FULL").await;
+    cluster.ddl("ALTER TABLE t REPLICA IDENTITY FULL").await;
     cluster.sql("n2", "UPDATE t SET id = id + 1").await;
     cluster.equal(&["t"]).await;
     cluster

@@ -7,10 +7,8 @@ const ROWS: i64 = 50_000;
 
 #[tokio::test]
 async fn a_streamed_transaction_arrives_without_what_its_savepoints_rolled_back() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text, n int)")
-        .await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text, n int)").await;
     // The daemons' own sessions may set a higher value. Then the server's setting has no effect, and nothing is
     // streamed.
     cluster
@@ -40,8 +38,8 @@ async fn a_streamed_transaction_arrives_without_what_its_savepoints_rolled_back(
 
 #[tokio::test]
 async fn two_large_transactions_that_are_open_at_once_arrive_whole() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     let (one, two) = (cluster.session("n1").await, cluster.session("n1").await);
     one.batch_execute("BEGIN").await.unwrap();
     two.batch_execute("BEGIN").await.unwrap();

@@ -6,9 +6,9 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn every_statement_that_writes_rows_is_replicated() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE t (id int PRIMARY KEY, a text, n int DEFAULT 0); CREATE TABLE made (id int PRIMARY KEY, a text); \
              CREATE VIEW v AS SELECT id, a FROM t",
         )
@@ -49,8 +49,8 @@ async fn every_statement_that_writes_rows_is_replicated() {
 
 #[tokio::test]
 async fn copied_rows_arrive_and_a_large_delete_takes_them_away() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     let session = cluster.session("n2").await;
     let rows: String = (0..20_000).map(|id| format!("{id}\trow {id}\n")).collect();
     copy(&session, "COPY t FROM STDIN", rows).await;

@@ -3,9 +3,9 @@
 use crate::cluster::{Cluster, MIXED};
 
 async fn with_table() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE u (id int PRIMARY KEY)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE u (id int PRIMARY KEY)")
         .await;
     cluster
 }
@@ -54,9 +54,9 @@ async fn a_prepared_transaction_arrives_when_it_is_committed() {
 
 #[tokio::test]
 async fn a_deferred_constraint_that_holds_at_commit_holds_everywhere() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE p (id int PRIMARY KEY); \
              CREATE TABLE c (id int PRIMARY KEY, p int REFERENCES p DEFERRABLE INITIALLY DEFERRED)",
         )
@@ -121,9 +121,9 @@ async fn a_transaction_with_a_forged_marker_arrives_like_any() {
 
 #[tokio::test]
 async fn triggers_fire_where_they_are_meant_to() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE told (at text, by text, id int); \
              CREATE FUNCTION tell() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
                  INSERT INTO public.told VALUES (current_setting('port'), TG_NAME, NEW.id); RETURN NEW; END $$; \
@@ -156,10 +156,11 @@ async fn triggers_fire_where_they_are_meant_to() {
 
 #[tokio::test]
 async fn row_security_hides_nothing_from_replication() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.sql_all("CREATE ROLE tenant LOGIN").await;
     cluster
-        .sql_all(
-            "CREATE ROLE tenant LOGIN; CREATE TABLE t (id int PRIMARY KEY, owner text); \
+        .ddl(
+            "CREATE TABLE t (id int PRIMARY KEY, owner text); \
              ALTER TABLE t ENABLE ROW LEVEL SECURITY; ALTER TABLE t FORCE ROW LEVEL SECURITY; \
              CREATE POLICY own ON t USING (owner = current_user); GRANT ALL ON t TO tenant",
         )

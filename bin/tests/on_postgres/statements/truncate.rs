@@ -5,9 +5,9 @@ use crate::cluster::{Cluster, MIXED};
 const TABLES: &[&str] = &["parent", "child", "numbered", "keyless"];
 
 async fn filled() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE parent (id int PRIMARY KEY); \
              CREATE TABLE child (id int PRIMARY KEY, parent int NOT NULL REFERENCES parent); \
              CREATE TABLE numbered (id serial PRIMARY KEY, a text); CREATE TABLE keyless (a int)",

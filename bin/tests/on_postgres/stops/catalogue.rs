@@ -1,4 +1,4 @@
-//! Tables and columns that a node does not have.
+//! Tables and columns that a node does not have yet, in manual mode.
 
 use crate::cluster::{Cluster, MIXED, Server};
 

@@ -9,8 +9,8 @@ const LOOKED: Duration = Duration::from_millis(300);
 
 #[tokio::test]
 async fn a_deadlock_with_the_applier_never_fails_the_application() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT i, 0 FROM generate_series(1, 2) i")
         .await;

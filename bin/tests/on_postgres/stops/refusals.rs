@@ -6,12 +6,12 @@ use crate::cluster::{Cluster, MIXED, What};
 
 /// A cluster whose second node cannot apply a transaction of the first, and that transaction.
 async fn stopped() -> (Cluster, String) {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, v int); CREATE TABLE u (id int PRIMARY KEY)")
         .await;
     cluster
-        .sql("n2", "ALTER TABLE t ADD CONSTRAINT small CHECK (v < 100)")
+        .sql_alone("n2", "ALTER TABLE t ADD CONSTRAINT small CHECK (v < 100)")
         .await;
     cluster.sql("n1", "INSERT INTO t VALUES (1, 1)").await;
     cluster.sql("n1", "INSERT INTO t VALUES (2, 500)").await;
@@ -103,7 +103,7 @@ async fn a_link_goes_on_by_itself_once_the_cause_is_mended() {
     );
     let again = until_stopped(&cluster).await;
     assert_eq!(again["error"]["txn"], txn.as_str(), "nothing was mended");
-    cluster.sql("n2", "ALTER TABLE t DROP CONSTRAINT small").await;
+    cluster.sql_alone("n2", "ALTER TABLE t DROP CONSTRAINT small").await;
     cluster.equal(&["t", "u"]).await;
 }
 
@@ -116,7 +116,7 @@ async fn a_stopped_link_stops_again_at_the_same_transaction_after_a_restart() {
     cluster.stop("n2", What::Both).await;
     cluster.start_again("n2", What::Both).await;
     assert_eq!(until_stopped(&cluster).await["error"]["txn"], txn.as_str());
-    cluster.sql("n2", "ALTER TABLE t DROP CONSTRAINT small").await;
+    cluster.sql_alone("n2", "ALTER TABLE t DROP CONSTRAINT small").await;
     cluster.equal(&["t", "u"]).await;
 }
 
@@ -147,8 +147,8 @@ async fn a_value_that_does_not_fit_is_told_by_column_and_type_and_taken_once_it_
 
 #[tokio::test]
 async fn who_holds_a_lock_that_a_link_waits_for_is_named() {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, v int)").await;
     cluster.sql("n1", "INSERT INTO t VALUES (1, 1)").await;
     cluster.equal(&["t"]).await;
     let holder = cluster.session("n2").await;

@@ -4,7 +4,7 @@ use crate::cluster::{Cluster, MIXED, What};
 
 /// A cluster whose databases have this encoding.
 async fn encoded(encoding: &str) -> Cluster {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     for node in cluster.names() {
         cluster.stop(&node, What::Engine).await;
     }
@@ -40,13 +40,14 @@ async fn encoded(encoding: &str) -> Cluster {
         cluster.start_again(&node, What::Both).await;
     }
     cluster.until_ready().await;
+    cluster.until_mode("replicate").await;
     cluster
 }
 
 /// Writes text with these bytes on both nodes, in values, keys and documents.
 async fn check(cluster: &Cluster, bytes: &str) {
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE t (id int PRIMARY KEY, a text, many text[], j jsonb); CREATE TABLE k (k text PRIMARY KEY, n int); \
              CREATE TABLE bag (a text)",
         )

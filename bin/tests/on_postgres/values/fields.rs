@@ -4,11 +4,9 @@ use crate::cluster::{Cluster, MIXED};
 
 #[tokio::test]
 async fn a_row_of_many_megabytes_arrives_whole() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
-            "CREATE TABLE files (id int PRIMARY KEY, body bytea); ALTER TABLE files ALTER body SET STORAGE EXTERNAL",
-        )
+        .ddl("CREATE TABLE files (id int PRIMARY KEY, body bytea); ALTER TABLE files ALTER body SET STORAGE EXTERNAL")
         .await;
     // As text the value is twice as long.
     let body = "decode(repeat(md5('x') || md5('y'), 1250000), 'hex')";

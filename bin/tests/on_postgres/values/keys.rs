@@ -29,16 +29,16 @@ const KEYS: &[(&str, &str, &str, &str)] = &[
 const FOLDING: &str = "k_folding";
 
 async fn prepared() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE EXTENSION citext; CREATE TYPE mood AS ENUM ('sad', 'glad'); \
         CREATE COLLATION folding (provider = icu, locale = 'und-u-ks-level2', deterministic = false)",
         )
         .await;
     for (table, kind, _, _) in KEYS {
         cluster
-            .sql_all(&format!("CREATE TABLE {table} (k {kind} PRIMARY KEY, n int NOT NULL)"))
+            .ddl(&format!("CREATE TABLE {table} (k {kind} PRIMARY KEY, n int NOT NULL)"))
             .await;
     }
     cluster

@@ -16,12 +16,12 @@ const TABLES: &[&str] = &[
 
 #[tokio::test]
 async fn names_of_any_kind_are_replicated() {
-    let cluster = Cluster::start_manual(&MIXED).await;
+    let cluster = Cluster::start(&MIXED).await;
     cluster
-        .sql_all("CREATE SCHEMA \"Other Schema\"; CREATE SCHEMA \"dotted.schema\"; CREATE SCHEMA other")
+        .ddl("CREATE SCHEMA \"Other Schema\"; CREATE SCHEMA \"dotted.schema\"; CREATE SCHEMA other")
         .await;
     for table in TABLES {
-        cluster.sql_all(&format!("CREATE TABLE {table} (\"Id\" int, \"a\"\"b\" text, \"user\" text, \"ř,{{}}\" int, PRIMARY KEY (\"Id\", \"user\"))")).await;
+        cluster.ddl(&format!("CREATE TABLE {table} (\"Id\" int, \"a\"\"b\" text, \"user\" text, \"ř,{{}}\" int, PRIMARY KEY (\"Id\", \"user\"))")).await;
     }
     for (i, table) in TABLES.iter().enumerate() {
         let (here, there) = if i % 2 == 0 { ("n1", "n2") } else { ("n2", "n1") };

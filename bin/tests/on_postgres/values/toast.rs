@@ -8,8 +8,8 @@ fn large(seed: u32) -> String {
 }
 
 async fn prepared() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE big (id int PRIMARY KEY, a text, b text, n int); ALTER TABLE big ALTER a SET STORAGE EXTERNAL, ALTER b SET STORAGE EXTERNAL").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE big (id int PRIMARY KEY, a text, b text, n int); ALTER TABLE big ALTER a SET STORAGE EXTERNAL, ALTER b SET STORAGE EXTERNAL").await;
     cluster
         .sql(
             "n1",

@@ -235,14 +235,14 @@ const PREPARE: &str = "CREATE EXTENSION hstore; CREATE EXTENSION citext; \
 
 /// Writes every value on each node, moves it to another row on the other node, and deletes some.
 async fn check(cases: &[Case]) {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql("n2", "CREATE TYPE another AS (a int); CREATE TYPE one_more AS ENUM ('x'); CREATE TABLE taken (id int PRIMARY KEY)").await;
-    cluster.sql_all(PREPARE).await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.sql_alone("n2", "CREATE TYPE another AS (a int); CREATE TYPE one_more AS ENUM ('x'); CREATE TABLE taken (id int PRIMARY KEY)").await;
+    cluster.ddl(PREPARE).await;
     let create: String = cases.iter().fold(String::new(), |mut sql, (table, kind, _)| {
         write!(sql, "CREATE TABLE {table} (id int PRIMARY KEY, v {kind}, w {kind});").unwrap();
         sql
     });
-    cluster.sql_all(&create).await;
+    cluster.ddl(&create).await;
     for (node, first) in [("n1", 0), ("n2", 1000)] {
         cluster
             .sql(

@@ -6,9 +6,9 @@ use crate::cluster::{Cluster, Server};
 
 #[tokio::test]
 async fn vectors_are_written_on_either_node_and_read_on_the_other() {
-    let cluster = Cluster::start_manual(&[Server::WithVector, Server::WithVector]).await;
+    let cluster = Cluster::start(&[Server::WithVector, Server::WithVector]).await;
     cluster
-        .sql_all(
+        .ddl(
             "CREATE EXTENSION vector; \
              CREATE TABLE items (id int PRIMARY KEY, v vector(3), h halfvec(2), s sparsevec(5), w vector, many vector(3)[]); \
              CREATE INDEX ON items USING hnsw (v vector_l2_ops)",

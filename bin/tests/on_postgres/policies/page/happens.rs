@@ -136,7 +136,7 @@ async fn each_row_of_what_happens_happens() {
         for later in 0..2 {
             let table = table_of(at, later);
             cluster
-                .sql_all(&format!("CREATE TABLE app.{table} (id int PRIMARY KEY, a text)"))
+                .ddl(&format!("CREATE TABLE app.{table} (id int PRIMARY KEY, a text)"))
                 .await;
             if scenario.another != "INSERT, same key" {
                 cluster
@@ -195,11 +195,9 @@ async fn each_row_of_what_happens_happens() {
 async fn what_an_update_did_not_touch_is_no_part_of_it_and_two_key_changes_leave_two_rows() {
     let cluster = three_nodes().await;
     cluster
-        .sql_all("CREATE TABLE app.page (id int PRIMARY KEY, a text, big text)")
+        .ddl("CREATE TABLE app.page (id int PRIMARY KEY, a text, big text)")
         .await;
-    cluster
-        .sql_all("ALTER TABLE app.page ALTER big SET STORAGE EXTERNAL")
-        .await;
+    cluster.ddl("ALTER TABLE app.page ALTER big SET STORAGE EXTERNAL").await;
     let insert = "INSERT INTO app.page SELECT i, 'first', repeat('x', 9000) FROM generate_series(1, 3) i";
     cluster.sql("n1", insert).await;
     cluster.settle().await;

@@ -18,13 +18,13 @@ fn words() -> Vec<String> {
 #[tokio::test]
 async fn each_word_of_the_page_is_a_policy_on_every_node() {
     let cluster = three_nodes().await;
-    cluster.sql_all(&block("CREATE FUNCTION")).await;
+    cluster.ddl(&block("CREATE FUNCTION")).await;
     let words = words();
     assert_eq!(words.len(), 9, "{words:?}");
     for (at, word) in words.iter().enumerate() {
         let table = format!("app.t{at}");
         cluster
-            .sql_all(&format!(
+            .ddl(&format!(
                 "CREATE TABLE {table} (id int PRIMARY KEY, pieces int, note text)"
             ))
             .await;
@@ -45,7 +45,7 @@ async fn each_word_of_the_page_is_a_policy_on_every_node() {
 async fn stocks(cluster: &Cluster, policies: &[(&str, &str)]) {
     for (table, policy) in policies {
         cluster
-            .sql_all(&format!(
+            .ddl(&format!(
                 "CREATE TABLE app.{table} (id int PRIMARY KEY, pieces int, note text)"
             ))
             .await;
@@ -210,9 +210,7 @@ async fn a_sum_that_does_not_fit_stops_the_link_until_the_column_takes_it() {
     cluster.equal(&["app.counted"]).await;
     assert_eq!(pieces(&cluster, "counted", 1).await.as_deref(), Some("-2"));
 
-    cluster
-        .sql_all("ALTER TABLE app.counted ALTER pieces TYPE smallint")
-        .await;
+    cluster.ddl("ALTER TABLE app.counted ALTER pieces TYPE smallint").await;
     cluster.hold_all().await;
     for node in ["n1", "n2"] {
         let add = "UPDATE app.counted SET pieces = pieces + 20000 WHERE id = 2";

@@ -8,10 +8,10 @@ use crate::cluster::Cluster;
 async fn with_tables() -> Cluster {
     let cluster = three_nodes().await;
     cluster
-        .sql_all("CREATE TABLE app.stock (id int PRIMARY KEY, pieces int)")
+        .ddl("CREATE TABLE app.stock (id int PRIMARY KEY, pieces int)")
         .await;
     cluster
-        .sql_all("CREATE TABLE app.offer (id int PRIMARY KEY, price numeric(9, 2), valid_from date)")
+        .ddl("CREATE TABLE app.offer (id int PRIMARY KEY, price numeric(9, 2), valid_from date)")
         .await;
     cluster.sql("n1", "INSERT INTO app.stock VALUES (1, 10), (2, 10)").await;
     let offers = "INSERT INTO app.offer SELECT i, i, '2026-01-01'::date + i FROM generate_series(1, 30) i";
@@ -24,7 +24,7 @@ async fn with_tables() -> Cluster {
 /// one node only, and accepted when it exists on all.
 async fn function_of_the_page(cluster: &Cluster) {
     let function = block("CREATE FUNCTION");
-    cluster.sql("n2", &function).await;
+    cluster.sql_alone("n2", &function).await;
     let refused = cluster.synapsectl(
         "n2",
         &[
@@ -41,8 +41,8 @@ async fn function_of_the_page(cluster: &Cluster) {
         refused.contains("n1, n3: there is no function app.newest_offer"),
         "{refused}"
     );
-    cluster.sql("n1", &function).await;
-    cluster.sql("n3", &function).await;
+    cluster.sql_alone("n1", &function).await;
+    cluster.sql_alone("n3", &function).await;
     let checked = run(cluster, "n3", &block("synapsectl conflict check"));
     assert_eq!(
         checked.lines().filter(|line| line.contains("  yes  ")).count(),
@@ -57,7 +57,7 @@ async fn displaced_rows_are_seen_and_given_up_and_orphans_mended_as_the_page_say
     let cluster = three_nodes().await;
     let tables = "CREATE TABLE app.person (id int PRIMARY KEY, mail text UNIQUE); \
         CREATE TABLE app.order_line (id int PRIMARY KEY, person int REFERENCES app.person)";
-    cluster.sql_all(tables).await;
+    cluster.ddl(tables).await;
     cluster.settle().await;
     let said = run(&cluster, "n2", &block("synapsectl table set --table app.order_line"));
     assert_eq!(said, "app.order_line: foreign keys restore-parent, on every node\n");
