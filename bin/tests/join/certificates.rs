@@ -56,8 +56,8 @@ fn links(cluster: &Cluster) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_authority_is_replaced_under_load_and_no_link_ends() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Own, Server::Own]).await;
-    cluster.sql_all(TABLES).await;
+    let cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
+    cluster.ddl(TABLES).await;
     until_shown(&cluster).await;
     let refused = cluster.synapsectl("n1", &["node", "add", "n4"]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
@@ -97,7 +97,7 @@ async fn the_authority_is_replaced_under_load_and_no_link_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_whose_certificate_was_revoked_while_it_was_down_comes_back_with_another() {
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Own, Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
     until_shown(&cluster).await;
     adopt(&cluster);
     let has_the_key = async || {

@@ -6,7 +6,7 @@ use crate::{NAMES, TABLES, add, fill};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_copy_goes_on_when_joiner_or_donor_are_killed() {
-    let mut cluster = Cluster::start_manual(&[Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own]).await;
     let extra: String = (0..6)
         .map(|i| format!("CREATE TABLE x{i} (id int PRIMARY KEY, v text);"))
         .collect();
@@ -49,8 +49,8 @@ async fn a_copy_goes_on_when_joiner_or_donor_are_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_goes_on_when_it_is_killed() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
-    cluster.sql_all(TABLES).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
+    cluster.ddl(TABLES).await;
     fill(&cluster, "n1", 50_000).await;
     cluster.settle().await;
     let arguments = ["node", "join", "--from", "n1", "--replace-local", "--confirm"];

@@ -17,8 +17,8 @@ async fn displace(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_joins_knows_what_is_displaced() {
     let table = "CREATE TABLE u (id int PRIMARY KEY, v text UNIQUE)";
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Own]).await;
-    cluster.sql_all(table).await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Own]).await;
+    cluster.ddl(table).await;
     displace(&cluster).await;
     add(&mut cluster, "n3").await;
     cluster.sql("n3", table).await;
@@ -48,8 +48,8 @@ async fn a_node_that_joins_knows_what_is_displaced() {
 async fn a_node_that_joins_has_keys_without_overlaps_and_what_they_displace() {
     let table = "CREATE EXTENSION btree_gist; \
          CREATE TABLE b (room text, during tstzrange, who text, PRIMARY KEY (room, during WITHOUT OVERLAPS))";
-    let mut cluster = Cluster::start_manual(&[Server::Eighteen; 2]).await;
-    cluster.sql_all(table).await;
+    let mut cluster = Cluster::start(&[Server::Eighteen; 2]).await;
+    cluster.ddl(table).await;
     // Each node may print times in another time zone.
     cluster
         .sql("n1", "ALTER DATABASE app SET timezone = 'Asia/Tokyo'")
@@ -103,8 +103,8 @@ async fn a_node_that_joins_has_keys_without_overlaps_and_what_they_displace() {
 async fn a_copy_that_is_cut_off_has_displaced_rows_of_the_moment_of_their_table() {
     const LATER: &str = "CREATE TABLE y (id int PRIMARY KEY); CREATE TABLE z (id int PRIMARY KEY)";
     const U: &str = "CREATE TABLE u (id int PRIMARY KEY, v text UNIQUE)";
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
-    cluster.sql_all(&format!("{U}; {LATER}")).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
+    cluster.ddl(&format!("{U}; {LATER}")).await;
     cluster
         .sql("n1", "INSERT INTO y VALUES (1); INSERT INTO z VALUES (1)")
         .await;

@@ -7,7 +7,7 @@ use crate::{NAMES, TABLES, add, fill};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_are_filled_one_after_the_other_while_all_write() {
-    let mut cluster = Cluster::start_manual(&[Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own]).await;
     cluster.sql("n1", TABLES).await;
     fill(&cluster, "n1", 200_000).await;
     let load = Load::start(&cluster, &["n1"]);
@@ -43,7 +43,7 @@ async fn nodes_are_filled_one_after_the_other_while_all_write() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_waits_for_its_tables_and_takes_no_writes_before_it_is_full() {
-    let mut cluster = Cluster::start_manual(&[Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own]).await;
     cluster.sql("n1", TABLES).await;
     fill(&cluster, "n1", 2_000).await;
     add(&mut cluster, "n2").await;
@@ -76,7 +76,7 @@ async fn a_node_waits_for_its_tables_and_takes_no_writes_before_it_is_full() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn empty_nodes_begin_together_and_wait_for_each_other() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
     for node in ["n1", "n2"] {
         begin_anew(&mut cluster, node).await;
     }

@@ -37,7 +37,7 @@ async fn until_same(cluster: &Cluster, nodes: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_node_to_three_to_five_to_three_no_transaction_fails() {
-    let mut cluster = Cluster::start_manual(&[Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own]).await;
     cluster.sql("n1", TABLES).await;
     cluster.sql("n1", ROWS).await;
     let mut load = vec![Pgbench::start(&cluster, "n1")];

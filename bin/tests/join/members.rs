@@ -43,8 +43,8 @@ pub(crate) fn done(cluster: &Cluster, node: &str, arguments: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_leaves_under_load_and_comes_back_and_nothing_is_lost() {
-    let cluster = Cluster::start_manual(&[Server::Own, Server::Own, Server::Own]).await;
-    cluster.sql_all(TABLES).await;
+    let cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
+    cluster.ddl(TABLES).await;
     until_members(&cluster, "n2", &["n1", "n2", "n3"]).await;
     let load = Load::start(&cluster, &["n1", "n2"]);
     cluster
@@ -81,8 +81,8 @@ async fn a_node_leaves_under_load_and_comes_back_and_nothing_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_node_is_removed_and_what_one_member_has_of_it_reaches_all() {
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Own, Server::Own]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     until_members(&cluster, "n1", &["n1", "n2", "n3"]).await;
     cluster.hold("n3", "n1").await;
     cluster.hold("n2", "n1").await;
@@ -104,7 +104,7 @@ async fn a_dead_node_is_removed_and_what_one_member_has_of_it_reaches_all() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_two_nodes_is_removed_while_it_is_dead() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     until_members(&cluster, "n1", &["n1", "n2"]).await;
     cluster.kill("n2", What::Both).await;
     let down = async || (cluster.peer("n1", "n2").await["state"] == "connecting").then_some(());
@@ -122,8 +122,8 @@ async fn one_of_two_nodes_is_removed_while_it_is_dead() {
 /// One of two voters is gone for good, so no majority is left. The node itself shows that its earlier life is over.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_two_nodes_loses_its_data_and_another_joins() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     until_members(&cluster, "n1", &["n1", "n2"]).await;
     cluster.sql("n1", "INSERT INTO t SELECT generate_series(1, 100)").await;
     done(&cluster, "n2", &REPLACE);
@@ -137,8 +137,8 @@ async fn one_of_two_nodes_loses_its_data_and_another_joins() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drained_node_refuses_writes_until_it_is_resumed() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     until_members(&cluster, "n1", &["n1", "n2"]).await;
     cluster.sql("n2", "INSERT INTO t SELECT generate_series(1, 1000)").await;
     done(&cluster, "n1", &["node", "drain", "n2"]);
@@ -158,8 +158,8 @@ async fn a_drained_node_refuses_writes_until_it_is_resumed() {
 /// As when a configuration has the name of a host, and the cluster has agreed on its address.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_with_two_addresses_is_linked_again_after_it_was_down() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     until_members(&cluster, "n1", &["n1", "n2"]).await;
     let address = format!("\"{}\"", cluster.node("n2").link);
     let both = format!("{address}, {}", address.replace("127.0.0.1", "localhost"));

@@ -16,7 +16,7 @@ pub(crate) async fn begin_anew(cluster: &mut Cluster, node: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_nodes_that_hold_rows_are_refused_until_one_gives_way() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
     for node in ["n1", "n2"] {
         begin_anew(&mut cluster, node).await;
         cluster.start_again(node, What::Postgres).await;
@@ -63,8 +63,8 @@ async fn two_nodes_that_hold_rows_are_refused_until_one_gives_way() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_replaced_while_the_others_write_and_keep_what_it_had_sent() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
-    cluster.sql_all(TABLES).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    cluster.ddl(TABLES).await;
     fill(&cluster, "n1", 20_000).await;
     cluster.settle().await;
     let load = Load::start(&cluster, &["n1", "n2", "n3"]);
@@ -107,9 +107,9 @@ fn replaced(cluster: &Cluster, node: &str, from: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_that_cannot_begin_leaves_the_node_writable() {
-    let cluster = Cluster::start_manual(&[Server::Own; 2]).await;
+    let cluster = Cluster::start(&[Server::Own; 2]).await;
     let tables = "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)";
-    cluster.sql_all(tables).await;
+    cluster.ddl(tables).await;
     cluster.settle().await;
     // Writes to `a` are refused first. Then `b` is locked for longer than the daemon waits.
     let application = cluster.session("n2").await;

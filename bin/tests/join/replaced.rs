@@ -42,8 +42,8 @@ async fn join_with(other: &mut Cluster, token: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_machine_is_replaced_under_its_name_and_refuses_writes_when_it_comes_back() {
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Own, Server::Own]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     cluster.sql("n1", "INSERT INTO t SELECT generate_series(1, 100)").await;
     cluster.settle().await;
     until_shown(&cluster).await;
@@ -62,12 +62,13 @@ async fn a_lost_machine_is_replaced_under_its_name_and_refuses_writes_when_it_co
     let token = cluster
         .until("n1 is seen to be dead, and may be replaced", adding)
         .await;
-    let mut other = Cluster::start_manual(&[Server::Own]).await;
+    let mut other = Cluster::start(&[Server::Own]).await;
     other.sql("n1", "CREATE TABLE t (id int PRIMARY KEY)").await;
     join_with(&mut other, token.trim()).await;
     other.until_value("n1", "SELECT count(*) FROM t", "100").await;
     until_members(&other, "n1", &["n1", "n2", "n3"]).await;
     other.until_ready().await;
+    // The node that it was copied from has never written anything. The third must not wait for a transaction of that one.
     other.sql("n1", "INSERT INTO t VALUES (101)").await;
     cluster.until_value("n3", "SELECT count(*) FROM t", "101").await;
 
