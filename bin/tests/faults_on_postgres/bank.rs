@@ -34,7 +34,7 @@ const RETRY_EVERY: Duration = Duration::from_millis(20);
 /// Makes pgbench's tables on every node, and fills them on the first.
 pub(crate) async fn create(cluster: &Cluster) {
     cluster
-        .sql_all(
+        .ddl(
             "CREATE TABLE pgbench_history (tid int, bid int, aid int, delta int, mtime timestamp, filler char(22));
              CREATE TABLE pgbench_tellers (tid int PRIMARY KEY, bid int, tbalance int, filler char(84));
              CREATE TABLE pgbench_accounts (aid int PRIMARY KEY, bid int, abalance int, filler char(84));

@@ -18,7 +18,7 @@ const SKEW_MAX: i32 = 5;
 /// A cluster with a table that has rows 1 to 4 on every node.
 async fn with_rows() -> Cluster {
     let cluster = Cluster::with_clocks(&THREE).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT i, 'first' FROM generate_series(1, 4) i")
         .await;

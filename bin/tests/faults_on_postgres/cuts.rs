@@ -48,8 +48,8 @@ async fn leader(cluster: &Cluster, of: &[&str]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn whoever_is_cut_off_no_transaction_fails_and_a_majority_decides() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
-    cluster.sql_all(TABLES).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    cluster.ddl(TABLES).await;
     cluster.sql("n1", ROWS).await;
     cluster.settle().await;
     let old = leader(&cluster, &ALL).await;

@@ -28,7 +28,7 @@ enum Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_blocks_found_at_a_start_are_fetched_from_a_peer() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
     // n1's journal is needed, because n3 has none of these transactions.
     cluster.kill("n3", What::Both).await;
@@ -53,7 +53,7 @@ async fn damaged_blocks_found_at_a_start_are_fetched_from_a_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_block_met_while_shipping_is_fetched_from_a_peer() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
     // Otherwise n3 could get n1's transactions from n2, if it connects to n2 first. Then n1 would never read the
     // damaged block.
@@ -70,8 +70,8 @@ async fn a_damaged_block_met_while_shipping_is_fetched_from_a_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_block_met_while_applying_is_fetched_from_a_peer() {
-    let cluster = Cluster::start_manual(&[Server::Own; 2]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let cluster = Cluster::start(&[Server::Own; 2]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     let session = cluster.session("n1").await;
     session
         .batch_execute("BEGIN; LOCK TABLE t IN EXCLUSIVE MODE")
@@ -97,7 +97,7 @@ async fn a_damaged_block_met_while_applying_is_fetched_from_a_peer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_that_no_peer_can_mend_is_spoken_of_until_one_returns() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
     cluster.kill("n3", What::Both).await;
     write(&cluster).await;
@@ -126,7 +126,7 @@ async fn damage_that_no_peer_can_mend_is_spoken_of_until_one_returns() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_progress_that_has_no_copy_stops_the_node_which_says_what_to_do() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
     bank::create(&cluster).await;
     write(&cluster).await;
     cluster.stop("n1", What::Engine).await;

@@ -15,7 +15,7 @@ const STOP_MAX: Duration = Duration::from_secs(15);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_that_is_told_to_stop_ends_in_time_and_doubles_nothing() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
     let load = Load::start(&cluster, rand::random(), 0);
     for node in ["n1", "n2", "n3", "n1"] {
@@ -38,7 +38,7 @@ async fn a_daemon_that_is_told_to_stop_ends_in_time_and_doubles_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_that_is_told_to_stop_exits_with_0() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     cluster.stop("n2", What::Engine).await;
     // The daemon runs as a child of this process, so that its exit status can be seen.
     let config = &cluster.node("n2").config;

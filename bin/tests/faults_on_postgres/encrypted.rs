@@ -19,7 +19,7 @@ local all daemon reject
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_session_of_the_daemon_is_encrypted_and_the_server_is_who_it_says() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     let (right, wrong) = (authority("right"), authority("wrong"));
     for node in cluster.names() {
         let roots = secure(&cluster, &node, &right).await;
@@ -54,7 +54,7 @@ async fn every_session_of_the_daemon_is_encrypted_and_the_server_is_who_it_says(
         cluster.reconfigure(&node, |text| with_dsn(text, &of_right)).await;
     }
     cluster.until_ready().await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     for (from, node) in [(0, "n1"), (1000, "n2")] {
         let rows = format!("INSERT INTO t SELECT g, '{node}' FROM generate_series({from} + 1, {from} + 500) g");
         cluster.sql(node, &rows).await;

@@ -20,12 +20,12 @@ async fn noise(cluster: &Cluster, from: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_journal_says_so_and_loses_nothing() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
+    let mut cluster = Cluster::start(&MIXED).await;
     let limited = |text: &str| format!("{text}\n[replication]\njournal-limit = \"64MB\"\n");
     cluster.reconfigure("n1", limited).await;
     cluster.until_ready().await;
     cluster
-        .sql_all("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE other (id int PRIMARY KEY)")
+        .ddl("CREATE TABLE t (id int PRIMARY KEY, a text); CREATE TABLE other (id int PRIMARY KEY)")
         .await;
     cluster.hold("n1", "n2").await;
     for from in (1..=ROWS).step_by(ROWS_AT_ONCE) {
@@ -77,12 +77,12 @@ async fn members(cluster: &Cluster) -> Option<usize> {
 /// Without that, the two others would stop shipping to each other, and their servers' disks would fill.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
-    let mut cluster = Cluster::start_manual(&[Server::Own, Server::Own, Server::Own]).await;
+    let mut cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
     let limited = |text: &str| format!("{text}\n[replication]\njournal-limit = \"64MB\"\ngive-up-after = \"1s\"\n");
     cluster.reconfigure("n1", limited).await;
     cluster.until_ready().await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
-    cluster.sql_all(pgbench::TABLES).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    cluster.ddl(pgbench::TABLES).await;
     cluster.sql("n1", pgbench::ROWS).await;
     cluster.settle().await;
     let all = ["n1", "n2", "n3"];

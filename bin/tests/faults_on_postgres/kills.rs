@@ -55,7 +55,7 @@ async fn rounds(whats: &[What], victims: usize) {
     println!("replay with SYNAPSE_FAULT_SEED={seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
     let until = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     let network = Network::of(&mut cluster).await;
     bank::create(&cluster).await;
     bank::count(&cluster).await;

@@ -17,7 +17,7 @@ async fn links_cut_at_any_moment_lose_and_double_nothing() {
     let seed = rand::random();
     println!("seed {seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     let network = Network::of(&mut cluster).await;
     let links = network.links();
     bank::create(&cluster).await;
@@ -33,7 +33,7 @@ async fn links_cut_at_any_moment_lose_and_double_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn both_sides_of_a_partition_write_the_same_rows_and_agree_when_it_is_over() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     let network = Network::of(&mut cluster).await;
     bank::create(&cluster).await;
     bank::count(&cluster).await;
@@ -64,7 +64,7 @@ async fn both_sides_of_a_partition_write_the_same_rows_and_agree_when_it_is_over
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_held_links_kept_back_arrives_once_they_are_resumed() {
-    let cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let cluster = Cluster::start(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
     cluster.hold("n1", "n2").await;
     cluster.hold("n1", "n3").await;

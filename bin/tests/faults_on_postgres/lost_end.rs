@@ -9,8 +9,8 @@ const NODES: [(&str, &str); 2] = [("n1", "n2"), ("n2", "n1")];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_that_lost_each_others_blocks_bring_them_back() {
-    let mut cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let mut cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT g, 'n1' FROM generate_series(1, 50) g")
         .await;

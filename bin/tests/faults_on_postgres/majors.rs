@@ -14,7 +14,7 @@ async fn two_15_and_one_18_hold_the_same() {
 }
 
 async fn equal_under_load(servers: &[Server]) {
-    let cluster = Cluster::start_manual(servers).await;
+    let cluster = Cluster::start(servers).await;
     bank::create(&cluster).await;
     let load = Load::start(&cluster, rand::random(), 0);
     for node in cluster.names() {

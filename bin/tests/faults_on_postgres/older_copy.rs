@@ -7,8 +7,8 @@ use std::process::Command;
 use crate::cluster::{Cluster, MIXED, What};
 
 async fn filled() -> Cluster {
-    let cluster = Cluster::start_manual(&MIXED).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY)").await;
+    let cluster = Cluster::start(&MIXED).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
     cluster.sql("n2", "INSERT INTO t VALUES (1)").await;
     cluster.equal(&["t"]).await;
     cluster

@@ -10,18 +10,13 @@ const WRITTEN_MIN: i64 = 24 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_that_is_down_does_not_hold_the_slots_of_others() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
     bank::create(&cluster).await;
+    cluster.ddl("CREATE TABLE ballast (id int8 PRIMARY KEY, a text)").await;
     let load = Load::start(&cluster, rand::random(), 0);
     cluster.kill("n3", What::Both).await;
     let before = position(&cluster, "n1").await;
     let written = async || (position(&cluster, "n1").await - before > WRITTEN_MIN).then_some(());
-    cluster
-        .sql("n1", "CREATE TABLE ballast (id int8 PRIMARY KEY, a text)")
-        .await;
-    cluster
-        .sql("n2", "CREATE TABLE ballast (id int8 PRIMARY KEY, a text)")
-        .await;
     let ballast = "INSERT INTO ballast SELECT g, repeat('x', 1000) FROM generate_series(1, 24000) g";
     cluster.sql("n1", ballast).await;
     cluster.until("enough WAL during the outage", written).await;
@@ -34,17 +29,14 @@ async fn a_peer_that_is_down_does_not_hold_the_slots_of_others() {
     }
     let tally = load.stop().await;
     cluster.start_again("n3", What::Both).await;
-    cluster
-        .sql("n3", "CREATE TABLE ballast (id int8 PRIMARY KEY, a text)")
-        .await;
     tally.check(&cluster, "after the outage").await;
     cluster.equal(&["ballast"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_nodes_last_transactions_reach_all_through_the_one_that_has_them() {
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
-    cluster.sql_all("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
+    let mut cluster = Cluster::start(&[Server::Own; 3]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY, a text)").await;
     cluster
         .sql("n1", "INSERT INTO t SELECT g, 'early' FROM generate_series(1, 10) g")
         .await;

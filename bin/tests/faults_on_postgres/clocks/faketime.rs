@@ -15,7 +15,7 @@ impl Cluster {
     /// them.
     pub(crate) async fn with_clocks(servers: &[Server]) -> Cluster {
         let library = fs::canonicalize(LIBRARY).expect("libfaketime is installed; run .ci/prerequisites test");
-        Cluster::start_with(servers, |dir| {
+        let cluster = Cluster::start_with(servers, |dir| {
             let of_node = |(i, server): (usize, &Server)| {
                 let name = format!("n{}", i + 1);
                 (name.clone(), faked_server(dir, &library, &name, server.bin()))
@@ -25,11 +25,13 @@ impl Cluster {
             Programs {
                 servers,
                 synapsed,
-                schema_changes: Some("manual"),
+                schema_changes: None,
                 endpoint: None,
             }
         })
-        .await
+        .await;
+        cluster.until_mode("replicate").await;
+        cluster
     }
 
     /// Sets the clock of a node's server and daemon, in seconds ahead of this machine's; negative is behind.
