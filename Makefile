@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check rings sim sim-mutants upgrade test-upgrade soak soak-schema soak-failover regress suites soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-install deb check surface rings sim sim-mutants upgrade test-upgrade soak soak-schema soak-failover regress suites soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -69,6 +69,9 @@ deb: ## The Debian package, in target/debian
 	@cargo build --profile dist --locked -p synapse-bin -p synapse-bin-backup
 	@rm -f target/debian/*.deb
 	@bin/debian/build target/dist target/debian
+
+surface: ## Add new commands, keys, routes, metrics and SQL to the snapshots of what must not change
+	@SYNAPSE_SURFACE=record cargo nextest run --workspace --test on_postgres no_released_
 
 rings: ## Count the tests of each ring
 	@.ci/rings

@@ -19,4 +19,5 @@ mod schema_diff;
 mod setup;
 mod statements;
 mod stops;
+mod surface;
 mod values;

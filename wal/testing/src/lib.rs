@@ -1,7 +1,8 @@
 //! PostgreSQL servers for tests: each with a directory, a socket and WAL of its own.
 //!
 //! *What it is.* [`Server`] runs a server of any version from 14 to 18, and what tests ask of it: SQL through `psql`,
-//! load through `pgbench`, its files. [`Page`] follows a page of documentation.
+//! load through `pgbench`, its files. [`Page`] follows a page of documentation. [`Surface`] compares what users
+//! rely on with its snapshot.
 //!
 //! *The laws.* A missing server is a failure, never a reason to skip. A server is stopped when its value is dropped.
 //!
@@ -12,7 +13,9 @@
 mod initdb;
 mod page;
 mod server;
+mod surface;
 
 pub use initdb::initialize;
 pub use page::Page;
 pub use server::{Server, output, read, server_bin};
+pub use surface::Surface;

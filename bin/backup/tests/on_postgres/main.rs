@@ -9,3 +9,4 @@ mod kills;
 mod lives;
 mod page;
 mod splits;
+mod surface;
