@@ -16,8 +16,8 @@ use crate::bank::{self, Load, Tally};
 use crate::cluster::{Cluster, Server, What};
 use crate::network::Network;
 
-/// Rounds of a test.
-const ROUNDS: u64 = 5;
+/// Rounds of a test. The second meets nodes that have recovered before.
+const ROUNDS: u64 = 2;
 /// The most transactions that are committed before a fault, while a node is down, and after that.
 const TRANSACTIONS_MAX: u64 = 400;
 

@@ -5,15 +5,7 @@ use crate::cluster::{Cluster, Server};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_15_and_two_18_hold_the_same() {
-    equal_under_load(&[Server::Own, Server::Eighteen, Server::Eighteen]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn two_15_and_one_18_hold_the_same() {
-    equal_under_load(&[Server::Own, Server::Own, Server::Eighteen]).await;
-}
-
-async fn equal_under_load(servers: &[Server]) {
+    let servers = &[Server::Own, Server::Eighteen, Server::Eighteen];
     let cluster = Cluster::start(servers).await;
     bank::create(&cluster).await;
     let load = Load::start(&cluster, rand::random(), 0);

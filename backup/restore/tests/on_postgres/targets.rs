@@ -18,7 +18,7 @@ use crate::source::Source;
 
 /// How many targets are tried on each version.
 fn count() -> u32 {
-    std::env::var("SYNAPSE_PITR_TARGETS").map_or(20, |count| count.parse::<u32>().unwrap().div_ceil(2))
+    std::env::var("SYNAPSE_PITR_TARGETS").map_or(8, |count| count.parse::<u32>().unwrap().div_ceil(2))
 }
 
 fn seed() -> u64 {

@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use crate::commands::{PATIENCE, WAL_ARCHIVE, until};
 
 /// How many kills a test run makes. `SYNAPSE_KILLS` sets another number for runs by hand.
-const KILLS: u64 = 9;
+const KILLS: u64 = 6;
 /// The length of the shortest commit record, in bytes.
 const COMMIT_BYTES: u64 = 34;
 
