@@ -2,8 +2,7 @@ use crate::{Law, Options, Report, Table, run};
 
 /// Number of seeds of a test for a single feature.
 const SEEDS: u64 = 250;
-/// Number of seeds of one of the long parts. Nine of them run in parallel, as far as the test runner has cores, and all
-/// tests together run 20,000.
+/// Number of seeds of one of the long parts, which run in parallel. `make sim` runs as many as wanted.
 const LONG: u64 = 2_000;
 
 fn all(from: u64, options: &Options) -> Report {
@@ -250,11 +249,4 @@ macro_rules! long_parts {
 long_parts! {
     every_law_holds_in_seeds_10_000_to_11_999: 0,
     every_law_holds_in_seeds_12_000_to_13_999: 1,
-    every_law_holds_in_seeds_14_000_to_15_999: 2,
-    every_law_holds_in_seeds_16_000_to_17_999: 3,
-    every_law_holds_in_seeds_18_000_to_19_999: 4,
-    every_law_holds_in_seeds_20_000_to_21_999: 5,
-    every_law_holds_in_seeds_22_000_to_23_999: 6,
-    every_law_holds_in_seeds_24_000_to_25_999: 7,
-    every_law_holds_in_seeds_26_000_to_27_999: 8,
 }
