@@ -1,4 +1,4 @@
-//! What PostgreSQL's own tools show of WAL: `pg_waldump` if the version's package has it, else `pg_walinspect`.
+//! What PostgreSQL's own tools show of WAL: `pg_waldump` up to version 16, else `pg_walinspect`.
 
 use std::collections::BTreeMap;
 
