@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check surface rings sim sim-mutants upgrade test-upgrade soak soak-schema soak-failover regress suites soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-schema soak-failover regress suites soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -43,9 +43,13 @@ check: ## Format, lints, documentation
 	cargo clippy --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --quiet
 
-test: ## Check, all tests with real PostgreSQL, a short demo
+lint: ## Python, the scripts of the gate, licences and sources of dependencies
 	@.ci/prerequisites test
-	@$(MAKE) --no-print-directory check
+	@.ci/lint
+
+test: ## Check, lint, all tests with real PostgreSQL, a short demo
+	@.ci/prerequisites test
+	@$(MAKE) --no-print-directory lint check
 	@# The demo runs the programs that the tests have built, and is a separate end: keep the tests' own summary for the last line.
 	@# Tests that do not say which server they want get PostgreSQL 15, wherever it is on this machine.
 	@fifteen=$$(cd .servers/15/bin && pwd -P); export PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen; \
