@@ -16,6 +16,7 @@ struct Status {
     node: String,
     cluster: String,
     state: String,
+    version: String,
     pg_version: String,
     captured_lsn: String,
     slot: Slot,
@@ -92,11 +93,12 @@ fn text(status: &Status) -> String {
         node,
         state,
         cluster,
+        version,
         pg_version,
         ..
     } = status;
     let mut text = format!(
-        "{node}  {}  cluster {cluster}, PostgreSQL {pg_version}{}\n",
+        "{node}  {}  cluster {cluster}, PostgreSQL {pg_version}{}, synapsed {version}\n",
         state.to_uppercase(),
         status
             .schema_changes

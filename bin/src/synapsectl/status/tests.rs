@@ -2,7 +2,7 @@ use super::*;
 
 fn status(peers: serde_json::Value) -> Status {
     let status = serde_json::json!({
-        "node": "n1", "cluster": "c", "state": "degraded", "pg_version": "15.18", "captured_lsn": "0/20",
+        "node": "n1", "cluster": "c", "state": "degraded", "version": "0.1.0", "pg_version": "15.18", "captured_lsn": "0/20",
         "slot": {"name": "s", "confirmed_lsn": "0/10", "retained_bytes": 2048},
         "memory_bytes": 1024, "journal_bytes": 0, "journal_limit_bytes": 1024,
         "conflicts": {"total": 3, "by_kind": {"insert_exists": 3}, "per_second": 0.05, "left_out": 2}, "displaced": 7, "problems": ["cannot apply n2:7@0/10"], "warnings": [],
@@ -20,7 +20,7 @@ fn what_is_wrong_stands_first_and_below_its_peer_with_what_helps() {
          "waits_for": null, "error": null}
     ])));
     let expected = "\
-n1  DEGRADED  cluster c, PostgreSQL 15.18
+n1  DEGRADED  cluster c, PostgreSQL 15.18, synapsed 0.1.0
 PROBLEM: cannot apply n2:7@0/10
 captured   0/20
 slot       s: confirmed 0/10, WAL retained 2.0 kB
