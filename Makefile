@@ -15,8 +15,8 @@ TARGETS ?= 1000
 LIVES ?= 100
 KILLS ?= 150
 MAJORS ?= 15 16 17 18
-# The release that users have.
-RELEASE := f56b5d0
+# The releases that users have. Each has a test of its own in bin/tests/upgrade.
+RELEASES ?= f56b5d0 2613dd2
 RELEASED := target/released
 export SYNAPSE_DEMO_DIR
 # Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
@@ -86,14 +86,15 @@ sim: ## Seeded simulation (SEEDS=n FROM=s, FLAGS=… as a replay line says); exi
 sim-mutants: ## Show that the simulation finds faults that are put in on purpose (SEEDS=n of each world)
 	@cargo run --quiet --profile sim -p synapse-engine-sim --features mutants --bin sim -- --mutant all --seeds $(SEEDS)
 
-upgrade: ## A cluster of the released programs is upgraded node by node, under load; builds these once
+upgrade: ## A cluster of each release is upgraded node by node, under load; builds these once (RELEASES=2613dd2)
 	@.ci/prerequisites test
-	@[ -e $(RELEASED)/tree ] || git worktree add --detach $(RELEASED)/tree $(RELEASE)
-	@cd $(RELEASED)/tree && cargo build --quiet -p synapse-bin --target-dir ../build
-	@SYNAPSE_RELEASED=$(CURDIR)/$(RELEASED)/build/debug/synapsed cargo test --quiet -p synapse-bin --test upgrade
+	@for release in $(RELEASES); do home=$(CURDIR)/$(RELEASED)/$$release; \
+	  [ -e $$home/tree ] || git worktree add --force --detach $$home/tree $$release; \
+	  (cd $$home/tree && cargo build --quiet -p synapse-bin --target-dir ../build); \
+	  SYNAPSE_RELEASED=$$home/build/debug/synapsed cargo nextest run --workspace --test upgrade "of_$$release"; done
 
 test-upgrade: upgrade ## The same, and the package takes over a node of the released programs (Debian, as root)
-	@SYNAPSE_RELEASED_PROGRAMS=$(CURDIR)/$(RELEASED)/build/debug $(MAKE) --no-print-directory test-install
+	@SYNAPSE_RELEASED_PROGRAMS=$(CURDIR)/$(RELEASED)/$(firstword $(RELEASES))/build/debug $(MAKE) --no-print-directory test-install
 
 soak: ## Random kills in a cluster under load (MINUTES=60, or ROUNDS=200; SEED=s); all nodes are equal after each
 	@.ci/prerequisites demo

@@ -1,5 +1,5 @@
-//! A cluster of the released version. Its nodes are upgraded one after the other while all of them are written to.
-//! `make upgrade` builds the released programs and runs this test.
+//! Clusters of the released versions. Their nodes are upgraded one after the other while all of them are written to.
+//! `make upgrade` builds the programs of each release, and runs the test with that commit in its name.
 #![cfg(test)]
 
 #[path = "../cluster/mod.rs"]
@@ -15,10 +15,12 @@ use cluster::{Cluster, Programs, Server, What};
 
 const SERVERS: [Server; 3] = [Server::Own, Server::Eighteen, Server::Own];
 const UPGRADED: &str = env!("CARGO_BIN_EXE_synapsed");
+/// Both releases call themselves so.
+const RELEASED_VERSION: &str = "0.1.0";
 const TABLES: &str = "CREATE TABLE t (id serial PRIMARY KEY, by text, n int NOT NULL DEFAULT 0); \
      CREATE TABLE u (id int PRIMARY KEY, a text UNIQUE); CREATE TABLE gone (id int PRIMARY KEY, a text)";
 
-/// The daemon of commit f56b5d0.
+/// The daemon of the release that the test begins with.
 fn released() -> PathBuf {
     let path = std::env::var_os("SYNAPSE_RELEASED").expect("`make upgrade` builds the released programs");
     Path::new(&path).canonicalize().unwrap()
@@ -69,9 +71,9 @@ async fn is_agreed(cluster: &Cluster, node: &str) -> bool {
     members.is_ok_and(|members| members["agreed"] == true)
 }
 
-#[tokio::test]
-async fn a_released_cluster_is_upgraded_node_by_node() {
-    let mut cluster = Cluster::start_with(&SERVERS, |dir| {
+/// A cluster of the released programs, with these keys of `[endpoint]`.
+async fn start(endpoint: Option<String>) -> Cluster {
+    Cluster::start_with(&SERVERS, |dir| {
         for node in 1..=SERVERS.len() {
             choose(dir, &format!("n{node}"), &released());
         }
@@ -80,12 +82,82 @@ async fn a_released_cluster_is_upgraded_node_by_node() {
             .map(|(node, server)| (format!("n{node}"), server.bin()));
         Programs {
             schema_changes: None,
-            endpoint: None,
+            endpoint,
             servers: bins.collect(),
             synapsed: synapsed(dir),
         }
     })
-    .await;
+    .await
+}
+
+/// Upgrades a node as the manual says. Another node writes a row while it is down.
+async fn upgrade(cluster: &mut Cluster, node: &str, rows: &mut i64) {
+    assert_eq!(cluster.status(node).await["version"], RELEASED_VERSION);
+    cluster.stop(node, What::Engine).await;
+    choose(cluster.dir(), node, Path::new(UPGRADED));
+    let other = cluster.names().into_iter().find(|other| other != node).unwrap();
+    cluster.sql(&other, "INSERT INTO t (by) VALUES ('down')").await;
+    *rows += 1;
+    let (config, mut script) = (&cluster.node(node).config, Command::new(UPGRADED));
+    let script = script.arg("--config").arg(config).arg("--admin-script").output();
+    let script = String::from_utf8(script.unwrap().stdout).unwrap();
+    cluster.sql(node, &script).await;
+    cluster.start_again(node, What::Engine).await;
+    cluster.until_ready().await;
+    assert_eq!(cluster.status(node).await["version"], env!("CARGO_PKG_VERSION"));
+}
+
+#[tokio::test]
+async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_step() {
+    let mut cluster = start(Some(String::new())).await;
+    cluster.until_mode("replicate").await;
+    cluster.ddl(TABLES).await;
+    let mut rows = 0;
+    write(&cluster, &mut rows).await;
+    let mut versions = [RELEASED_VERSION; SERVERS.len()];
+    for (at, node) in cluster.names().iter().enumerate() {
+        upgrade(&mut cluster, node, &mut rows).await;
+        versions[at] = env!("CARGO_PKG_VERSION");
+        assert_eq!(planned_versions(&cluster).await, versions);
+        for from in cluster.names() {
+            let change = format!("ALTER TABLE gone ADD {node}_{from} int DEFAULT 1");
+            cluster.sql(&from, &change).await;
+            let address = format!(
+                "postgresql://postgres@127.0.0.1:{}/app",
+                cluster.node(&from).endpoint_ports()[0]
+            );
+            let (client, connection) = tokio_postgres::connect(&address, tokio_postgres::NoTls).await.unwrap();
+            tokio::spawn(connection);
+            client
+                .batch_execute("INSERT INTO t (by) VALUES ('endpoint')")
+                .await
+                .unwrap();
+            rows += 1;
+        }
+        write(&cluster, &mut rows).await;
+    }
+    let diff = cluster.synapsectl("n1", &["schema", "diff", "gone"]);
+    assert!(diff.status.success(), "{diff:?}");
+}
+
+/// The daemons' versions by node, as `upgrade plan` shows them once nothing stands in its way.
+async fn planned_versions(cluster: &Cluster) -> Vec<String> {
+    let plan = async || {
+        Some(cluster.synapsectl("n1", &["upgrade", "plan", "--output", "json"])).filter(|done| done.status.success())
+    };
+    let plan = cluster.until("nothing stands in the way", plan).await;
+    let plan: serde_json::Value = serde_json::from_slice(&plan.stdout).unwrap();
+    let mut steps = plan["steps"].as_array().unwrap().clone();
+    steps.sort_by_key(|step| step["node"].to_string());
+    steps
+        .iter()
+        .map(|step| step["version"].as_str().unwrap().to_owned())
+        .collect()
+}
+
+#[tokio::test]
+async fn a_cluster_of_f56b5d0_is_upgraded_node_by_node() {
+    let mut cluster = start(None).await;
     let mut rows = 0;
     cluster.sql_all(TABLES).await;
     write(&cluster, &mut rows).await;
@@ -99,18 +171,7 @@ async fn a_released_cluster_is_upgraded_node_by_node() {
     cluster.resume_all().await;
     cluster.equal(&["u"]).await;
     for node in cluster.names() {
-        cluster.stop(&node, What::Engine).await;
-        choose(cluster.dir(), &node, Path::new(UPGRADED));
-        // Another node writes while this one is down.
-        let other = cluster.names().into_iter().find(|other| *other != node).unwrap();
-        cluster.sql(&other, "INSERT INTO t (by) VALUES ('down')").await;
-        rows += 1;
-        let (config, mut script) = (&cluster.node(&node).config, Command::new(UPGRADED));
-        let script = script.arg("--config").arg(config).arg("--admin-script").output();
-        let script = String::from_utf8(script.unwrap().stdout).unwrap();
-        cluster.sql(&node, &script).await;
-        cluster.start_again(&node, What::Engine).await;
-        cluster.until_ready().await;
+        upgrade(&mut cluster, &node, &mut rows).await;
         write(&cluster, &mut rows).await;
         // The metadata log begins once the last node knows it.
         if node != "n3" {
