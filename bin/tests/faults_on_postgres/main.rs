@@ -25,3 +25,4 @@ mod older_copy;
 mod ordinary_user;
 mod outages;
 mod proxy;
+mod timeouts;

@@ -141,12 +141,15 @@ async fn attempt(
     })?;
     let (facts, found) = start(dsn, endpoint, &mut frames).await.map_err(dropped)?;
     frames.login_done();
-    let connection = Connection::resume(frames, outbox, facts);
+    let mut connection = Connection::resume(frames, outbox, facts);
     if let Err(found) = found.fits(dsn.target_session()) {
         // The session is closed in order. If that fails, it does not matter.
         drop(connection.close().await);
         let address = endpoint.to_string();
         return Err(Failure::Of(Error::Target { address, found }));
+    }
+    if let Some(statement) = session.after_login(kind, facts.version) {
+        connection.query(statement).await.map_err(dropped)?;
     }
     tracing::debug!(%endpoint, version = %facts.version, pid = facts.backend_pid, "a replication session is ready");
     Ok(connection)

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use super::ServerVersion;
 use crate::dsn::Dsn;
 
 /// Which kind of walsender to ask for.
@@ -34,8 +35,8 @@ impl DecodingMemory {
 
 /// What a session sets at its start, beside what it always sets: formats that lose nothing and do not depend on the
 /// server's configuration (`DateStyle`, `IntervalStyle`, `TimeZone`, `extra_float_digits`, `bytea_output`,
-/// `lc_monetary`), `search_path = pg_catalog`, and no statement or idle timeout. `wal_sender_timeout` stays the
-/// server's.
+/// `lc_monetary`), `search_path = pg_catalog`, and no statement, transaction or idle timeout. `wal_sender_timeout` stays
+/// the server's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Session {
     /// `client_encoding`; `UTF8` by default. A database in `SQL_ASCII` needs `SQL_ASCII`: the server converts nothing
@@ -79,7 +80,18 @@ const ALWAYS: [(&str, &str); 3] = [
     ("idle_session_timeout", "0"),
 ];
 
+/// The first version that has `transaction_timeout`. Earlier ones refuse a startup message that names it.
+const TRANSACTION_TIMEOUT_SINCE: u16 = 17;
+
 impl Session {
+    /// What is set once the server's version is known. The server decodes each transaction within one of its own, and
+    /// an exported snapshot is a transaction too. A physical session holds none, and takes no SQL.
+    pub(super) fn after_login(&self, kind: Kind, version: ServerVersion) -> Option<&'static str> {
+        let is_chosen = self.parameters.iter().any(|(name, _)| name == "transaction_timeout");
+        (kind == Kind::Logical && version.major >= TRANSACTION_TIMEOUT_SINCE && !is_chosen)
+            .then_some("SET transaction_timeout = 0")
+    }
+
     /// The startup message's parameters. On the server later ones override earlier ones, and all of them override
     /// `options`.
     pub(super) fn startup(&self, dsn: &Dsn, kind: Kind) -> Vec<(String, String)> {
