@@ -95,8 +95,7 @@ async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
     drop(load.pop());
     for from in (1..).step_by(ROWS_AT_ONCE) {
         noise(&cluster, from).await;
-        // n2 keeps up. A peer that lags by the whole journal and writes the same rows keeps it full:
-        // see docs/reference/replication.md#full-journal.
+        // n2 keeps up, so that the journal is full of what n3 lacks.
         let written = (from + ROWS_AT_ONCE - 1).to_string();
         cluster.until_value("n2", "SELECT max(id) FROM t", &written).await;
         if members(&cluster).await == Some(2) {

@@ -13,7 +13,7 @@ mod stream;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -39,6 +39,8 @@ use stream::Streams;
 
 /// If the changes of a transaction exceed this many bytes, they go to the spool while the transaction is read.
 const IN_MEMORY_MAX: usize = 4 << 20;
+/// How often a full journal is asked for room while the stream is silent. An idle server sends nothing at all.
+const LOOK_FOR_ROOM: Duration = Duration::from_millis(250);
 
 /// The reader of this node's own stream. It runs on a thread of its own, because it sleeps there without yielding.
 pub struct Capture {
@@ -118,7 +120,10 @@ impl Capture {
                         // Nothing more is waiting, so what was read is flushed at once.
                         self.flush().await?;
                         rested = false;
-                        reader.next().await
+                        tokio::select! {
+                            event = reader.next() => event,
+                            () = async { tokio::time::sleep(LOOK_FOR_ROOM).await }, if self.full => continue,
+                        }
                     }
                 };
                 match event? {

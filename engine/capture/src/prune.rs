@@ -1,13 +1,15 @@
 //! Forgets what every node has applied, in the registers and in the journals of all origins.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_identity::VersionVector;
 use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
+use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::stream::lock;
-use synapse_engine_replication::Room;
+use synapse_engine_replication::{JournalBytes, Overdraft, Report};
 use synapse_wal_types::Lsn;
 
 /// The pause between two rounds. Journals are removed in segments of many megabytes, so more frequent rounds gain
@@ -17,6 +19,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// Prunes until the daemon stops.
 pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
+        let mut overdraft = Overdraft::default();
         loop {
             tokio::select! {
                 () = shared.shutdown.cancelled() => return Ok(()),
@@ -29,12 +32,7 @@ pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
                 let mut kernel = lock(&kernel);
                 let logs = shared.logs.journal.open_logs();
                 let origins: Vec<_> = logs.iter().map(|(origin, _)| *origin).collect();
-                let room = if shared.logs.journal.room() {
-                    Room::Left
-                } else {
-                    Room::Full
-                };
-                kernel.prune(&origins, room);
+                kernel.prune(&origins);
                 prunable.extend(
                     logs.into_iter()
                         .map(|(origin, log)| (origin, log, kernel.prunable(origin))),
@@ -57,6 +55,39 @@ pub fn run(shared: Arc<Shared>) -> BoxFuture<'static, Result<(), Error>> {
                     shared.wake_applier();
                 }
             }
+            let applied = lock(&kernel).stamper().state().applied.clone();
+            overdraw(&shared, &mut overdraft, applied);
         }
     })
+}
+
+/// Lets capture go on over the journal's limit, if waiting cannot bring room.
+fn overdraw(shared: &Shared, overdraft: &mut Overdraft, applied: VersionVector) {
+    let (logs, journal) = (&shared.logs, &shared.logs.journal);
+    let written = logs.progress.lock().expect(UNPOISONED).written.clone();
+    let (Some(written), Some(own)) = (written, journal.existing(shared.me)) else {
+        return;
+    };
+    let mut reports: Vec<Report> = {
+        let peers = shared.peers();
+        let heartbeats = peers.values().filter_map(|peer| peer.beat.as_ref()?.0.stamper.as_ref());
+        heartbeats.map(|it| Report::of_peer(it, &applied)).collect()
+    };
+    reports.push(Report {
+        origin: shared.me,
+        journalled: written.last_txn,
+        applied,
+    });
+    let bytes = JournalBytes {
+        own: own.bytes(),
+        all: journal.bytes(),
+        limit: journal.limit_bytes(),
+    };
+    let ceiling_bytes = overdraft.ceiling_bytes(bytes, &shared.members(), &reports);
+    if logs.ceiling_bytes.swap(ceiling_bytes, Ordering::Relaxed) < ceiling_bytes {
+        tracing::info!(
+            ceiling_bytes,
+            "the journal is at its limit although no member lags; this node's log may grow beyond it"
+        );
+    }
 }

@@ -1,5 +1,6 @@
 //! The journal, and the positions and notices that change with it.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_identity::{Origin, VersionVector};
@@ -33,6 +34,8 @@ pub struct Logs {
     pub progress: Mutex<OwnProgress>,
     /// Held while logs are pruned.
     pub pruning: tokio::sync::Mutex<()>,
+    /// The size up to which the own log may grow although the journal is over its limit.
+    pub ceiling_bytes: AtomicU64,
     me: Origin,
 }
 
@@ -50,6 +53,7 @@ impl Logs {
             damaged: damage::found_at_open(&journal)?,
             progress: Mutex::default(),
             pruning: tokio::sync::Mutex::default(),
+            ceiling_bytes: AtomicU64::new(0),
             journal,
             me,
         })
@@ -61,6 +65,12 @@ impl Logs {
     /// When it cannot be opened.
     pub fn own(&self) -> Result<Arc<Log>, Error> {
         Ok(self.journal.log(self.me)?)
+    }
+
+    /// Whether the journal's limit lets the own log grow.
+    pub fn limit_allows_more(&self) -> bool {
+        let is_below_ceiling = |own: Arc<Log>| own.bytes() < self.ceiling_bytes.load(Ordering::Relaxed);
+        self.journal.room() || self.journal.existing(self.me).is_some_and(is_below_ceiling)
     }
 
     /// Notifies readers and the syncer that a log grew.

@@ -27,7 +27,6 @@ use crate::rules::{Policies, Rules};
 use crate::stability::Stability;
 use crate::stamper::{Progress, Stamped, Stamper};
 use forget::Forgetting;
-pub use forget::Room;
 use remember::Ahead;
 
 /// Maximum number of rows of an in-flight transaction that are remembered one by one. Of a larger transaction the

@@ -42,6 +42,7 @@ mod marker;
 mod members;
 #[cfg(feature = "mutants")]
 mod mutant;
+mod overdraft;
 mod policy;
 mod recheck;
 mod register;
@@ -56,12 +57,13 @@ pub use conflict::{Kind, Met, Outcome, RowState};
 pub use contenders::DisplacementChange;
 pub use exact_path::{Action, Event, ExactPath};
 pub use exclusion::{Contender, LastWrite, standing};
-pub use kernel::{Decided, Delivery, Holders, Kernel, Limits, Room};
+pub use kernel::{Decided, Delivery, Holders, Kernel, Limits};
 pub use late::InProgress;
 pub use marker::{Barrier, Marker, MarkerKind, Message, PREFIX, UnreadableMessage};
 pub use members::{Duty, Member, MemberChange, Members};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+pub use overdraft::{JournalBytes, Overdraft, Report};
 pub use policy::{Deletes, InvalidPolicy, Order, Policy};
 pub use recheck::Recheck;
 pub use register::{Author, Carried, OriginIndex, Register, Target};

@@ -44,7 +44,7 @@ impl Capture {
     /// Appends the open block if the journal has room.
     fn write_out(&mut self) -> Result<(), Error> {
         // In doubt nothing is applied, so no room would ever come. Ending the doubt needs the journal.
-        let room = self.shared.logs.journal.room() || self.shared.is_in_doubt();
+        let room = self.shared.logs.limit_allows_more() || self.shared.is_in_doubt();
         if self.full && room {
             return Err(Error::RoomAgain);
         }

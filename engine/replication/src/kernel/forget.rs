@@ -8,15 +8,6 @@ use synapse_wal_types::Lsn;
 use super::Kernel;
 use crate::registers::Overflow;
 
-/// Whether the journal takes more blocks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Room {
-    /// It does.
-    Left,
-    /// It has reached its limit. The durable progress does not move until something is forgotten.
-    Full,
-}
-
 /// Transactions on their way from stable to forgotten.
 #[derive(Debug, Default)]
 pub(super) struct Forgetting {
@@ -60,7 +51,7 @@ impl<O: Overflow> Kernel<O> {
     ///
     /// `origins` are those that have a log. Past members have none any more, but rows may still have writes of theirs beside
     /// those of others.
-    pub fn prune(&mut self, origins: &[Origin], room: Room) {
+    pub fn prune(&mut self, origins: &[Origin]) {
         let known = |origin: Origin| match origin == self.me {
             true => self.stamper.state().captured,
             false => self.frontier.get(origin),
@@ -90,7 +81,7 @@ impl<O: Overflow> Kernel<O> {
         if self.forgetting.dropping.is_none() {
             self.forgetting.dropping = Some(Dropping {
                 frontier: self.frontier.clone(),
-                forgotten: self.forgettable(&limits, &applied, room),
+                forgotten: self.forgettable(&limits, &applied),
                 dropped: limits,
             });
         }
@@ -100,8 +91,8 @@ impl<O: Overflow> Kernel<O> {
     ///
     /// *Law: a transaction is forgotten only when all that it saw is dropped.* A re-check can keep a write unstable while a
     /// later one that replaced its values is stable. A start that read only the earlier one would bring its values back.
-    /// A full journal cannot wait for this node's own re-checks: they stay in its durable progress until there is room.
-    fn forgettable(&mut self, dropped: &VersionVector, applied: &VersionVector, room: Room) -> VersionVector {
+    /// A full journal is no exception: see [`Overdraft`](crate::Overdraft).
+    fn forgettable(&mut self, dropped: &VersionVector, applied: &VersionVector) -> VersionVector {
         let unneeded = |(origin, lsn): (Origin, Lsn)| {
             // Peers may have applied more of this node than its durable progress covers.
             let lsn = if origin == self.me {
@@ -112,13 +103,6 @@ impl<O: Overflow> Kernel<O> {
             (origin, self.before_needed(origin).min(lsn))
         };
         let unneeded: VersionVector = dropped.iter().map(unneeded).collect();
-        let dropped = match room {
-            Room::Left => dropped,
-            Room::Full => &applied
-                .iter()
-                .map(|(origin, _)| (origin, self.stability.stable(origin)))
-                .collect(),
-        };
         if dropped.covers_all(applied) || mutant!(ForgottenFirst) {
             self.forgetting.candidates = None;
             return unneeded;

@@ -429,19 +429,19 @@ fn writes_of_a_past_member_keep_no_row_in_the_registers() {
     kernel.progress_durable(&progress);
     assert_eq!(kernel.registers().rows_in_memory(), 1);
     // The log of the past member is gone.
-    kernel.prune(&[me, n2], Room::Left);
+    kernel.prune(&[me, n2]);
     assert_eq!(kernel.registers().rows_in_memory(), 0);
     // No other transaction has to come before the member is forgotten.
-    kernel.prune(&[me, n2], Room::Left);
+    kernel.prune(&[me, n2]);
     let progress = kernel.stamper().state().clone();
     kernel.progress_durable(&progress);
     assert!(kernel.is_spent(n1));
 }
 
 /// What the progress forgets of `origin` after some rounds.
-fn forgotten(kernel: &mut Kernel<MemoryOverflow>, origin: Origin, room: Room) -> Lsn {
+fn forgotten(kernel: &mut Kernel<MemoryOverflow>, origin: Origin) -> Lsn {
     let all: Vec<Origin> = those(3).origins().collect();
-    (0..3).for_each(|_| kernel.prune(&all, room));
+    (0..3).for_each(|_| kernel.prune(&all));
     kernel.stamper().state().forgotten.get(origin)
 }
 
@@ -468,15 +468,13 @@ fn a_transaction_is_forgotten_only_when_all_that_it_saw_is_dropped() {
         now,
     );
     assert_eq!((kernel.stable(n1), kernel.stable(n2)), (Lsn(9), Lsn(20)));
-    for room in [Room::Left, Room::Full] {
-        assert_eq!(forgotten(&mut kernel, n2, room), Lsn::ZERO);
-    }
+    assert_eq!(forgotten(&mut kernel, n2), Lsn::ZERO);
     kernel.heard(&of_n2, now);
-    assert_eq!(forgotten(&mut kernel, n2, Room::Left), Lsn(20));
+    assert_eq!(forgotten(&mut kernel, n2), Lsn(20));
 }
 
 #[test]
-fn a_full_journal_gets_room_although_its_last_progress_names_a_recheck() {
+fn nothing_is_forgotten_past_a_recheck_that_the_durable_progress_names() {
     let (me, n1) = (origin("n3", 1), origin("n1", 1));
     let mut kernel = kernel(2, VersionVector::from_iter([(n1, Lsn(10))]));
     let mut progress = kernel.stamper().state().clone();
@@ -495,6 +493,13 @@ fn a_full_journal_gets_room_although_its_last_progress_names_a_recheck() {
         },
         Monotonic::default(),
     );
-    assert_eq!(forgotten(&mut kernel, me, Room::Left), Lsn::ZERO);
-    assert_eq!(forgotten(&mut kernel, me, Room::Full), Lsn(80));
+    assert_eq!(forgotten(&mut kernel, me), Lsn::ZERO);
+    kernel.nothing_up_to(Lsn(200));
+    let progress = Progress {
+        applied: kernel.frontier().clone(),
+        ..kernel.stamper().state().clone()
+    };
+    kernel.stamper = Stamper::new(me, progress.clone());
+    kernel.progress_durable(&progress);
+    assert_eq!(forgotten(&mut kernel, me), Lsn(90));
 }

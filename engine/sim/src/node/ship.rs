@@ -199,7 +199,7 @@ impl World {
         let n = &mut self.nodes[node];
         let Some(daemon) = n.daemon.as_mut() else { return };
         let origins: Vec<_> = n.disk.logs.keys().copied().collect();
-        daemon.kernel.prune(&origins, synapse_engine_replication::Room::Left);
+        daemon.kernel.prune(&origins);
         let kept = daemon.kernel.registers().rows_in_memory();
         let mut pruned = 0;
         for (origin, log) in &mut n.disk.logs {
