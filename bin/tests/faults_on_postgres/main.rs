@@ -13,6 +13,7 @@ mod damage;
 mod distance;
 mod drain;
 mod encrypted;
+mod full_disk;
 mod full_journal;
 mod journal_limit;
 mod kills;

@@ -91,6 +91,7 @@ impl LeftBehind {
         walk::changes(shared, &after, &known, |stamp, mapping, change| {
             self.waiting().rows.follow(mapping, change);
             visited.advance(stamp.txn.origin, stamp.txn.lsn);
+            Ok(())
         })?;
         self.waiting().followed.join(&visited);
         Ok(())

@@ -63,6 +63,7 @@ pub fn registers(applying: &Applying, kernel: &mut NodeKernel) -> Result<u64, Er
             noted += 1;
         }
         found.note(kernel, stamp, mapping, change);
+        Ok(kernel.registers().overflow().check()?)
     })?;
     applying.left_behind.add(found.met(), known);
     kernel.drop_again();

@@ -25,7 +25,7 @@ pub(crate) fn changes(
     shared: &Shared,
     after: &VersionVector,
     up_to: &VersionVector,
-    mut visit: impl FnMut(&Stamp, &Mapping, &Change<'_>),
+    mut visit: impl FnMut(&Stamp, &Mapping, &Change<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut logs = Vec::new();
     for origin in shared.logs.journal.origins() {
@@ -83,7 +83,11 @@ impl Walk {
     }
 
     /// Visits the changes of one transaction.
-    fn step(&mut self, shared: &Shared, visit: &mut impl FnMut(&Stamp, &Mapping, &Change<'_>)) -> Result<(), Error> {
+    fn step(
+        &mut self,
+        shared: &Shared,
+        visit: &mut impl FnMut(&Stamp, &Mapping, &Change<'_>) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         let Some((block, at)) = self.current.take() else {
             return Ok(());
         };
@@ -102,7 +106,7 @@ impl Walk {
                     },
                     Ok,
                 )?;
-                visit(&stamp, &mapping, &change);
+                visit(&stamp, &mapping, &change)?;
             }
         }
         if at + 1 < block.transactions.len() {

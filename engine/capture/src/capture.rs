@@ -67,8 +67,8 @@ pub struct Capture {
     last_read: LastRead,
     /// The captured position at the last complete flush.
     flushed: Lsn,
-    /// Whether the journal has reached its limit. Transactions are then stamped and indexed but not written, and are
-    /// read again later.
+    /// Whether the journal has reached its limit, or its disk is full. Transactions are then stamped and indexed but not
+    /// written, and are read again later.
     full: bool,
 }
 

@@ -103,9 +103,15 @@ fn make_durable(shared: &Shared, log: &Log) -> Result<(Lsn, Option<Progress>), E
                     of_peer.sync()?;
                 }
             }
-            log.append_progress(progress.captured, &messages::encode(&progress))?;
-            own.written = Some(progress.clone());
-            written = Some(progress);
+            match log.append_progress(progress.captured, &messages::encode(&progress)) {
+                Ok(()) => {
+                    own.written = Some(progress.clone());
+                    written = Some(progress);
+                }
+                // The log is unchanged. Each round of pruning wakes the syncer, which tries again.
+                Err(error) if error.is_disk_full() => own.latest = Some(progress),
+                Err(error) => return Err(error.into()),
+            }
         }
     }
     Ok((log.sync()?, written))

@@ -144,14 +144,10 @@ impl Error {
     #[must_use]
     pub fn class(&self) -> ErrorClass {
         match self {
+            // Space is freed when peers catch up and the journal is pruned.
+            Error::Io { .. } if self.is_disk_full() => ErrorClass::Transient,
             Error::Io { source, .. } => match source.raw_os_error().map(rustix::io::Errno::from_raw_os_error) {
-                // Space is freed when peers catch up and the journal is pruned.
-                Some(
-                    rustix::io::Errno::NOSPC
-                    | rustix::io::Errno::DQUOT
-                    | rustix::io::Errno::MFILE
-                    | rustix::io::Errno::NFILE,
-                ) => ErrorClass::Transient,
+                Some(rustix::io::Errno::MFILE | rustix::io::Errno::NFILE) => ErrorClass::Transient,
                 Some(_) | None => ErrorClass::Definite,
             },
             Error::Locked { .. } => ErrorClass::Transient,
@@ -168,6 +164,12 @@ impl Error {
                 ErrorClass::Bug
             }
         }
+    }
+
+    /// Whether the disk had no room. The operation may succeed once it has.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Error::Io { source, .. } if crate::is_disk_full(source))
     }
 
     /// For `map_err`: adds the attempted action and the file.

@@ -10,6 +10,7 @@ use crate::disk::{make_dir, sync_dir};
 use crate::error::{Error, Result};
 use crate::log::{Log, SEGMENT_BYTES};
 use crate::recover::Cut;
+use crate::space::Space;
 use crate::spool::Spool;
 
 const LOCK_NAME: &str = "journal.lock";
@@ -46,6 +47,7 @@ impl Options {
 pub struct Journal {
     dir: PathBuf,
     options: Options,
+    space: Arc<Space>,
     logs: Mutex<BTreeMap<Origin, Arc<Log>>>,
     /// The lock is held as long as the journal is open.
     _lock: File,
@@ -81,6 +83,7 @@ impl Journal {
         Ok(Journal {
             dir: dir.to_owned(),
             options,
+            space: Arc::new(Space::of(dir)),
             logs: Mutex::new(logs),
             _lock: lock,
         })
@@ -155,6 +158,12 @@ impl Journal {
         self.bytes() < self.options.limit_bytes
     }
 
+    /// What is free on the journal's disk.
+    #[must_use]
+    pub fn space(&self) -> &Space {
+        &self.space
+    }
+
     /// What was cut off the ends of logs when the journal was opened.
     #[must_use]
     pub fn cuts(&self) -> Vec<(Origin, Cut)> {
@@ -171,7 +180,7 @@ impl Journal {
     /// # Errors
     /// [`Error::Io`].
     pub fn spool(&self, xid: u32, attempt: u32) -> Result<Spool> {
-        Spool::create(&self.dir.join(SPOOL_NAME), xid, attempt)
+        Spool::create(&self.dir.join(SPOOL_NAME), xid, attempt).map(|spool| spool.within(&self.space))
     }
 
     fn logs(&self) -> MutexGuard<'_, BTreeMap<Origin, Arc<Log>>> {

@@ -273,7 +273,12 @@ impl Log {
     /// # Errors
     /// [`Error::Io`]. The segments before the one that could not be removed are gone.
     pub fn prune_below(&self, lsn: Lsn) -> Result<u64> {
-        self.writer().rotate_if_spent(lsn)?;
+        let rotated = self.writer().rotate_if_spent(lsn);
+        match rotated {
+            // Removing the older segments makes room for the new one, which the next call begins.
+            Err(error) if error.is_disk_full() => {}
+            rotated => rotated?,
+        }
         let mut freed = 0;
         loop {
             let mut list = self.segments.lock();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use synapse_engine_identity::{RowId, TableId};
-use synapse_engine_replication::{Overflow, Register};
+use synapse_engine_replication::{MemoryOverflow, Overflow, Register};
 
 use crate::error::{Error, Result};
 use merge::Merge;
@@ -35,8 +35,10 @@ static NEXT_RUN: AtomicU64 = AtomicU64::new(0);
 /// [`get`](Overflow::get) reads one block of 64 rows from each run whose filter matches the row, which is nearly always
 /// at most one run. Nothing is ever fsynced, because registers are rebuilt from the journals at every start.
 ///
+/// From when the disk is full, registers stay in memory. The user must ask [`DiskOverflow::check`], and stop then.
+///
 /// # Panics
-/// When the disk fails, is full, or returns other bytes than were written. A silently lost register would let nodes
+/// When the disk fails, or returns other bytes than were written. A silently lost register would let nodes
 /// diverge, and the next start rebuilds all of them.
 #[derive(Debug)]
 pub struct DiskOverflow {
@@ -45,6 +47,8 @@ pub struct DiskOverflow {
     runs: Vec<Arc<Run>>,
     merge: Option<Merge>,
     block: Vec<u8>,
+    /// What was put since the disk became full. It shadows all runs.
+    unwritten: Option<MemoryOverflow>,
 }
 
 impl DiskOverflow {
@@ -65,7 +69,21 @@ impl DiskOverflow {
             runs: Vec::new(),
             merge: None,
             block: Vec::new(),
+            unwritten: None,
         })
+    }
+
+    /// Whether all registers that were put are on the disk.
+    ///
+    /// # Errors
+    /// One that [`Error::is_disk_full`]. No register is lost, but the memory that they take has no bound any more.
+    pub fn check(&self) -> Result<()> {
+        if self.unwritten.is_some() {
+            return Err(Error::io("write registers to", &self.dir)(
+                std::io::ErrorKind::StorageFull.into(),
+            ));
+        }
+        Ok(())
     }
 
     /// Size of all runs on disk, in bytes. A merge in progress takes up to as much again.
@@ -100,7 +118,7 @@ impl DiskOverflow {
         Ok(None)
     }
 
-    fn write(&mut self, mut registers: Vec<(RowId, Register)>) -> Result<()> {
+    fn write(&mut self, registers: &mut [(RowId, Register)]) -> Result<()> {
         if registers.is_empty() {
             return Ok(());
         }
@@ -153,8 +171,8 @@ impl DiskOverflow {
         from
     }
 
-    fn list(&self, table: TableId) -> Result<Vec<RowId>> {
-        let mut rows = Vec::new();
+    fn list(&mut self, table: TableId) -> Result<Vec<RowId>> {
+        let mut rows = self.unwritten.as_mut().map_or_else(Vec::new, |it| it.rows_of(table));
         for run in &self.runs {
             let mut scan = Scan::of_table(Arc::clone(run), table)?;
             while let Some(row) = scan.row().filter(|row| row.table == table) {
@@ -170,11 +188,18 @@ impl DiskOverflow {
 
 impl Overflow for DiskOverflow {
     fn get(&mut self, row: RowId) -> Option<Register> {
-        self.find(row).unwrap_or_else(|error| lost(&error))
+        let unwritten = self.unwritten.as_mut().and_then(|unwritten| unwritten.get(row));
+        unwritten.or_else(|| self.find(row).unwrap_or_else(|error| lost(&error)))
     }
 
-    fn put(&mut self, registers: Vec<(RowId, Register)>) {
-        self.write(registers).unwrap_or_else(|error| lost(&error));
+    fn put(&mut self, mut registers: Vec<(RowId, Register)>) {
+        if self.unwritten.is_none() {
+            match self.write(&mut registers) {
+                Err(error) if error.is_disk_full() => {}
+                written => return written.unwrap_or_else(|error| lost(&error)),
+            }
+        }
+        self.unwritten.get_or_insert_default().put(registers);
     }
 
     fn rows_of(&mut self, table: TableId) -> Vec<RowId> {
@@ -182,7 +207,7 @@ impl Overflow for DiskOverflow {
     }
 
     fn clear(&mut self) {
-        self.merge = None;
+        (self.merge, self.unwritten) = (None, None);
         self.runs.clear();
     }
 }

@@ -14,6 +14,7 @@ use crate::disk::{Disk, files};
 use crate::encode::archive;
 use crate::error::{Error, Result};
 use crate::header::RAW_BYTES_MAX;
+use crate::space::Space;
 use crate::v1;
 
 const MAGIC: [u8; 4] = *b"SYNC";
@@ -32,6 +33,20 @@ pub struct Spool {
     file: File,
     disk: Arc<dyn Disk>,
     length: u64,
+    /// Where its bytes are counted, and how many.
+    lent: Option<(Arc<Space>, u64)>,
+}
+
+impl Drop for Spool {
+    /// Capture has ended within the transaction, maybe because the disk is full.
+    fn drop(&mut self) {
+        // The file is gone if it was removed in order. One that cannot be removed now is removed at the next start.
+        let _ = self.file.set_len(0);
+        let _ = std::fs::remove_file(&self.path);
+        if let Some((space, bytes)) = &self.lent {
+            space.give_back(*bytes);
+        }
+    }
 }
 
 impl Spool {
@@ -57,7 +72,14 @@ impl Spool {
             file,
             disk,
             length: 0,
+            lent: None,
         })
+    }
+
+    /// Keeps the spool out of the disk's reserve.
+    pub(crate) fn within(mut self, space: &Arc<Space>) -> Self {
+        self.lent = Some((Arc::clone(space), 0));
+        self
     }
 
     /// Appends one chunk. It keeps the xids of the changes, so that rolled-back ones can be left out.
@@ -77,6 +99,10 @@ impl Spool {
         chunk.extend_from_slice(&packed.stored);
         let crc = crc32fast::hash(&chunk);
         chunk[8..12].copy_from_slice(&crc.to_le_bytes());
+        if let Some((space, lent)) = &mut self.lent {
+            space.lend(chunk.len() as u64)?;
+            *lent += chunk.len() as u64;
+        }
         self.disk
             .write(&self.file, &chunk, self.length)
             .map_err(Error::io("append to", &self.path))?;

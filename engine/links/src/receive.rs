@@ -8,7 +8,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synapse_engine_change::Part;
 use synapse_engine_identity::{Hlc, Origin};
-use synapse_engine_journal::{EncodedBlock, Log};
+use synapse_engine_journal::{BlockHeader, EncodedBlock, Log};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{self, Beat, Subscribe};
 use synapse_engine_local::shared::Shared;
@@ -25,6 +25,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// Parts of an incomplete transaction are made durable, and their credit is returned, in pieces of this size. The whole
 /// transaction may be larger than all the credit of a link.
 const PARTS_BYTES: u64 = 1 << 20;
+/// How often blocks are offered to a disk that is full.
+const LOOK_FOR_ROOM: Duration = Duration::from_millis(250);
 
 /// Dials `address` again and again until the daemon stops.
 pub fn run(shared: Arc<Shared>, post: Arc<Post>, endpoint: Endpoint, address: String) -> BoxFuture<'static, ()> {
@@ -130,6 +132,8 @@ fn note_trouble(shared: &Shared, address: &str, text: &str) {
 struct Link {
     origin: Origin,
     receiver: Receiver,
+    /// Blocks for which the disk has no room yet. The link's credit bounds them, and its other messages go on.
+    unwritten: VecDeque<EncodedBlock>,
     /// Blocks that were appended and are not durable yet: their origin, last transaction and length.
     owed: VecDeque<(Origin, Lsn, u64)>,
     /// Bytes of parts that were appended and are not durable yet. Their transaction is not complete.
@@ -162,6 +166,7 @@ async fn take(
     let mut link = Link {
         origin,
         receiver: link.receiver,
+        unwritten: VecDeque::new(),
         owed: VecDeque::new(),
         owed_parts: 0,
         followed: Vec::new(),
@@ -171,12 +176,15 @@ async fn take(
     shared.wake_applier();
     let mut durable = shared.logs.durable.subscribe();
     let mut members = shared.members.subscribe();
+    let mut look_for_room = tokio::time::interval(LOOK_FOR_ROOM);
+    look_for_room.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         if members.borrow_and_update().was_removed(origin) {
             return Err(Error::Refused(format!("{origin} was removed from the cluster")));
         }
         tokio::select! {
             _ = members.changed() => {}
+            _ = look_for_room.tick(), if !link.unwritten.is_empty() => link.write(shared).await?,
             event = events.recv() => match event? {
                 FromSender::Block(bytes) => link.block(shared, bytes).await?,
                 FromSender::Heartbeat(payload) => link.beat(shared, messages::decode(&payload)?).await?,
@@ -207,14 +215,37 @@ impl Link {
     }
 
     async fn block(&mut self, shared: &Shared, bytes: Bytes) -> Result<(), Error> {
-        let length = bytes.len() as u64;
         let block = EncodedBlock::from_bytes(bytes)?;
-        let header = *block.header();
-        if header.origin == shared.me {
+        if block.header().origin == shared.me {
             return Err(Error::Refused("a peer sent this node's own transactions".to_owned()));
         }
-        let log = shared.logs.journal.log(header.origin)?;
-        log.append(&block)?;
+        self.unwritten.push_back(block);
+        self.write(shared).await
+    }
+
+    /// Appends the blocks that have come, as far as the disk has room.
+    async fn write(&mut self, shared: &Shared) -> Result<(), Error> {
+        let journal = &shared.logs.journal;
+        while let Some(block) = self.unwritten.front() {
+            let (header, length) = (*block.header(), block.bytes().len() as u64);
+            let log = journal.log(header.origin)?;
+            match journal.space().take(length).and_then(|()| log.append(block)) {
+                Ok(_) => drop(self.unwritten.pop_front()),
+                Err(error) if error.is_disk_full() => break,
+                Err(error) => return Err(error.into()),
+            }
+            self.appended(shared, log, header, length).await?;
+        }
+        Ok(())
+    }
+
+    async fn appended(
+        &mut self,
+        shared: &Shared,
+        log: Arc<Log>,
+        header: BlockHeader,
+        length: u64,
+    ) -> Result<(), Error> {
         if let Part::Middle(_) = header.part {
             return self.part(log, length).await;
         }

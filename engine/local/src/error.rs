@@ -66,6 +66,13 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the disk of the data directory had no room. The operation may succeed once it has.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Error::Journal(error) if error.is_disk_full())
+            || matches!(self, Error::File { source, .. } if synapse_engine_journal::is_disk_full(source))
+    }
+
     /// How a retry loop treats this error.
     #[must_use]
     pub fn class(&self) -> ErrorClass {

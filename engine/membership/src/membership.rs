@@ -156,7 +156,16 @@ impl Membership {
         std::fs::set_permissions(&dir, Permissions::from_mode(0o700)).map_err(file)?;
         let carrier = Arc::new(LogCarrier(Arc::downgrade(self)));
         let opened = Metadata::open(&dir, self.shared.me, timing(&self.shared), carrier).await;
-        let opened = opened.map_err(|error| Error::Refused(error.to_string()))?;
+        let opened = opened.map_err(|error| {
+            let refused = Error::Refused(error.to_string());
+            let synapse_engine_metadata::Error::Open { path, source } = error else {
+                return refused;
+            };
+            let action = "open the metadata log in";
+            Some(Error::File { action, path, source })
+                .filter(Error::is_disk_full)
+                .unwrap_or(refused)
+        })?;
         self.follow(&opened.watch().borrow());
         self.log.send_replace(Some(opened));
         Ok(())
@@ -241,7 +250,7 @@ impl Membership {
                 if self.open_log().is_none()
                     && let Err(error) = self.reopen().await
                 {
-                    tracing::error!(%error, "the metadata log cannot be opened again; retrying");
+                    self.complain("the metadata log cannot be opened again; retrying", &error.to_string());
                     tokio::time::sleep(FOUND_EVERY).await;
                 }
                 continue;

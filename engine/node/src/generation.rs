@@ -46,6 +46,8 @@ const CAPTURE: &str = "synapsed capture";
 const DECODING_BYTES: u64 = 16 << 20;
 /// How often the log repeats that peers must bring what the journal lacks.
 const JOURNAL_PATIENCE: Duration = Duration::from_secs(10);
+/// How often the registers are asked whether their disk is full. They take memory meanwhile.
+const REGISTERS_EVERY: Duration = Duration::from_millis(200);
 
 /// Runs one generation. Returns the error that ended it.
 pub(crate) async fn run(daemon: &Daemon) -> Result<(), Error> {
@@ -115,6 +117,7 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
         known,
     );
     let mut tasks = capturing(shared, stop, capture, confirmed, encoding).await;
+    tasks.spawn(until_registers_do_not_fit(Arc::clone(&kernel)));
     let ended = if whole {
         shared.stream.set_kernel(Some(Arc::clone(&kernel)));
         // Peers may have linked while the kernel was being rebuilt.
@@ -188,6 +191,14 @@ async fn apply(
     // The task was aborted. How it ended does not matter.
     let _ = settling.await;
     ended
+}
+
+/// Ends the generation when the disk takes no more registers. That frees their memory and their files.
+async fn until_registers_do_not_fit(kernel: Arc<Mutex<NodeKernel>>) -> Result<(), Error> {
+    loop {
+        tokio::time::sleep(REGISTERS_EVERY).await;
+        lock(&kernel).registers().overflow().check()?;
+    }
 }
 
 /// Waits until a peer turns out to hold transactions that this server has never made.

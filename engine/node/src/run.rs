@@ -44,6 +44,7 @@ use crate::identity;
 use crate::members_table;
 use crate::prepare::prepare;
 use crate::removed;
+use crate::status::MAKE_ROOM;
 
 /// The first and the longest pause before a failed attempt is repeated.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
@@ -58,7 +59,8 @@ const LEAVE_MAX: Duration = Duration::from_secs(8);
 ///
 /// # Errors
 /// Errors that no retry can remove: an address that is in use, files that cannot be read, a journal that is damaged or
-/// locked. Trouble with the server or with peers does not end the daemon: it is reported, and retried.
+/// locked. Trouble with the server or with peers does not end the daemon, and neither does a full disk: it is reported,
+/// and retried.
 pub fn run(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> BoxFuture<'static, Result<(), Error>> {
     // The compiler generates the code of an async function where its future is used. Because the future is boxed here,
     // the daemon is compiled in this crate, in many codegen units and optimised as the profile says. Otherwise it would
@@ -68,7 +70,17 @@ pub fn run(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> 
 
 async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> Result<(), Error> {
     loop {
-        let again = run_once(config.clone(), &shutdown, Arc::clone(&reload)).await?;
+        let again = match run_once(config.clone(), &shutdown, Arc::clone(&reload)).await {
+            // Most parts wait for room where they are. One that cannot has ended the run, and all is opened again.
+            Err(error) if error.is_disk_full() => {
+                tracing::error!(%error, "the disk of the data directory is full; starting again; hint: {MAKE_ROOM}");
+                match shutdown.run_until_cancelled(tokio::time::sleep(PAUSE.1)).await {
+                    Some(()) => continue,
+                    None => return Ok(()),
+                }
+            }
+            ended => ended?,
+        };
         if !again || shutdown.is_cancelled() {
             return Ok(());
         }
@@ -209,7 +221,9 @@ async fn live(
     let Some(major) = prepared(shared).await else {
         return Ok(());
     };
-    membership.open().await?;
+    if open_metadata(daemon).await?.is_none() {
+        return Ok(());
+    }
     links(daemon, keys, tasks, major).await?;
     let of_daemon = Arc::clone(daemon);
     let unusable = Box::new(move || crate::status::unusable(&of_daemon));
@@ -256,6 +270,19 @@ async fn live(
     Ok(())
 }
 
+/// Opens the metadata log as soon as the disk has room for it. Returns `None` if the daemon is stopped first.
+async fn open_metadata(daemon: &Daemon) -> Result<Option<()>, Error> {
+    let (shared, mut pause) = (&daemon.shared, PAUSE.0);
+    while !shared.shutdown.is_cancelled() {
+        match daemon.membership.open().await {
+            Err(error) if error.is_disk_full() => trouble(shared, &error),
+            opened => return opened.map(Some),
+        }
+        rest(shared, &mut pause).await;
+    }
+    Ok(None)
+}
+
 /// Has `task` counted among `tasks`, and its error sent to `failed`.
 fn report_failure(
     tasks: &TaskTracker,
@@ -274,7 +301,12 @@ fn report_failure(
 fn trouble(shared: &Shared, error: &Error) {
     if error.class() == ErrorClass::Transient {
         tracing::warn!(%error, "replication was interrupted; retrying");
-        *shared.server.trouble.lock().expect(UNPOISONED) = Some(error.to_string());
+        let said = if error.is_disk_full() {
+            format!("{error}; hint: {MAKE_ROOM}")
+        } else {
+            error.to_string()
+        };
+        *shared.server.trouble.lock().expect(UNPOISONED) = Some(said);
         shared.server.enter(Phase::Starting);
         return;
     }

@@ -27,7 +27,7 @@ use crate::archive::{self, Archived};
 use crate::daemon::Daemon;
 pub(crate) use certificates::{Certificates, seconds_left};
 pub(crate) use peers::{PeerState, PeerStatus};
-pub(crate) use problems::{not_ready, unusable};
+pub(crate) use problems::{MAKE_ROOM, not_ready, unusable};
 pub(crate) use reports::{Reports, report};
 pub(crate) use slot::SlotWatch;
 
@@ -170,7 +170,8 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     } = daemon;
     let peers = peers::all(shared, &daemon.membership.health());
     let seen = slot.seen();
-    let damaged = damage::unrepaired(shared);
+    let mut damaged = damage::unrepaired(shared);
+    damaged.extend(problems::of_disk(shared));
     let (now, expiry) = (SystemTime::now(), daemon.keys.current().expiry());
     let (expired, expires) = certificates::trouble(expiry, now);
     let mut problems = problems::problems(daemon, seen.as_ref(), &damaged, &peers);
@@ -269,7 +270,7 @@ fn warnings(
     warnings
 }
 
-/// A node that cannot start because its journal is `damaged` is reported as degraded, because it is blocked.
+/// A node that cannot start because its journal is `damaged` or its disk is full is reported as degraded, because it is blocked.
 fn state(phase: &Phase, problems: &[String], damaged: &[String]) -> State {
     match phase {
         Phase::Starting if !damaged.is_empty() => State::Degraded,

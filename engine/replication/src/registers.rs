@@ -89,6 +89,11 @@ impl<O: Overflow> Registers<O> {
         self.rows.len()
     }
 
+    /// Where the registers are that do not fit in memory.
+    pub const fn overflow(&self) -> &O {
+        &self.overflow
+    }
+
     /// Whether no unstable write is known, neither in memory nor in the overflow.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -44,7 +44,9 @@ impl Capture {
     /// Appends the open block if the journal has room.
     fn write_out(&mut self) -> Result<(), Error> {
         // In doubt nothing is applied, so no room would ever come. Ending the doubt needs the journal.
-        let room = self.shared.logs.limit_allows_more() || self.shared.is_in_doubt();
+        let logs = &self.shared.logs;
+        let disk_is_full = logs.journal.space().is_full();
+        let room = (logs.limit_allows_more() && !disk_is_full) || self.shared.is_in_doubt();
         if self.full && room {
             return Err(Error::RoomAgain);
         }
@@ -52,7 +54,10 @@ impl Capture {
         while let Some(block) = self.builder.finish() {
             blocks.push(block);
         }
-        if !room && !self.full {
+        if !room && !self.full && disk_is_full {
+            tracing::warn!("the journal's disk is full; the slot retains WAL until there is room");
+            self.full = true;
+        } else if !room && !self.full {
             tracing::warn!(
                 limit_bytes = self.shared.logs.journal.limit_bytes(),
                 "the journal has reached its size limit; the slot retains WAL until peers have applied more"
@@ -86,7 +91,9 @@ impl Capture {
     pub(super) fn append(&self, blocks: impl IntoIterator<Item = Block>) -> Result<(), Error> {
         let log = self.shared.logs.own()?;
         for block in blocks {
-            log.append(&encode_block(&block)?)?;
+            let block = encode_block(&block)?;
+            self.shared.logs.journal.space().take(block.bytes().len() as u64)?;
+            log.append(&block)?;
         }
         Ok(())
     }

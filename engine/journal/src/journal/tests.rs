@@ -24,13 +24,17 @@ fn logs_are_found_again_and_the_spool_is_emptied() {
     let journal = Journal::open(dir.path(), OPTIONS).unwrap();
     journal.log(origin("n1")).unwrap().append(&encoded(&[5])).unwrap();
     journal.log(origin("under_score")).unwrap();
-    journal.spool(7, 1).unwrap().append(&rows(1, 3)).unwrap();
+    let mut spool = journal.spool(7, 1).unwrap();
+    spool.append(&rows(1, 3)).unwrap();
+    // As in a crash.
+    std::mem::forget(spool);
     drop(journal);
     let journal = Journal::open(dir.path(), OPTIONS).unwrap();
     assert_eq!(journal.origins(), [origin("n1"), origin("under_score")]);
     assert_eq!(journal.log(origin("n1")).unwrap().end(), Lsn(5));
     assert_eq!(journal.cuts(), []);
-    journal.spool(7, 1).unwrap();
+    drop(journal.spool(7, 1).unwrap());
+    journal.spool(7, 1).expect("a spool that was dropped has left no file");
     journal.remove(origin("n1")).unwrap();
     assert_eq!(journal.origins(), [origin("under_score")]);
     assert!(!dir.path().join("n1-7").exists());

@@ -174,3 +174,17 @@ fn registers_that_cannot_be_written_stop_the_daemon() {
     std::fs::remove_dir(dir.path().join("registers")).unwrap();
     disk.put(vec![(row(1, 1), register(1))]);
 }
+
+#[test]
+fn registers_that_a_full_disk_did_not_take_shadow_those_that_it_has() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut overflow = DiskOverflow::open(dir.path()).unwrap();
+    overflow.put(vec![(row(1, 1), register(1)), (row(1, 2), register(2))]);
+    overflow.check().unwrap();
+    overflow.unwritten = Some(MemoryOverflow::default());
+    overflow.put(vec![(row(1, 2), register(3)), (row(1, 3), register(4))]);
+    let found = [1, 2, 3].map(|key| overflow.get(row(1, key)));
+    assert_eq!(found, [1, 3, 4].map(|lsn| Some(register(lsn))));
+    assert_eq!(overflow.rows_of(TableId(1)).len(), 3);
+    assert!(overflow.check().unwrap_err().is_disk_full());
+}

@@ -14,6 +14,9 @@ const LARGE: u64 = 16 << 20;
 const GROWTH: u64 = 20;
 /// sled's own cache. All that is needed is in memory anyway.
 const CACHE: u64 = 1 << 20;
+/// With less than this free, sled is neither opened nor written to: it does not cope with a write that fails. It is four
+/// of its segments.
+const FREE_BYTES_MIN: u64 = 2 << 20;
 
 /// An open database.
 pub(super) struct Files {
@@ -60,6 +63,7 @@ impl Files {
 
     /// Writes changes in one batch: all of them, or none.
     pub(super) fn write<'a>(&mut self, changes: impl Iterator<Item = &'a Change>, durable: bool) -> io::Result<()> {
+        has_room(&self.dir)?;
         self.open.write(changes)?;
         if durable {
             self.open.sync()?;
@@ -107,8 +111,34 @@ fn path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("log-{generation}"))
 }
 
+/// Fails as a write would if the disk is nearly full. A file system that does not tell its size is trusted.
+fn has_room(dir: &Path) -> io::Result<()> {
+    match rustix::fs::statvfs(dir) {
+        Ok(disk) if disk.f_blocks > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN => {
+            Err(io::ErrorKind::StorageFull.into())
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// sled writes a snapshot of its page table when it opens. If a full disk or a crash leaves that file incomplete, sled
+/// takes it for the latest snapshot and calls the database corrupt (`get_snapshot_files` looks for another suffix than
+/// `write_snapshot` gives).
+fn remove_incomplete_snapshots(dir: &Path) -> io::Result<()> {
+    for found in std::fs::read_dir(dir)? {
+        let path = found?.path();
+        if path.extension().is_some_and(|extension| extension == "generating") {
+            std::fs::remove_file(&path)?;
+        }
+    }
+    Ok(())
+}
+
 impl Open {
     fn at(dir: &Path) -> io::Result<Self> {
+        std::fs::create_dir_all(dir)?;
+        has_room(dir)?;
+        remove_incomplete_snapshots(dir)?;
         let database = sled::Config::new().path(dir).cache_capacity(CACHE).open()?;
         let file = File::open(dir.join("db"))?;
         File::open(dir)?.sync_all()?;

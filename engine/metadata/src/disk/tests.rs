@@ -76,3 +76,13 @@ fn size(dir: &Path) -> u64 {
         })
         .sum()
 }
+
+#[tokio::test]
+async fn a_snapshot_that_sled_could_not_finish_does_not_keep_the_log_from_opening() {
+    let dir = tempfile::tempdir().unwrap();
+    let (disk, _) = Disk::open(dir.path()).await.unwrap();
+    written(&disk, vec![entry(1, 5)]).await;
+    std::fs::write(dir.path().join("log-1/snap.00000000000FFFFF.generating"), b"").unwrap();
+    let (_, stored) = reopened(dir.path(), disk).await;
+    assert_eq!(stored, Stored::from([(Item::Entry(1), b"xxxxx".to_vec())]));
+}

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use synapse_engine_identity::NodeId;
+use synapse_engine_journal::FREE_BYTES_MIN;
 use synapse_engine_local::damage;
 use synapse_engine_local::peer::Peer;
 use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_membership::presence::Health;
 use synapse_engine_replication::Members;
 use synapse_engine_setup::{SlotState, WalStatus};
@@ -23,6 +24,9 @@ const JOURNAL_WARN_PERCENT: u64 = 80;
 pub(super) const ASK_THE_NODE: &str =
     "hint: `synapsectl status` on the node itself names the row, the cause and the remedy";
 
+/// The remedy for a full disk.
+pub(crate) const MAKE_ROOM: &str = "free space on that disk or enlarge it, and delete nothing in the data directory; replication then continues by itself";
+
 /// What is blocked until an operator acts, apart from [`of_rows`].
 pub(super) fn problems(
     daemon: &Daemon,
@@ -36,7 +40,12 @@ pub(super) fn problems(
         problems.push(reason);
     }
     if let Some(trouble) = &*shared.server.trouble.lock().expect(UNPOISONED) {
-        problems.push(format!("replication was interrupted, retrying: {trouble}; hint: if this lasts, see whether PostgreSQL runs, and read its log"));
+        let hint = if trouble.ends_with(MAKE_ROOM) {
+            ""
+        } else {
+            "; hint: if this lasts, see whether PostgreSQL runs, and read its log"
+        };
+        problems.push(format!("replication was interrupted, retrying: {trouble}{hint}"));
     }
     if !shared.logs.journal.room() {
         problems.push(of_limit(shared.logs.journal.limit_bytes(), peers));
@@ -78,6 +87,19 @@ pub(super) fn of_rows(daemon: &Daemon) -> Vec<(String, String)> {
         add(whole, "cannot resolve a conflict");
     }
     problems
+}
+
+/// The problem of a full disk, if it is full.
+pub(super) fn of_disk(shared: &Shared) -> Option<String> {
+    let space = shared.logs.journal.space();
+    space.is_full().then(|| {
+        format!(
+            "the disk of {} is full, with {} MB free of the {} MB that the journal needs: nothing more is shipped or confirmed, and PostgreSQL retains its WAL; hint: {MAKE_ROOM}",
+            shared.config.node.data_dir.display(),
+            space.free_bytes() >> 20,
+            FREE_BYTES_MIN >> 20
+        )
+    })
 }
 
 /// A peer that is away holds up the others too, so it is named.

@@ -74,6 +74,21 @@ fn a_full_disk_is_an_error_that_leaves_the_log_usable() {
 }
 
 #[test]
+fn a_full_disk_does_not_keep_a_log_from_being_pruned() {
+    let dir = tempfile::tempdir().unwrap();
+    let disk = Arc::new(TinyDisk::default());
+    disk.room.store(10_000, Ordering::SeqCst);
+    // Each block fills a segment, so pruning wants to begin a new one.
+    let log = Log::open_on(dir.path(), origin("n1"), 1, Arc::clone(&disk) as Arc<dyn Disk>).unwrap();
+    for lsn in 1..=3 {
+        log.append(&encoded(&[lsn])).unwrap();
+    }
+    disk.room.store(0, Ordering::SeqCst);
+    assert!(log.prune_below(Lsn(3)).unwrap() > 0);
+    assert_eq!(log.begin(), Lsn(2));
+}
+
+#[test]
 fn after_a_failed_fsync_nothing_is_promised_until_the_log_is_opened_anew() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(TinyDisk::default());
