@@ -12,6 +12,7 @@ mod cuts;
 mod damage;
 mod distance;
 mod drain;
+mod dropped_tables;
 mod encrypted;
 mod full_disk;
 mod full_journal;

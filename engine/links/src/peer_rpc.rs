@@ -122,7 +122,7 @@ pub fn serve(shared: Arc<Shared>, payload: Bytes, mut responder: Responder) -> B
             Ok(request) => request,
             Err(error) => {
                 // If the peer is gone, it needs no answer.
-                let _ = responder.fail(&format!("unreadable request: {error}")).await;
+                let _ = responder.fail(&format!("{}: {error}", messages::UNKNOWN_REQUEST)).await;
                 return;
             }
         };

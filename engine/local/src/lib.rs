@@ -31,6 +31,7 @@ pub mod policy_rows;
 pub mod positions;
 pub mod tables;
 
+pub mod heard_drops;
 pub mod joining;
 pub mod messages;
 pub mod peer;

@@ -12,7 +12,11 @@ use synapse_wal_types::{Lsn, Xid};
 use tokio::sync::mpsc;
 
 use crate::error::Error;
+use crate::heard_drops::Heard;
 use crate::schema;
+
+/// How a node's refusal begins if it does not know a request. All versions say it in these words.
+pub const UNKNOWN_REQUEST: &str = "unreadable request";
 
 /// Asks a peer to ship an origin's blocks after a position. A second request for the same origin replaces the first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +135,12 @@ pub enum Request {
     SchemaChange(schema::Question),
     /// One [`Answer::RowTexts`] for each key. It is sent only where all members know terms.
     StandingRows(StandingRows),
+    /// What `origin` has told that node about the drops of a table. Version 0.1.0 does not know this request.
+    HeardDrops {
+        origin: Origin,
+        schema: String,
+        table: String,
+    },
 }
 
 /// Rows as they are without the asker's void commits.
@@ -330,6 +340,8 @@ pub enum Answer {
         facts: Vec<Fact>,
     },
     SchemaChange(schema::Reply),
+    /// `None` if the origin has told nothing.
+    HeardDrops(Option<Heard>),
 }
 
 /// One thing that a node's catalogue says.

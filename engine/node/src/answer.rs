@@ -82,12 +82,11 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
             Answer::Problems(policies::foreign_keys::problems(shared, &schema, &table).await?)
         }
         Request::SetForeignKeys { schema, table, rule } => {
-            let rule: Rule = rule
-                .parse()
-                .map_err(|error: InvalidRule| Error::Refused(error.to_string()))?;
+            let rule = read_rule(&rule)?;
             policies::agree::given(Box::pin(policies::foreign_keys::give(shared, &schema, &table, rule)).await)
         }
         Request::Drops { schema, table } => Answer::Drops(drops::drops(shared, &schema, &table).await?),
+        Request::HeardDrops { origin, schema, table } => drops::heard(shared, origin, &schema, &table)?,
         Request::Writes { allowed } => hold::writes(daemon, allowed).await?,
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,
@@ -115,6 +114,11 @@ fn read(policy: &str) -> Result<Policy, Error> {
     policy
         .parse()
         .map_err(|error: InvalidPolicy| Error::Refused(error.to_string()))
+}
+
+fn read_rule(rule: &str) -> Result<Rule, Error> {
+    rule.parse()
+        .map_err(|error: InvalidRule| Error::Refused(error.to_string()))
 }
 
 fn shapes(catalog: &Catalog) -> Vec<TableShape> {

@@ -1,5 +1,7 @@
+use synapse_engine_identity::Origin;
 use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Dropped;
+use synapse_engine_local::heard_drops;
+use synapse_engine_local::messages::{Answer, Dropped};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_wal_types::Xid;
@@ -28,4 +30,9 @@ pub(super) async fn drops(shared: &Shared, schema: &str, table: &str) -> Result<
         })
     });
     dropped.collect()
+}
+
+/// What `origin` has told this node about the drops of a table.
+pub(super) fn heard(shared: &Shared, origin: Origin, schema: &str, table: &str) -> Result<Answer, Error> {
+    heard_drops::recall(&shared.config.node.data_dir, origin, (schema, table)).map(Answer::HeardDrops)
 }

@@ -7,7 +7,7 @@ use synapse_engine_local::messages::Dropped;
 use synapse_engine_plan::DroppedTable;
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
-use super::{Drops, MadeAnew, Said};
+use super::{Drops, Heard, MadeAnew, Said};
 
 fn relation(name: &str) -> Relation {
     Relation {
@@ -101,4 +101,27 @@ fn rows_for_a_table_made_anew_here_wait_until_their_origin_has_said_of_which_the
         DroppedTable::No,
         "nothing of before is on its way any more"
     );
+}
+
+#[test]
+fn what_a_peer_heard_before_the_origins_last_drop_lets_no_row_into_the_new_table() {
+    let made = Some(MadeAnew {
+        id: 1,
+        dropped_at: PgTimestamp(2_000),
+    });
+    let dropped = |lsn| Dropped {
+        column: None,
+        lsn: Lsn(lsn),
+        xid: Xid(7),
+    };
+    let gone = |times_here, lsn| {
+        let heard = Heard::of(&[dropped(50), dropped(100)]);
+        let said = Said::default().with(vec![heard], times_here, made);
+        let table = ("n1".parse().unwrap(), "app".to_owned(), "t".to_owned());
+        Drops(HashMap::from([(table, said)])).gone(&relation("t"), None, (origin("n1"), &txn(lsn, 1)), made)
+    };
+    assert_eq!(gone(2, 40), DroppedTable::Yes);
+    assert_eq!(gone(2, 101), DroppedTable::No);
+    assert_eq!(gone(3, 99), DroppedTable::Yes);
+    assert_eq!(gone(3, 101), DroppedTable::Unknown);
 }
