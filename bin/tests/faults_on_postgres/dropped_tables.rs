@@ -6,7 +6,7 @@ const TABLE: &str = "CREATE TABLE t (id int PRIMARY KEY)";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_peer_says_which_rows_of_a_lost_node_belong_to_the_old_table() {
-    let mut cluster = Cluster::start_in(&[Server::Own; 3], Some("manual")).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
     cluster.sql_all(TABLE).await;
     cluster.hold("n1", "n3").await;
     cluster.hold("n2", "n3").await;
@@ -27,7 +27,7 @@ async fn a_peer_says_which_rows_of_a_lost_node_belong_to_the_old_table() {
 /// The daemon of n1 answers, but cannot look at what was dropped. That does not mean that nothing was.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_of_the_old_table_waits_while_its_origins_server_is_down() {
-    let mut cluster = Cluster::start_in(&[Server::Own; 2], Some("manual")).await;
+    let mut cluster = Cluster::start_manual(&[Server::Own; 2]).await;
     cluster.sql_all(TABLE).await;
     cluster.hold("n1", "n2").await;
     cluster.sql("n1", "INSERT INTO t VALUES (1)").await;

@@ -15,14 +15,10 @@ pub(crate) async fn noise(cluster: &Cluster, node: &str, megabytes: usize) {
 
 /// Two nodes with the tables `noise` and `t`, which has one row.
 pub(crate) async fn start() -> Cluster {
-    let cluster = Cluster::start_in(&[Server::Own; 2], None).await;
+    let cluster = Cluster::start(&[Server::Own; 2]).await;
     let tables = "CREATE TABLE noise (id uuid PRIMARY KEY, body bytea); ALTER TABLE noise ALTER body SET STORAGE EXTERNAL; \
                   CREATE TABLE t (id int PRIMARY KEY, a text); INSERT INTO t VALUES (1, 'first')";
-    cluster.sql("n1", tables).await;
-    cluster.settle().await;
-    cluster
-        .until_value("n2", "SELECT count(*) FROM synapse.fences()", "0")
-        .await;
+    cluster.ddl(tables).await;
     cluster
 }
 
