@@ -65,8 +65,11 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
     shared.server.enter(Phase::Starting);
     let mut client = sql::connect(shared, "catalogue").await?;
     applying.refresh(&mut client).await?;
-    let progress = rebuild::progress(shared)?
-        .ok_or_else(|| Error::Refused("the journal holds no progress; hint: resync this node".to_owned()))?;
+    let progress = rebuild::progress(shared)?.ok_or_else(|| {
+        Error::Refused(
+            "the journal holds no progress; hint: save unreplicated rows with pg_dump, and resync this node".to_owned(),
+        )
+    })?;
     let known = progress.captured.max(shared.logs.own()?.end());
     same_server(shared, &client, known).await?;
     let slot = synapse_engine_setup::slot_state(&client, &shared.server.slot).await?;
@@ -83,7 +86,8 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
         }
         return Err(Error::Refused(format!(
             "the journal ends at {}, and the slot was confirmed up to {confirmed}: the data directory was lost or \
-             restored; hint: resync this node: synapsectl node join --from PEER --replace-local --confirm",
+             restored; hint: save unreplicated rows with pg_dump, and resync this node: \
+             synapsectl node join --from PEER --replace-local --confirm",
             progress.captured
         )));
     }

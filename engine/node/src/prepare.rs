@@ -36,7 +36,8 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
         Some((origin, _)) if origin.node == shared.me.node && (origin != shared.me || !state.set_up) => {
             return Err(Error::Refused(format!(
                 "the database was set up as {origin}, and the data directory is new; hint: restore the data \
-                 directory, or resync this node: synapsectl node join --from PEER --replace-local --confirm"
+                 directory, or save unreplicated rows with pg_dump and resync this node: \
+                 synapsectl node join --from PEER --replace-local --confirm"
             )));
         }
         Some((_, recorded)) => {
@@ -87,7 +88,7 @@ pub(crate) async fn same_server(shared: &Arc<Shared>, client: &Client, known: Ls
     }
     let Some((_, recorded)) = synapse_engine_setup::recorded_node(client).await? else {
         return Err(Error::Refused(format!(
-            "the database does not have the schema `synapse` any more; hint: resync this node: {RESYNC}"
+            "the database does not have the schema `synapse` any more; hint: save unreplicated rows with pg_dump, and resync this node: {RESYNC}"
         )));
     };
     let slot = Some(shared.server.slot.clone());

@@ -75,7 +75,7 @@ pub enum Refusal {
 }
 
 /// The hint in every refusal: how to go on.
-const RESYNC: &str = "\nhint: synapsectl node join --from <peer> --replace-local --confirm";
+const RESYNC: &str = "\nhint: save unreplicated rows with pg_dump, and resync this node: synapsectl node join --from <peer> --replace-local --confirm";
 
 /// Compares the server with what was recorded.
 ///

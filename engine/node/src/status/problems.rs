@@ -52,7 +52,7 @@ pub(super) fn problems(
     }
     if let Some(WalStatus::Lost) = slot.and_then(|slot| slot.wal_status) {
         problems.push(format!(
-            "the slot {} has lost its WAL; hint: resync this node: {}",
+            "the slot {} has lost its WAL; hint: save unreplicated rows with pg_dump, and resync this node: {}",
             shared.server.slot,
             damage::RESYNC
         ));
