@@ -26,6 +26,7 @@ fn a_reader_of_the_backup_page_gets_the_rows_back() {
         panic!("{said}\n{complained}\n{}", String::from_utf8_lossy(&logs.stdout));
     }
     assert!(said.contains("restored: 10000"), "{said}");
+    assert!(said.contains("open again: 10000"), "{said}");
     assert!(said.contains("all is well"), "{said}");
     assert!(said.contains("deleted: 1 backup and "), "{said}");
 }
