@@ -24,7 +24,7 @@ use clap::Parser;
 use command::Command;
 use synapse_bin_console::{Output, explain};
 
-/// Keeps a cluster's WAL and base backups, in a directory or in a cloud's bucket.
+/// Keeps one server's WAL and base backups, in a directory or in a cloud's bucket.
 #[derive(Parser)]
 #[command(name = "wal-archive", version, after_help = HELP)]
 struct Arguments {
