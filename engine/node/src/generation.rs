@@ -60,6 +60,28 @@ pub(crate) async fn run(daemon: &Daemon) -> Result<(), Error> {
     ended
 }
 
+/// The server has forgotten the WAL up to `confirmed`, so the journal must have captured that far.
+fn reaches_slot(shared: &Shared, captured: Lsn, confirmed: Lsn) -> Result<(), Error> {
+    if confirmed <= captured {
+        return Ok(());
+    }
+    if let Some(lost) = shared.logs.own()?.progress_lost() {
+        return Err(Error::Refused(format!(
+            "{} is damaged at byte {}, and no copy exists of this node's progress up to {confirmed}; hint: save \
+             unreplicated rows with pg_dump, and resync this node: {}",
+            lost.path.display(),
+            lost.offset,
+            damage::RESYNC
+        )));
+    }
+    Err(Error::Refused(format!(
+        "the journal ends at {captured}, and the slot was confirmed up to {confirmed}: the data directory was lost or \
+             restored; hint: save unreplicated rows with pg_dump, and resync this node: \
+             {}",
+        damage::RESYNC
+    )))
+}
+
 async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Error> {
     let Daemon { shared, applying, .. } = daemon;
     shared.server.enter(Phase::Starting);
@@ -74,23 +96,7 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
     same_server(shared, &client, known).await?;
     let slot = synapse_engine_setup::slot_state(&client, &shared.server.slot).await?;
     let confirmed = slot.and_then(|s| s.confirmed_flush).unwrap_or(Lsn::ZERO);
-    if confirmed > progress.captured {
-        if let Some(lost) = shared.logs.own()?.progress_lost() {
-            return Err(Error::Refused(format!(
-                "{} is damaged at byte {}, and no copy exists of this node's progress up to {confirmed}; hint: resync \
-                 this node: {}",
-                lost.path.display(),
-                lost.offset,
-                damage::RESYNC
-            )));
-        }
-        return Err(Error::Refused(format!(
-            "the journal ends at {}, and the slot was confirmed up to {confirmed}: the data directory was lost or \
-             restored; hint: save unreplicated rows with pg_dump, and resync this node: \
-             synapsectl node join --from PEER --replace-local --confirm",
-            progress.captured
-        )));
-    }
+    reaches_slot(shared, progress.captured, confirmed)?;
     let sessions = take_origins(shared).await?;
     let frontier: VersionVector = sessions.values().map(|s| (s.origin(), s.progress())).collect();
     let whole = journal_lacks(shared, &frontier)?.is_none();
