@@ -69,9 +69,12 @@ impl Surface {
         });
         self.add(subject, format!("needs ({})", needed.collect::<Vec<_>>().join(" ")));
         let (mut commands, mut heading, mut argument, mut positions) = (Vec::new(), "", String::new(), 0);
+        // The help of one argument. A line may end in the middle of a note.
+        let mut text = String::new();
         for line in page.lines().skip(1).filter(|line| !line.is_empty()) {
             let entry = line.trim_start();
             let (indent, head) = (line.len() - entry.len(), entry.split("  ").next().unwrap_or_default());
+            let before = argument.clone();
             match (heading, indent) {
                 (_, 0) => (heading, argument) = (line, String::new()),
                 ("Commands:", 2) => commands.extend((head != "help").then(|| head.to_owned())),
@@ -89,8 +92,12 @@ impl Surface {
                 }
                 _ => {}
             }
+            if argument != before {
+                text.clear();
+            }
+            text.extend([" ", entry]);
             if !argument.is_empty() {
-                self.add_notes(subject, &argument, entry);
+                self.add_notes(subject, &argument, &text);
             }
         }
         commands

@@ -35,6 +35,7 @@ fn what_is_added_or_reworded_loses_nothing() {
     for (before, after) in [
         ("Says less", "Prints errors only"),
         ("<NODE>", "<NAME>"),
+        ("values: text", "values:\n          text"),
         ("text, json", "text, json, yaml"),
         ("Options:\n", "Options:\n      --new  Is new\n"),
     ] {
