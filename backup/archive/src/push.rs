@@ -10,7 +10,7 @@ use bytes::Bytes;
 use synapse_backup_catalog::wal::{Contents, Indexer, Noted};
 use synapse_backup_catalog::{Identity, Object, Piece};
 use synapse_backup_store::{self as store, Created, Store};
-use synapse_wal_types::Lsn;
+use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{LONG_HEADER_BYTES, PageHeader, SegmentName, SegmentSize, Version, WalFile};
 use tokio::fs::File;
 use tokio::io::AsyncReadExt;
@@ -95,6 +95,7 @@ pub async fn push(store: Store, path: &Path, pushing: &Pushing) -> Result<Pushed
 /// What the header of a segment's first page says.
 struct Header {
     start: Lsn,
+    timeline: TimelineId,
     version: Version,
     size: SegmentSize,
     system: synapse_wal_types::SystemId,
@@ -116,6 +117,7 @@ impl Header {
         let size = SegmentSize::new(long.segment_size).map_err(|error| no_file(error.to_string()))?;
         Ok(Header {
             start: page.address,
+            timeline: page.timeline,
             version: page.version,
             size,
             system: long.system,

@@ -47,7 +47,7 @@ impl Rest {
         }
         let mut segments = Vec::new();
         let mut next = first;
-        while names.contains(&next) && begins(folder, next).await {
+        while names.contains(&next) && begins(folder, next).await && !is_left_over(folder, next, from).await {
             segments.push(next);
             next = next.next();
         }
@@ -123,6 +123,13 @@ async fn segments_of(archive: &Archive, folder: &Path) -> Result<Vec<SegmentName
 async fn begins(folder: &Path, segment: SegmentName) -> bool {
     let header = Header::read(&folder.join(segment.to_string())).await;
     header.is_ok_and(|header| header.start == segment.start())
+}
+
+/// Whether a file past the archive's end holds WAL of an abandoned timeline. A promotion reuses the old timeline's later
+/// segments under their own numbers (`RemoveNonParentXlogFiles` in `xlog.c`), so their addresses are right.
+async fn is_left_over(folder: &Path, segment: SegmentName, archived: Lsn) -> bool {
+    let header = Header::read(&folder.join(segment.to_string())).await;
+    segment.start() >= archived && header.is_ok_and(|header| header.timeline != segment.timeline)
 }
 
 /// Whether a segment's file has the same bytes as the archive, up to `upto`. A file that the server has only renamed

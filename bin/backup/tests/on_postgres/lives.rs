@@ -136,10 +136,26 @@ fn a_server_is_recovered_in_place_twice_and_loses_nothing_that_the_receiver_miss
 }
 
 #[test]
+fn segments_of_an_abandoned_timeline_are_not_taken_for_wal_to_rescue() {
+    let mut life = Life::begin();
+    let before = life.write();
+    for _ in 0..2 {
+        life.server.psql("SELECT pg_switch_wal()");
+        life.write();
+    }
+    life.recover(Some(&before));
+    life.recover(None);
+    life.end();
+}
+
+#[test]
 fn each_moment_of_a_life_with_a_receiver_comes_back_in_place() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("SYNAPSE_PITR_SEED").unwrap_or_else(rand::random);
-    for seed in (0..number("SYNAPSE_PITR_LIVES").unwrap_or(1)).map(|life| first.wrapping_add(life)) {
+    // A single life is always the same one, which goes back across a segment switch. `make soak-pitr` draws others.
+    let lives = number("SYNAPSE_PITR_LIVES");
+    let first =
+        number("SYNAPSE_PITR_SEED").unwrap_or_else(|| lives.map_or(11_770_533_133_629_022_266, |_| rand::random()));
+    for seed in (0..lives.unwrap_or(1)).map(|life| first.wrapping_add(life)) {
         println!("to try it again: SYNAPSE_PITR_SEED={seed} SYNAPSE_PITR_LIVES=1");
         let (mut random, mut life) = (StdRng::seed_from_u64(seed), Life::begin());
         let mut memories = vec![life.write()];
