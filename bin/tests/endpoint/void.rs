@@ -139,13 +139,13 @@ async fn a_truncate_arrives_late_and_a_hidden_one_has_its_node_copied_again() {
     cluster.start_again(writer, What::Both).await;
     cluster.resume_all().await;
     cluster
-        .until_problem(writer, "truncated public.t; hint: copy this node again")
+        .until_problem(writer, "truncated public.t; hint: resync this node")
         .await;
     let is_refused = async || {
         cluster
             .ctl(a, &["writer", "show"])
             .await
-            .contains("cannot take back")
+            .contains("cannot undo")
             .then_some(())
     };
     cluster.until("it cannot become the writer", is_refused).await;

@@ -64,7 +64,7 @@ impl Applier {
                 }
                 Err(failure) => {
                     if say(Some(failure.to_string())) {
-                        tracing::warn!(error = %failure, "cannot take back void commits; retrying");
+                        tracing::warn!(error = %failure, "cannot undo void commits; retrying");
                     }
                     sleep(AGAIN_EVERY).await;
                 }
@@ -113,7 +113,7 @@ impl Applier {
         tracing::warn!(
             commits,
             epoch,
-            "took back commits that had reached no quorum; synapse.voided has them"
+            "undid commits that had reached no quorum; synapse.voided has them"
         );
         Ok(true)
     }
@@ -234,7 +234,7 @@ async fn undo(mut transaction: Transaction<'_>, tail: &Tail, keys: &Keys) -> Res
             tracing::warn!(
                 rows,
                 table = touched.table.name,
-                "other rows have the unique values of rows that were taken back; run `synapsectl verify` when this node has caught up"
+                "other rows have the unique values of rows that were undone; run `synapsectl verify` when this node has caught up"
             );
         }
         suspects.referring(&mut transaction, touched).await?;
@@ -244,7 +244,7 @@ async fn undo(mut transaction: Transaction<'_>, tail: &Tail, keys: &Keys) -> Res
     if tail.later > 0 {
         tracing::warn!(
             changes = tail.later,
-            "later changes on this node may rest on rows that were taken back; when it has caught up, run `synapsectl verify` and `synapsectl conflict list`"
+            "later changes on this node may rest on rows that were undone; when it has caught up, run `synapsectl verify` and `synapsectl conflict list`"
         );
     }
     Ok(())

@@ -31,7 +31,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// The content of a segment is not what was written.
-    #[error("{} is damaged at byte {offset}: {what}\nhint: the changes after {after} are fetched from a peer; if no peer has them, copy this node again", path.display())]
+    #[error("{} is damaged at byte {offset}: {what}\nhint: the changes after {after} are fetched from a peer; if no peer has them, resync this node", path.display())]
     Damaged {
         /// The segment.
         path: PathBuf,

@@ -166,7 +166,7 @@ impl Writer {
         fates
             .rewinding
             .as_ref()
-            .map(|why| format!("it cannot take back its void commits: {why}"))
+            .map(|why| format!("it cannot undo its void commits: {why}"))
     }
 
     /// Why this node should not become the writer.

@@ -114,9 +114,7 @@ impl Writer {
             );
         }
         problems.extend(self.shared.fates.borrow().rewinding.iter().map(|why| {
-            format!(
-                "this node applies nothing, because its last commits as the writer may have to be taken back: {why}"
-            )
+            format!("this node applies nothing, because its last commits as the writer may have to be undone: {why}")
         }));
         let memory = self.memory.lock();
         let state = self.state();
@@ -137,7 +135,7 @@ impl Writer {
         let hint = "hint: `synapsectl wait` says which node is behind";
         if memory.count().is_degraded() {
             problems.push(format!(
-                "commits go on without a quorum, and can be lost with this node; {hint}"
+                "commits continue without a quorum, and can be lost with this node; {hint}"
             ));
         } else if let Some(waited) = memory.count().stuck_for(self.now()).filter(|waited| *waited > USUAL) {
             problems.push(format!(

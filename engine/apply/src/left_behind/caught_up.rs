@@ -21,7 +21,7 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 /// Why this node may lack a write of an application.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Behind {
-    #[error("this node is starting, or takes back void commits")]
+    #[error("this node is starting, or is undoing void commits")]
     NotReady,
     #[error("{0} does not say how far it has committed; hint: start it, or remove it from the cluster")]
     Silent(NodeId),

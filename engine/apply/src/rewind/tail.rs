@@ -36,7 +36,7 @@ pub(super) struct Tail {
 }
 
 fn impossible(why: &str) -> Error {
-    Error::Refused(format!("{why}; hint: copy this node again: {RESYNC}"))
+    Error::Refused(format!("{why}; hint: resync this node: {RESYNC}"))
 }
 
 impl Tail {
@@ -78,7 +78,7 @@ impl Tail {
         self.bytes += bytes;
         if self.bytes > shared.config.replication.memory_limit.0 / 2 {
             return Err(Error::Refused(format!(
-                "their rows need more than half of [replication] memory-limit; hint: raise it, or copy this node again: {RESYNC}"
+                "their rows need more than half of [replication] memory-limit; hint: raise it, or resync this node: {RESYNC}"
             )));
         }
         Ok(())
