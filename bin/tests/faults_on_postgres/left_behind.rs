@@ -89,13 +89,14 @@ async fn in_conflict() -> Cluster {
 }
 
 #[tokio::test]
-async fn values_are_sent_only_when_all_is_seen_and_follow_their_row_meanwhile() {
+async fn values_wait_for_every_member_and_follow_their_row_meanwhile() {
     let mut cluster = in_conflict().await;
     cluster.resume("n1", "n3").await;
     reaches(&cluster, "n1", "n3").await;
     let later =
         "UPDATE t SET v = 1 WHERE id = 11; DELETE FROM t WHERE id = 12; UPDATE t SET body = 'new' WHERE id = 13";
     cluster.as_app("n3", later).await;
+    cluster.kill("n3", What::Engine).await;
     cluster.resume("n2", "n1").await;
     reaches(&cluster, "n2", "n1").await;
     // n2 wins row 14 back without sending its body. So the nodes have different bodies, and take them to the next key.
@@ -110,6 +111,7 @@ async fn values_are_sent_only_when_all_is_seen_and_follow_their_row_meanwhile() 
     // n1 finds the rows in its journals, and n2 has them in memory.
     cluster.kill("n1", What::Engine).await;
     cluster.start_again("n1", What::Engine).await;
+    cluster.start_again("n3", What::Engine).await;
     cluster.until_ready().await;
     cluster.resume_all().await;
     until_sent(&cluster, &["n1", "n2"]).await;
@@ -120,24 +122,23 @@ async fn values_are_sent_only_when_all_is_seen_and_follow_their_row_meanwhile() 
 }
 
 #[tokio::test]
-async fn values_that_are_sent_carry_no_other_column_and_lose_against_later_writes() {
-    let cluster = in_conflict().await;
-    // n2 has not seen this, so it waits with its values.
-    cluster.as_app("n3", TICK).await;
+async fn values_that_are_sent_carry_no_other_column_and_lose_against_writes_that_they_had_not_seen() {
+    let mut cluster = in_conflict().await;
+    // n2 waits with its values until every member answers.
+    cluster.kill("n3", What::Engine).await;
     cluster.resume("n1", "n2").await;
     reaches(&cluster, "n1", "n2").await;
     let locker = cluster.session("n2").await;
     locker.batch_execute("BEGIN; SELECT FROM t FOR UPDATE").await.unwrap();
-    cluster.resume("n3", "n2").await;
+    cluster.start_again("n3", What::Engine).await;
     let sending = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'synapsed values left behind'";
     let waiting = format!("{sending} AND wait_event_type = 'Lock'");
     cluster.until_value("n2", &waiting, "1").await;
-    // It has caught up, and does not see what follows. Its own tick makes its writes newer than the first of them.
+    // n2 does not see these writes, and its values commit after them.
     cluster.hold("n1", "n2").await;
-    cluster.as_app("n1", "UPDATE t SET v = 1 WHERE id = 11").await;
-    cluster.as_app("n2", TICK).await;
-    let later = "DELETE FROM t WHERE id = 12; UPDATE t SET body = 'new' WHERE id = 13";
-    cluster.as_app("n1", later).await;
+    let unseen =
+        "UPDATE t SET v = 1 WHERE id = 11; DELETE FROM t WHERE id = 12; UPDATE t SET body = 'new' WHERE id = 13";
+    cluster.as_app("n1", unseen).await;
     locker.batch_execute("COMMIT").await.unwrap();
     cluster.until_value("n2", sending, "0").await;
     cluster.resume_all().await;

@@ -23,7 +23,7 @@ use synapse_engine_local::server::Phase;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_engine_local::stream::{NodeKernel, lock};
-use synapse_engine_plan::Path;
+use synapse_engine_plan::{Path, Unsent};
 use synapse_engine_replication::Delivery;
 use synapse_engine_session::{BarrierSession, Session, our_roidents};
 use synapse_wal_types::{Lsn, Oid};
@@ -33,7 +33,6 @@ use tokio_util::sync::CancellationToken;
 use crate::applying::Applying;
 use crate::batch::{Displacement, Failure, Kept, Reported, Work, changes_schema, has_rows};
 use crate::feed::{Feed, Next};
-use crate::left_behind::Unsent;
 pub use drops::Drops;
 pub(crate) use known::{Fitting, Known};
 use queue::{OriginQueue, TRANSACTIONS_MAX};
@@ -371,10 +370,11 @@ impl Applier {
     }
 }
 
-/// Whether a transaction is a batch of its own: one too large for a block, one that changes the schema, or one that
-/// truncates tables.
+/// Whether a transaction is a batch of its own: one too large for a block, one that changes the schema, one that
+/// truncates tables, or one that resends values.
 fn alone(next: &Next) -> bool {
     next.part() != Part::Whole
+        || next.block.transactions[next.at].resends()
         || changes_schema(next)
         || next
             .block

@@ -1,108 +1,63 @@
-//! Writes TOAST values again that an UPDATE of the key did not send, if another write conflicted with it.
-//!
-//! The law: such a write does not win against a later write of an application. It is made only after a conflict, and
-//! only when this node has applied all that every member has committed. What is committed elsewhere from then on is
-//! newer than its stamp, unless this node has seen something newer still. It carries no other column
-//! ([`synapse_engine_local::sent_again`]).
-
-mod caught_up;
-mod rows;
+//! Resends TOAST values that an UPDATE of the key did not send, if another write conflicted with it. [`Resends`] decides
+//! which rows are due.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use synapse_engine_identity::VersionVector;
+use futures_util::future::{BoxFuture, try_join_all};
+use synapse_engine_identity::{ColumnId, RowId};
+use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::Request;
 use synapse_engine_local::sent_again::SentAgain;
+use synapse_engine_local::server::Phase;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
 use synapse_engine_local::stream::{NodeKernel, lock};
+use synapse_engine_local::{captured, sql};
+use synapse_engine_plan::{Found, Resends, Sent, Unsent};
 use synapse_engine_session::{Until, act_as_owner, send_again};
 use tokio::sync::Notify;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 
 use crate::applying::Applying;
 use crate::walk;
-use caught_up::{Behind, caught_up};
-use rows::Rows;
-pub(crate) use rows::{Found, Unsent};
 
-/// How often what could not be done is tried again.
-const AGAIN_EVERY: Duration = Duration::from_secs(1);
-/// After so many rows this node makes sure again that it has caught up.
-const ROUND_ROWS_MAX: u64 = 64;
-/// How often the log says that rows cannot be sent.
-const WARN_EVERY: Duration = Duration::from_secs(60);
+/// The pause between two rounds.
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a member may take to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The log warns when rounds have failed for this long, and again after each such time.
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
+/// After rounds have failed for this long, the journals keep nothing for the rows any more. They wait in memory only.
+const KEEP_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The rows whose values are still to be sent.
 #[derive(Debug, Default)]
 pub(crate) struct LeftBehind {
-    waiting: Mutex<Waiting>,
+    /// It is locked after the kernel.
+    resends: Mutex<Resends>,
     more: Notify,
-}
-
-#[derive(Debug, Default)]
-struct Waiting {
-    rows: Rows,
-    /// The rows have followed the key changes of the transactions up to here.
-    followed: VersionVector,
-}
-
-/// Why a round has not sent its rows.
-#[derive(Debug, thiserror::Error)]
-enum Unable {
-    #[error(transparent)]
-    Behind(#[from] Behind),
-    #[error(transparent)]
-    Failed(#[from] Error),
 }
 
 impl LeftBehind {
     /// Takes the rows that a transaction of the applier has found. It must be committed.
     pub(crate) fn take_from(&self, rows: &mut Vec<Unsent>, kernel: &Mutex<NodeKernel>) {
         if !rows.is_empty() {
-            let known = walk::known(&lock(kernel));
-            self.add(std::mem::take(rows), known);
+            let mut kernel = lock(kernel);
+            self.resends().add(&mut kernel, rows.drain(..));
+            self.more.notify_one();
         }
     }
 
-    /// Adds rows under the keys that they have after the transactions `known`.
-    pub(crate) fn add(&self, rows: Vec<Unsent>, known: VersionVector) {
-        let mut waiting = self.waiting();
-        if waiting.rows.is_empty() {
-            waiting.followed = known;
-        }
-        for unsent in rows {
-            waiting.rows.add(unsent);
-        }
+    /// Takes the rows that were found while the registers were rebuilt.
+    pub(crate) fn restart(&self, kernel: &mut NodeKernel, found: Found) {
+        self.resends().restart(kernel, found);
         self.more.notify_one();
     }
 
-    /// Follows the rows through the key changes that this node has come to know since the last call.
-    fn follow(&self, shared: &Shared) -> Result<(), Error> {
-        let Some(kernel) = shared.stream.kernel() else {
-            return Ok(());
-        };
-        let known = walk::known(&lock(&kernel));
-        let after = self.waiting().followed.clone();
-        let mut visited = VersionVector::new();
-        walk::changes(shared, &after, &known, |stamp, mapping, change| {
-            self.waiting().rows.follow(mapping, change);
-            visited.advance(stamp.txn.origin, stamp.txn.lsn);
-            Ok(())
-        })?;
-        self.waiting().followed.join(&visited);
-        Ok(())
-    }
-
-    fn is_empty(&self) -> bool {
-        self.waiting().rows.is_empty()
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().expect(UNPOISONED)
+    fn resends(&self) -> MutexGuard<'_, Resends> {
+        self.resends.lock().expect(UNPOISONED)
     }
 }
 
@@ -119,65 +74,120 @@ pub fn run(applying: Arc<Applying>) -> BoxFuture<'static, Result<(), Error>> {
 }
 
 async fn send_for_ever(applying: &Arc<Applying>) {
-    let mut warn_at = None;
+    let (mut succeeded, mut warned) = (Instant::now(), Instant::now());
     loop {
-        while applying.left_behind.is_empty() {
+        while applying.left_behind.resends().is_empty() {
             applying.left_behind.more.notified().await;
+            succeeded = Instant::now();
         }
         match round(applying).await {
-            Ok(rows) => {
-                warn_at = None;
-                tracing::info!(
-                    rows,
-                    "wrote column values again, because nodes may differ in them after a conflict over a changed key"
+            Ok(()) => succeeded = Instant::now(),
+            Err(error) if succeeded.max(warned).elapsed() > WARN_INTERVAL => {
+                warned = Instant::now();
+                tracing::warn!(
+                    %error,
+                    "cannot write column values again after a conflict over a changed key, so nodes may differ in them; retrying"
                 );
             }
-            Err(error) => {
-                // It is usual to lag for a moment.
-                let grace = match error {
-                    Unable::Behind(_) => WARN_EVERY,
-                    Unable::Failed(_) => Duration::ZERO,
-                };
-                if *warn_at.get_or_insert(Instant::now() + grace) <= Instant::now() {
-                    warn_at = Some(Instant::now() + WARN_EVERY);
-                    tracing::warn!(
-                        %error,
-                        "cannot write column values again after a conflict over a changed key, so nodes may differ in them; retrying"
-                    );
-                }
-                tokio::time::sleep(AGAIN_EVERY).await;
-            }
+            Err(error) => tracing::debug!(%error, "cannot write column values again yet"),
         }
+        if let Some(kernel) = applying
+            .shared
+            .stream
+            .kernel()
+            .filter(|_| succeeded.elapsed() > KEEP_TIMEOUT)
+        {
+            lock(&kernel).keep_after(None);
+        }
+        sleep(ROUND_INTERVAL).await;
     }
 }
 
-/// Returns the number of rows that no longer wait.
-async fn round(applying: &Arc<Applying>) -> Result<u64, Unable> {
+async fn round(applying: &Arc<Applying>) -> Result<(), Error> {
     let (shared, left_behind) = (&applying.shared, &applying.left_behind);
-    let is_caught_up = caught_up(shared).await;
-    // Also while this node is behind: the journals forget what all members have applied.
-    let following = Arc::clone(applying);
-    let followed = tokio::task::spawn_blocking(move || following.left_behind.follow(&following.shared));
+    let kernel = shared
+        .stream
+        .kernel()
+        .filter(|_| shared.server.phase() == Phase::Streaming);
+    let kernel = kernel.ok_or_else(|| Error::TryAgain("this node is starting".to_owned()))?;
+    let round = {
+        let kernel = lock(&kernel);
+        left_behind.resends().begin(&kernel)
+    };
+    let (following, of) = (Arc::clone(applying), round.clone());
+    let followed = tokio::task::spawn_blocking(move || {
+        walk::changes(&following.shared, &of.after, &of.known, |journalled| {
+            following.left_behind.resends().follow(&of, journalled);
+            Ok(())
+        })
+    });
     followed.await.map_err(|error| Error::TryAgain(error.to_string()))??;
-    is_caught_up?;
-    let mut client = connect(shared).await?;
-    for sent in 0..ROUND_ROWS_MAX {
-        let Some(unsent) = left_behind.waiting().rows.take() else {
-            return Ok(sent);
-        };
-        if let Err(error) = send(shared, &mut client, &unsent).await {
-            left_behind.waiting().rows.add(unsent);
-            return Err(error.into());
+    let (due, mut sent) = (left_behind.resends().due(&round), Vec::new());
+    let done = send_all(shared, &due, &mut sent).await;
+    let mut kernel = lock(&kernel);
+    left_behind.resends().end(&mut kernel, round, &sent);
+    done
+}
+
+/// `sent` gets the rows that capture has read. A row that fails does not hold up the others.
+async fn send_all(shared: &Arc<Shared>, due: &[Unsent], sent: &mut Vec<(RowId, Sent)>) -> Result<(), Error> {
+    if due.is_empty() {
+        return Ok(());
+    }
+    require_able_peers(shared).await?;
+    // Its transactions are captured as local ones, and no trigger acts on what it writes.
+    let mut client = sql::connect(shared, "values left behind").await?;
+    client.batch_execute(sql::WITHOUT_TRIGGERS).await?;
+    let (mut committed, mut outcome) = (Vec::new(), Ok(()));
+    for unsent in due {
+        match send(shared, &mut client, unsent).await {
+            Ok(sent) => committed.push((unsent.row, sent)),
+            Err(error) => outcome = Err(error),
         }
     }
-    Ok(ROUND_ROWS_MAX)
+    captured::last(shared, &client).await?;
+    if let rows @ 1.. = committed.iter().filter(|(_, sent)| *sent == Sent::Values).count() {
+        tracing::info!(
+            rows,
+            "wrote column values again, because nodes may differ in them after a conflict over a changed key"
+        );
+    }
+    *sent = committed;
+    outcome
+}
+
+/// A member of version 0.1.0 would let the values win against an application's writes.
+async fn require_able_peers(shared: &Arc<Shared>) -> Result<(), Error> {
+    let mut peers = shared.nodes();
+    peers.remove(&shared.me.node);
+    if peers.len() < shared.peers_expected() {
+        return Err(Error::TryAgain("not all members are known yet".to_owned()));
+    }
+    let asked = peers.into_iter().map(async |node| {
+        match timeout(ANSWER_TIMEOUT, ask_one(shared, node, Request::KnowsResends)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) | Err(_) => Err(Error::TryAgain(format!(
+                "{node} does not answer, or runs version 0.1.0; hint: start it, upgrade it, or remove it from the cluster"
+            ))),
+        }
+    });
+    try_join_all(asked).await.map(drop)
 }
 
 /// One row in a transaction: it holds no lock while it waits for another.
-async fn send(shared: &Shared, client: &mut Client, unsent: &Unsent) -> Result<(), Error> {
-    let Some((table, columns)) = unsent.now(shared) else {
-        return Ok(());
+async fn send(shared: &Shared, client: &mut Client, unsent: &Unsent) -> Result<Sent, Error> {
+    let Some(table) = shared.directory().by_id(unsent.row.table).map(Arc::clone) else {
+        return Ok(Sent::Nothing);
     };
+    let columns: Vec<ColumnId> = unsent
+        .columns
+        .iter()
+        .copied()
+        .filter(|id| table.at(*id).writable)
+        .collect();
+    if columns.is_empty() {
+        return Ok(Sent::Nothing);
+    }
     let named = table.key.iter().chain(&columns).map(|id| table.at(*id).name.clone());
     let message = SentAgain {
         columns: named.collect(),
@@ -185,13 +195,10 @@ async fn send(shared: &Shared, client: &mut Client, unsent: &Unsent) -> Result<(
     let transaction = client.transaction().await?;
     message.announce(shared, transaction.client()).await?;
     act_as_owner(&transaction, &table, Until::Commit).await?;
-    send_again(transaction.client(), &table, &unsent.key.row(), &columns).await?;
-    Ok(transaction.commit().await?)
-}
-
-/// A session whose transactions are captured as local ones; no trigger acts on what it writes.
-async fn connect(shared: &Shared) -> Result<Client, Error> {
-    let client = sql::connect(shared, "values left behind").await?;
-    client.batch_execute(sql::WITHOUT_TRIGGERS).await?;
-    Ok(client)
+    let exists = send_again(transaction.client(), &table, &unsent.key.row(), &columns).await?;
+    if shared.is_in_doubt() {
+        return Err(Error::TryAgain("this node is undoing void commits".to_owned()));
+    }
+    transaction.commit().await?;
+    Ok(if exists { Sent::Values } else { Sent::Nothing })
 }

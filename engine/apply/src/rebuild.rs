@@ -10,12 +10,11 @@ use synapse_engine_local::messages;
 use synapse_engine_local::schema;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::NodeKernel;
-use synapse_engine_plan::writes_of;
+use synapse_engine_plan::{Found, Journalled, writes_of};
 use synapse_engine_replication::Progress;
 use synapse_wal_types::Lsn;
 
 use crate::applying::Applying;
-use crate::left_behind::Found;
 use crate::walk;
 
 /// The last durable state of the stamper; `None` in a new journal.
@@ -48,9 +47,15 @@ pub fn known_stamps(shared: &Shared, captured: Lsn) -> Result<VecDeque<Stamp>, E
 /// to the frontier. They are noted in the order of their hybrid times, which respects causality.
 pub fn registers(applying: &Applying, kernel: &mut NodeKernel) -> Result<u64, Error> {
     let shared = &applying.shared;
-    let (forgotten, known) = (kernel.stamper().state().forgotten.clone(), walk::known(kernel));
+    let (forgotten, known) = (kernel.stamper().state().forgotten.clone(), kernel.known());
     let (mut noted, mut found) = (0, Found::default());
-    walk::changes(shared, &forgotten, &known, |stamp, mapping, change| {
+    walk::changes(shared, &forgotten, &known, |journalled| {
+        let Journalled {
+            stamp,
+            mapping,
+            change,
+            is_resent,
+        } = journalled;
         if let Some(table) = schema::settled(change, &shared.numbers) {
             kernel.registers_mut().settle(table);
         }
@@ -58,14 +63,18 @@ pub fn registers(applying: &Applying, kernel: &mut NodeKernel) -> Result<u64, Er
             kernel.remember_truncate(stamp, mapping.table().id);
         }
         let rules = Arc::clone(kernel.policies().at(mapping.table().id, stamp.epoch));
-        for write in writes_of(mapping, change, &rules).into_iter().flatten() {
+        for write in writes_of(mapping, change, &rules)
+            .into_iter()
+            .flatten()
+            .filter(|_| !is_resent)
+        {
             kernel.remember_write(stamp, &write);
             noted += 1;
         }
-        found.note(kernel, stamp, mapping, change);
+        found.note(kernel, journalled);
         Ok(kernel.registers().overflow().check()?)
     })?;
-    applying.left_behind.add(found.met(), known);
+    applying.left_behind.restart(kernel, found);
     kernel.drop_again();
     Ok(noted)
 }

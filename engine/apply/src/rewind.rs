@@ -1,7 +1,6 @@
 //! A node whose term as the writer has ended takes back its void commits (`docs/internals/decisions/0023-void-commits.md`).
 
 mod orphans;
-mod rows;
 mod tail;
 
 use std::collections::HashMap;

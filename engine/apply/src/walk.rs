@@ -2,30 +2,21 @@
 
 use std::sync::Arc;
 
-use synapse_engine_change::{Block, Change};
-use synapse_engine_identity::{Hlc, Origin, Stamp, VersionVector};
+use synapse_engine_change::Block;
+use synapse_engine_identity::{Hlc, Origin, VersionVector};
 use synapse_engine_journal::Reader;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::NodeKernel;
 use synapse_engine_local::tables::from_relation;
-use synapse_engine_plan::Mapping;
+use synapse_engine_plan::{Journalled, Mapping};
 use synapse_wal_types::Lsn;
-
-/// The transactions that the kernel knows: this node's own up to its progress, others' up to the frontier.
-pub(crate) fn known(kernel: &NodeKernel) -> VersionVector {
-    let others = kernel.frontier().iter().filter(|(origin, _)| *origin != kernel.me());
-    others
-        .chain([(kernel.me(), kernel.stamper().state().captured)])
-        .collect()
-}
 
 /// Visits each change of the transactions after `after`, up to `up_to`.
 pub(crate) fn changes(
     shared: &Shared,
     after: &VersionVector,
     up_to: &VersionVector,
-    mut visit: impl FnMut(&Stamp, &Mapping, &Change<'_>) -> Result<(), Error>,
+    mut visit: impl FnMut(Journalled<'_>) -> Result<(), Error>,
 ) -> Result<(), Error> {
     let mut logs = Vec::new();
     for origin in shared.logs.journal.origins() {
@@ -86,7 +77,7 @@ impl Walk {
     fn step(
         &mut self,
         shared: &Shared,
-        visit: &mut impl FnMut(&Stamp, &Mapping, &Change<'_>) -> Result<(), Error>,
+        visit: &mut impl FnMut(Journalled<'_>) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let Some((block, at)) = self.current.take() else {
             return Ok(());
@@ -94,7 +85,7 @@ impl Walk {
         let stamp = block.stamp(at);
         if stamp.txn.lsn > self.after && stamp.txn.lsn <= self.up_to {
             let directory = shared.directory();
-            for change in block.changes_of(at) {
+            for change in block.changes_of(at).chain(block.resent_by(at)) {
                 let relation = change.relation();
                 let known = directory
                     .get(&relation.schema, &relation.name)
@@ -106,7 +97,12 @@ impl Walk {
                     },
                     Ok,
                 )?;
-                visit(&stamp, &mapping, &change)?;
+                visit(Journalled {
+                    stamp: &stamp,
+                    mapping: &mapping,
+                    change: &change,
+                    is_resent: block.transactions[at].resends(),
+                })?;
             }
         }
         if at + 1 < block.transactions.len() {

@@ -333,7 +333,7 @@ impl Capture {
         (
             kernel.stamp_local(
                 committed.end_lsn,
-                sent_again::clock_time(&self.shared, committed),
+                committed.commit_ts,
                 self.shared.stream.clock.monotonic(),
             ),
             false,
@@ -345,11 +345,12 @@ impl Capture {
         self.learn(&set);
         let (stamped, journalled) = self.stamp(committed, term);
         self.count(set.len());
+        let transaction = transaction(&self.shared, committed, term, &stamped.stamp);
         if !journalled {
             self.durable_first |= stamped.durable_first;
-            self.builder
-                .push(&transaction(committed, term, &stamped.stamp), &set, 0..set.len())?;
+            self.builder.push(&transaction, &set, 0..set.len())?;
         }
+        let set = if transaction.resends() { ChangeSet::new() } else { set };
         if stamped.durable_first || !self.deferred.is_empty() {
             self.deferred.push((stamped.stamp, committed.xid, set));
         } else {
@@ -413,14 +414,14 @@ impl Capture {
     }
 }
 
-fn transaction(committed: &Committed, term: Option<u64>, stamp: &Stamp) -> Transaction {
+fn transaction(shared: &Shared, committed: &Committed, term: Option<u64>, stamp: &Stamp) -> Transaction {
     Transaction {
         lsn: stamp.txn.lsn,
         hlc: stamp.hlc,
         context: Arc::clone(&stamp.context),
         epoch: stamp.epoch,
         commit_ts: committed.commit_ts,
-        xid: committed.xid,
+        xid: sent_again::xid(shared, committed),
         term,
         changes: 0..0,
         part: synapse_engine_change::Part::Whole,

@@ -83,11 +83,14 @@ fn overdraw(shared: &Shared, overdraft: &mut Overdraft, applied: VersionVector) 
         all: journal.bytes(),
         limit: journal.limit_bytes(),
     };
+    if logs.blocks_applier.swap(false, Ordering::Relaxed) {
+        overdraft.note_blocked_applier();
+    }
     let ceiling_bytes = overdraft.ceiling_bytes(bytes, &shared.members(), &reports);
     if logs.ceiling_bytes.swap(ceiling_bytes, Ordering::Relaxed) < ceiling_bytes {
         tracing::info!(
             ceiling_bytes,
-            "the journal is at its limit although no member lags; this node's log may grow beyond it"
+            "the journal is at its limit and waiting would bring no room; this node's log may grow beyond it"
         );
     }
 }

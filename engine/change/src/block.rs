@@ -19,7 +19,7 @@ pub struct Transaction {
     pub epoch: Epoch,
     /// When it committed by its server's clock: for people.
     pub commit_ts: PgTimestamp,
-    /// Its xid at its origin: for people.
+    /// Its xid at its origin, or [`Transaction::RESENDS`].
     pub xid: Xid,
     /// The epoch of the writer's term, if the commit is provisional: it stands only if it reaches a quorum in that term.
     pub term: Option<u64>,
@@ -27,6 +27,18 @@ pub struct Transaction {
     pub changes: Range<usize>,
     /// Whether the whole transaction is stored here.
     pub part: Part,
+}
+
+impl Transaction {
+    /// Stands for the xid of a transaction in which a daemon resends values. It is PostgreSQL's frozen id, which no
+    /// transaction has.
+    pub const RESENDS: Xid = Xid(2);
+
+    /// Whether it resends values that nodes may differ in. That is no write: it conflicts with nothing.
+    #[must_use]
+    pub fn resends(&self) -> bool {
+        self.xid == Self::RESENDS
+    }
 }
 
 /// A transaction too large for one block fills several blocks of its own, one after the other, that share its stamp.
@@ -67,8 +79,17 @@ impl Block {
         }
     }
 
-    /// The changes of the transaction at `at`, in order.
+    /// The changes of the transaction at `at`, in order. One that only resends values has none.
     pub fn changes_of(&self, at: usize) -> impl Iterator<Item = Change<'_>> {
-        self.changes.iter(self.transactions[at].changes.clone())
+        let txn = &self.transactions[at];
+        self.changes
+            .iter(if txn.resends() { 0..0 } else { txn.changes.clone() })
+    }
+
+    /// The values that the transaction at `at` resends, as updates.
+    pub fn resent_by(&self, at: usize) -> impl Iterator<Item = Change<'_>> {
+        let txn = &self.transactions[at];
+        self.changes
+            .iter(if txn.resends() { txn.changes.clone() } else { 0..0 })
     }
 }

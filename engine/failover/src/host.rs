@@ -82,7 +82,7 @@ pub trait Network {
 pub trait Journal {
     /// Whether the journal holds all that this node has shipped before its start.
     fn has_own_stream(&self) -> bool;
-    /// The last transaction of each member in the journal.
+    /// The last transaction of each origin in the journal. A removed node counts until every member has all that it left.
     fn holds(&self) -> VersionVector;
     /// Up to where a member's transactions are applied by all, and gone from the journal.
     fn pruned(&self, origin: Origin) -> Result<Lsn, Error>;
@@ -92,7 +92,7 @@ pub trait Journal {
     fn make_durable(&self, origin: Origin, until: Lsn) -> impl Future<Output = Result<Lsn, Error>>;
     /// What a query here sees, with this node's own transactions as far as they are captured.
     fn applied(&self) -> VersionVector;
-    /// Ends when these transactions are applied.
+    /// Ends when these transactions are applied, or are lost with removed nodes.
     fn until_applied(&self, wanted: &VersionVector) -> impl Future<Output = ()>;
     /// This node's last term, until its void commits are undone. It outlives a restart.
     fn own_term(&self) -> Option<OwnTerm>;

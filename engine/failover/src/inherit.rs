@@ -15,7 +15,8 @@ use crate::{DISK_TIMEOUT, Error, Host, Reply, Request, Sealed};
 
 type Seals = BTreeMap<NodeId, Sealed>;
 
-/// Seals a majority, ends the last term, and applies all that the majority holds. Returns that.
+/// Seals a majority, ends the last term, and applies all that the majority holds, also of a writer that was removed. Returns the
+/// members' part of that.
 pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVector, Error> {
     let (members, agreed) = (host.members(), host.agreed().ok_or(Error::LogClosed)?);
     let open = agreed.terms().last().copied();
@@ -47,7 +48,7 @@ pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVecto
     if has_terms {
         host.mark_commits(epoch).await?;
     }
-    Ok(wanted)
+    Ok(wanted.iter().filter(|(origin, _)| members.contains(*origin)).collect())
 }
 
 /// What a successor has to apply, if these seals let it end the open term.

@@ -147,7 +147,9 @@ pub async fn ask(host: &impl Host, peer: Origin, until: Lsn) -> Result<Lsn, Erro
 
 /// Changes the count, and releases the commits that a quorum has.
 pub fn count(host: &impl Host, change: impl FnOnce(&mut Count)) {
-    let (size, members) = (size(host), host.members());
+    let members = host.members();
+    // No successor asks a removed node, so its own copy does not count.
+    let size = size(host) + usize::from(!members.contains(host.me()));
     let memory = &mut *host.memory().lock();
     change(&mut memory.count);
     memory.count.peers.retain(|peer, _| members.contains(*peer));

@@ -1,6 +1,6 @@
 //! The journal, and the positions and notices that change with it.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_identity::{Origin, VersionVector};
@@ -36,6 +36,8 @@ pub struct Logs {
     pub pruning: tokio::sync::Mutex<()>,
     /// The size up to which the own log may grow although the journal is over its limit.
     pub ceiling_bytes: AtomicU64,
+    /// Whether [`Logs::note_blocked_applier`] was called since the last round of pruning.
+    pub blocks_applier: AtomicBool,
     me: Origin,
 }
 
@@ -54,6 +56,7 @@ impl Logs {
             progress: Mutex::default(),
             pruning: tokio::sync::Mutex::default(),
             ceiling_bytes: AtomicU64::new(0),
+            blocks_applier: AtomicBool::new(false),
             journal,
             me,
         })
@@ -71,6 +74,11 @@ impl Logs {
     pub fn limit_allows_more(&self) -> bool {
         let is_below_ceiling = |own: Arc<Log>| own.bytes() < self.ceiling_bytes.load(Ordering::Relaxed);
         self.journal.room() || self.journal.existing(self.me).is_some_and(is_below_ceiling)
+    }
+
+    /// An applier has waited in vain for a local transaction: for its values, or for its quorum. A full journal may be why.
+    pub fn note_blocked_applier(&self) {
+        self.blocks_applier.store(true, Ordering::Relaxed);
     }
 
     /// Notifies readers and the syncer that a log grew.
@@ -104,18 +112,9 @@ pub struct OwnProgress {
 
 impl OwnProgress {
     /// The progress to write now: the latest, or else the last written one if `now` allows more to be forgotten. At the
-    /// journal's limit there is no latest progress, and only forgetting makes room. `now` may be ahead of what the log
-    /// contains, so nothing is taken from it that refers to own transactions after the last written progress.
+    /// journal's limit there is no latest progress.
     pub fn due(&mut self, now: Option<Progress>, me: Origin) -> Option<Progress> {
         let latest = self.latest.take();
-        latest.or_else(|| {
-            let (now, written) = (now?, self.written.as_ref()?);
-            let more = now.forgotten != written.forgotten && now.dropped.get(me) <= written.captured;
-            more.then(|| Progress {
-                dropped: now.dropped,
-                forgotten: now.forgotten,
-                ..written.clone()
-            })
-        })
+        latest.or_else(|| self.written.as_ref()?.forgetting_as(now?, me))
     }
 }

@@ -141,6 +141,8 @@ pub enum Request {
         schema: String,
         table: String,
     },
+    /// Does nothing. A node that knows this request tells resent values from writes, which version 0.1.0 does not.
+    KnowsResends,
 }
 
 /// Rows as they are without the asker's void commits.

@@ -123,6 +123,7 @@ impl Shared {
         let stands = async { while (self.is_in_doubt() || self.standing() < last) && fates.changed().await.is_ok() {} };
         let own = |voided: &[Voided]| voided.iter().rfind(|void| void.origin == self.me).copied();
         if tokio::time::timeout(QUORUM_MAX, stands).await.is_err() || own(&self.state().voided) != own(voided) {
+            self.logs.note_blocked_applier();
             return Err(Error::TryAgain(format!(
                 "{} has commits that no quorum has",
                 self.me.node

@@ -1,7 +1,7 @@
 //! The message by which capture knows a transaction in which the daemon sends values of a row once more.
 //!
 //! Such a transaction changes nothing here, and must undo nothing elsewhere. So peers get only the columns that the
-//! message names, and its time is the earliest that follows all that this node has seen.
+//! message names, and it counts as no write.
 
 use serde::{Deserialize, Serialize};
 use tokio_postgres::Client;

@@ -87,6 +87,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         }
         Request::Drops { schema, table } => Answer::Drops(drops::drops(shared, &schema, &table).await?),
         Request::HeardDrops { origin, schema, table } => drops::heard(shared, origin, &schema, &table)?,
+        Request::KnowsResends => Answer::Done,
         Request::Writes { allowed } => hold::writes(daemon, allowed).await?,
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,

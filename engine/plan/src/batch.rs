@@ -132,6 +132,8 @@ pub struct Batch<'a> {
     pub old: HashMap<RowId, Row<'a>>,
     /// Rows that a key change brought without all of their values, each with the stamp of the last such transaction.
     pub left_behind: HashMap<RowId, Stamp>,
+    /// The row whose values a daemon has resent, with the stamp of that transaction. The batch has no other.
+    pub resent: Option<(RowId, Stamp)>,
     /// Columns of a table that did not exist at the batch's origin. A row that comes without them gets their defaults.
     pub lacking: HashMap<TableId, ColumnSet>,
     /// Policies that the batch sets.

@@ -9,7 +9,9 @@ use synapse_engine_identity::{Epoch, Hlc, Origin, RowId, Stamp, TableId, TxnId, 
 use synapse_engine_replication::{Kernel, Kind, Met, Overflow, Policy, Rules, Verdict};
 
 use crate::net::{Net, Next};
-use crate::{Added, Batch, Constrained, Error, Mapping, Row, Table, TruncateTable, Undecided, left_behind, writes_of};
+use crate::{
+    Added, Batch, Constrained, Error, Mapping, Row, Table, TruncateTable, Undecided, left_behind, row_id, writes_of,
+};
 
 /// Finds local tables by the names that origins use. A port: the daemon implements it with the catalogue.
 pub trait Tables {
@@ -133,7 +135,7 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds the transaction at `at` of `block`, and decides each of its writes. After an error the batch is of no use:
-    /// the kernel's transaction is given up.
+    /// the kernel's transaction is given up. A transaction that resends values must be a batch of its own.
     pub fn add<O: Overflow>(
         &mut self,
         kernel: &mut Kernel<O>,
@@ -159,6 +161,34 @@ impl<'a> Builder<'a> {
             match tables.copied(mapping.table()).filter(|copy| copy.covers(stamp.txn)) {
                 Some(copy) if !self.decided => self.copied(kernel, &stamp, &mapping, &change, copy),
                 Some(_) | None => self.change(kernel, &stamp, &mapping, &change)?,
+            }
+        }
+        if self.decided {
+            return Ok(());
+        }
+        self.resent(kernel, tables, block, at)
+    }
+
+    /// Resent values get no verdict, and leave no trace in the registers. The exact path decides whether they are written.
+    fn resent<O: Overflow>(
+        &mut self,
+        kernel: &Kernel<O>,
+        tables: &impl Tables,
+        block: &'a Block,
+        at: usize,
+    ) -> Result<(), Error> {
+        for change in block.resent_by(at) {
+            let mapping = self.mapping(tables, change.relation(), (block.origin, &block.transactions[at]))?;
+            let (Some(mapping), Change::Update { new, .. }) = (mapping, change) else {
+                continue;
+            };
+            // A copy that is ahead of the registers may have later values.
+            let is_ahead = |copy: &VersionVector| kernel.lacks(copy).is_some();
+            if !tables.copied(mapping.table()).is_some_and(is_ahead) {
+                let row = row_id(&mapping, new);
+                self.know(row, mapping.table(), &mapping.row(new));
+                self.contested.insert(row);
+                self.batch.resent = Some((row, block.stamp(at)));
             }
         }
         Ok(())

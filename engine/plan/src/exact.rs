@@ -36,6 +36,8 @@ pub enum ExactWrite {
     Nothing,
     /// It is deleted, if it exists.
     Delete,
+    /// If it exists, these columns get the values that a daemon has resent.
+    Resent(Vec<ColumnId>),
     /// It exists, with these values.
     Live {
         /// Columns that this batch won: their values are in [`Exact::values`].
@@ -50,6 +52,14 @@ pub enum ExactWrite {
         /// in them belongs to another row.
         left_behind: Vec<ColumnId>,
     },
+}
+
+impl ExactWrite {
+    /// Whether it leaves an absent row alone. Then it matters that the row is not merely invisible yet.
+    #[must_use]
+    pub const fn needs_row(&self) -> bool {
+        matches!(self, ExactWrite::Delete | ExactWrite::Resent(_))
+    }
 }
 
 impl<'a> Exact<'a> {
@@ -68,6 +78,9 @@ impl<'a> Exact<'a> {
             return Ok(None);
         };
         registers.widen(table.id, table.width());
+        if let Some((_, stamp)) = batch.resent.as_ref().filter(|(resent, _)| *resent == row) {
+            return Ok(Some(Exact::resent(registers, stamp, (row, table), values)));
+        }
         Undecided::check(registers, table, row)?;
         let (write, made) = match registers.target(row) {
             Target::Untouched => (ExactWrite::Nothing, ComputedValues::default()),
@@ -96,7 +109,7 @@ impl<'a> Exact<'a> {
             } if batch.left_behind.get(&row).filter(met).is_some() => {
                 unknown.iter().chain(left_behind).copied().collect()
             }
-            ExactWrite::Live { .. } | ExactWrite::Nothing | ExactWrite::Delete => Vec::new(),
+            ExactWrite::Live { .. } | ExactWrite::Nothing | ExactWrite::Delete | ExactWrite::Resent(_) => Vec::new(),
         };
         Ok(Some(Exact {
             row,
@@ -107,6 +120,32 @@ impl<'a> Exact<'a> {
             unsent,
             made,
         }))
+    }
+
+    /// The law **no write of the daemon's own wins**. Resent values yield to any write that their sender had not seen, and
+    /// fill only columns that no write carries.
+    fn resent<O: Overflow>(
+        registers: &mut Registers<O>,
+        stamp: &Stamp,
+        (row, table): (RowId, &Arc<Table>),
+        values: &Row<'a>,
+    ) -> Exact<'a> {
+        let winners = registers.winners(row).into_iter();
+        let carried = winners.fold(Carried::NONE, |all, (_, carried)| all.or(&carried));
+        let mut open = columns_in(table, &carried.complement());
+        open.retain(|id| !table.key.contains(id) && values[usize::from(id.0)] != Value::Unchanged);
+        Exact {
+            row,
+            table: Arc::clone(table),
+            values: values.clone(),
+            write: match registers.met(stamp, row) {
+                None if !open.is_empty() => ExactWrite::Resent(open),
+                None | Some(_) => ExactWrite::Nothing,
+            },
+            every: false,
+            unsent: Vec::new(),
+            made: ComputedValues::default(),
+        }
     }
 
     /// For a row whose missing values no node has any more: it was deleted where it came from, and that delete is on

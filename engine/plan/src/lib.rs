@@ -6,7 +6,8 @@
 //! *The picture.* [`Table`] (a local table) and [`Mapping`] (an origin's columns onto it) → `RowId` of a tuple →
 //! [`Builder`] → [`Batch`] of [`Step`]s and contested rows. A contested row goes through the exact path once it is
 //! locked: [`Exact`] (its target) → [`ComputedValues`] (values computed from several writes) → [`RowTarget`] (its
-//! values), and [`ExclusionSet`] where rows exclude each other.
+//! values), and [`ExclusionSet`] where rows exclude each other. Beside the batches, [`Resends`] has the rows whose values
+//! nodes may differ in, and [`undo`] the rows of void commits.
 //!
 //! *The laws.* A *group* is a run of changes that may be reordered. A row is in at most one step of a group; one
 //! that is deleted and inserted again is in two. Deletes come
@@ -28,8 +29,11 @@ mod key;
 mod mapping;
 mod net;
 mod orphan;
+mod resend;
 mod row_target;
 mod table;
+pub mod undo;
+mod whole;
 mod writes;
 mod written;
 
@@ -43,9 +47,11 @@ pub use exclusion::{DisplacedRow, ExclusionOutcome, ExclusionRow, ExclusionSet};
 pub use key::KeyClass;
 pub use mapping::Mapping;
 pub use orphan::Referring;
+pub use resend::{Found, Journalled, Resends, Round, Sent, Unsent};
 pub use row_target::{MissingValues, RowTarget, Scope, Values};
 pub use table::{Constrained, Owner, Table, TableColumn};
-pub use writes::{left_behind, row_id, row_with_key, rows_of, writes_of};
+pub use whole::Whole;
+pub use writes::{Removal, left_behind, replaces, row_id, row_with_key, rows_of, take_away, writes_of};
 pub use written::{Written, places_of, values_brought};
 
 #[cfg(test)]

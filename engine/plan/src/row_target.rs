@@ -57,6 +57,12 @@ impl<'a> RowTarget<'a> {
         let (won, others, unknown, left_behind) = match &exact.write {
             ExactWrite::Nothing => return Ok(RowTarget::AsItIs),
             ExactWrite::Delete => return Ok(RowTarget::Gone),
+            ExactWrite::Resent(_) if !there => return Ok(RowTarget::AsItIs),
+            ExactWrite::Resent(columns) => {
+                let mut row = vec![Value::Unchanged; table.columns.len()];
+                take(&mut row, &exact.values, columns);
+                return Ok(RowTarget::Alive(row));
+            }
             ExactWrite::Live {
                 won,
                 others,

@@ -1,10 +1,12 @@
 //! A change as the kernel sees it.
 
+use std::collections::BTreeSet;
+
 use synapse_engine_change::{Change, Tuple, Value};
 use synapse_engine_identity::{ColumnId, ColumnSet, KeyHash, RowId, Write, WriteOp};
 use synapse_engine_replication::Rules;
 
-use crate::{Mapping, Row, Table};
+use crate::{Mapping, Row, Table, Tables};
 
 /// The row that a tuple of a table with a key belongs to.
 #[must_use]
@@ -61,6 +63,56 @@ pub fn left_behind(mapping: &Mapping, change: &Change<'_>) -> Option<RowId> {
             to.filter(|_| !absent(&mapping.whole(old, new), mapping).is_empty())
         }
         ([..], _) => None,
+    }
+}
+
+/// The changes that count as taking a row away from its key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removal {
+    /// Deletes, truncates and key changes.
+    Any,
+    /// Only key changes, which take values along that the stream does not have. A TRUNCATE may have spared the row, and
+    /// would not bring it back to a node that takes it for gone.
+    KeyChange,
+}
+
+/// Moves the rows that a change removes from their key to `gone`. All of `rows` are of one table.
+pub fn take_away(
+    tables: &impl Tables,
+    change: &Change<'_>,
+    by: Removal,
+    rows: &mut BTreeSet<RowId>,
+    gone: &mut BTreeSet<RowId>,
+) {
+    let wanted = rows.first().map(|row| row.table);
+    let Some(table) = tables.find(change.relation()).filter(|table| Some(table.id) == wanted) else {
+        return;
+    };
+    let Ok(mapping) = Mapping::of_applied(change.relation(), &table) else {
+        return;
+    };
+    match (rows_of(&mapping, change), change) {
+        (_, Change::Delete { .. } | Change::Truncate { .. }) if by == Removal::KeyChange => {}
+        (_, Change::Truncate { .. }) => gone.append(rows),
+        ([from, _], Change::Delete { .. }) | ([from, Some(_)], Change::Update { .. }) => {
+            gone.extend(from.and_then(|from| rows.take(&from)));
+        }
+        (_, Change::Insert { .. } | Change::Update { .. }) => {}
+    }
+}
+
+/// Whether a change replaces a row, or may replace its value in one of these columns.
+#[must_use]
+pub fn replaces(tables: &impl Tables, change: &Change<'_>, row: RowId, columns: &[ColumnId]) -> bool {
+    let table = tables.find(change.relation()).filter(|table| table.id == row.table);
+    let Some(Ok(mapping)) = table.map(|table| Mapping::of_applied(change.relation(), &table)) else {
+        return false;
+    };
+    match (rows_of(&mapping, change), *change) {
+        ([Some(only), None], Change::Update { new, .. }) => {
+            only == row && columns.iter().any(|id| mapping.value(new, *id) != Value::Unchanged)
+        }
+        (rows, _) => rows.contains(&Some(row)),
     }
 }
 

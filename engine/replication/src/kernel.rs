@@ -187,12 +187,32 @@ impl<O: Overflow> Kernel<O> {
         &self.frontier
     }
 
+    /// The transactions that the registers know: this node's own as far as they are captured, others' up to the frontier.
+    pub fn known(&self) -> VersionVector {
+        let others = self.frontier.iter().filter(|(origin, _)| *origin != self.me);
+        others.chain([(self.me, self.stamper.state().captured)]).collect()
+    }
+
     /// The first of these transactions that is still to be applied here. What past members have left is applied, also if
     /// nothing else is known of them any more.
     pub fn lacks(&self, wanted: &VersionVector) -> Option<(Origin, Lsn)> {
         let members = self.stability.members();
         let mut lacks = wanted.iter().filter(|(origin, lsn)| self.frontier.get(*origin) < *lsn);
         lacks.find(|(origin, _)| !members.is_past(*origin))
+    }
+
+    /// What a query here sees, with this node's own transactions as far as they are captured.
+    pub fn applied(&self) -> VersionVector {
+        let mut applied = self.frontier.clone();
+        applied.advance(self.me, self.stamper.state().last_txn);
+        applied
+    }
+
+    /// Whether these transactions are [`Self::applied`], or are lost with removed members.
+    pub fn has_applied(&self, wanted: &VersionVector) -> bool {
+        let applied = self.applied();
+        let mut lacks = wanted.iter().filter(|(origin, lsn)| applied.get(*origin) < *lsn);
+        lacks.all(|(origin, _)| self.stability.has_arrived(origin))
     }
 
     /// What every member has applied.

@@ -6,7 +6,8 @@
 //! for ever.
 //!
 //! *Law: over its limit a node's own log grows by one step at a time, and only after every member has applied all that
-//! any member had journalled.* A member that lags or is away therefore costs one step at most.
+//! any member had journalled.* A member that lags or is away therefore costs one step at most. The exception is a
+//! node for whose own transactions an applier waits: without a step that applier would never catch up.
 
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_wal_types::Lsn;
@@ -62,17 +63,26 @@ pub struct Overdraft {
     /// What every member must have applied before the next step. It is fixed once, because under load something newer
     /// is always on its way.
     awaited: Option<VersionVector>,
+    /// Whether the applier has waited for the own log since the last look.
+    blocks_applier: bool,
 }
 
 impl Overdraft {
+    /// An applier needs the values of a local transaction that is not journalled, or waits for that transaction, which waits
+    /// for a quorum.
+    pub const fn note_blocked_applier(&mut self) {
+        self.blocks_applier = true;
+    }
+
     /// Returns the size up to which the own log may grow, whatever the limit is. `reports` includes this node's own.
     pub fn ceiling_bytes(&mut self, bytes: JournalBytes, members: &Members, reports: &[Report]) -> u64 {
+        let blocks_applier = std::mem::take(&mut self.blocks_applier);
         if bytes.all < bytes.limit {
             *self = Overdraft::default();
-        } else if bytes.own >= self.ceiling_bytes && self.all_have_caught_up(members, reports) {
+        } else if bytes.own >= self.ceiling_bytes && (blocks_applier || self.all_have_caught_up(members, reports)) {
             *self = Overdraft {
                 ceiling_bytes: bytes.own.saturating_add(bytes.limit / STEPS_IN_LIMIT),
-                awaited: None,
+                ..Overdraft::default()
             };
         }
         self.ceiling_bytes

@@ -92,6 +92,12 @@ impl Stability {
         self.arrived.extend(arrived);
     }
 
+    /// Whether nothing more of this removed member will be applied here.
+    #[must_use]
+    pub fn has_arrived(&self, removed: Origin) -> bool {
+        self.arrived.contains(&removed) || self.members.is_past(removed)
+    }
+
     /// Whether all that can still come from removed members is applied here.
     #[must_use]
     pub fn is_complete(&self) -> bool {

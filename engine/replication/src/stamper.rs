@@ -32,6 +32,20 @@ pub struct Progress {
     pub forgotten: VersionVector,
 }
 
+impl Progress {
+    /// This progress, with what `now` forgets beyond it. At the journal's limit only forgetting makes room. `now` may be
+    /// ahead of the journal, so nothing is taken from it that refers to later transactions of `me`.
+    #[must_use]
+    pub fn forgetting_as(&self, now: Progress, me: Origin) -> Option<Progress> {
+        let is_more = now.forgotten != self.forgotten && now.dropped.get(me) <= self.captured;
+        is_more.then(|| Progress {
+            dropped: now.dropped,
+            forgotten: now.forgotten,
+            ..self.clone()
+        })
+    }
+}
+
 /// Gives each local transaction its stamp.
 #[derive(Debug)]
 pub struct Stamper {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
-use synapse_engine_plan::{Batch, Exact, ExactWrite, MissingValues, Row, RowTarget, Scope, Table, Values};
+use synapse_engine_plan::{Batch, Exact, MissingValues, Row, RowTarget, Scope, Table, Values};
 use tokio_postgres::Statement;
 
 use crate::error::{Error, Result};
@@ -131,7 +131,7 @@ impl<'a> Transaction<'_> {
         let (mut missing, mut absent) = (Vec::new(), Vec::new());
         for exact in exacts {
             let there = self.locked.get(&exact.row).copied().unwrap_or(false);
-            if exact.write == ExactWrite::Delete && !there {
+            if exact.write.needs_row() && !there {
                 absent.push(exact.row);
             }
             if let Err(values) = sort(exact, there, values, scope, &mut groups) {

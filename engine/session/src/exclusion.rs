@@ -7,6 +7,7 @@ use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::{DisplacedRow, ExclusionOutcome, Row, Table};
 
+use crate::Whole;
 use crate::blockers::Blocker;
 use crate::constraints::Constraints;
 use crate::displaced::Displaced;
@@ -16,7 +17,6 @@ use crate::execute::carried;
 use crate::render::Op;
 use crate::texts::Texts;
 use crate::transaction::Transaction;
-use crate::whole::Whole;
 
 /// Rows grouped by the columns that are written.
 type Alike<'a> = Vec<(Vec<ColumnId>, Vec<(RowId, Row<'a>)>)>;

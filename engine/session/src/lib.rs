@@ -57,7 +57,6 @@ mod statements;
 mod texts;
 mod transaction;
 mod truncate;
-mod whole;
 
 pub use barrier::BarrierSession;
 pub use blockers::Blocker;
@@ -78,7 +77,7 @@ pub use owner::{Until, act_as_owner, see_names};
 pub use replay::Replayed;
 pub use session::{Options, Session, SynchronousCommit, Ways, connect};
 pub use settings::session_settings;
+pub use synapse_engine_plan::Whole;
 pub use synapse_wal_types::ErrorClass;
 pub use texts::{Texts, row_texts, send_again};
 pub use transaction::{Begin, Transaction};
-pub use whole::Whole;

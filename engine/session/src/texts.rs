@@ -62,7 +62,9 @@ pub async fn row_texts(client: &Client, table: &Table, key: &Row<'_>, columns: &
 ///
 /// # Errors
 /// [`Error::NoKeyIndex`], or what the server says.
-pub async fn send_again(client: &Client, table: &Table, key: &Row<'_>, columns: &[ColumnId]) -> Result<()> {
+///
+/// Returns whether the row exists.
+pub async fn send_again(client: &Client, table: &Table, key: &Row<'_>, columns: &[ColumnId]) -> Result<bool> {
     let anew = columns.iter().map(|column| {
         let column = table.at(*column);
         let (name, cast) = (quoted(&column.name), cast_type(&column.type_sql));
@@ -70,14 +72,15 @@ pub async fn send_again(client: &Client, table: &Table, key: &Row<'_>, columns: 
     });
     let anew: Vec<String> = anew.collect();
     let sql = format!(
-        "UPDATE ONLY {} AS t SET {} WHERE {}",
+        "UPDATE ONLY {} AS t SET {} WHERE {} RETURNING true",
         relation(table),
         anew.join(", "),
         by_key(client, table).await?
     );
     let values = key_texts(table, key);
     let sent = client.query_typed(&sql, &parameters(&values)).await;
-    sent.map(drop).map_err(Error::doing("send a row's values again"))
+    sent.map(|rows| !rows.is_empty())
+        .map_err(Error::doing("send a row's values again"))
 }
 
 /// The condition on the row `t`, with a parameter for each part of the key.

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use crate::policies::{ERROR, TABLES, codes};
 use crate::postgres::{Datum, Durability, Migrated, OnConflict, Row, SessionId, Statement, Table, Target};
 use crate::rng::Rng;
+use crate::write_fence::WriteFence;
 
 /// The most empty transactions with which an application waits.
 const WAITS_MAX: u64 = 10;
@@ -19,6 +20,8 @@ pub(crate) struct App {
     pub(crate) script: VecDeque<Statement>,
     pub(crate) remaining: u64,
     pub(crate) idle_typical: u64,
+    /// The fence that its transaction has come through.
+    pub(crate) fence: Option<WriteFence>,
 }
 
 /// What an application may write.
@@ -32,8 +35,11 @@ pub(crate) struct Writer {
     /// The only policy that it sets, for tables that may have it.
     pub(crate) policy: Option<u64>,
     pub(crate) truncates: bool,
-    /// Whether nodes may be removed for good. A removed node takes with it the values that it sent to no peer, and the
-    /// mender of its rows that refer to nothing. So neither kind of row is written then.
+    /// Whether it writes the table with a foreign key. A removed node takes the mender of its orphans with it.
+    pub(crate) trees: bool,
+    /// Whether a third of its statements change a key.
+    pub(crate) moves_often: bool,
+    /// Whether nodes may be removed for good after conflicts. Such a node takes with it the values that it sent to no peer.
     pub(crate) mortal: bool,
     /// The state of its node's migrations.
     pub(crate) migrated: Migrated,
@@ -99,6 +105,7 @@ impl Writer {
                 | Table::Displaced
                 | Table::Rivals
                 | Table::Orphans
+                | Table::Changes
                 | Table::Grown,
             ) => return self.transaction(rng, fresh),
         };
@@ -163,7 +170,7 @@ impl Writer {
     }
 
     fn statement(&self, rng: &mut Rng, fresh: &mut u64, script: &mut VecDeque<Statement>) {
-        if !self.mortal && self.only.map_or_else(|| rng.one_in(5), |table| table == Table::Tree) {
+        if self.trees && self.only.map_or_else(|| rng.one_in(5), |table| table == Table::Tree) {
             match self.truncates && rng.one_in(60) {
                 true => script.push_back(Statement::Truncate { table: Table::Tree }),
                 false => script.extend(self.tree(rng, fresh)),
@@ -200,6 +207,7 @@ impl Writer {
             return;
         }
         match rng.below(10) {
+            5..=7 if self.moves_often => self.move_key(table, rng, fresh, script),
             0..=2 => self.insert(table, rng, fresh, script),
             3..=7 => self.update(table, rng, fresh, script),
             8 => self.move_key(table, rng, fresh, script),
@@ -314,7 +322,7 @@ impl Writer {
         let (from, to) = (self.key(rng), self.key(rng));
         let fresh_column = if table == Table::Unique { 3 } else { 1 };
         let mut set = vec![(fresh_column, Some(value(fresh)))];
-        if table == Table::Toast && rng.one_in(2) {
+        if table == Table::Toast && rng.one_in(if self.moves_often { 8 } else { 2 }) {
             set.push((2, Some(value(fresh))));
         }
         set.push((0, Some(to)));

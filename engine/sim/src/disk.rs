@@ -120,6 +120,11 @@ impl Log {
         self.durable = self.durable.max(len.min(self.entries.len()));
     }
 
+    /// An fsync has ended that began when the log ended at `lsn`.
+    pub(crate) fn sync_to(&mut self, lsn: Lsn) {
+        self.synced(self.entries.partition_point(|(_, end)| *end <= lsn));
+    }
+
     pub(crate) fn crash(&mut self, rng: &mut Rng) {
         let unsafe_tail = self.entries.len() - self.durable;
         let kept = rng.index(unsafe_tail + 1);

@@ -2,17 +2,15 @@
 //!
 //! Each daemon is a host of [`synapse_engine_failover`], and the metadata log has the daemon's state machine. A transaction has
 //! no rows here: it is a position in its node's stream. When the faults end, a random majority runs and is linked, and has to
-//! acknowledge a commit.
+//! acknowledge a commit. Without rows a seed can afford rarer orders of faults than one of the joined world.
 
 mod clients;
 mod daemon;
 mod faults;
 mod host;
-mod laws;
-mod tasks;
 mod world;
 
-pub use laws::Law;
+pub use crate::history::Law;
 use world::World;
 
 /// A rule that a host breaks on purpose, to show that the laws notice. The protocol itself has no switches.
@@ -42,6 +40,10 @@ pub enum Mutant {
     PositionWithoutLease,
     /// Readers stay on a node whose term has ended.
     ReadersStay,
+    /// A start takes any later write for a conflict with a key change, and resends the row as an ordinary write.
+    ResentAsWrite,
+    /// An undo takes the row that has a key now for the one that had it.
+    UndoTakesAnotherRow,
 }
 
 /// What has happened in a run.
@@ -61,7 +63,9 @@ pub struct Counts {
 /// The first law that is broken.
 pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
     let world = World::new(seed, mutant);
-    world.tasks.spawn(tasks::Owner::World, clients::run(world.clone()));
+    world
+        .tasks
+        .spawn(crate::tasks::Owner::World, clients::run(world.clone()));
     world.tasks.run_until(faults::run(world.clone()));
     let terms = world.agreed().terms().clone();
     world.history.borrow().judge(&terms, &world.journalled())

@@ -11,7 +11,8 @@ impl World {
         self.faults_left -= 1;
         let node = self.rng.index(self.nodes.len());
         let peer = self.rng.index(self.nodes.len());
-        match self.rng.below(12) {
+        // A wild clock holds transactions for many times the length of a lease.
+        match self.rng.below(if self.options.joined { 11 } else { 12 }) {
             0..=2 => self.engine_crash(node),
             3..=5 => self.server_crash(node),
             6 => {

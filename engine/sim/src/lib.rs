@@ -7,6 +7,7 @@
 //! *The picture.* `schedule` (what happens when) → `world` → `postgres` (an in-memory server: row locks, READ COMMITTED
 //! re-checks, subtransactions, commits visible in another order than the log's, lost unflushed commits, a slot that
 //! sends again), `network`, `disk` → `node` (the thin shell around kernel and plan) → `laws`, one file each.
+//! With [`Options::joined`], `joined` adds the writer protocol, the undo, a journal limit and schema changes to that world.
 //!
 //! *The laws.* A seed determines the whole run: nothing depends on the machine, on time or on the order of a hash map.
 //! The daemon's shell must make the same decisions as the shell here. Everything else is kernel and plan.
@@ -20,6 +21,8 @@ mod catalog;
 mod disk;
 pub mod failover;
 mod faults;
+mod history;
+mod joined;
 mod laws;
 mod leases;
 mod metadata;
@@ -34,9 +37,11 @@ mod run;
 mod schedule;
 pub mod schema;
 mod steward;
+mod tasks;
 mod violation;
 mod workload;
 mod world;
+mod write_fence;
 
 pub use options::{Options, Report, WrongFlag};
 pub use postgres::Table;

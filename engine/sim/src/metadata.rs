@@ -86,7 +86,7 @@ impl World {
         }
     }
 
-    fn append_command(&mut self, command: Command) -> Reply {
+    pub(crate) fn append_command(&mut self, command: Command) -> Reply {
         let reply = self.metadata.state.apply(&command);
         if reply == Reply::Changed {
             self.trace(0, || format!("agreed: {command:?}"));
@@ -102,7 +102,7 @@ impl World {
         }
         // Some nodes learn late. What they do until then must do no harm.
         let delay = match self.rng.one_in(3) && !self.calm {
-            true => self.rng.between(20_000, 400_000),
+            true => self.rng.between(20_000, 400_000) / if self.options.joined { 4 } else { 1 },
             false => self.rng.latency(self.unhurried(3_000)),
         };
         self.schedule.after(delay, Event::Learn { node });

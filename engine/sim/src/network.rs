@@ -3,11 +3,12 @@
 use std::rc::Rc;
 
 use synapse_engine_change::{Block, Part};
-use synapse_engine_identity::{ColumnId, Origin, VersionVector};
+use synapse_engine_identity::{ColumnId, Origin, TxnId, VersionVector};
 use synapse_engine_replication::Heartbeat;
 use synapse_wal_types::Lsn;
 
 use crate::node::Cursor;
+use crate::options::Options;
 use crate::postgres::{Row, Table};
 use crate::rng::Rng;
 use crate::schedule::Micros;
@@ -35,6 +36,8 @@ pub(crate) enum Message {
         columns: Vec<ColumnId>,
         /// What the sender has seen. It asks for the row of that state, not for a later row with the same key.
         seen: VersionVector,
+        /// The key change that the receiver must have applied.
+        moved: Option<TxnId>,
     },
     /// The row as the sender has it, if it exists there. Otherwise the requested columns, if the sender knows who wrote
     /// them.
@@ -47,6 +50,8 @@ pub(crate) struct Link {
     pub(crate) up: bool,
     pub(crate) epoch: u32,
     pub(crate) held: bool,
+    /// Nothing passes before this time.
+    pub(crate) parted_until: Micros,
     /// How far the sender has sent its own transactions; `None` until the receiver has said where to go on.
     pub(crate) cursor: Option<Cursor>,
     last_arrival: Micros,
@@ -54,11 +59,14 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) const fn new(typical_delay: Micros) -> Self {
+    /// A link that is down, with a delay that is usual in this world.
+    pub(crate) const fn typical(options: &Options, rng: &mut Rng) -> Self {
+        let typical_delay = rng.between(50, if options.joined { 2_000 } else { 8_000 });
         Link {
             up: false,
             epoch: 0,
             held: false,
+            parted_until: 0,
             cursor: None,
             last_arrival: 0,
             typical_delay,

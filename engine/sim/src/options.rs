@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::failover::Mutant;
 use crate::postgres::Table;
 
 /// The options of a run. Everything else follows from the seed.
@@ -33,6 +34,11 @@ pub struct Options {
     pub migrations: bool,
     /// Whether nodes join, leave, die and come back.
     pub members: bool,
+    /// Whether applications write through one writer with quorum commit, while it fails over, journals fill up, the schema
+    /// changes, and nodes join and leave.
+    pub joined: bool,
+    /// A rule that the daemons of the joined world break. No flag sets it.
+    pub mutant: Option<Mutant>,
     /// Whether the foreign key is ON DELETE SET NULL instead of CASCADE.
     pub sets_null: bool,
     /// Whether to record what happened, for a person to read: see `Violation::trace`.
@@ -54,6 +60,8 @@ impl Default for Options {
             truncates: true,
             migrations: false,
             members: false,
+            joined: false,
+            mutant: None,
             sets_null: false,
             trace: false,
         }
@@ -70,7 +78,7 @@ pub struct WrongFlag {
 
 impl Options {
     /// Every flag that [`Self::flag`] reads.
-    pub const FLAGS: &str = "[--nodes N] [--transactions N] [--keys N] [--table NAME] [--policy N] [--lull MICROS] [--mender MICROS] [--registers N] [--no-faults] [--no-truncates] [--migrations] [--members] [--set-null]";
+    pub const FLAGS: &str = "[--nodes N] [--transactions N] [--keys N] [--table NAME] [--policy N] [--lull MICROS] [--mender MICROS] [--registers N] [--no-faults] [--no-truncates] [--migrations] [--members] [--joined] [--set-null]";
 
     /// Reads one flag, and takes its number from `words` if it has one. Returns whether it is a flag of a run.
     ///
@@ -104,6 +112,7 @@ impl Options {
             "--no-truncates" => self.truncates = false,
             "--migrations" => self.migrations = true,
             "--members" => self.members = true,
+            "--joined" => self.joined = true,
             "--set-null" => self.sets_null = true,
             _ => return Ok(false),
         }
@@ -126,6 +135,8 @@ impl Options {
             truncates,
             migrations,
             members,
+            joined,
+            mutant: _,
             sets_null,
             trace: _,
         } = self;
@@ -143,6 +154,7 @@ impl Options {
             (*truncates != usual.truncates).then(|| "--no-truncates".to_owned()),
             migrations.then(|| "--migrations".to_owned()),
             members.then(|| "--members".to_owned()),
+            joined.then(|| "--joined".to_owned()),
             sets_null.then(|| "--set-null".to_owned()),
         ];
         flags.into_iter().flatten().collect::<Vec<_>>().join(" ")

@@ -4,12 +4,15 @@
 #[derive(Clone, Debug)]
 pub(crate) struct Rng {
     state: u64,
+    /// No latency is longer.
+    pub(crate) latency_max: u64,
 }
 
 impl Rng {
     pub(crate) const fn new(seed: u64) -> Self {
         Rng {
             state: seed ^ 0x5851_F42D_4C95_7F2D,
+            latency_max: u64::MAX,
         }
     }
 
@@ -50,10 +53,15 @@ impl Rng {
     #[inline]
     pub(crate) const fn latency(&mut self, typical: u64) -> u64 {
         let base = self.between(1, typical.saturating_mul(2));
-        match self.below(40) {
+        let latency = match self.below(40) {
             0 => base.saturating_mul(100),
             1..=4 => base.saturating_mul(10),
             _ => base,
+        };
+        if latency < self.latency_max {
+            latency
+        } else {
+            self.latency_max
         }
     }
 }

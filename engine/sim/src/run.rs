@@ -2,6 +2,8 @@
 
 use synapse_wal_types::Lsn;
 
+use crate::failover;
+use crate::joined::Cluster;
 use crate::laws;
 use crate::options::{Options, Report};
 use crate::postgres::Commit;
@@ -22,55 +24,70 @@ const LOOK_EVERY: Micros = 4_000;
 
 /// Runs one seed until all is quiet, and checks every law.
 pub fn run(seed: u64, options: &Options) -> Result<Report, Violation> {
-    let mut world = World::new(seed, options);
-    begin(&mut world);
-    let mut calm_since = None;
-    let mut quiet = false;
+    let cluster = Cluster::new(World::new(seed, options));
+    begin(&mut cluster.world());
+    let mut stage = Stage::Unrest;
     for _ in 0..EVENTS_MAX {
-        let Some(event) = world.schedule.next() else { break };
-        let look = matches!(event, Event::Look);
-        world.handle(event);
-        if let Some(violation) = world.broken {
-            return Err(violation);
+        let looks = cluster.step();
+        let world = &mut *cluster.world();
+        if looks {
+            world.schedule.after(LOOK_EVERY, Event::Look);
+            stage = look(world, stage);
         }
-        if !look {
-            continue;
-        }
-        world.schedule.after(LOOK_EVERY, Event::Look);
-        let now = world.now();
-        match calm_since {
-            None if now > UNREST_MAX
-                || (world.applications_are_done() && world.faults_left == 0 && world.steward.is_done()) =>
-            {
-                world.calm_down();
-                calm_since = Some(now);
-            }
-            None => {}
-            Some(since) => {
-                if !quiet && is_quiet(&world) {
-                    quiet = true;
-                    laws::check(&mut world);
-                } else if quiet && is_stable(&world) {
-                    return finish(world);
-                } else if now > since + QUIET_WITHIN {
-                    let law = if quiet {
-                        Law::AnIdleClusterBecomesStable
-                    } else {
-                        Law::NothingWaitsForEver
-                    };
-                    world.violate(law, state(&world));
-                }
-            }
+        if world.broken.is_some() || stage == Stage::Stable {
+            break;
         }
     }
-    let what = format!("the run has no end: {}", state(&world));
-    world.violate(Law::NothingWaitsForEver, what);
-    finish(world)
+    cluster.stop();
+    let world = &mut *cluster.world();
+    if stage != Stage::Stable && world.broken.is_none() {
+        let what = format!("the run has no end: {}", state(world));
+        world.violate(Law::NothingWaitsForEver, what);
+    }
+    world.report.seeds = 1;
+    world.broken.take().map_or(Ok(std::mem::take(&mut world.report)), Err)
 }
 
-fn finish(mut world: World) -> Result<Report, Violation> {
-    world.report.seeds = 1;
-    world.broken.map_or(Ok(world.report), Err)
+/// How far a run has come. Two stages have the time at which the faults ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Unrest,
+    Calm(Micros),
+    Quiet(Micros),
+    Stable,
+}
+
+fn look(world: &mut World, stage: Stage) -> Stage {
+    let now = world.now();
+    let is_over = |world: &World| world.faults_left == 0 && world.joined.faults_left == 0 && world.steward.is_done();
+    match stage {
+        Stage::Unrest
+            if now > UNREST_MAX || is_over(world) && (world.applications_are_done() || world.options.joined) =>
+        {
+            world.calm_down();
+            // Writes must resume.
+            world.joined.transactions_left = 3 * u64::from(world.options.joined);
+            return Stage::Calm(now);
+        }
+        Stage::Calm(since) if is_quiet(world) => {
+            world.end_joined();
+            laws::check(world);
+            return Stage::Quiet(since);
+        }
+        Stage::Quiet(_) if is_stable(world) => return Stage::Stable,
+        Stage::Calm(since) if now > since + QUIET_WITHIN => {
+            let law = match world.joined.transactions_left {
+                0 => Law::NothingWaitsForEver,
+                _ => Law::Writer(failover::Law::WritesResume),
+            };
+            world.violate(law, state(world));
+        }
+        Stage::Quiet(since) if now > since + QUIET_WITHIN => {
+            world.violate(Law::AnIdleClusterBecomesStable, state(world))
+        }
+        Stage::Unrest | Stage::Calm(_) | Stage::Quiet(_) | Stage::Stable => {}
+    }
+    stage
 }
 
 fn begin(world: &mut World) {
@@ -80,10 +97,12 @@ fn begin(world: &mut World) {
     let first = world.rng.between(1_000, 60_000);
     world.schedule.after(first, Event::Fault);
     world.schedule.after(LOOK_EVERY, Event::Look);
-    if world.options.members {
+    if world.options.members || world.options.joined {
         let first = world.rng.between(1_000, 60_000);
         world.schedule.after(first, Event::Steward);
-        world.schedule.after(first, crate::leases::Step::Look.into());
+        if !world.options.joined {
+            world.schedule.after(first, crate::leases::Step::Look.into());
+        }
         for node in 0..world.nodes.len() {
             world.schedule.after(first, Event::Learn { node });
         }
@@ -104,7 +123,9 @@ fn is_quiet(world: &World) -> bool {
         world.idle(at)
             && wal.commits().last().is_none_or(is_read)
             && daemon.kernel.next_recheck().is_none()
+            && daemon.again.resends.is_empty()
             && !n.has_orphans_to_mend()
+            && n.is_at_rest()
     };
     if !world.present().all(idle) || laws::a_row_is_to_return(world) {
         return false;
@@ -147,8 +168,18 @@ fn state(world: &World) -> String {
             )
         });
         let unfinished: u64 = n.apps.iter().map(|app| app.remaining + app.script.len() as u64).sum();
-        format!("\n  n{}: {daemon:?}, {unfinished} left to write", at + 1)
+        let terms = if world.options.joined {
+            n.describe_terms()
+        } else {
+            String::new()
+        };
+        format!("\n  n{}: {daemon:?}, {unfinished} left to write{terms}", at + 1)
     };
     let nodes: String = world.present().map(node).collect();
-    format!("{nodes}\n  {:?}\n  {:?}", world.steward, world.metadata.members())
+    format!(
+        "{nodes}\n  {:?}\n  {:?}\n  {:?}",
+        world.steward,
+        world.metadata.members(),
+        world.metadata.state().terms()
+    )
 }

@@ -97,6 +97,7 @@ impl World {
                 self.steward.left = 0;
                 return;
             }
+            Plan::Nothing if self.options.joined && !self.rng.one_in(10) => {}
             Plan::Nothing => self.begin_change(),
             Plan::Joining(joiner) => {
                 if self.metadata.members().is_counted(joiner.node) || mutation::copies_too_early() {
@@ -150,7 +151,7 @@ impl World {
         self.steward.left -= 1;
         // The first node sets policies, so it is never removed.
         let others: Vec<usize> = self.present().map(|(at, _)| at).filter(|at| *at != 0).collect();
-        let may_shrink = self.steward.shrinks() && others.len() + 1 > NODES_MIN;
+        let may_shrink = self.steward.shrinks() && others.len() + 1 > NODES_MIN + usize::from(self.options.joined);
         let grows = self.nodes.len() < NODES_MAX && (!may_shrink || self.rng.percent(50));
         if grows {
             let joiner = self.joiner();
@@ -169,7 +170,9 @@ impl World {
                     let mut removed = vec![node];
                     // Removes two at once, because one may have seen transactions that only the other had.
                     let second = others.iter().copied().find(|other| *other != node);
-                    removed.extend(second.filter(|_| others.len() > NODES_MIN && self.rng.percent(50)));
+                    removed.extend(
+                        second.filter(|_| others.len() > NODES_MIN && !self.options.joined && self.rng.percent(50)),
+                    );
                     if kind == 1 {
                         removed.iter().for_each(|node| self.end_node(*node));
                     }
@@ -266,6 +269,7 @@ impl World {
             && n.server.xacts.in_progress(None).is_empty()
             && n.apps.iter().all(|app| app.script.is_empty())
             && journalled
+            && n.is_settled()
     }
 
     /// Whether every other node holds everything that this one wrote. Any of them may be lost next.
@@ -306,6 +310,7 @@ impl World {
         progress.last_txn = Lsn::ZERO;
         progress.captured = node.server.wal.inserted();
         node.disk = from.disk.copy(joiner, progress);
+        (node.terms, node.server.fenced_until) = (from.terms.copy(), from.server.fenced_until);
         self.metadata.install(&mut node);
         if let Err(what) = laws::a_share_has_one_owner(self, &node, donor) {
             self.violate(Law::AShareHasOneOwner, what);

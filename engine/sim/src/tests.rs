@@ -222,6 +222,8 @@ fn the_flags_of_a_replay_make_the_same_world() {
         truncates: false,
         migrations: true,
         members: true,
+        joined: true,
+        mutant: None,
         sets_null: true,
         trace: false,
     };

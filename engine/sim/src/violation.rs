@@ -47,6 +47,10 @@ pub enum Law {
     NothingWaitsForEver,
     /// An update that saw the other write is not in conflict with it.
     AnUpdateThatSawTheOtherIsNoConflict,
+    /// No row meets another definition of its table than the one that it was written under.
+    RowsFit,
+    /// A law of the writer protocol.
+    Writer(crate::failover::Law),
     /// The engine stopped with an error that must not occur in the simulation.
     NoError,
 }
@@ -74,6 +78,8 @@ impl fmt::Display for Law {
             Law::AnIdleClusterBecomesStable => "an idle cluster becomes stable",
             Law::NothingWaitsForEver => "nothing waits for ever",
             Law::AnUpdateThatSawTheOtherIsNoConflict => "an update that saw the other is no conflict",
+            Law::RowsFit => "rows fit",
+            Law::Writer(law) => return write!(f, "{law}"),
             Law::NoError => "no error",
         })
     }

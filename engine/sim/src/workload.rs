@@ -27,6 +27,9 @@ impl World {
         if n.server.sessions.get(&session).is_none_or(|s| s.running.is_some()) {
             return;
         }
+        if self.options.joined {
+            return self.client_goes_on(node, app, session);
+        }
         if state.script.is_empty() && self.steward.drains(node) {
             state.remaining = 0;
         }
@@ -74,6 +77,9 @@ impl World {
             script.push_back(Statement::Rollback);
         }
         let between = script.is_empty();
+        if between && self.options.joined {
+            return self.client_is_done(node, app, result.ok().and_then(|answer| answer.committed));
+        }
         let delay = if between && self.rng.one_in(LULL_ONE_IN) && !self.calm {
             let every = self.options.lull_micros;
             every - self.now() % every + self.rng.between(0, LULL_LEFT_WITHIN)
@@ -90,9 +96,17 @@ impl World {
     /// Whether applications have run all their transactions, and all of these are visible.
     pub(crate) fn applications_are_done(&self) -> bool {
         let done = |app: &App| app.remaining == 0 && app.script.is_empty();
-        let migrated = |server: &Server| !self.options.migrations || server.migrated == Migrated::LAST;
+        let migrated = |server: &Server| {
+            server.migrated
+                >= if self.options.migrations {
+                    Migrated::LAST
+                } else {
+                    server.fenced_until
+                }
+        };
         self.present().all(|(_, n)| {
             n.server_up && migrated(&n.server) && n.apps.iter().all(done) && !n.server.serves_applications()
         }) && self.asked.is_none()
+            && self.joined.transactions_left == 0
     }
 }

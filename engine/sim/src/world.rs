@@ -10,6 +10,7 @@ use synapse_engine_identity::{Origin, Stamp, TxnId};
 
 use crate::app::Writer;
 use crate::catalog::Catalog;
+use crate::joined::Joined;
 use crate::laws;
 use crate::leases::Leases;
 use crate::metadata::Metadata;
@@ -139,6 +140,8 @@ pub(crate) enum Event {
     Learn {
         node: usize,
     },
+    /// The time of a task has come.
+    Timer,
     /// The run checks whether everything is quiet.
     Look,
 }
@@ -154,6 +157,7 @@ pub(crate) struct World {
     pub(crate) steward: Steward,
     pub(crate) metadata: Metadata,
     pub(crate) leases: Leases,
+    pub(crate) joined: Joined,
     pub(crate) relations: Relations,
     /// The catalogue for each stage of migrations.
     pub(crate) catalogs: [Catalog; Migrated::ALL.len()],
@@ -182,13 +186,21 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new(seed: u64, options: &Options) -> Self {
         let mut rng = Rng::new(seed);
-        let count = options.nodes.unwrap_or_else(|| nodes(&mut rng));
+        let count = options.nodes.unwrap_or_else(|| match options.joined {
+            true => [3, 3, 3, 3, 3, 4, 4, 5][rng.index(8)],
+            false => nodes(&mut rng),
+        });
         let unruly = options.faults;
         let mut nodes: Vec<Node> = (0..count).map(|index| node(index, unruly, &mut rng)).collect();
         if options.sets_null {
             nodes.iter_mut().for_each(|n| n.server.on_delete = OnDelete::SetNull);
         }
-        let link = |rng: &mut Rng| Link::new(rng.between(50, 8_000));
+        if options.joined {
+            // Each commit waits for capture and for a round trip. Longer delays are faults of their own there.
+            rng.latency_max = rng.between(8_000, 30_000);
+            nodes.iter_mut().for_each(|n| n.capture_lag = 500 + n.capture_lag / 10);
+        }
+        let link = |rng: &mut Rng| Link::typical(options, rng);
         let links = (0..count)
             .map(|_| (0..count).map(|_| link(&mut rng)).collect())
             .collect();
@@ -196,7 +208,12 @@ impl World {
         let rule = rule(&mut rng);
         let faults_left = if unruly { rng.below(9) } else { 0 };
         let metadata = Metadata::founded(&mut nodes);
+        let joined = Joined::new(options, &mut rng);
         let steward = match options.members {
+            _ if options.joined && joined.has_conflicts && joined.table.is_some() => {
+                Steward::new(rng.below(2), Ways::In)
+            }
+            _ if options.joined => Steward::new(rng.below(5).saturating_sub(2), Ways::ALL[rng.index(Ways::ALL.len())]),
             true => Steward::new(rng.between(1, 5), Ways::ALL[rng.index(Ways::ALL.len())]),
             false => Steward::new(0, Ways::In),
         };
@@ -210,6 +227,7 @@ impl World {
             steward,
             metadata,
             leases: Leases::new(seed),
+            joined,
             relations: Relations::new(),
             catalogs: Migrated::ALL.map(Catalog::new),
             report: Report::default(),
@@ -232,9 +250,13 @@ impl World {
     }
 
     /// How long to wait before looking for work again, given the usual time. Once all is calm there is nothing left to
-    /// race with, and seconds pass until the fastest clock is no longer ahead.
+    /// race with, and seconds pass until the fastest clock is no longer ahead. Runs of the joined world are long.
     pub(crate) const fn unhurried(&self, typical: Micros) -> Micros {
-        if self.calm { 8 * typical } else { typical }
+        match (self.joined.is_on, self.calm) {
+            (true, _) => 3 * typical,
+            (false, true) => 8 * typical,
+            (false, false) => typical,
+        }
     }
 
     /// Records what happened, for an operator to read.
@@ -271,14 +293,17 @@ impl World {
     }
 
     pub(crate) fn writer(&self, node: usize) -> Writer {
+        let has_conflicts = !self.options.joined || self.joined.has_conflicts;
         Writer {
             node: node as u64,
             nodes: self.nodes.len() as u64,
             keys: self.options.keys,
-            only: self.options.table,
+            only: self.options.table.or(self.joined.table),
             policy: self.options.policy,
-            truncates: self.options.truncates,
-            mortal: self.steward.shrinks(),
+            truncates: self.options.truncates && has_conflicts,
+            trees: !self.steward.shrinks() && !self.options.joined,
+            moves_often: self.joined.table.is_some(),
+            mortal: self.steward.shrinks() && has_conflicts,
             migrated: self.nodes[node].server.migrated,
             migrated_everywhere: self.present().all(|(_, n)| n.server.migrated == Migrated::LAST),
         }
@@ -341,7 +366,7 @@ impl World {
             Event::Crash { node, life } if self.nodes[node].life == life => self.crash_after_answer(node),
             Event::ServerUp { node } => self.server_up(node),
             Event::EngineUp { node } => self.engine_up(node),
-            // Events for an earlier start of a server or an engine are dropped. The run itself handles [`Event::Look`].
+            // Events for an earlier start of a server or an engine are dropped. The run itself handles the last two.
             Event::Session { .. }
             | Event::Flush { .. }
             | Event::Patience { .. }
@@ -356,6 +381,7 @@ impl World {
             | Event::Crash { .. }
             | Event::Unanswered { .. }
             | Event::Orphan { .. }
+            | Event::Timer
             | Event::Look => {}
         }
     }
@@ -375,7 +401,7 @@ impl World {
         match step {
             Step::Again(delay) => self.schedule.after(delay, Event::Session { node, life, session }),
             Step::Blocked => {
-                let apply = owner == Owner::Apply;
+                let apply = owner == Owner::Apply || owner == Owner::Mender && self.options.joined;
                 let statement = n.statements;
                 let patience = if apply {
                     self.rng.between(500, 4_000)
@@ -427,6 +453,7 @@ impl World {
             Owner::Apply => self.apply_answered(node, result),
             Owner::Barrier => self.barrier_answered(node, result),
             Owner::Mender => self.mender_answered(node, result),
+            Owner::Task => drop(self.nodes[node].answers.insert(session, result)),
             Owner::Gone => self.orphan_ends(node, session),
         }
     }

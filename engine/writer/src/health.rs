@@ -193,6 +193,10 @@ impl Writer {
         let is_stalled = state.stall.as_ref().is_some_and(|stall| stall.has_outlasted(limit));
         let why = [
             (state.is_read_only, READ_ONLY),
+            (
+                self.shared.logs.journal.space().is_full(),
+                "the disk of its journal is full",
+            ),
             (is_stalled, "its commits wait for capture, which does not move"),
         ];
         why.into_iter().find_map(|(holds, why)| holds.then(|| why.to_owned()))

@@ -12,7 +12,7 @@ use synapse_engine_failover::{
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_engine_local::config::endpoint::Quorum;
 use synapse_engine_local::server::Phase;
-use synapse_engine_local::stream::AtQuorum;
+use synapse_engine_local::stream::{AtQuorum, lock};
 use synapse_engine_replication::{Members, Monotonic};
 use synapse_shard_gate::Gate;
 use synapse_wal_types::Lsn;
@@ -116,7 +116,7 @@ impl Journal for Writer {
     /// What is pruned, all have applied.
     fn holds(&self) -> VersionVector {
         let logs = self.shared.logs.journal.open_logs().into_iter();
-        self.of_members(
+        self.without_past(
             logs.filter(|(_, log)| log.end() > log.begin())
                 .map(|(origin, log)| (origin, log.end())),
         )
@@ -139,7 +139,13 @@ impl Journal for Writer {
     }
 
     async fn until_applied(&self, wanted: &VersionVector) {
-        self.until_applier(|| self.applied().covers_all(wanted)).await;
+        let has_applied = || {
+            self.shared
+                .stream
+                .kernel()
+                .is_some_and(|kernel| lock(&kernel).has_applied(wanted))
+        };
+        self.until_applier(has_applied).await;
     }
 
     fn own_term(&self) -> Option<OwnTerm> {

@@ -21,12 +21,7 @@ const SHIPPING: Duration = Duration::from_millis(30);
 impl Writer {
     /// What a query here sees. `None` while capture starts again.
     pub(crate) fn known_applied(&self) -> Option<VersionVector> {
-        self.shared.stream.kernel().map(|kernel| {
-            let kernel = lock(&kernel);
-            let mut applied = kernel.frontier().clone();
-            applied.advance(self.shared.me, kernel.stamper().state().last_txn);
-            applied
-        })
+        self.shared.stream.kernel().map(|kernel| lock(&kernel).applied())
     }
 
     /// All that has committed here by now.
@@ -42,12 +37,15 @@ impl Writer {
         let applied = self
             .known_applied()
             .ok_or_else(|| Error::TryAgain("capture starts again".to_owned()))?;
-        Ok(self.of_members(applied.iter()))
+        Ok(self.without_past(applied.iter()))
     }
 
-    pub(crate) fn of_members(&self, positions: impl Iterator<Item = (Origin, Lsn)>) -> VersionVector {
+    /// A removed node counts until it is past: clients may have been told of its commits.
+    pub(crate) fn without_past(&self, positions: impl Iterator<Item = (Origin, Lsn)>) -> VersionVector {
         let members = self.shared.members();
-        positions.filter(|(origin, _)| members.contains(*origin)).collect()
+        positions
+            .filter(|(origin, _)| members.contains(*origin) || members.removed().any(|it| it == *origin))
+            .collect()
     }
 
     pub(crate) async fn has_applied(&self, wanted: &VersionVector, limit: Duration) -> bool {

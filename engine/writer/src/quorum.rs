@@ -116,7 +116,19 @@ impl Writer {
         count(self, |count| count.watch(before, last, &settings, now));
         let held = self.memory.lock().count().held();
         let lags = self.is_synchronous() && held.applied == before.applied && held.applied < before.durable;
-        if lags && self.session().await?.query_one(BLOCKS_APPLIER, &[]).await?.try_get(0)? {
+        let is_full = self.is_synchronous() && !self.shared.logs.limit_allows_more();
+        if !(lags || is_full)
+            || !self
+                .session()
+                .await?
+                .query_one(BLOCKS_APPLIER, &[])
+                .await?
+                .try_get::<_, bool>(0)?
+        {
+            return Ok(());
+        }
+        self.shared.logs.note_blocked_applier();
+        if lags {
             self.deadlocks.fetch_add(1, Ordering::Relaxed);
             count(self, |count| count.excuse(held.durable));
         }

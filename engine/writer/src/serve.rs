@@ -142,7 +142,7 @@ impl Writer {
         let shared = &self.shared;
         let members = shared.members();
         let (unfit, quorum) = (self.fitness().why(), quorum::size(self));
-        let applied = self.of_members(self.applied().iter());
+        let applied = self.without_past(self.applied().iter());
         let durable = shared.logs.durable.borrow().clone();
         let memory = self.memory.lock();
         let state = self.state();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use synapse_engine_identity::RowId;
 use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{
-    Batch, Conflict, Constrained, Exact, ExactWrite, Mapping, Scope, Span, Tables, Values, writes_of,
+    Batch, Conflict, Constrained, Exact, ExactWrite, Mapping, Scope, Span, Tables, Unsent, Values, writes_of,
 };
 use synapse_engine_replication::{Action, Event, ExactPath, Kind};
 use synapse_engine_session::{Transaction, Written};
@@ -20,7 +20,6 @@ use super::order::Order;
 use super::{computed, values};
 use crate::applier::Applier;
 use crate::feed::Next;
-use crate::left_behind::Unsent;
 
 /// Capture reads a barrier within milliseconds, unless it reads a large transaction or the server stands still.
 const BARRIER_PATIENCE: Duration = Duration::from_secs(30);
@@ -219,7 +218,10 @@ impl Applier {
         tracing::debug!(transactions = late.len(), "waiting until commits are visible");
         match transaction.await_visible(&late).await? {
             true => Ok(Event::LateVisible),
-            false => Err(Failure::NotVisible),
+            false => {
+                self.shared.logs.note_blocked_applier();
+                Err(Failure::NotVisible)
+            }
         }
     }
 

@@ -34,7 +34,7 @@ impl Applier {
     ) -> Result<(Written, ExtraRows), Failure> {
         let (mut written, mut found) = (Written::default(), ExtraRows::default());
         for exact in exacts {
-            if exact.write == synapse_engine_plan::ExactWrite::Delete && !transaction.is_there(exact.row) {
+            if exact.write.needs_row() && !transaction.is_there(exact.row) {
                 written.absent.push(exact.row);
             }
         }

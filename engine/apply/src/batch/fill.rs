@@ -1,12 +1,12 @@
 //! Finds values of rows that are written whole and that no journal here holds: asks the nodes that may have them.
 
 use synapse_engine_change::Value;
-use synapse_engine_identity::{ColumnId, NodeId, RowId, VersionVector};
+use synapse_engine_identity::{ColumnId, NodeId, RowId, TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_local::error::AskError;
 use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_local::stream::lock;
-use synapse_engine_plan::{MissingValues, Row, Span, Table};
+use synapse_engine_plan::{MissingValues, Row, Table};
 use synapse_engine_session::Texts;
 
 use super::exact::ExactRound;
@@ -39,7 +39,7 @@ impl Applier {
             if columns.is_empty() {
                 continue;
             }
-            let texts = match self.ask((lack.row, round.span), table, row, &columns).await? {
+            let texts = match self.ask((lack.row, round), table, row, &columns).await? {
                 Some(texts) => Some(texts),
                 None => self.found(lack.row, &columns).await?,
             };
@@ -55,7 +55,7 @@ impl Applier {
     /// that may have the row must answer; any other node that cannot be reached counts as not having it.
     async fn ask(
         &self,
-        (id, span): (RowId, Span),
+        (id, round): (RowId, &ExactRound<'_, '_>),
         table: &Table,
         row: &Row<'_>,
         columns: &[ColumnId],
@@ -63,22 +63,33 @@ impl Applier {
         let (holders, seen) = {
             let mut kernel = lock(&self.kernel);
             let mut seen = kernel.frontier().clone();
-            seen.advance(span.origin, span.last);
+            seen.advance(round.span.origin, round.span.last);
             seen.advance(self.shared.me, kernel.stamper().state().captured);
             (kernel.holders(id), seen)
         };
         let me = self.shared.me.node;
         let first = holders.first.map(|origin| origin.node);
         let request = request((id, seen), table, row, columns);
+        let moved = round.batch.left_behind.get(&id).map(|stamp| stamp.txn);
         if let Some(node) = first {
             let texts = self.texts(node, request.clone()).await;
             let texts = texts.map_err(|error| Failure::Unanswered(error.to_string()))?;
-            if texts.is_some() || !holders.others {
+            if texts.is_some() || !holders.others && moved.is_none() {
                 return Ok(texts);
             }
         }
-        let others: Vec<NodeId> = self.shared.peers().keys().copied().collect();
-        for node in others.into_iter().filter(|node| *node != me && Some(*node) != first) {
+        let others = self
+            .shared
+            .nodes()
+            .into_iter()
+            .filter(|node| *node != me && Some(*node) != first);
+        if let Some(moved) = moved {
+            return self
+                .ask_for_moved(others, moved, request)
+                .await
+                .map_err(|error| Failure::Unanswered(error.to_string()));
+        }
+        for node in others {
             match self.texts(node, request.clone()).await {
                 Ok(None) => {}
                 Ok(texts) => return Ok(texts),
@@ -86,6 +97,35 @@ impl Applier {
             }
         }
         Ok(None)
+    }
+
+    /// Asks for a row that a key change has brought. On a node that has not applied it, the key belongs to another row. A
+    /// node that cannot be reached may be the only one with the values.
+    async fn ask_for_moved(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+        moved: TxnId,
+        request: Request,
+    ) -> Result<Option<Texts>, AskError> {
+        let mut outcome = Ok(None);
+        for node in nodes {
+            let asked = async {
+                let wanted = VersionVector::from_iter([(moved.origin, moved.lsn)]);
+                let answer = ask_one(&self.shared, node, Request::Applied { wanted, patience_ms: 0 }).await?;
+                let Answer::Applied { applied, .. } = answer else {
+                    return Err(AskError::unexpected_answer(node));
+                };
+                // It is asked in any case, because a node that is starting knows no position yet, and then refuses.
+                let texts = self.texts(node, request.clone()).await?;
+                Ok(texts.filter(|_| node == moved.origin.node || applied.covers(moved)))
+            };
+            match asked.await {
+                Ok(None) => {}
+                Ok(texts) => return Ok(texts),
+                Err(error) => outcome = Err(error),
+            }
+        }
+        outcome
     }
 
     async fn texts(&self, node: NodeId, request: Request) -> Result<Option<Texts>, AskError> {

@@ -60,6 +60,7 @@ pub(crate) fn changes_schema(next: &Next) -> bool {
 /// Whether a transaction may have rows, and not only schema changes.
 pub(crate) fn has_rows(next: &Next) -> bool {
     next.part() != Part::Whole
+        || next.block.transactions[next.at].resends()
         || next
             .block
             .changes_of(next.at)

@@ -223,6 +223,7 @@ pub(super) async fn journalled(shared: &Shared, txn: TxnId) -> Result<(), Failur
     let mut grown = shared.logs.growth.of(txn.origin);
     while log.end() < txn.lsn && txn.origin == shared.me {
         if tokio::time::timeout(JOURNAL_PATIENCE, grown.changed()).await.is_err() {
+            shared.logs.note_blocked_applier();
             return Err(Failure::GaveWay);
         }
     }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
+use synapse_engine_plan::undo::{Commit, Touched};
 use synapse_engine_session::{Orphaned, Reference, Transaction};
 
-use super::rows::{Commit, Touched};
 use crate::batch::Failure;
 use crate::orphans::{Keys, stamp_json};
 

@@ -11,11 +11,11 @@ use synapse_engine_local::messages::{Answer, Request, StandingRows, TableShape};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_plan::Mapping;
+use synapse_engine_plan::undo::{Touched, Undo, Without};
 use synapse_engine_session::Whole;
 use synapse_engine_setup::SCHEMA;
 use synapse_wal_types::Lsn;
 
-use super::rows::{Touched, Undo, Without};
 use crate::batch::Failure;
 use crate::feed::Next;
 

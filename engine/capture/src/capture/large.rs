@@ -20,7 +20,9 @@ impl Capture {
         let (stamped, journalled) = self.stamp(committed, term);
         let stamp = &stamped.stamp;
         let writes = !journalled && !self.full;
-        let mut parts = Parts::new(self.shared.me, transaction(committed, term, stamp));
+        let transaction = transaction(&self.shared, committed, term, stamp);
+        let is_write = !transaction.resends();
+        let mut parts = Parts::new(self.shared.me, transaction);
         let mut any = false;
         self.shared.logs.progress.lock().expect(UNPOISONED).within_parts = true;
         for chunk in stream.replay() {
@@ -28,7 +30,7 @@ impl Capture {
             any = true;
             self.relations.check(&chunk).await?;
             self.count(chunk.len());
-            if !stamped.durable_first {
+            if is_write && !stamped.durable_first {
                 self.note(stamp, &chunk);
             }
             let mut blocks = Vec::new();
@@ -44,7 +46,7 @@ impl Capture {
         self.shared.logs.progress.lock().expect(UNPOISONED).within_parts = false;
         if any && stamped.durable_first {
             self.until_durable(stamp.txn.lsn).await?;
-            for chunk in stream.replay() {
+            for chunk in stream.replay().filter(|_| is_write) {
                 self.note(stamp, &chunk?);
             }
         }

@@ -1,9 +1,10 @@
-//! Transactions in which the daemon sends values again: they carry no other column, and are as old as they can be.
+//! Transactions in which the daemon sends values again: they carry no other column, and count as no write.
 
+use synapse_engine_change::Transaction;
 use synapse_engine_local::sent_again::SentAgain;
 use synapse_engine_local::shared::Shared;
 use synapse_wal_pgoutput::{Change, Committed, First, Value};
-use synapse_wal_types::PgTimestamp;
+use synapse_wal_types::Xid;
 
 /// Leaves out the columns that the transaction with this first item does not send.
 pub(super) fn narrow<'a>(shared: &Shared, first: Option<&First>, mut change: Change<'a>) -> Change<'a> {
@@ -19,9 +20,9 @@ pub(super) fn narrow<'a>(shared: &Shared, first: Option<&First>, mut change: Cha
     change
 }
 
-/// The clock's time by which a transaction is stamped. Without one, its stamp follows the last that this node has seen.
-pub(super) fn clock_time(shared: &Shared, committed: &Committed) -> PgTimestamp {
-    announced(shared, &committed.first).map_or(committed.commit_ts, |_| PgTimestamp(0))
+/// The xid that stands for a transaction in the journal.
+pub(super) fn xid(shared: &Shared, committed: &Committed) -> Xid {
+    announced(shared, &committed.first).map_or(committed.xid, |_| Transaction::RESENDS)
 }
 
 fn announced(shared: &Shared, first: &First) -> Option<SentAgain> {

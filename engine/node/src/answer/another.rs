@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use synapse_engine_change::Change;
-use synapse_engine_identity::{RowId, VersionVector};
+use synapse_engine_identity::{ColumnId, RowId, VersionVector};
 use synapse_engine_local::damage;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::{NodeKernel, lock};
-use synapse_engine_plan::{Mapping, Tables, rows_of};
+use synapse_engine_plan::{Removal, replaces, take_away};
 
 /// Those of `rows` that were removed from their key by a transaction that is applied here and that the peer has not `seen`.
 /// What this node's capture has read counts as applied.
@@ -18,6 +17,7 @@ pub(super) async fn taken_away(
     kernel: &Mutex<NodeKernel>,
     rows: &[RowId],
     seen: &VersionVector,
+    by: Removal,
 ) -> Result<BTreeSet<RowId>, Error> {
     let (mut written, applied) = {
         let mut kernel = lock(kernel);
@@ -50,7 +50,7 @@ pub(super) async fn taken_away(
             let news = block.transactions.iter().enumerate();
             for (at, _) in news.filter(|(_, txn)| txn.lsn > after && txn.lsn <= up_to) {
                 for change in block.changes_of(at) {
-                    take_away(&*directory, &change, &mut written, &mut gone);
+                    take_away(&*directory, &change, by, &mut written, &mut gone);
                 }
             }
             tokio::task::consume_budget().await;
@@ -59,20 +59,21 @@ pub(super) async fn taken_away(
     Ok(gone)
 }
 
-/// Moves the rows that a change removes from their key. All of `rows` are of one table.
-fn take_away(tables: &impl Tables, change: &Change<'_>, rows: &mut BTreeSet<RowId>, gone: &mut BTreeSet<RowId>) {
-    let wanted = rows.first().map(|row| row.table);
-    let Some(table) = tables.find(change.relation()).filter(|table| Some(table.id) == wanted) else {
-        return;
-    };
-    let Ok(mapping) = Mapping::of_applied(change.relation(), &table) else {
-        return;
-    };
-    match (rows_of(&mapping, change), change) {
-        (_, Change::Truncate { .. }) => gone.append(rows),
-        ([from, _], Change::Delete { .. }) | ([from, Some(_)], Change::Update { .. }) => {
-            gone.extend(from.and_then(|from| rows.take(&from)));
+/// Whether a commit of this node that may be void has replaced a row, or its values in these columns.
+pub(super) async fn is_in_doubt(shared: &Shared, row: RowId, columns: &[ColumnId]) -> Result<bool, Error> {
+    let (log, standing, directory) = (shared.logs.own()?, shared.standing(), shared.directory());
+    let mut reader = log.read_after(standing.min(log.end()).max(log.begin()))?;
+    while let Some(block) = damage::next_block(shared, &mut reader).await? {
+        let block = shared.decode(&block)?;
+        let open = block
+            .transactions
+            .iter()
+            .enumerate()
+            .filter(|(_, txn)| txn.term.is_some() && txn.lsn > standing);
+        let mut changes = open.flat_map(|(at, _)| block.changes_of(at));
+        if changes.any(|change| replaces(&*directory, &change, row, columns)) {
+            return Ok(true);
         }
-        (_, Change::Insert { .. } | Change::Update { .. }) => {}
     }
+    Ok(false)
 }

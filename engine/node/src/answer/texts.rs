@@ -11,12 +11,12 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
-use synapse_engine_plan::{Row, Table, row_with_key};
+use synapse_engine_plan::{Removal, Row, Table, row_with_key};
 use synapse_engine_session::{Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names};
 use tokio::sync::mpsc;
 use tokio_postgres::Client;
 
-use super::another::taken_away;
+use super::another::{is_in_doubt, taken_away};
 use synapse_engine_local::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
@@ -27,7 +27,7 @@ const CATCH_UP_MS: u32 = 2_000;
 /// Rows are held in memory until the journal has been searched for them. It is searched once for so many bytes.
 const HELD_BYTES_MAX: usize = 16 << 20;
 
-/// Reads rows for a node that undoes void commits. A row that has left its key since is reported as absent, because the row
+/// Reads rows for a node that undoes void commits. A row that has changed its key since is reported as absent, because the row
 /// that has the key now is another one: the asker would move its values with the key change, which does not carry them all.
 pub(super) async fn standing(
     shared: &Shared,
@@ -95,7 +95,7 @@ async fn send_standing(
     let kernel = tokio::time::timeout(CAPTURE_PATIENCE, read)
         .await
         .map_err(|_| Error::TryAgain("its capture is behind".to_owned()))??;
-    let gone = taken_away(shared, &kernel, rows, seen).await?;
+    let gone = taken_away(shared, &kernel, rows, seen, Removal::KeyChange).await?;
     for (row, texts) in rows.iter().zip(found) {
         let texts = texts.filter(|_| !gone.contains(row));
         parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
@@ -164,7 +164,7 @@ async fn known_columns(
     wanted: &[ColumnId],
     known: Option<(KeyHash, VersionVector)>,
 ) -> Result<Option<Texts>, Error> {
-    let client = sql::connect(shared, "values").await?;
+    let (before, client) = (shared.state(), sql::connect(shared, "values").await?);
     see_names(&client, table, Until::Disconnect).await?;
     let mut texts = row_texts(&client, table, row, wanted).await?;
     if texts.is_none() {
@@ -176,6 +176,7 @@ async fn known_columns(
             .map(|kernel| lock(&kernel).late(&now))
             .unwrap_or_default();
         if !await_visible(&client, &late).await? {
+            shared.logs.note_blocked_applier();
             return Err(Error::Refused("a committed transaction is not visible yet".to_owned()));
         }
         texts = row_texts(&client, table, row, wanted).await?;
@@ -193,9 +194,18 @@ async fn known_columns(
     let row = RowId { table: table.id, key };
     if let Ok(kernel) = read
         && texts.is_some()
-        && !taken_away(shared, &*kernel?, &[row], &seen).await?.is_empty()
+        && !taken_away(shared, &*kernel?, &[row], &seen, Removal::Any)
+            .await?
+            .is_empty()
     {
         texts = None;
+    }
+    // No value of a void commit may leave this node. Its undo may be waiting for the asker, so the answer cannot wait for that.
+    if shared.is_in_doubt() && is_in_doubt(shared, row, wanted).await? {
+        return Ok(None);
+    }
+    if !shared.is_in_doubt() {
+        shared.require_standing(&before.voided).await?;
     }
     match texts {
         Some(texts) => Ok(Some(texts)),

@@ -13,6 +13,8 @@ use crate::registers::Overflow;
 pub(super) struct Forgetting {
     candidates: Option<Candidates>,
     dropping: Option<Dropping>,
+    /// Nothing after these positions is forgotten.
+    kept: Option<VersionVector>,
 }
 
 /// Transactions that are forgotten once all that they saw is dropped.
@@ -81,10 +83,18 @@ impl<O: Overflow> Kernel<O> {
         if self.forgetting.dropping.is_none() {
             self.forgetting.dropping = Some(Dropping {
                 frontier: self.frontier.clone(),
-                forgotten: self.forgettable(&limits, &applied),
+                forgotten: match (self.forgettable(&limits, &applied), &self.forgetting.kept) {
+                    (forgettable, Some(kept)) => lesser(&forgettable, kept),
+                    (forgettable, None) => forgettable,
+                },
                 dropped: limits,
             });
         }
+    }
+
+    /// Keeps the transactions after these positions in the journals, so that a start finds them. `None` ends that.
+    pub fn keep_after(&mut self, positions: Option<VersionVector>) {
+        self.forgetting.kept = positions;
     }
 
     /// What may be forgotten when `dropped` is dropped, and every member has `applied`.
@@ -109,11 +119,6 @@ impl<O: Overflow> Kernel<O> {
         }
         // Under load something is always applied and not dropped, so this waits for what was applied at one moment. A new
         // member may lower both vectors; the law holds for the lesser of each.
-        let lesser = |then: &VersionVector, now: &VersionVector| -> VersionVector {
-            then.iter()
-                .map(|(origin, lsn)| (origin, lsn.min(now.get(origin))))
-                .collect()
-        };
         let candidates = &mut self.forgetting.candidates;
         let ready = candidates.take_if(|then| dropped.covers_all(&lesser(&then.saw, applied)));
         let forgettable = ready.map(|then| lesser(&then.unneeded, &unneeded));
@@ -162,4 +167,11 @@ impl<O: Overflow> Kernel<O> {
         }
         limit
     }
+}
+
+fn lesser(one: &VersionVector, other: &VersionVector) -> VersionVector {
+    let positions = one.iter();
+    positions
+        .map(|(origin, lsn)| (origin, lsn.min(other.get(origin))))
+        .collect()
 }

@@ -74,3 +74,11 @@ fn of_a_peer_only_what_it_can_ship_is_awaited() {
     assert_eq!(journalled(30, 20, 10), Lsn(20), "its journal is full");
     assert_eq!(journalled(30, 5, 0), Lsn::ZERO, "its log may be empty");
 }
+
+#[test]
+fn an_applier_that_waits_for_the_own_log_gets_one_step() {
+    let (mut overdraft, lagging) = (Overdraft::default(), reports((10, 19), (20, 10)));
+    overdraft.note_blocked_applier();
+    assert_eq!(overdraft.ceiling_bytes(bytes(90, 100), &two(), &lagging), 115);
+    assert_eq!(overdraft.ceiling_bytes(bytes(116, 126), &two(), &lagging), 115);
+}

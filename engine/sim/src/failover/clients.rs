@@ -8,10 +8,10 @@ use synapse_engine_identity::TxnId;
 use synapse_wal_types::Lsn;
 
 use super::daemon::Daemon;
-use super::host::Gate;
-use super::tasks::Owner;
 use super::world::World;
 use super::{Law, Mutant};
+use crate::tasks::Owner;
+use crate::write_fence::WriteFence;
 
 /// Commits that may wait on one server.
 const WAITING_MAX: usize = 4;
@@ -62,7 +62,7 @@ fn ask_position(daemon: &Daemon) {
     }
 }
 
-fn write(daemon: &Rc<Daemon>, fence: Gate) {
+fn write(daemon: &Rc<Daemon>, fence: WriteFence) {
     let (world, at) = (Rc::clone(&daemon.world), daemon.at);
     let mut server = daemon.node().server.borrow_mut();
     if server.is_read_only || server.clients.len() + server.committing >= WAITING_MAX || !fence.enter() {

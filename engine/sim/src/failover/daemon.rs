@@ -14,14 +14,14 @@ use synapse_engine_replication::Monotonic;
 use synapse_wal_types::Lsn;
 
 use super::Mutant;
-use super::host::Gate;
-use super::tasks::{Owner, Waiting};
 use super::world::{FAILOVER_AFTER, Node, World};
+use crate::tasks::{Owner, Waiting};
+use crate::write_fence::WriteFence;
 
 pub(super) struct Daemon {
     pub(super) world: Rc<World>,
     pub(super) at: usize,
-    pub(super) memory: Memory<Gate>,
+    pub(super) memory: Memory<WriteFence>,
     /// The index of its state of the metadata log.
     pub(super) logged: Cell<usize>,
     /// The epoch that the applier knows.

@@ -9,8 +9,8 @@ use synapse_engine_failover::handover::{Move, hand_over};
 
 use super::Law;
 use super::daemon::Daemon;
-use super::tasks::Owner;
 use super::world::{Link, World};
+use crate::tasks::Owner;
 
 const FAULTS: usize = 10;
 /// A successor may meet each of its time limits in turn.

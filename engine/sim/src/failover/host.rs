@@ -1,6 +1,6 @@
 //! A simulated daemon as the host of the protocol.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{self as cluster, Command, State};
 use synapse_engine_failover::quorum::Reached;
 use synapse_engine_failover::{
-    Answer, Clock, Error, Fence, Fitness, Host, Journal, Memory, Network, POLL_TIMEOUT, Reply, Request, Server,
-    Settings, Unfinished, witness,
+    Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, POLL_TIMEOUT, Reply, Request, Server, Settings,
+    Unfinished, witness,
 };
 use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
 use synapse_engine_replication::{Members, Monotonic};
@@ -18,71 +18,9 @@ use synapse_wal_types::Lsn;
 
 use super::Mutant;
 use super::daemon::Daemon;
-use super::tasks::{Owner, Waiting};
-use super::world::{FAILOVER_AFTER, World};
-
-/// The writer's fence.
-#[derive(Clone)]
-pub(super) struct Gate(Rc<GateState>);
-
-struct GateState {
-    /// The world owns the daemons, which own the gates.
-    world: std::rc::Weak<World>,
-    server_run: u64,
-    until: Cell<u64>,
-    is_closing: Cell<bool>,
-    is_shut: Cell<bool>,
-    connections: Cell<usize>,
-    waiting: Waiting,
-}
-
-impl Gate {
-    /// Whether a transaction may begin and commit now. If so, it counts as a connection.
-    pub(super) fn enter(&self) -> bool {
-        let may = self.is_held() && !self.0.is_closing.get();
-        self.0.connections.update(|count| count + usize::from(may));
-        may
-    }
-
-    /// Returns whether the client gets its answer.
-    pub(super) fn leave(&self) -> bool {
-        self.0.connections.update(|count| count - 1);
-        self.0.waiting.wake();
-        !self.0.is_shut.get()
-    }
-}
-
-impl Fence for Gate {
-    fn hold_until(&self, until: Monotonic) {
-        self.0.until.set(until.0);
-    }
-
-    fn is_held(&self) -> bool {
-        let is_in_time = |world: Rc<World>| world.tasks.now() < self.0.until.get();
-        !self.0.is_shut.get() && self.0.world.upgrade().is_some_and(is_in_time)
-    }
-
-    fn set_closing(&self, closing: bool) {
-        self.0.is_closing.set(closing);
-    }
-
-    fn shut(&self) {
-        self.0.is_shut.set(true);
-        self.0.waiting.wake();
-    }
-
-    async fn until_shut(&self) {
-        self.0.waiting.until(|| self.0.is_shut.get().then_some(())).await;
-    }
-
-    fn connections(&self) -> usize {
-        self.0.connections.get()
-    }
-
-    async fn until_empty(&self) {
-        self.0.waiting.until(|| (self.connections() == 0).then_some(())).await;
-    }
-}
+use super::world::FAILOVER_AFTER;
+use crate::tasks::{Owner, Waiting};
+use crate::write_fence::WriteFence;
 
 fn failed(why: &str) -> Error {
     Error::Host(why.to_owned())
@@ -102,7 +40,7 @@ impl Host for Daemon {
         }
     }
 
-    fn memory(&self) -> &Memory<Gate> {
+    fn memory(&self) -> &Memory<WriteFence> {
         &self.memory
     }
 }
@@ -145,19 +83,6 @@ async fn carry(from: usize, to: Rc<Daemon>, mut request: Request) -> Option<Resu
     Some(answer)
 }
 
-impl Daemon {
-    /// Waits for a condition that `waiting` announces, for a limited time.
-    async fn within<T>(&self, limit: Duration, waiting: &Waiting, look: impl FnMut() -> Option<T>) -> Option<T> {
-        let mut found = std::pin::pin!(waiting.until(look));
-        let mut over = std::pin::pin!(self.sleep(limit));
-        std::future::poll_fn(|context| match found.as_mut().poll(context) {
-            std::task::Poll::Pending => over.as_mut().poll(context).map(|()| None),
-            ready @ std::task::Poll::Ready(_) => ready.map(Some),
-        })
-        .await
-    }
-}
-
 impl Network for Daemon {
     fn members(&self) -> Arc<Members> {
         Arc::new(self.state().members().clone())
@@ -184,7 +109,7 @@ impl Network for Daemon {
             filled.0.replace(answer);
             filled.1.wake();
         });
-        let answer = self.within(limit, &slot.1, || slot.0.take()).await;
+        let answer = self.world.tasks.within(limit, &slot.1, || slot.0.take()).await;
         answer.ok_or(Error::NoAnswer(to.node))?
     }
 
@@ -258,7 +183,7 @@ impl Journal for Daemon {
             self.node().disk.borrow_mut().holds.advance(origin, until);
         }
         let has_come = || (self.holds().get(origin) >= until).then_some(());
-        self.within(POLL_TIMEOUT, &self.waiting, has_come).await;
+        self.world.tasks.within(POLL_TIMEOUT, &self.waiting, has_come).await;
         Ok(self.holds().get(origin))
     }
 
@@ -297,7 +222,7 @@ impl Journal for Daemon {
 }
 
 impl Server for Daemon {
-    type Fence = Gate;
+    type Fence = WriteFence;
 
     fn fitness(&self) -> Fitness {
         let server = self.node().server.borrow();
@@ -316,20 +241,12 @@ impl Server for Daemon {
         false
     }
 
-    fn new_fence(&self) -> Gate {
-        Gate(Rc::new(GateState {
-            world: Rc::downgrade(&self.world),
-            server_run: self.node().server.borrow().run,
-            until: Cell::new(u64::MAX),
-            is_closing: Cell::new(false),
-            is_shut: Cell::new(false),
-            connections: Cell::new(0),
-            waiting: Waiting::default(),
-        }))
+    fn new_fence(&self) -> WriteFence {
+        WriteFence::new(&self.world.tasks, self.node().server.borrow().run)
     }
 
-    fn has_run_since(&self, fence: &Gate) -> bool {
-        self.is_streaming() && fence.0.server_run == self.node().server.borrow().run
+    fn has_run_since(&self, fence: &WriteFence) -> bool {
+        self.is_streaming() && fence.server_run() == self.node().server.borrow().run
     }
 
     fn announce(&self) {

@@ -14,10 +14,10 @@ use synapse_wal_types::Lsn;
 
 use super::Mutant;
 use super::daemon::Daemon;
-use super::host::Gate;
-use super::laws::History;
-use super::tasks::{Owner, Tasks};
+use crate::history::History;
 use crate::rng::Rng;
+use crate::tasks::{Owner, Tasks};
+use crate::write_fence::WriteFence;
 
 pub(super) const FAILOVER_AFTER: Duration = Duration::from_secs(1);
 
@@ -65,7 +65,7 @@ pub(super) struct Postgres {
     /// Transactions that have passed a fence, and have not committed yet.
     pub(super) committing: usize,
     /// The fence behind which the client of each waiting commit is.
-    pub(super) clients: BTreeMap<u64, Gate>,
+    pub(super) clients: BTreeMap<u64, WriteFence>,
     pub(super) applied: VersionVector,
 }
 

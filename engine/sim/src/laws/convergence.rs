@@ -6,10 +6,10 @@ use crate::world::World;
 
 pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
     for table in Table::ALL {
+        let Some(expected) = expected(truth, table) else {
+            continue;
+        };
         for (node, n) in world.present() {
-            let Some(expected) = expected(truth, table) else {
-                continue;
-            };
             let mut rows = n.server.rows(table);
             if table == Table::Displaced {
                 let image = Table::Unique.columns().len();
@@ -34,9 +34,14 @@ fn expected(truth: &Truth, table: Table) -> Option<Vec<Row>> {
         Table::Rivals => return None,
         // This table is local to each node.
         Table::Orphans => return None,
-        Table::Plain | Table::Toast | Table::Unique | Table::Full | Table::Policies | Table::Tree | Table::Grown => {
-            truth.rows(table).0
-        }
+        Table::Plain
+        | Table::Toast
+        | Table::Unique
+        | Table::Full
+        | Table::Policies
+        | Table::Tree
+        | Table::Grown
+        | Table::Changes => truth.rows(table).0,
     };
     rows.sort_unstable();
     Some(rows)

@@ -4,6 +4,7 @@
 
 use synapse_engine_identity::TxnId;
 use synapse_engine_replication::MarkerKind;
+use synapse_wal_types::Lsn;
 
 use super::truth::{Logged, Truth, logged};
 use crate::postgres::{Effect, Item, Table};
@@ -17,6 +18,10 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
                 origin: marker.origin,
                 lsn,
             };
+            // A copy's log has the void commits of its donor, and their undo.
+            if marker.decided_at == Lsn::ZERO && world.is_void(bound(marker.last)) {
+                continue;
+            }
             let batch = truth.locals.range(bound(marker.first)..=bound(marker.last));
             let batch = batch.filter(|_| matches!(marker.kind, MarkerKind::Batch));
             let meant: Vec<&Effect> = batch.flat_map(|(_, local)| &local.keyless).collect();

@@ -14,6 +14,7 @@ mod one_holder;
 mod one_owner;
 mod pruned;
 mod removed;
+mod rows_fit;
 mod stamps;
 mod truth;
 mod what_is_told_stays;
@@ -23,6 +24,7 @@ pub(crate) use one_holder::Holders;
 pub(crate) use one_owner::check as a_share_has_one_owner;
 pub(crate) use pruned::check as nothing_needed_is_pruned;
 pub(crate) use removed::Kept;
+pub(crate) use rows_fit::check as rows_fit;
 pub(crate) use truth::Truth;
 pub(crate) use what_is_told_stays::check as what_is_told_stays;
 

@@ -12,6 +12,10 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
         if world.nodes[*finder].gone || !kept.has(*txn) {
             continue;
         }
+        // A write may have met a commit that became void.
+        if world.nodes[*finder].has_undone() {
+            continue;
+        }
         let met = truth.locals.iter().any(|(other, local)| {
             let of = table_of(row.table);
             let mut written = local.writes.keys().filter(|(table, _)| *table == of);

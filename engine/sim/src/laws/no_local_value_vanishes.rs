@@ -14,6 +14,15 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
         let me = world.nodes[node].origin;
         for entry in logged(world, node) {
             let Logged::Ours(commit, marker) = entry else { continue };
+            let (origin, lsn) = (marker.origin, marker.last);
+            // Resent values replace only those that no write has sent. Convergence shows if they replace more.
+            if truth
+                .locals
+                .get(&TxnId { origin, lsn })
+                .is_some_and(|local| local.resends)
+            {
+                continue;
+            }
             for (place, (was, is)) in changed(commit) {
                 let ok = match &is {
                     Some(new) => (1..was.len()).all(|at| may_stand(truth, me, place, at, (was[at], new[at]))),
@@ -112,7 +121,9 @@ fn may_stand(truth: &Truth, me: Origin, place: Place, column: usize, (was, is): 
     writes().any(|(txn, net)| {
         let brought = net.left.contains(&column) && net.image.get(column) == Some(&is);
         let sent = net.carried.get(&column) == Some(&is);
-        (sent || brought) && (truth.may_replace(place, txn, over) || left(txn))
+        // A row moves with the value that it has here. That may differ from its origin's until it is resent.
+        let may_replace = truth.may_replace(place, txn, over);
+        may_replace && net.left.contains(&column) || (sent || brought) && (may_replace || left(txn))
     })
 }
 

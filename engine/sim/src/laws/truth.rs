@@ -6,12 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use synapse_engine_identity::{Epoch, Origin, Stamp, TxnId, VersionVector};
 use synapse_engine_plan::PolicySet;
 use synapse_engine_replication::{Deletes, Marker, MarkerKind, Message, Order, Policies, Policy, Rules};
+use synapse_wal_types::Lsn;
 
 use super::removed::Kept;
 use crate::catalog::{row_id, table_id};
 use crate::node::exclusion::exclude;
 use crate::policies;
-use crate::postgres::{Commit, Datum, Effect, Item, Row, Table};
+use crate::postgres::{Commit, Datum, Effect, Item, Row, Table, Tag};
 use crate::world::World;
 
 /// Identifies a row across all nodes: table and key.
@@ -45,6 +46,8 @@ pub(crate) struct Local {
     pub(crate) truncated: Vec<Table>,
     /// Its changes to the table without a key, in order.
     pub(crate) keyless: Vec<Effect>,
+    /// Whether a daemon has resent values in it.
+    pub(crate) resends: bool,
 }
 
 /// One transaction of a log.
@@ -72,6 +75,8 @@ pub(crate) struct Truth {
 pub(crate) fn logged(world: &World, node: usize) -> impl Iterator<Item = Logged<'_>> {
     world.nodes[node].server.wal.commits().iter().map(|commit| {
         match commit.first_message().and_then(|text| text.parse().ok()) {
+            // An undo is checked by the rows that it leaves.
+            Some(Message::Marker(marker)) if marker.kind == (MarkerKind::Recheck { of: Lsn::ZERO }) => Logged::Other,
             Some(Message::Marker(marker)) => Logged::Ours(commit, marker),
             Some(Message::Barrier(_)) => Logged::Other,
             None if commit.publishes() => Logged::Local(commit),
@@ -113,7 +118,12 @@ impl Truth {
                             .stamps
                             .get(&txn)
                             .ok_or_else(|| format!("{txn} was never stamped"))?;
-                        let local = local(commit, stamp.clone(), context.clone(), &truth.policies);
+                        let mut local = local(commit, stamp.clone(), context.clone(), &truth.policies);
+                        // The rows must be what they would be without void commits, and without the daemons' own writes.
+                        if world.is_void(txn) || local.resends {
+                            local.writes.clear();
+                            local.keyless.clear();
+                        }
                         truth.locals.insert(txn, local);
                     }
                 }
@@ -177,7 +187,10 @@ impl Truth {
         let mut standing = unseen(&saying, &saying);
         let sent = |local: &&Local| net(local).is_some_and(|net| !net.left.contains(&at));
         if !standing.iter().any(sent) {
-            return self.unsent.get(&place).copied().flatten();
+            return match standing[..] {
+                [last] if self.is_serial(place.0) => net(last)?.image[at],
+                _ => self.unsent.get(&place).copied().flatten(),
+            };
         }
         standing.retain(sent);
         let (rules_of_base, by) = self.greatest(place.0, &standing, |_, _| false)?;
@@ -263,14 +276,40 @@ impl Truth {
         self.locals.values().flat_map(|local| local.writes.keys().copied())
     }
 
-    /// The rows of the table without a key. It converges only as long as nobody updates or deletes any.
-    pub(crate) fn keyless(&self) -> Option<Vec<Row>> {
-        let effects = self.locals.values().flat_map(|local| &local.keyless);
-        let row = |effect: &Effect| match effect {
-            Effect::Insert { new } => Some(new.clone()),
-            Effect::Update { .. } | Effect::Delete { .. } | Effect::Truncate => None,
+    /// The transactions that wrote a table, in the order of their times.
+    fn writers_of(&self, table: Table) -> Vec<&Local> {
+        let wrote = |local: &&Local| match table.keyed() {
+            true => local.writes.keys().any(|place| place.0 == table),
+            false => !local.keyless.is_empty(),
         };
-        effects.map(row).collect()
+        let mut writers: Vec<&Local> = self.locals.values().filter(wrote).collect();
+        writers.sort_by_key(|local| local.stamp.hlc);
+        writers
+    }
+
+    /// Whether each transaction that wrote a table saw all earlier ones, as on one server.
+    fn is_serial(&self, table: Table) -> bool {
+        self.writers_of(table)
+            .windows(2)
+            .all(|pair| pair[1].stamp.saw(pair[0].stamp.txn))
+    }
+
+    /// The rows of the table without a key. With concurrent writes it converges only if nobody updates or deletes any.
+    pub(crate) fn keyless(&self) -> Option<Vec<Row>> {
+        let (mut rows, is_serial) = (Vec::new(), self.is_serial(Table::Keyless));
+        for effect in self
+            .writers_of(Table::Keyless)
+            .into_iter()
+            .flat_map(|local| &local.keyless)
+        {
+            if let Effect::Update { old, .. } | Effect::Delete { old } = effect {
+                rows.swap_remove(rows.iter().position(|row| row == old).filter(|_| is_serial)?);
+            }
+            if let Effect::Insert { new } | Effect::Update { new, .. } = effect {
+                rows.push(new.clone());
+            }
+        }
+        Some(rows)
     }
 
     /// Whether neither transaction saw the other.
@@ -379,7 +418,7 @@ fn policies(world: &World) -> Policies {
 /// Whether a value of this column identifies its writer. Keys, unique values and counters do not.
 pub(crate) fn tells(table: Table, column: usize) -> bool {
     match table {
-        Table::Policies | Table::Displaced | Table::Rivals | Table::Orphans => false,
+        Table::Policies | Table::Displaced | Table::Rivals | Table::Orphans | Table::Changes => false,
         Table::Unique => column == 3,
         Table::Tree => column == 2,
         Table::Grown => column == 1 || column == Table::LATE,
@@ -396,6 +435,7 @@ fn local(commit: &Commit, stamp: Stamp, context: VersionVector, policies: &Polic
         writes: BTreeMap::new(),
         truncated: Vec::new(),
         keyless: Vec::new(),
+        resends: matches!(commit.tag, Some(Tag::Resends | Tag::ResendsAsWrite)),
     };
     let narrow = |table: Table| commit.migrated.width(table) < table.columns().len();
     for item in &commit.items {

@@ -1,89 +1,173 @@
-//! Sends values that a key change left behind, in a transaction of this node. Where another write conflicted with the
-//! key change, nodes may have different values.
+//! Resends values that a key change left behind, in transactions of this node. The daemon's own [`Resends`] decides which.
 
-use std::collections::BTreeSet;
+use synapse_engine_identity::{RowId, VersionVector};
+use synapse_engine_plan::{Found, Resends, Round, Sent, Unsent};
+use synapse_engine_replication::{Kernel, MemoryOverflow};
 
-use super::Phase;
-use crate::postgres::{Answer, Durability, SqlState, Statement, Table, Target};
+use crate::catalog::{datum, table_of};
+use crate::failover::Mutant;
+use crate::postgres::{Answer, Durability, SqlState, Statement, Tag, Target};
+use crate::schedule::Micros;
 use crate::world::World;
 
-/// Rows whose values are to be sent, and the transaction that sends them.
+/// Without a pause of several round trips, the attempts of many nodes would keep meeting each other.
+const ROUND_INTERVAL_MAX: Micros = 400_000;
+
+/// The rows that wait, and the round that sends them.
 #[derive(Debug, Default)]
 pub(crate) struct Again {
-    rows: BTreeSet<(Table, u64)>,
-    doing: Option<(Doing, (Table, u64))>,
+    pub(crate) resends: Resends,
+    round: Option<Sending>,
+    /// When the next round may begin.
+    next_at: Micros,
+}
+
+#[derive(Debug)]
+struct Sending {
+    round: Round,
+    /// The last one is being sent.
+    due: Vec<Unsent>,
+    sent: Vec<(RowId, Sent)>,
+    doing: Option<Doing>,
 }
 
 /// The statement in progress.
 #[derive(Clone, Copy, Debug)]
 enum Doing {
     Beginning,
+    Tagging,
     Updating,
-    Committing,
+    Committing(Sent),
     RollingBack,
 }
 
 impl Again {
-    pub(crate) fn extend(&mut self, rows: impl IntoIterator<Item = (Table, u64)>) {
-        self.rows.extend(rows);
-    }
-
-    pub(crate) const fn is_sending(&self) -> bool {
-        self.doing.is_some()
-    }
-
-    pub(crate) fn is_done(&self) -> bool {
-        self.rows.is_empty()
+    pub(crate) fn is_sending(&self) -> bool {
+        self.round.as_ref().is_some_and(|round| round.doing.is_some())
     }
 }
 
 impl World {
-    /// Sends the values of the next row, if there is one. Returns whether it does.
-    pub(super) fn send_again(&mut self, node: usize) -> bool {
-        let Some(daemon) = self.daemon(node).filter(|daemon| daemon.phase == Phase::Running) else {
-            return false;
+    /// The rows that wait after a start.
+    pub(super) fn found_again(&mut self, node: usize, kernel: &mut Kernel<MemoryOverflow>, found: Found) -> Again {
+        let resends = std::mem::take(&mut self.nodes[node].process.resends);
+        let mut again = Again {
+            resends,
+            ..Again::default()
         };
-        let Some(row) = daemon.again.rows.first().copied() else {
-            return false;
-        };
-        daemon.again.doing = Some((Doing::Beginning, row));
-        let session = daemon.mender;
-        self.submit(node, session, Statement::Begin);
-        true
+        if !self.has(Mutant::ResentAsWrite) {
+            again.resends.restart(kernel, found);
+            return again;
+        }
+        for block in self.journalled(node, &VersionVector::new(), &kernel.known()) {
+            self.visit(node, &block, |journalled| {
+                let is_met = |unsent: &Unsent| kernel.registers_mut().met(journalled.stamp, unsent.row).is_some();
+                let met = Unsent::by(journalled).filter(is_met);
+                again.resends.add(kernel, met);
+            });
+        }
+        again
     }
 
-    /// Handles the end of a statement. After an error the row is tried again.
+    /// Takes the next step of a round. Returns whether the mender's session is busy with it.
+    pub(super) fn send_again(&mut self, node: usize) -> bool {
+        let Some(daemon) = self.daemon(node) else { return false };
+        let Some(mut sending) = daemon.again.round.take().or_else(|| self.begin_round(node)) else {
+            return false;
+        };
+        let n = &mut self.nodes[node];
+        let Some(daemon) = n.daemon.as_mut() else { return false };
+        let (session, is_due) = (daemon.mender, !sending.due.is_empty());
+        let captured = daemon.kernel.stamper().state().captured;
+        if is_due
+            || n.server
+                .wal
+                .after(captured)
+                .any(|commit| commit.tag == Some(Tag::Resends))
+        {
+            sending.doing = is_due.then_some(Doing::Beginning);
+            daemon.again.round = Some(sending);
+        } else {
+            daemon
+                .again
+                .resends
+                .end(&mut daemon.kernel, sending.round, &sending.sent);
+        }
+        if is_due {
+            self.submit(node, session, Statement::Begin);
+        }
+        is_due
+    }
+
+    fn begin_round(&mut self, node: usize) -> Option<Sending> {
+        let now = self.now();
+        let daemon = self.nodes[node]
+            .daemon
+            .as_mut()
+            .filter(|daemon| !daemon.again.resends.is_empty() && daemon.again.next_at <= now)?;
+        daemon.again.next_at = now + self.rng.below(ROUND_INTERVAL_MAX);
+        let mut resends = std::mem::take(&mut daemon.again.resends);
+        let round = resends.begin(&daemon.kernel);
+        for block in self.journalled(node, &round.after, &round.known) {
+            self.visit(node, &block, |journalled| resends.follow(&round, journalled));
+        }
+        let due = resends.due(&round);
+        self.daemon(node)?.again.resends = resends;
+        Some(Sending {
+            round,
+            due,
+            sent: Vec::new(),
+            doing: None,
+        })
+    }
+
+    /// Handles the end of a statement. After an error the row stays due.
     pub(super) fn sent_again(&mut self, node: usize, result: &Result<Answer, SqlState>) {
-        let Some(daemon) = self.daemon(node) else { return };
-        let Some((doing, row)) = daemon.again.doing.take() else {
+        let is_in_doubt = self.nodes[node].is_in_doubt();
+        let tag = if self.has(Mutant::ResentAsWrite) {
+            Tag::ResendsAsWrite
+        } else {
+            Tag::Resends
+        };
+        let Some(daemon) = self.nodes[node].daemon.as_mut() else {
+            return;
+        };
+        let Some(sending) = daemon.again.round.as_mut() else {
+            return;
+        };
+        let (Some(doing), Some(unsent)) = (sending.doing.take(), sending.due.last()) else {
             return;
         };
         let (next, statement) = match (result, doing) {
-            (_, Doing::RollingBack) => return,
-            (Ok(_), Doing::Committing) => {
-                daemon.again.rows.remove(&row);
-                self.report.add("values sent again", 1);
-                return;
+            (_, Doing::RollingBack) => return drop(sending.due.pop()),
+            (Ok(_), Doing::Committing(sent)) => {
+                sending.sent.extend(sending.due.pop().map(|unsent| (unsent.row, sent)));
+                return self.report.add("values sent again", usize::from(sent == Sent::Values));
             }
             (Err(_), _) => (Doing::RollingBack, Statement::Rollback),
-            (Ok(_), Doing::Beginning) => (Doing::Updating, again(row)),
-            (Ok(_), Doing::Updating) => (Doing::Committing, Statement::Commit(Durability::Flushed)),
+            (Ok(_), Doing::Beginning) => (Doing::Tagging, Statement::Tag(tag)),
+            (Ok(_), Doing::Tagging) => (Doing::Updating, again(unsent)),
+            (Ok(_), Doing::Updating) if is_in_doubt => (Doing::RollingBack, Statement::Rollback),
+            (Ok(answer), Doing::Updating) => {
+                let sent = if answer.count > 0 { Sent::Values } else { Sent::Nothing };
+                (Doing::Committing(sent), Statement::Commit(Durability::Flushed))
+            }
         };
-        daemon.again.doing = Some((next, row));
+        sending.doing = Some(next);
         let session = daemon.mender;
         self.submit(node, session, statement);
     }
 }
 
 /// `SET big = (big::text || '')::text`: a newly computed value is sent.
-fn again((table, key): (Table, u64)) -> Statement {
-    let again = (0..table.columns().len()).filter(|at| table.toasted(*at)).collect();
+fn again(unsent: &Unsent) -> Statement {
+    let key = datum(unsent.key.row()[0]).flatten().expect("a key is not null");
     let target = Target {
-        again,
+        again: unsent.columns.iter().map(|id| usize::from(id.0)).collect(),
         ..Target::new(key, Vec::new())
     };
     Statement::Update {
-        table,
+        table: table_of(unsent.row.table),
         targets: vec![target],
         guard: None,
     }

@@ -225,7 +225,7 @@ impl World {
         daemon.merge_max = 4;
         daemon.path = Path::Set;
         daemon.kept.remove(&job.origin);
-        daemon.again.extend(job.unsent);
+        daemon.again.resends.add(&mut daemon.kernel, job.unsent);
         match job.kind {
             MarkerKind::Recheck { of } => daemon.rechecked.push(of),
             MarkerKind::Batch => {
@@ -253,12 +253,16 @@ impl World {
             Stage::TablesBarrier(id) if read >= Some(id) => {
                 let Some(mut job) = daemon.job.take() else { return };
                 let decided = self.decide(node, &mut job);
-                if let Some(daemon) = self.daemon(node)
-                    && decided
-                {
+                // A job that could not be decided is given up already.
+                job.decided.take_if(|_| !decided);
+                if let Some(daemon) = self.daemon(node) {
                     daemon.job = Some(job);
                 }
-                self.next_piece(node);
+                if decided {
+                    self.next_piece(node)
+                } else {
+                    self.roll_back(node)
+                }
             }
             Stage::Barrier(_)
             | Stage::TablesBarrier(_)
@@ -292,7 +296,7 @@ impl World {
         n.daemon.as_ref().is_some_and(|d| {
             d.job.is_none()
                 && d.mending.as_ref().is_none_or(Mending::only_looks)
-                && d.again.is_done()
+                && !d.again.is_sending()
                 && d.stamped.is_none()
                 && d.phase == Phase::Running
         }) && !n.owners.values().any(|owner| matches!(owner, Owner::Gone))

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use synapse_engine_change::Value;
-use synapse_engine_identity::{ColumnId, RowId};
+use synapse_engine_identity::{ColumnId, RowId, TxnId};
 use synapse_engine_plan::MissingValues;
 
 use super::job::{Job, Stage};
@@ -21,6 +21,10 @@ pub(crate) struct Asked {
     others: VecDeque<usize>,
     /// Whether the peer is the node whose write makes the row exist. Without its answer the values remain unknown.
     decisive: bool,
+    /// The key change that has brought the row. Every peer has to answer then, and counts only if it has applied that.
+    moved: Option<TxnId>,
+    /// Whether a peer has not answered.
+    is_open: bool,
 }
 
 impl World {
@@ -34,12 +38,15 @@ impl World {
         for MissingValues { row, authors, unknown } in missing {
             let forgotten = authors.into_iter().flat_map(|(_, columns)| columns);
             let columns = unknown.into_iter().chain(forgotten).collect();
-            let (first, others) = self.may_have(node, row);
+            let moved = job.left_behind.get(&row).map(|stamp| stamp.txn);
+            let (first, others) = self.may_have(node, row, moved.is_some());
             let question = Asked {
                 row,
                 columns,
                 others,
                 decisive: first.is_some(),
+                moved,
+                is_open: false,
             };
             self.ask_next(node, &mut job, question, first);
         }
@@ -53,19 +60,24 @@ impl World {
     }
 
     /// The peer to ask first, and the peers to ask after it.
-    fn may_have(&mut self, node: usize, row: RowId) -> (Option<usize>, VecDeque<usize>) {
+    fn may_have(&mut self, node: usize, row: RowId, is_moved: bool) -> (Option<usize>, VecDeque<usize>) {
         let Some(holders) = self.daemon(node).map(|daemon| daemon.kernel.holders(row)) else {
             return (None, VecDeque::new());
         };
         let first = holders.first.map(|origin| self.index_of(origin));
-        let others = self.present().map(|(at, _)| at);
-        let others = others.filter(|peer| holders.others && *peer != node && Some(*peer) != first);
+        let members = &self.nodes[node].members;
+        let others = self
+            .present()
+            .filter(|(_, n)| members.contains(n.origin))
+            .map(|(at, _)| at);
+        let others = others.filter(|peer| (holders.others || is_moved) && *peer != node && Some(*peer) != first);
         (first, others.collect())
     }
 
     fn ask_next(&mut self, node: usize, job: &mut Job, mut wanted: Asked, peer: Option<usize>) {
         let Some(peer) = peer.or_else(|| wanted.others.pop_front()) else {
             job.told.insert(wanted.row, None);
+            job.is_unanswered |= wanted.is_open;
             self.report.add("rows gone meanwhile", 1);
             return;
         };
@@ -77,6 +89,7 @@ impl World {
         let id = daemon.next_ask;
         daemon.next_ask += 1;
         let (table, key, columns) = (table_of(wanted.row.table), job.key(wanted.row), wanted.columns.clone());
+        let moved = wanted.moved.filter(|_| !wanted.decisive);
         job.asked.insert(id, wanted);
         self.trace(node, || format!("asks n{} for {table:?} {key}: {id}", peer + 1));
         let message = Message::Ask {
@@ -85,10 +98,11 @@ impl World {
             key,
             columns,
             seen,
+            moved,
         };
         self.send(node, peer, message);
         let run = self.nodes[node].run;
-        let patience = self.rng.between(1_000_000, 5_000_000);
+        let patience = self.rng.between(1_000_000, 5_000_000) / if self.options.joined { 10 } else { 1 };
         self.schedule.after(patience, Event::Unanswered { node, run, ask: id });
     }
 
@@ -110,11 +124,13 @@ impl World {
             }
             (None, _) => {}
         }
-        let all = answered && job.asked.is_empty();
+        let (all, is_unanswered) = (answered && job.asked.is_empty(), job.is_unanswered);
         if let Some(daemon) = self.daemon(node) {
             daemon.job = Some(job);
         }
-        if all {
+        if all && is_unanswered {
+            self.roll_back(node);
+        } else if all {
             self.write_resolved(node);
         }
     }
@@ -123,8 +139,12 @@ impl World {
     /// again.
     pub(crate) fn unanswered(&mut self, node: usize, ask: u64) {
         let Some(daemon) = self.daemon(node) else { return };
-        let asking = daemon.job.as_ref().filter(|job| job.stage == Stage::Asking);
-        match asking.and_then(|job| job.asked.get(&ask)).map(|wanted| wanted.decisive) {
+        let asking = daemon.job.as_mut().filter(|job| job.stage == Stage::Asking);
+        let mut wanted = asking.and_then(|job| job.asked.get_mut(&ask));
+        wanted
+            .iter_mut()
+            .for_each(|wanted| wanted.is_open = wanted.moved.is_some());
+        match wanted.map(|wanted| wanted.decisive) {
             None => {}
             Some(false) => self.told(node, ask, None),
             Some(true) => {

@@ -14,7 +14,7 @@ use super::live::Noted;
 use crate::disk::Entry;
 use crate::mutation;
 use crate::policies;
-use crate::postgres::{Commit, decode};
+use crate::postgres::{Commit, Tag, decode};
 use crate::violation::Law;
 use crate::world::{Event, World};
 
@@ -22,13 +22,17 @@ impl World {
     /// Reads the next transaction that the walsender may send.
     pub(crate) fn capture(&mut self, node: usize) {
         let (run, lag) = (self.nodes[node].run, self.nodes[node].capture_lag);
+        if self.look_for_room(node) {
+            return self.rebuild(node);
+        }
         let n = &self.nodes[node];
         let Some(daemon) = n.daemon.as_ref() else { return };
         if daemon.stamped.is_some() {
             return;
         }
+        let is_stalled = self.now() < n.down_until.capture || daemon.sent >= daemon.read_until;
         let sent = daemon.sent;
-        match n.server.next_to_send(sent).cloned() {
+        match n.server.next_to_send(sent).filter(|_| !is_stalled).cloned() {
             Some(commit) => {
                 self.read(node, &commit);
                 if let Some(daemon) = self.daemon(node) {
@@ -92,6 +96,7 @@ impl World {
         let now = Monotonic(self.now());
         let changes = decode(commit, &self.relations);
         let migrated = self.nodes[node].server.migrated;
+        let term = self.term_of(node, commit, known.as_deref());
         let Some(daemon) = self.nodes[node].daemon.as_mut() else {
             return;
         };
@@ -115,13 +120,17 @@ impl World {
         }
         let stamped = daemon.kernel.stamp_local(commit.end, commit.commit_ts, now);
         let transaction = Transaction {
-            term: None,
+            term,
             lsn: commit.end,
             hlc: stamped.stamp.hlc,
             context: Arc::clone(&stamped.stamp.context),
             epoch: stamped.stamp.epoch,
             commit_ts: commit.commit_ts,
-            xid: commit.xid,
+            xid: if commit.tag == Some(Tag::Resends) {
+                Transaction::RESENDS
+            } else {
+                commit.xid
+            },
             changes: 0..changes.len(),
             part: Part::Whole,
         };
@@ -130,15 +139,23 @@ impl World {
             transactions: vec![transaction],
             changes,
         });
+        if daemon.full {
+            return self.note(node, &block);
+        }
+        self.journal(node, block, stamped.durable_first);
+    }
+
+    /// Appends a local transaction to the journal, and notes it when its stamp may be relied on.
+    fn journal(&mut self, node: usize, block: Rc<Block>, durable_first: bool) {
         self.nodes[node]
             .disk
-            .log(origin)
+            .log(block.origin)
             .append(Entry::Block(Rc::clone(&block)));
-        if stamped.durable_first {
+        if durable_first {
             // If this transaction is read again after a crash, it gets another stamp. Nothing may rely on the stamp
             // before it is durable.
             self.report.add("stamps durable first", 1);
-            self.nodes[node].unsafe_to_send.insert(commit.end);
+            self.nodes[node].unsafe_to_send.insert(block.transactions[0].lsn);
             if let Some(daemon) = self.daemon(node) {
                 daemon.stamped = Some(block);
             }
@@ -156,14 +173,16 @@ impl World {
             return;
         };
         let writes = self.writes(node, block, daemon.kernel.policies());
+        let xid = self.nodes[node].server.wal.commit_at(stamp.txn.lsn).xid;
         let Some(daemon) = self.daemon(node) else { return };
         for write in writes {
             match write {
                 Noted::Write(write) => daemon.kernel.note_local(&stamp, &write),
                 Noted::Truncate(table) => daemon.kernel.note_local_truncate(&stamp, table),
+                Noted::Settle(table) => daemon.kernel.registers_mut().settle(table),
             }
         }
-        daemon.kernel.local_done(&stamp, block.transactions[0].xid);
+        daemon.kernel.local_done(&stamp, xid);
     }
 
     /// Lets capture go on if the stamp that it waited for is durable.
@@ -191,7 +210,10 @@ impl World {
             daemon.read_first = None;
         }
         match daemon.phase {
-            Phase::Reading(id) if read >= Some(id) => daemon.phase = Phase::Running,
+            Phase::Reading(id) if read >= Some(id) => {
+                daemon.phase = Phase::Running;
+                self.begin_applier(node);
+            }
             Phase::Lacking | Phase::Reading(_) => {}
             Phase::Running => self.job_barrier_read(node, read),
         }
@@ -207,8 +229,12 @@ impl World {
         }
         daemon.syncing = true;
         let (progress, log) = (daemon.kernel.stamper().state(), n.disk.log(origin));
-        if log.last_progress(false) != Some(progress) && !mutation::skips_progress() {
-            log.append(Entry::Progress(Box::new(progress.clone())));
+        let due = match log.last_progress(false) {
+            written if daemon.full => written.and_then(|written| written.forgetting_as(progress.clone(), origin)),
+            written => (written != Some(progress)).then(|| progress.clone()),
+        };
+        if let Some(progress) = due.filter(|_| !mutation::skips_progress()) {
+            log.append(Entry::Progress(Box::new(progress)));
         }
         let lens = n.disk.lens();
         let delay = self.rng.latency(800);

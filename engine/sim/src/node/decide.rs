@@ -8,10 +8,11 @@ use synapse_engine_identity::{Origin, RowId};
 use synapse_engine_plan::{Batch, Builder, Error, Undecided};
 use synapse_engine_replication::{Decided, ExactPath, MarkerKind, Policy};
 
-use super::deliver::truncated;
+use super::deliver::{migration, truncated};
 use super::job::{Job, Piece, Stage};
-use super::steps::{pieces, taken};
-use crate::catalog::{datum, table_of};
+use super::steps::{pieces, taken, truncate};
+use crate::catalog::{datum, table_id, table_of};
+use crate::laws;
 use crate::mutation;
 use crate::policies;
 use crate::postgres::{Guard, Migrated, Roident, Statement, Table};
@@ -54,7 +55,8 @@ impl World {
             rows: BTreeMap::new(),
             lacking: HashMap::new(),
             left_behind: BTreeMap::new(),
-            unsent: BTreeSet::new(),
+            unsent: Vec::new(),
+            resent: None,
             gone: BTreeSet::new(),
             came: BTreeSet::new(),
             emptied: tables.contains(&Table::Tree),
@@ -69,6 +71,7 @@ impl World {
             looks: 0,
             resolved: Vec::new(),
             asked: BTreeMap::new(),
+            is_unanswered: false,
             told: BTreeMap::new(),
         };
         if tables.is_empty() {
@@ -110,18 +113,7 @@ impl World {
             let catalog = &self.catalogs[daemon.migrated as usize];
             if let Err(error) = builder.add(&mut daemon.kernel, catalog, block, at) {
                 daemon.kernel.given_up();
-                match error {
-                    Error::Undecided(undecided) => self.ask_a_person(node, &undecided),
-                    Error::MissingTable { .. } | Error::MissingColumn { .. } if self.options.migrations => {
-                        self.look_again(node);
-                    }
-                    Error::MissingTable { .. }
-                    | Error::MadeAnew { .. }
-                    | Error::MissingColumn { .. }
-                    | Error::IdentityDiffers { .. }
-                    | Error::OldRowNeeded { .. }
-                    | Error::NoNumber { .. } => self.violate(Law::NoError, format!("plan: {error}")),
-                }
+                self.cannot_plan(node, error);
                 return false;
             }
         }
@@ -131,12 +123,19 @@ impl World {
             batch.contested.extend(self.displaced_rows(node, job));
         }
         self.keep_returning(node, job, &batch.contested);
+        if self.gives_way(node) {
+            self.daemon(node)
+                .into_iter()
+                .for_each(|daemon| daemon.kernel.given_up());
+            return false;
+        }
         self.trace(node, || {
             let (kind, origin, first, last) = (job.kind, job.origin, job.first, job.last);
             let (contested, conflicts) = (&batch.contested, &batch.conflicts);
             format!("decided {kind:?} {origin} {first}..{last} {decided:?}, contested {contested:?}, {conflicts:?}")
         });
         self.open(job, decided);
+        self.replay(node, job);
         self.keep(node, job);
         let rows = match job.kind {
             MarkerKind::Recheck { .. } => self.rows_to_recheck(node, job, &batch.contested),
@@ -152,6 +151,23 @@ impl World {
             self.emit_barrier(node);
         }
         true
+    }
+
+    fn cannot_plan(&mut self, node: usize, error: Error) {
+        match error {
+            Error::Undecided(undecided) => self.ask_a_person(node, &undecided),
+            Error::MissingTable { .. } | Error::MissingColumn { .. }
+                if self.options.migrations || self.options.joined =>
+            {
+                self.look_again(node);
+            }
+            Error::MissingTable { .. }
+            | Error::MadeAnew { .. }
+            | Error::MissingColumn { .. }
+            | Error::IdentityDiffers { .. }
+            | Error::OldRowNeeded { .. }
+            | Error::NoNumber { .. } => self.violate(Law::NoError, format!("plan: {error}")),
+        }
     }
 
     /// Handles a conflict that waits for an operator to set another policy. The transaction with that policy may be
@@ -196,7 +212,7 @@ impl World {
 
     /// Begins the transaction with its origin and its marker.
     fn open(&self, job: &mut Job, decided: Decided) {
-        if self.options.migrations {
+        if self.options.migrations || self.options.joined {
             let known = mutation::expected(job.migrated);
             job.script
                 .extend(known.map(|known| Piece::plain(Statement::Expect(known))));
@@ -206,6 +222,25 @@ impl World {
             .push_back(Piece::plain(Statement::Origin { roident, remote }));
         let stem = job.marker(decided).stem();
         job.script.push_back(Piece::plain(Statement::Message { stem }));
+    }
+
+    /// Replays the job's schema change, if it has one.
+    fn replay(&mut self, node: usize, job: &mut Job) {
+        if job.kind != MarkerKind::Batch || !self.options.joined {
+            return;
+        }
+        if let Err(what) = laws::rows_fit(self, node, &job.blocks) {
+            self.violate(Law::RowsFit, what);
+        }
+        if let Some((to, daemon)) = job
+            .blocks
+            .iter()
+            .find_map(|block| migration(block))
+            .zip(self.daemon(node))
+        {
+            daemon.kernel.registers_mut().settle(table_id(Table::Grown));
+            job.script.push_back(Piece::plain(Statement::Migrate(to)));
+        }
     }
 
     /// The rows of the next re-check that a local transaction wrote meanwhile. If there are none, the re-check is done.
@@ -246,7 +281,7 @@ impl World {
         let planned: Vec<Piece> = batch
             .steps
             .iter()
-            .flat_map(|step| pieces(batch, step, &guard, job, &standing))
+            .flat_map(|step| pieces(batch, step, &guard, |table| truncate(table, job, &standing)))
             .collect();
         job.script.extend(planned);
     }

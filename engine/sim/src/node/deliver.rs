@@ -3,12 +3,13 @@
 use std::rc::Rc;
 
 use synapse_engine_change::{Block, Change};
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{Origin, TxnId};
 use synapse_engine_replication::{Delivery, MarkerKind, Monotonic, Recheck};
 use synapse_wal_types::Lsn;
 
 use super::Phase;
-use crate::postgres::Table;
+use crate::catalog::datum;
+use crate::postgres::{Migrated, Table};
 use crate::violation::Law;
 use crate::world::{Event, World};
 
@@ -17,8 +18,10 @@ impl World {
     pub(crate) fn work(&mut self, node: usize) {
         let run = self.nodes[node].run;
         let now = self.now();
+        let is_in_doubt = self.nodes[node].is_in_doubt();
         let Some(daemon) = self.daemon(node) else { return };
         let idle = now >= daemon.again_at
+            && !is_in_doubt
             && daemon.job.is_none()
             && daemon.phase == Phase::Running
             && daemon.read_first.is_none();
@@ -56,6 +59,7 @@ impl World {
     /// The next transactions of `origin`, durable here or not. Each is deliverable by itself.
     fn deliverable(&mut self, node: usize, origin: Origin) -> Vec<Rc<Block>> {
         let now = Monotonic(self.now());
+        let decided = self.nodes[node].decide_fates(origin);
         let n = &self.nodes[node];
         let (Some(daemon), Some(log)) = (n.daemon.as_ref(), n.disk.logs.get(&origin)) else {
             return Vec::new();
@@ -64,7 +68,10 @@ impl World {
         let mut blocks: Vec<Rc<Block>> = Vec::new();
         let (mut held, mut lost) = (false, false);
         while blocks.len() < daemon.merge_max {
-            let Some(block) = log.next(after) else { break };
+            let Some(block) = log.next(after).filter(|block| block.transactions[0].lsn <= decided) else {
+                break;
+            };
+            let block = &n.terms.effective(block);
             after = block.transactions[0].lsn;
             match daemon.kernel.delivery(&block.stamp(0), now) {
                 Delivery::Duplicate => continue,
@@ -79,7 +86,7 @@ impl World {
                 }
                 Delivery::Now => {}
             }
-            let alone = truncates(block);
+            let alone = !truncated(block).is_empty() || block.transactions[0].resends() || migration(block).is_some();
             if alone && !blocks.is_empty() {
                 break;
             }
@@ -106,7 +113,19 @@ impl World {
             if after > recheck.last {
                 break;
             }
-            blocks.push(Rc::clone(block));
+            blocks.push(n.terms.effective(block));
+        }
+        let (origin, lsn) = (recheck.origin, recheck.last);
+        if origin == n.origin && n.disk.end(origin) < lsn {
+            self.nodes[node].process.is_awaited = true;
+            return;
+        }
+        // The marker of an undo asks for a re-check of the void commits, which may be pruned.
+        if blocks.is_empty() && n.terms.voided.contains(&TxnId { origin, lsn }) {
+            return self
+                .daemon(node)
+                .into_iter()
+                .for_each(|daemon| daemon.kernel.recheck_done(recheck));
         }
         if blocks.is_empty() {
             self.violate(Law::NoError, format!("the journal lacks what {recheck:?} needs"));
@@ -116,8 +135,14 @@ impl World {
     }
 }
 
-fn truncates(block: &Block) -> bool {
-    !truncated(block).is_empty()
+/// The state to which a transaction changes the schema.
+pub(super) fn migration(block: &Block) -> Option<Migrated> {
+    block.changes_of(0).find_map(|change| match change {
+        Change::Insert { relation, new } if relation.name == Table::Changes.name() => Migrated::ALL
+            .into_iter()
+            .find(|to| datum(new.get(0)) == Some(Some(*to as u64))),
+        Change::Insert { .. } | Change::Update { .. } | Change::Delete { .. } | Change::Truncate { .. } => None,
+    })
 }
 
 pub(super) fn truncated(block: &Block) -> Vec<Table> {

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use synapse_engine_change::Value;
-use synapse_engine_identity::RowId;
+use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::{
     Batch, ComputedValues, Error, Exact, ExactWrite, MissingValues, Row, RowTarget, Scope, Span, Tables, Text,
-    Undecided, Values,
+    Undecided, Unsent, Values, Whole,
 };
 use synapse_engine_replication::MarkerKind;
 
@@ -21,6 +21,7 @@ use crate::world::World;
 impl World {
     pub(crate) fn write_rows(&mut self, node: usize, rows: &[RowId]) {
         self.report.add("exact", rows.len());
+        self.nodes[node].process.lacks_own.set(false);
         let Some(mut job) = self.daemon(node).and_then(|daemon| daemon.job.take()) else {
             return;
         };
@@ -36,10 +37,12 @@ impl World {
                 return self.ask_a_person(node, &undecided);
             }
         };
-        let unsent = job.resolved.iter().filter(|r| r.unsent);
-        let unsent: Vec<(Table, u64)> = unsent.map(|r| (table_of(r.row.table), job.key(r.row))).collect();
-        job.unsent.extend(unsent);
-        let gone = |r: &&Resolved| r.write == ExactWrite::Delete && !job.present.contains_key(&r.row);
+        for resolved in job.resolved.iter().filter(|r| !r.unsent.is_empty()) {
+            let (row, columns) = (resolved.row, resolved.unsent.clone());
+            let key = Whole::of(job.rows[&row].len(), [(ColumnId(0), text(Some(job.key(row))))]);
+            job.unsent.push(Unsent { row, key, columns });
+        }
+        let gone = |r: &&Resolved| r.write.needs_row() && !job.present.contains_key(&r.row);
         job.absent = job.resolved.iter().filter(gone).map(|r| r.row).collect();
         job.asked.clear();
         job.told.clear();
@@ -58,6 +61,7 @@ impl World {
         };
         let mut batch = Batch {
             lacking: job.lacking.clone(),
+            resent: job.resent.clone(),
             ..Batch::default()
         };
         batch.rows.insert(row, (described, values));
@@ -79,7 +83,7 @@ impl World {
             }
         };
         let made = std::mem::take(&mut exact.made);
-        let (write, every, unsent) = (exact.write, exact.every, !exact.unsent.is_empty());
+        let (write, every, unsent) = (exact.write, exact.every, exact.unsent.clone());
         let given = match self.make(node, job, (row, &exact.table), &made) {
             Ok(given) => given,
             Err(error) => {
@@ -113,6 +117,12 @@ impl World {
                 .filter_map(|r| self.wanted(node, &job, r, None).err())
                 .collect()
         };
+        if self.gives_way(node) {
+            if let Some(daemon) = self.daemon(node) {
+                daemon.job = Some(job);
+            }
+            return self.roll_back(node);
+        }
         if !missing.is_empty() {
             if let Some(daemon) = self.daemon(node) {
                 daemon.job = Some(job);
@@ -183,7 +193,8 @@ impl World {
         let found: Option<Vec<Text>> = found.map(|row| row.iter().copied().map(text).collect());
         let found = found.as_ref().map(|row| row.iter().map(value).collect::<Row<'_>>());
         let mut values = Values::default();
-        if let ExactWrite::Live { others, .. } = &resolved.write {
+        let is_whole = job.stood(row).is_none() || resolved.every || job.kind != MarkerKind::Batch;
+        if let (ExactWrite::Live { others, .. }, true) = (&resolved.write, is_whole) {
             for (txn, _) in others {
                 if let Some(known) = self.written(node, *txn, row).values.or_else(|| found.clone()) {
                     values.authors.insert((*txn, row), known);

@@ -159,7 +159,8 @@ impl World {
                 | Table::Policies
                 | Table::Tree
                 | Table::Orphans
-                | Table::Grown => {
+                | Table::Grown
+                | Table::Changes => {
                     let neighbour = ExclusionRow {
                         stands: Some(row.clone()),
                         displaced: None,
@@ -329,6 +330,7 @@ fn contention(table: Table, effect: &Effect) -> Option<DisplacementChange> {
         | Table::Policies
         | Table::Tree
         | Table::Orphans
-        | Table::Grown => None,
+        | Table::Grown
+        | Table::Changes => None,
     }
 }

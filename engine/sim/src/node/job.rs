@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use synapse_engine_change::{Block, Value};
 use synapse_engine_identity::{ColumnId, ColumnSet, Epoch, Hlc, Origin, RowId, Stamp, TableId};
-use synapse_engine_plan::{Added, Batch, ExactWrite, Row, Text};
+use synapse_engine_plan::{Added, Batch, ExactWrite, Row, Text, Unsent};
 use synapse_engine_replication::{Decided, ExactPath, InProgress, Marker, MarkerKind};
 use synapse_wal_types::{Lsn, Xid};
 
@@ -60,8 +60,8 @@ pub(crate) struct Resolved {
     pub(crate) every: bool,
     /// Values computed from several writes.
     pub(crate) given: BTreeMap<ColumnId, Text>,
-    /// Whether this node has to send values of the row that no node has sent.
-    pub(crate) unsent: bool,
+    /// The columns whose values this node has to send, because no node has.
+    pub(crate) unsent: Vec<ColumnId>,
 }
 
 /// How one update of a batch changed a counter.
@@ -102,7 +102,9 @@ pub(crate) struct Job {
     /// Rows that a key change brought without all of their values.
     pub(crate) left_behind: BTreeMap<RowId, Stamp>,
     /// Rows of which this node has to send values that no node has sent.
-    pub(crate) unsent: BTreeSet<(Table, u64)>,
+    pub(crate) unsent: Vec<Unsent>,
+    /// As [`Batch::resent`].
+    pub(crate) resent: Option<(RowId, Stamp)>,
     /// Rows of [`Table::Tree`] that the job deletes.
     pub(crate) gone: BTreeSet<u64>,
     /// Rows of that table that may combine several writes. No node may have checked the resulting reference.
@@ -129,6 +131,8 @@ pub(crate) struct Job {
     pub(crate) resolved: Vec<Resolved>,
     /// Rows that a peer was asked for, by the number of the question.
     pub(crate) asked: BTreeMap<u64, Asked>,
+    /// Whether a peer that may have the only copy of a row has not answered.
+    pub(crate) is_unanswered: bool,
     /// The answers; `None` when no peer has the row.
     pub(crate) told: BTreeMap<RowId, Option<postgres::Row>>,
 }
@@ -190,6 +194,7 @@ impl Job {
         let kept = |row: &Row<'_>| row.iter().map(|value| Kept::of(*value)).collect::<Vec<_>>();
         self.rows = batch.rows.iter().map(|(id, (_, row))| (*id, kept(row))).collect();
         self.lacking.clone_from(&batch.lacking);
+        self.resent.clone_from(&batch.resent);
         self.left_behind = batch
             .left_behind
             .iter()

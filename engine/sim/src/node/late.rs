@@ -44,6 +44,7 @@ impl World {
             job.looks += 1;
             if job.looks > LOOKS_MAX {
                 self.report.add("late commits not waited out", 1);
+                self.nodes[node].process.is_awaited = true;
                 self.roll_back(node);
                 return;
             }

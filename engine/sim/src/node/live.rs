@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use synapse_engine_change::{Block, Change, Tuple, Value};
-use synapse_engine_identity::{Hlc, Stamp, VersionVector};
-use synapse_engine_plan::{Mapping, Path, PolicySet, Tables, writes_of};
+use synapse_engine_change::Block;
+use synapse_engine_identity::{Hlc, VersionVector};
+use synapse_engine_plan::{Found, Journalled, Mapping, Path, PolicySet, Tables, writes_of};
 use synapse_engine_replication::{Barrier, Kernel, Limits, MemoryOverflow, Monotonic, Policies, Progress};
 use synapse_wal_types::Lsn;
 
 use super::{Again, Daemon, Node, Owner, Phase};
-use crate::catalog::{datum, row_id};
+use crate::catalog::table_id;
+use crate::joined::Process;
 use crate::laws;
 use crate::policies;
 use crate::postgres::{Durability, Kind, Roident, SessionId, Statement, Table};
@@ -29,6 +30,12 @@ impl World {
 
     /// Starts the engine, or reconnects it to its server: the start sequence up to its barrier.
     pub(crate) fn engine_up(&mut self, node: usize) {
+        if self.start_process(node) {
+            self.start_kernel(node);
+        }
+    }
+
+    fn start_kernel(&mut self, node: usize) {
         if self.nodes[node].daemon.is_some() || !self.nodes[node].server_up || self.nodes[node].gone {
             return;
         }
@@ -71,6 +78,7 @@ impl World {
             migrated: n.server.migrated,
             again_at: 0,
             sent: n.server.start_sending(confirmed),
+            read_until: Lsn::MAX,
             apply,
             barrier,
             mender,
@@ -81,6 +89,7 @@ impl World {
             next_barrier: 1 + u64::from(run) * 1_000_000,
             next_ask: 1 + u64::from(run) * 1_000_000,
             syncing: false,
+            full: false,
             unfinished: BTreeMap::new(),
             stamped: None,
             rechecked: Vec::new(),
@@ -89,6 +98,12 @@ impl World {
             read_first: None,
         });
         self.trace(node, || format!("engine up from {progress:?}"));
+        self.begin_reading(node, whole);
+        self.begin_work(node, run);
+    }
+
+    /// `whole`: whether the journals hold all that the registers are rebuilt from.
+    fn begin_reading(&mut self, node: usize, whole: bool) {
         let barrier = self.emit_barrier(node);
         let now = Monotonic(self.now());
         let clock = self.clock(node);
@@ -99,7 +114,6 @@ impl World {
         if !whole {
             self.report.add("journals that lacked", 1);
         }
-        self.begin_work(node, run);
     }
 
     fn begin_work(&mut self, node: usize, run: u32) {
@@ -115,27 +129,23 @@ impl World {
 
     /// Rebuilds the registers from the journals. Returns the rows whose values are to be sent again, because a crash
     /// may have come before that.
-    fn remember_journals(&self, node: usize, progress: &Progress, kernel: &mut Kernel<MemoryOverflow>) -> Again {
+    fn remember_journals(&mut self, node: usize, progress: &Progress, kernel: &mut Kernel<MemoryOverflow>) -> Again {
         for PolicySet { epoch, table, rules } in self.known_policies(node) {
             kernel.learn(epoch, table, rules);
         }
-        let journalled = self.journalled(node, progress);
-        for (stamp, block) in &journalled {
-            for write in self.writes(node, block, kernel.policies()) {
+        let mut found = Found::default();
+        for block in self.journalled(node, &progress.forgotten, &kernel.known()) {
+            let stamp = block.stamp(0);
+            for write in self.writes(node, &block, kernel.policies()) {
                 match write {
-                    Noted::Write(write) => kernel.remember_write(stamp, &write),
-                    Noted::Truncate(table) => kernel.remember_truncate(stamp, table),
+                    Noted::Write(write) => kernel.remember_write(&stamp, &write),
+                    Noted::Truncate(table) => kernel.remember_truncate(&stamp, table),
+                    Noted::Settle(table) => kernel.registers_mut().settle(table),
                 }
             }
+            self.visit(node, &block, |journalled| found.note(kernel, journalled));
         }
-        let mut again = Again::default();
-        for (stamp, block) in &journalled {
-            let left = left_behind(block).filter(|(table, key)| {
-                let met = kernel.registers_mut().met(stamp, row_id(*table, *key));
-                met.is_some()
-            });
-            again.extend(left);
-        }
+        let again = self.found_again(node, kernel, found);
         kernel.drop_again();
         again
     }
@@ -170,9 +180,7 @@ impl World {
     /// The journal lacks transactions that are applied. Once it is complete, the engine starts again.
     pub(crate) fn lack(&mut self, node: usize) {
         if self.journal_covers(node) {
-            self.cut_links(node);
-            self.drop_daemon(node);
-            self.schedule.after(1, Event::EngineUp { node });
+            self.rebuild(node);
         } else {
             let run = self.nodes[node].run;
             let delay = self.rng.latency(3_000);
@@ -180,8 +188,15 @@ impl World {
         }
     }
 
+    /// Starts capture and the applier again, with new registers.
+    pub(crate) fn rebuild(&mut self, node: usize) {
+        self.cut_links(node);
+        self.drop_daemon(node);
+        self.schedule.after(1, Event::EngineUp { node });
+    }
+
     /// How far the server has committed each origin's transactions, as read in the origins' own sessions.
-    pub(super) fn frontier(&self, node: usize) -> VersionVector {
+    pub(crate) fn frontier(&self, node: usize) -> VersionVector {
         let progress = |other: &super::Node| {
             let roident = self.roident(other.origin);
             (
@@ -197,22 +212,34 @@ impl World {
         self.nodes.iter().map(progress).collect()
     }
 
-    /// The unstable transactions in the journals, in order of time. Those of peers are included only if committed here.
-    fn journalled(&self, node: usize, progress: &Progress) -> Vec<(Stamp, Rc<Block>)> {
-        let frontier = self.frontier(node);
+    /// The transactions in the journals after some positions and up to others, in order of time.
+    pub(crate) fn journalled(&self, node: usize, after: &VersionVector, up_to: &VersionVector) -> Vec<Rc<Block>> {
         let n = &self.nodes[node];
-        let mut found = Vec::new();
-        for (origin, log) in &n.disk.logs {
-            for block in log.blocks() {
-                let stamp = block.stamp(0);
-                let unstable = stamp.txn.lsn > progress.forgotten.get(*origin);
-                if unstable && (*origin == n.origin || frontier.covers(stamp.txn)) {
-                    found.push((stamp, Rc::clone(block)));
-                }
-            }
-        }
-        found.sort_by_key(|(stamp, _)| (stamp.hlc, stamp.txn));
+        let is_meant = |block: &&Rc<Block>| {
+            let (origin, lsn) = (block.origin, block.transactions[0].lsn);
+            after.get(origin) < lsn && lsn <= up_to.get(origin)
+        };
+        let blocks = n.disk.logs.values().flat_map(crate::disk::Log::blocks).filter(is_meant);
+        let mut found: Vec<Rc<Block>> = blocks.map(|block| n.terms.effective(block)).collect();
+        found.sort_by_key(|block| (block.transactions[0].hlc, block.origin, block.transactions[0].lsn));
         found
+    }
+
+    /// Visits each change of a transaction that has taken effect here.
+    pub(crate) fn visit(&self, node: usize, block: &Block, mut visit: impl FnMut(Journalled<'_>)) {
+        let (stamp, is_resent) = (&block.stamp(0), block.transactions[0].resends());
+        for change in block.changes_of(0).chain(block.resent_by(0)) {
+            let Some(table) = self.catalog(node).find(change.relation()) else {
+                continue;
+            };
+            let mapping = &Mapping::of_applied(change.relation(), &table).expect("all nodes have the same tables");
+            visit(Journalled {
+                stamp,
+                mapping,
+                change: &change,
+                is_resent,
+            });
+        }
     }
 
     /// The writes of a transaction of this node, or of one that it has applied.
@@ -227,6 +254,7 @@ impl World {
                 noted.push(Noted::Truncate(table.id));
                 continue;
             }
+            noted.extend((table.id == table_id(Table::Changes)).then_some(Noted::Settle(table_id(Table::Grown))));
             let mapping = Mapping::of_applied(change.relation(), &table).expect("all nodes have the same tables");
             let writes = writes_of(&mapping, &change, policies.at(table.id, epoch));
             noted.extend(writes.into_iter().flatten().map(Noted::Write));
@@ -294,7 +322,7 @@ impl World {
         let typical = match n.owners.get(&session) {
             Some(Owner::Mender) if !self.calm => self.options.mender_micros.unwrap_or(n.apply_typical),
             Some(Owner::Apply | Owner::Mender) => n.apply_typical,
-            Some(Owner::App(_) | Owner::Barrier | Owner::Gone) | None => 40,
+            Some(Owner::App(_) | Owner::Barrier | Owner::Task | Owner::Gone) | None => 40,
         };
         let delay = self.rng.latency(typical);
         self.schedule.after(delay, Event::Session { node, life, session });
@@ -302,13 +330,14 @@ impl World {
 
     /// Kills the engine's process.
     pub(crate) fn engine_crash(&mut self, node: usize) {
-        if self.nodes[node].daemon.is_none() {
+        if !self.end_process(node) && self.nodes[node].daemon.is_none() {
             return;
         }
         self.report.add("engine crashes", 1);
         self.trace(node, || "ENGINE CRASH".to_owned());
         self.cut_links(node);
         self.drop_daemon(node);
+        self.nodes[node].process = Process::default();
         self.lose_power(node);
         let delay = self.rng.latency(5_000);
         self.schedule.after(delay, Event::EngineUp { node });
@@ -319,7 +348,9 @@ impl World {
         let n = &mut self.nodes[node];
         n.run += 1;
         n.barrier_script.clear();
+        self.joined.end_applier(node);
         let Some(daemon) = n.daemon.take() else { return };
+        n.process.resends = daemon.again.resends;
         let life = n.life;
         for session in [daemon.apply, daemon.barrier, daemon.mender] {
             if n.server.sessions.contains_key(&session) {
@@ -362,10 +393,13 @@ impl World {
         n.life += 1;
         n.owners.clear();
         n.orphans.clear();
+        n.answers.clear();
         for app in &mut n.apps {
             app.session = None;
             app.script.clear();
+            app.fence.take().inspect(|fence| _ = fence.leave());
         }
+        self.lose_server(node);
         self.cut_links(node);
         self.drop_daemon(node);
         let delay = self.rng.latency(5_000);
@@ -376,6 +410,9 @@ impl World {
         if self.nodes[node].gone {
             return;
         }
+        if let Some(delay) = self.nodes[node].down_until.server.checked_sub(self.now() + 1) {
+            return self.schedule.after(delay + 1, Event::ServerUp { node });
+        }
         self.nodes[node].server_up = true;
         for app in 0..self.nodes[node].apps.len() {
             let delay = self.rng.latency(500);
@@ -384,23 +421,6 @@ impl World {
         let delay = self.rng.latency(500);
         self.schedule.after(delay, Event::EngineUp { node });
     }
-}
-
-/// Rows that a key change brought without all of their values.
-fn left_behind(block: &Block) -> impl Iterator<Item = (Table, u64)> + '_ {
-    block.changes_of(0).filter_map(|change| match change {
-        Change::Update {
-            relation,
-            old: Some(old),
-            new,
-        } => {
-            let key = |tuple: Tuple<'_>| datum(tuple.get(0)).flatten();
-            let table = Table::ALL.into_iter().find(|table| table.name() == relation.name)?;
-            let lacks = !table.logs_old_rows() && new.iter().any(|value| value == Value::Unchanged);
-            (lacks && key(old.tuple()) != key(new)).then_some((table, key(new)?))
-        }
-        Change::Insert { .. } | Change::Update { .. } | Change::Delete { .. } | Change::Truncate { .. } => None,
-    })
 }
 
 impl Node {
@@ -424,4 +444,6 @@ impl Node {
 pub(crate) enum Noted {
     Write(synapse_engine_identity::Write),
     Truncate(synapse_engine_identity::TableId),
+    /// A schema change makes all earlier writes of its table stable.
+    Settle(synapse_engine_identity::TableId),
 }

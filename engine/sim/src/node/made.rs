@@ -64,7 +64,11 @@ impl World {
     /// What a transaction wrote to a row.
     pub(super) fn written(&self, node: usize, txn: TxnId, row: RowId) -> Written<'_> {
         let mut written = Written::default();
-        if let Some(block) = self.nodes[node].disk.block(txn) {
+        let n = &self.nodes[node];
+        n.process
+            .lacks_own
+            .update(|lacks| lacks || txn.origin == n.origin && n.disk.end(n.origin) < txn.lsn);
+        if let Some(block) = n.disk.block(txn) {
             let taken = written.take(self.catalog(node), block, 0, row);
             taken.expect("all nodes have the same tables");
         }

@@ -16,7 +16,7 @@ pub(crate) mod mender;
 mod orphans;
 mod parts;
 mod ship;
-mod steps;
+pub(crate) mod steps;
 mod tell;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,8 @@ use synapse_wal_types::Lsn;
 
 use crate::app::App;
 use crate::disk::Disk;
-use crate::postgres::{Migrated, Server, SessionId};
+use crate::joined::{DownUntil, Process, Terms};
+use crate::postgres::{Answer, Migrated, Server, SessionId, SqlState};
 use crate::schedule::Micros;
 pub(crate) use again::Again;
 pub(crate) use job::Job;
@@ -47,6 +48,8 @@ pub(crate) enum Owner {
     Apply,
     Barrier,
     Mender,
+    /// A task of the joined world, which waits for the answer.
+    Task,
     /// Its client has died, and the server has not noticed yet.
     Gone,
 }
@@ -88,6 +91,11 @@ pub(crate) struct Node {
     pub(crate) drained: bool,
     /// Whether it was removed. It does nothing any more then.
     pub(crate) gone: bool,
+    /// Answers that tasks have not taken yet.
+    pub(crate) answers: BTreeMap<SessionId, Result<Answer, SqlState>>,
+    pub(crate) terms: Terms,
+    pub(crate) process: Process,
+    pub(crate) down_until: DownUntil,
 }
 
 /// The state that is lost with the engine's process.
@@ -100,6 +108,8 @@ pub(crate) struct Daemon {
     pub(crate) again_at: Micros,
     /// How far the walsender has sent.
     pub(crate) sent: Lsn,
+    /// The walsender hangs here, unnoticed, until its server crashes.
+    pub(crate) read_until: Lsn,
     pub(crate) apply: SessionId,
     pub(crate) barrier: SessionId,
     pub(crate) mender: SessionId,
@@ -112,6 +122,8 @@ pub(crate) struct Daemon {
     pub(crate) next_barrier: u64,
     pub(crate) next_ask: u64,
     pub(crate) syncing: bool,
+    /// Whether the journal has reached its limit. Transactions are then stamped and noted, and read again later.
+    pub(crate) full: bool,
     /// Transactions of which only some parts have arrived. A start of the engine drops these parts.
     pub(crate) unfinished: BTreeMap<Origin, parts::Unfinished>,
     /// A local transaction whose stamp depends on more than the stream. Capture waits until it is durable.

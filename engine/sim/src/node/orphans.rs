@@ -79,8 +79,13 @@ impl World {
         } else {
             Durability::Flushed
         };
+        let is_in_doubt = self.nodes[node].is_in_doubt();
         let Some(daemon) = self.daemon(node) else { return };
         let session = daemon.apply;
+        // The batch may have waited for the row locks of a void commit.
+        if is_in_doubt && daemon.job.as_ref().is_some_and(|job| job.kind == MarkerKind::Batch) {
+            return self.roll_back(node);
+        }
         if let Some(job) = daemon.job.as_mut() {
             job.stage = Stage::Committing;
             self.submit(node, session, Statement::Commit(durability));

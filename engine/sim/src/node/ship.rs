@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use synapse_engine_change::Part;
 use synapse_engine_replication::Monotonic;
+use synapse_wal_types::Lsn;
 
 use super::{Cursor, Phase, Question, Stand};
 use crate::network::Message;
@@ -78,6 +79,9 @@ impl World {
                 if let Some(daemon) = self.daemon(to) {
                     daemon.kernel.heard(&heartbeat, now);
                 }
+                if self.joined.limit.is_some() {
+                    self.nodes[to].process.heartbeats.insert(heartbeat.origin, heartbeat);
+                }
             }
             Message::Have(ends) => {
                 for &(origin, end) in ends.iter() {
@@ -93,6 +97,7 @@ impl World {
                 key,
                 columns,
                 seen,
+                moved,
             } => {
                 let (peer, state) = (from, Stand::Unread);
                 self.tell(
@@ -104,6 +109,7 @@ impl World {
                         key,
                         columns,
                         seen,
+                        moved,
                         state,
                     },
                 );
@@ -124,7 +130,8 @@ impl World {
     /// Connects a link when both ends run. The receiver says where to resume.
     pub(crate) fn link_up(&mut self, from: usize, to: usize) {
         let both = self.nodes[from].daemon.is_some() && self.nodes[to].daemon.is_some();
-        if from == to || !both || self.links[from][to].up || !self.accept_each_other(from, to) {
+        let is_parted = self.now() < self.links[from][to].parted_until;
+        if from == to || !both || is_parted || self.links[from][to].up || !self.accept_each_other(from, to) {
             return;
         }
         self.links[from][to].up = true;
@@ -169,6 +176,7 @@ impl World {
         self.begin_sync(node);
         self.do_duties(node);
         self.prune(node);
+        self.overdraw(node);
         let delay = self.rng.latency(self.unhurried(3_000));
         self.schedule.after(delay, Event::Tick { node, run });
     }
@@ -197,13 +205,16 @@ impl World {
     fn prune(&mut self, node: usize) {
         let limit = self.options.registers_max;
         let n = &mut self.nodes[node];
+        let standing = n.standing();
         let Some(daemon) = n.daemon.as_mut() else { return };
         let origins: Vec<_> = n.disk.logs.keys().copied().collect();
         daemon.kernel.prune(&origins);
         let kept = daemon.kernel.registers().rows_in_memory();
         let mut pruned = 0;
         for (origin, log) in &mut n.disk.logs {
-            pruned += log.prune(daemon.kernel.prunable(*origin).min(log.durable_end()));
+            // Peers pass over a void commit before its node has undone it.
+            let standing = if *origin == n.origin { standing } else { Lsn::MAX };
+            pruned += log.prune(daemon.kernel.prunable(*origin).min(log.durable_end()).min(standing));
         }
         self.report.add("pruned", pruned);
         if pruned > 0

@@ -10,13 +10,12 @@ use super::job::{Job, Piece};
 use crate::catalog::{datum, row_id, table_of};
 use crate::postgres::{self, Guard, OnConflict, Statement, Table, Target};
 
-/// The statements of a step. `standing` holds the keys that were in each table when it was locked.
-pub(super) fn pieces(
+/// The statements of a step.
+pub(crate) fn pieces(
     batch: &Batch<'_>,
     step: &Step<'_>,
     guard: &Guard,
-    job: &Job,
-    standing: &[Vec<u64>],
+    truncate: impl Fn(&TruncateTable) -> Piece,
 ) -> Vec<Piece> {
     match step {
         Step::Delete(rows) => {
@@ -55,7 +54,7 @@ pub(super) fn pieces(
             }]
         }
         Step::Keyless { table, step } => vec![Piece::plain(keyless(table_of(table.id), step))],
-        Step::Truncate { tables, .. } => tables.iter().map(|t| truncate(t, job, standing)).collect(),
+        Step::Truncate { tables, .. } => tables.iter().map(truncate).collect(),
     }
 }
 
@@ -91,7 +90,8 @@ fn keyless(table: Table, step: &KeylessStep<'_>) -> Statement {
 }
 
 /// A TRUNCATE, or a DELETE of all rows that do not survive. These include rows that the batch itself inserted earlier.
-fn truncate(truncate: &TruncateTable, job: &Job, standing: &[Vec<u64>]) -> Piece {
+/// `standing` holds the keys that were in each table when it was locked.
+pub(super) fn truncate(truncate: &TruncateTable, job: &Job, standing: &[Vec<u64>]) -> Piece {
     let table = table_of(truncate.table.id);
     if truncate.survivors.is_empty() {
         return Piece::plain(Statement::Truncate { table });

@@ -1,9 +1,13 @@
 //! Answers a peer that asks for values of a row: the row's content here, once no crash can undo it.
 
-use synapse_engine_identity::{ColumnId, TxnId, VersionVector, WriteOp};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use synapse_engine_change::Block;
+use synapse_engine_identity::{ColumnId, RowId, TxnId, VersionVector};
+use synapse_engine_plan::{Removal, replaces, take_away};
 use synapse_wal_types::{Lsn, Xid};
 
-use super::live::Noted;
 use crate::catalog::row_id;
 use crate::network::Message;
 use crate::postgres::{Row, Table};
@@ -21,6 +25,7 @@ pub(crate) struct Question {
     pub(crate) key: u64,
     pub(crate) columns: Vec<ColumnId>,
     pub(crate) seen: VersionVector,
+    pub(crate) moved: Option<TxnId>,
     pub(crate) state: Stand,
 }
 
@@ -40,7 +45,7 @@ impl World {
     /// Processes a peer's question, and answers it or schedules the next attempt.
     pub(crate) fn tell(&mut self, node: usize, mut question: Question) {
         let run = self.nodes[node].run;
-        let applied = self.frontier(node);
+        let (applied, may_answer) = (self.frontier(node), self.nodes[node].may_answer());
         let n = &mut self.nodes[node];
         let Some(daemon) = n.daemon.as_ref() else { return };
         let in_progress = n.server.xacts.in_progress(None);
@@ -63,7 +68,7 @@ impl World {
             read @ Stand::Read(..) => read,
         };
         match question.state {
-            Stand::Read(row, end, mut applied) if end <= n.server.wal.flushed() && is_read(end) => {
+            Stand::Read(row, end, mut applied) if end <= n.server.wal.flushed() && is_read(end) && may_answer => {
                 let Question {
                     peer,
                     id,
@@ -71,11 +76,16 @@ impl World {
                     key,
                     columns,
                     seen,
+                    moved,
                     ..
                 } = question;
                 applied.advance(self.nodes[node].origin, end);
-                let row = row.filter(|_| !self.is_another(node, (table, key), &applied, &seen));
+                let row = row.filter(|_| !self.is_another(node, (table, key), Removal::Any, &applied, &seen));
                 let row = row.or_else(|| self.as_written(node, table, key, &columns));
+                let row = row.filter(|_| {
+                    moved.is_none_or(|moved| applied.covers(moved))
+                        && !self.is_in_doubt(node, row_id(table, key), &columns)
+                });
                 self.nodes[node].told.extend(row.iter().flatten().skip(1).flatten());
                 self.trace(node, || format!("tells n{} of {table:?} {key}: {row:?}", peer + 1));
                 if self.rng.one_in(CRASHES_ONE_IN) {
@@ -87,6 +97,7 @@ impl World {
             }
             Stand::Unread | Stand::AwaitsLate(_) | Stand::Read(..) => {
                 n.server.flush_wanted = true;
+                n.process.is_awaited |= !may_answer || matches!(question.state, Stand::AwaitsLate(_));
                 self.after_server(node);
                 let delay = self.rng.latency(300);
                 self.schedule.after(delay, Event::Question { node, run, question });
@@ -94,31 +105,39 @@ impl World {
         }
     }
 
+    /// Whether a commit that may be void has replaced a row, or its values in these columns.
+    fn is_in_doubt(&self, node: usize, row: RowId, columns: &[ColumnId]) -> bool {
+        let n = &self.nodes[node];
+        let [after, all] = [n.standing(), Lsn::MAX].map(|lsn| VersionVector::from_iter([(n.origin, lsn)]));
+        let replaces = |block: &Rc<Block>| {
+            block
+                .changes_of(0)
+                .any(|change| replaces(self.catalog(node), &change, row, columns))
+        };
+        n.is_in_doubt()
+            && self
+                .journalled(node, &after, &all)
+                .iter()
+                .filter(|block| block.transactions[0].term.is_some())
+                .any(replaces)
+    }
+
     /// Whether a transaction that is `applied` here and that the peer has not `seen` deleted a row with this key.
-    fn is_another(
+    pub(crate) fn is_another(
         &self,
         node: usize,
         (table, key): (Table, u64),
+        by: Removal,
         applied: &VersionVector,
         seen: &VersionVector,
     ) -> bool {
-        let Some(daemon) = self.nodes[node].daemon.as_ref() else {
-            return false;
-        };
-        let row = row_id(table, key);
-        let logs = self.nodes[node].disk.logs.values();
-        let is_new = |txn: TxnId| applied.covers(txn) && !seen.covers(txn);
-        let mut news = logs
-            .flat_map(crate::disk::Log::blocks)
-            .filter(|block| is_new(block.stamp(0).txn));
-        news.any(|block| {
-            self.writes(node, block, daemon.kernel.policies())
-                .iter()
-                .any(|write| match write {
-                    Noted::Write(write) => write.row == row && matches!(write.op, WriteOp::Delete),
-                    Noted::Truncate(of) => *of == row.table,
-                })
-        })
+        let (mut rows, mut gone) = (BTreeSet::from([row_id(table, key)]), BTreeSet::new());
+        for block in self.journalled(node, seen, applied) {
+            block
+                .changes_of(0)
+                .for_each(|change| take_away(self.catalog(node), &change, by, &mut rows, &mut gone));
+        }
+        !gone.is_empty()
     }
 }
 

@@ -1,13 +1,14 @@
 //! COMMIT in its stages (xact.c, RecordTransactionCommit). The timestamp is taken, then the record is inserted, then
 //! flushed. Only then does the transaction become visible and release its locks. Others may overtake it at every stage.
 
+use synapse_engine_replication::{MarkerKind, Message};
 use synapse_wal_types::{Lsn, PgTimestamp};
 
 use super::schema::Table;
 use super::server::Server;
 use super::session::{Kind, Running, SessionId, Stage, Wait};
 use super::statement::{Answer, Durability, SqlState, Statement, Step};
-use super::wal::{Commit, Item};
+use super::wal::{Commit, Item, Tag};
 use super::xact::Status;
 use crate::rng::Rng;
 use crate::schedule::Micros;
@@ -47,18 +48,25 @@ impl Server {
                 if let Some(top) = self.session(id).top() {
                     self.xacts.set_timestamp(top);
                 }
-                if durability == Durability::Flushed && self.wal.flushed() < end {
+                if durability != Durability::Asynchronous && self.wal.flushed() < end {
                     self.flush_wanted = true;
                     running.wait = Some(Wait::Flush(end));
+                    return Step::Blocked;
+                }
+                if durability == Durability::Quorum && self.released < end {
+                    running.wait = Some(Wait::Quorum(end));
                     return Step::Blocked;
                 }
                 running.stage = Stage::Durable(end);
                 let late = self.session(id).kind == Kind::Application && rng.percent(self.temper.late_percent);
                 Step::Again(if late { rng.latency(15_000) } else { rng.between(0, 10) })
             }
-            Stage::Durable(_) => {
+            Stage::Durable(end) => {
                 self.make_visible(id);
-                Step::Done(Ok(Answer::default()))
+                Step::Done(Ok(Answer {
+                    committed: Some(end),
+                    ..Answer::default()
+                }))
             }
         }
     }
@@ -92,6 +100,7 @@ impl Server {
             items: std::mem::take(&mut txn.items),
             origin,
             migrated,
+            tag: txn.tag,
         };
         if let Some((roident, remote)) = origin {
             let progress = self.origins.entry(roident).or_default();
@@ -120,6 +129,29 @@ impl Server {
             (Statement::Commit(_), Stage::Inserted(_) | Stage::Durable(_)) => self.make_visible(id),
             (_, Stage::Start | Stage::Stamped(_) | Stage::Inserted(_) | Stage::Durable(_)) => {}
         }
+    }
+
+    /// Lets the commits up to `lsn` stop waiting for a quorum.
+    pub(crate) fn release_commits(&mut self, lsn: Lsn) {
+        if self.released < lsn {
+            self.released = lsn;
+            self.wake();
+        }
+    }
+
+    /// Whether a committed undo covers the local commit that ends at `lsn`.
+    pub(crate) fn has_undone(&self, lsn: Lsn) -> bool {
+        let later = self.wal.commits().iter().rev().take_while(|commit| commit.end > lsn);
+        let mut markers = later.filter_map(|commit| commit.first_message()?.parse().ok());
+        markers.any(|message| {
+            matches!(message, Message::Marker(it) if it.kind == MarkerKind::Recheck { of: Lsn::ZERO } && lsn <= it.last)
+        })
+    }
+
+    /// Whether a provisional commit is under way.
+    pub(crate) fn is_committing(&self) -> bool {
+        let mut open = self.sessions.values().filter_map(|session| session.txn.as_ref());
+        open.any(|txn| txn.tag == Some(Tag::Provisional))
     }
 
     /// Flushes the log up to `lsn`, and wakes the sessions that wait for it.

@@ -6,7 +6,7 @@ use synapse_engine_change::{ChangeSet, OpCode, Relation, Value};
 
 use super::migration::Migrated;
 use super::schema::{Datum, Row, Table};
-use super::wal::{Commit, Effect, Item};
+use super::wal::{Commit, Effect, Item, Tag};
 
 /// The relations of all tables, for each stage of migrations. They are made once for a run.
 pub(crate) struct Relations([[Arc<Relation>; Table::ALL.len()]; Migrated::ALL.len()]);
@@ -45,6 +45,15 @@ pub(crate) fn decode(commit: &Commit, relations: &Relations) -> ChangeSet {
             Effect::Insert { .. } | Effect::Update { .. } | Effect::Delete { .. } | Effect::Truncate => (table, effect),
         };
         let (op, mut tuples) = change(*table, effect);
+        if commit.tag == Some(Tag::Resends) {
+            let others = tuples
+                .iter_mut()
+                .flatten()
+                .enumerate()
+                .skip(1)
+                .filter(|(at, _)| !table.toasted(*at));
+            others.for_each(|(_, value)| *value = Sent::Unchanged);
+        }
         let width = commit.migrated.width(*table);
         tuples.iter_mut().for_each(|tuple| tuple.truncate(width));
         let texts: Vec<Sent> = tuples.into_iter().flatten().collect();

@@ -52,6 +52,7 @@ impl Server {
                 running.answer.in_progress = self.xacts.in_progress(top);
                 return Step::Done(Ok(std::mem::take(&mut running.answer)));
             }
+            Statement::Tag(tag) => self.txn(id).tag = Some(tag),
             Statement::Expect(migrated) => self.txn(id).expects = Some(migrated),
             Statement::Message { .. }
             | Statement::Migrate(_)
@@ -112,6 +113,7 @@ impl Server {
             | Statement::Commit(_)
             | Statement::InProgress
             | Statement::Expect(_)
+            | Statement::Tag(_)
             | Statement::Origin { .. } => 0,
         };
         while running.at < rows {
@@ -213,6 +215,7 @@ impl Server {
             | Statement::Commit(_)
             | Statement::InProgress
             | Statement::Expect(_)
+            | Statement::Tag(_)
             | Statement::Origin { .. } => unreachable!("these have no rows"),
         }
     }
@@ -492,6 +495,7 @@ pub(super) fn lock_of(statement: &Statement) -> Option<(Table, Mode)> {
         | Statement::Message { .. }
         | Statement::InProgress
         | Statement::Expect(_)
+        | Statement::Tag(_)
         | Statement::Origin { .. } => None,
     }
 }

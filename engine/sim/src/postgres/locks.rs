@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::schema::Table;
 use super::server::Server;
-use super::session::{SessionId, Wait};
+use super::session::{Kind, SessionId, Wait};
 use super::xact::Status;
 
 /// The mode of a table lock.
@@ -95,11 +95,23 @@ impl Server {
         false
     }
 
+    /// Whether a session waits for a lock while a commit waits for a quorum.
+    pub(crate) fn quorum_blocks(&self, session: SessionId) -> bool {
+        let mut running = self.sessions.values().filter_map(|session| session.running.as_ref());
+        running.any(|it| matches!(it.wait, Some(Wait::Quorum(_)))) && !self.blockers(session).is_empty()
+    }
+
+    /// Whether a transaction of an application has a lock on the table.
+    pub(crate) fn is_in_use(&self, table: Table) -> bool {
+        let mut holders = self.locks[table.index()].holders.keys();
+        holders.any(|id| self.sessions[id].kind == Kind::Application)
+    }
+
     /// The sessions that block `session`.
     pub(crate) fn blockers(&self, session: SessionId) -> Vec<SessionId> {
         let running = self.sessions.get(&session).and_then(|s| s.running.as_ref());
         match running.and_then(|running| running.wait) {
-            None | Some(Wait::Flush(_)) => Vec::new(),
+            None | Some(Wait::Flush(_) | Wait::Quorum(_)) => Vec::new(),
             Some(Wait::Table(table)) => self.table_blockers(session, table),
             Some(Wait::Xact(xid)) => match self.xacts.status(xid) {
                 Status::Running { top } => self

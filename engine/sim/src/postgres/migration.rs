@@ -89,6 +89,8 @@ impl Server {
         };
         if self.migrated == Migrated::Absent {
             Err(SqlState::UndefinedTable)
+        } else if !ours && self.migrated < self.fenced_until {
+            Err(SqlState::Cancelled)
         } else if ours && self.migrated < Migrated::Granted {
             Err(SqlState::InsufficientPrivilege)
         } else if self.migrated < Migrated::Grown && gives(Table::LATE) {

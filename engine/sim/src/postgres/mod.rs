@@ -27,7 +27,7 @@ pub(crate) use schema::{Datum, Row};
 pub(crate) use server::{Server, Temper};
 pub(crate) use session::{Kind, SessionId};
 pub(crate) use statement::{Answer, Durability, Guard, OnConflict, SqlState, Statement, Step, Target};
-pub(crate) use wal::{Commit, Effect, Item};
+pub(crate) use wal::{Commit, Effect, Item, Tag};
 
 /// The local number of a replication origin; 0 means none.
 pub(crate) type Roident = u16;

@@ -37,10 +37,12 @@ pub enum Table {
     Orphans,
     /// `id, a, sum, late`: nodes create and change this table one after the other. See `migration.rs`.
     Grown,
+    /// `id`: a row for each replicated schema change, with the state that it brings [`Table::Grown`] to.
+    Changes,
 }
 
 impl Table {
-    pub(crate) const ALL: [Table; 11] = [
+    pub(crate) const ALL: [Table; 12] = [
         Table::Plain,
         Table::Toast,
         Table::Unique,
@@ -52,6 +54,7 @@ impl Table {
         Table::Tree,
         Table::Orphans,
         Table::Grown,
+        Table::Changes,
     ];
     /// The column of [`Table::Full`] that applications add to.
     pub(crate) const COUNTER: usize = 4;
@@ -73,6 +76,7 @@ impl Table {
             Table::Tree => 8,
             Table::Orphans => 9,
             Table::Grown => 10,
+            Table::Changes => 11,
         }
     }
 
@@ -89,6 +93,7 @@ impl Table {
             Table::Tree => "tree",
             Table::Orphans => "orphans",
             Table::Grown => "grown",
+            Table::Changes => "changes",
         }
     }
 
@@ -105,6 +110,7 @@ impl Table {
             Table::Tree => &["id", "up", "a"],
             Table::Orphans => &["id", "ref", "key", "up", "a", "state", "with"],
             Table::Grown => &["id", "a", "sum", "late"],
+            Table::Changes => &["id"],
         }
     }
 
@@ -120,6 +126,7 @@ impl Table {
             | Table::Rivals
             | Table::Tree
             | Table::Orphans
+            | Table::Changes
             | Table::Grown => true,
             Table::Keyless => false,
         }
@@ -138,6 +145,7 @@ impl Table {
             | Table::Rivals
             | Table::Tree
             | Table::Orphans
+            | Table::Changes
             | Table::Grown => &[0],
         }
     }
@@ -154,6 +162,7 @@ impl Table {
             | Table::Rivals
             | Table::Tree
             | Table::Orphans
+            | Table::Changes
             | Table::Grown => false,
         }
     }
@@ -169,6 +178,7 @@ impl Table {
             | Table::Displaced
             | Table::Rivals
             | Table::Orphans
+            | Table::Changes
             | Table::Grown => false,
         }
     }
@@ -184,7 +194,7 @@ impl Table {
             Table::Plain | Table::Toast | Table::Unique | Table::Keyless | Table::Full | Table::Tree | Table::Grown => {
                 true
             }
-            Table::Policies | Table::Displaced | Table::Rivals | Table::Orphans => false,
+            Table::Policies | Table::Displaced | Table::Rivals | Table::Orphans | Table::Changes => false,
         }
     }
 

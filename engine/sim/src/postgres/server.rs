@@ -65,6 +65,10 @@ pub(crate) struct Server {
     pub(crate) last_orphan: u64,
     /// The state of the migrations of [`Table::Grown`].
     pub(crate) migrated: Migrated,
+    /// That table takes no writes of applications until it is in this state.
+    pub(crate) fenced_until: Migrated,
+    /// Commits up to here do not wait for a quorum.
+    pub(super) released: Lsn,
     next_session: u32,
 }
 
@@ -89,6 +93,8 @@ impl Server {
             guarded: Vec::new(),
             last_orphan: 0,
             migrated: Migrated::default(),
+            fenced_until: Migrated::default(),
+            released: Lsn::ZERO,
             next_session: 1,
         }
     }
@@ -163,7 +169,7 @@ impl Server {
         let session = self.sessions.get_mut(&id)?;
         match session.running.as_ref()?.wait {
             Some(Wait::Xact(_) | Wait::Table(_)) => {}
-            Some(Wait::Flush(_)) | None => return None,
+            Some(Wait::Flush(_) | Wait::Quorum(_)) | None => return None,
         }
         session.running = None;
         self.fail(id);
@@ -267,6 +273,7 @@ impl Server {
                 None => false,
                 Some(Wait::Table(_)) => true,
                 Some(Wait::Flush(lsn)) => self.wal.flushed() >= lsn,
+                Some(Wait::Quorum(lsn)) => self.released >= lsn,
                 Some(Wait::Xact(xid)) => !matches!(self.xacts.status(xid), Status::Running { .. }),
             };
             if over {

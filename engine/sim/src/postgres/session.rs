@@ -10,7 +10,7 @@ use super::heap::Ctid;
 use super::migration::Migrated;
 use super::schema::Table;
 use super::statement::{Answer, Statement};
-use super::wal::Item;
+use super::wal::{Item, Tag};
 use super::xact::Snapshot;
 
 /// Identifies a connection. Numbers are never reused.
@@ -48,6 +48,7 @@ pub(crate) struct Txn {
     pub(crate) migrates: Option<Migrated>,
     /// The state in which it expects that table.
     pub(crate) expects: Option<Migrated>,
+    pub(crate) tag: Option<Tag>,
 }
 
 /// An open subtransaction; it gets its xid with its first write.
@@ -91,6 +92,7 @@ pub(crate) enum Wait {
     Xact(Xid),
     Table(Table),
     Flush(Lsn),
+    Quorum(Lsn),
 }
 
 impl Running {

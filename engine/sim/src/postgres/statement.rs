@@ -6,6 +6,7 @@ use synapse_wal_types::{Lsn, Xid};
 use super::Roident;
 use super::migration::Migrated;
 use super::schema::{Datum, Row, Table};
+use super::wal::Tag;
 
 /// One row to be changed by its key.
 #[derive(Clone, Debug)]
@@ -68,6 +69,8 @@ pub(crate) enum Durability {
     Flushed,
     /// `synchronous_commit = off`: at once; a crash may lose it.
     Asynchronous,
+    /// `synchronous_commit = remote_write`: when the daemon says that a quorum has it. A crash makes it visible too.
+    Quorum,
 }
 
 /// A statement. One on several rows processes them one by one, and other sessions run in between.
@@ -155,6 +158,7 @@ pub(crate) enum Statement {
     /// The state in which this transaction expects its tables. Its COMMIT fails if a table that it wrote to is in
     /// another.
     Expect(Migrated),
+    Tag(Tag),
     /// `pg_replication_origin_session_setup` and `xact_setup`: commits carry the origin and this position.
     Origin {
         roident: Roident,
@@ -172,6 +176,8 @@ pub(crate) struct Answer {
     /// Rows affected in a table without a key.
     pub(crate) count: usize,
     pub(crate) in_progress: Vec<InProgress>,
+    /// The end of the commit record.
+    pub(crate) committed: Option<Lsn>,
 }
 
 /// Why a statement failed; its transaction can only be rolled back.

@@ -39,6 +39,17 @@ pub(crate) enum Item {
     Migrated(Migrated),
 }
 
+/// A message by which a local transaction tells capture what it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Tag {
+    /// `synapse.provisional()`: it has come through the writer's fence.
+    Provisional,
+    /// The daemon resends values in it.
+    Resends,
+    /// A mutant does so, and capture does not know it.
+    ResendsAsWrite,
+}
+
 /// A commit record, with everything that logical decoding gathers for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Commit {
@@ -51,6 +62,7 @@ pub(crate) struct Commit {
     pub(crate) origin: Option<(Roident, Lsn)>,
     /// The state of [`Table::Grown`] while the transaction wrote to it.
     pub(crate) migrated: Migrated,
+    pub(crate) tag: Option<Tag>,
 }
 
 impl Commit {
@@ -145,6 +157,12 @@ impl Wal {
         self.commits[first..]
             .iter()
             .take_while(|commit| commit.end <= self.flushed)
+    }
+
+    /// The commit that ends at `end`.
+    pub(crate) fn commit_at(&self, end: Lsn) -> &Commit {
+        let at = self.commits.binary_search_by_key(&end, |commit| commit.end);
+        &self.commits[at.expect("a commit ends there")]
     }
 
     /// Crashes the log. What was not flushed is lost, and its positions are used again. Returns the last xid that the

@@ -7,6 +7,7 @@ use synapse_engine_identity::{Incarnation, Origin};
 
 use crate::app::App;
 use crate::disk::Disk;
+use crate::joined::{DownUntil, Process, Terms};
 use crate::node::{Node, Rule};
 use crate::postgres::{Server, Temper};
 use crate::rng::Rng;
@@ -35,6 +36,7 @@ pub(super) fn node(index: usize, unruly: bool, rng: &mut Rng) -> Node {
         session: None,
         script: std::collections::VecDeque::new(),
         remaining: 0,
+        fence: None,
         idle_typical: rng.between(200, 15_000),
     });
     let apps = apps.collect();
@@ -64,6 +66,10 @@ pub(super) fn node(index: usize, unruly: bool, rng: &mut Rng) -> Node {
         learned: 0,
         drained: false,
         gone: false,
+        answers: BTreeMap::new(),
+        terms: Terms::default(),
+        process: Process::default(),
+        down_until: DownUntil::default(),
     }
 }
 

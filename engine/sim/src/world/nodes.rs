@@ -18,6 +18,9 @@ impl World {
         let unruly = self.options.faults && !self.calm;
         let mut new = node(self.nodes.len(), unruly, &mut self.rng);
         new.origin = origin;
+        if self.options.joined {
+            new.capture_lag = self.nodes[0].capture_lag;
+        }
         new
     }
 
@@ -25,8 +28,7 @@ impl World {
     pub(crate) fn add_node(&mut self, node: Node) {
         let at = self.nodes.len();
         self.nodes.push(node);
-        let rng = &mut self.rng;
-        let mut link = || Link::new(rng.between(50, 8_000));
+        let mut link = || Link::typical(&self.options, &mut self.rng);
         self.links.iter_mut().for_each(|links| links.push(link()));
         self.links.push((0..=at).map(|_| link()).collect());
         self.begin(at);
@@ -37,7 +39,9 @@ impl World {
     pub(crate) fn begin(&mut self, node: usize) {
         let apps = self.nodes[node].apps.len();
         for app in 0..apps {
-            self.nodes[node].apps[app].remaining = self.options.transactions / apps as u64 + 1;
+            if !self.options.joined {
+                self.nodes[node].apps[app].remaining = self.options.transactions / apps as u64 + 1;
+            }
             let delay = self.rng.between(1, 20_000);
             self.schedule.after(delay, Event::App { node, app });
         }

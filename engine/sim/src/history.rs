@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use synapse_engine_cluster::terms::{Certain, Fate, Terms};
 use synapse_engine_identity::{TxnId, VersionVector};
 
-use super::Counts;
+use crate::failover::Counts;
 
 /// A law of the writer protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum Law {
     /// Statements pass at most one fence.
     #[error("one writer at a time")]
@@ -34,10 +34,10 @@ pub enum Law {
 }
 
 #[derive(Default)]
-pub(super) struct History {
+pub(crate) struct History {
     /// The last acknowledged commit of each node.
-    pub(super) acknowledged: VersionVector,
-    pub(super) undone: usize,
+    pub(crate) acknowledged: VersionVector,
+    pub(crate) undone: usize,
     told: BTreeSet<TxnId>,
     applied: BTreeSet<TxnId>,
     read: BTreeSet<TxnId>,
@@ -47,33 +47,38 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn require(&mut self, law: Law, holds: bool) {
+    pub(crate) fn require(&mut self, law: Law, holds: bool) {
         self.broken.extend((!holds).then_some(law));
     }
 
-    pub(super) fn acknowledge(&mut self, txn: TxnId) {
+    /// The first law that is broken so far.
+    pub(crate) fn broken(&self) -> Option<Law> {
+        self.broken.first().copied()
+    }
+
+    pub(crate) fn acknowledge(&mut self, txn: TxnId) {
         self.acknowledged.advance(txn.origin, txn.lsn);
         self.told.insert(txn);
     }
 
-    pub(super) fn commits(&self) -> usize {
+    pub(crate) fn commits(&self) -> usize {
         self.told.len()
     }
 
-    pub(super) fn applied(&mut self, txn: TxnId) {
+    pub(crate) fn applied(&mut self, txn: TxnId) {
         self.applied.insert(txn);
     }
 
-    pub(super) fn read(&mut self, txn: TxnId) {
+    pub(crate) fn read(&mut self, txn: TxnId) {
         self.read.insert(txn);
     }
 
-    pub(super) fn begin(&mut self, epoch: u64, inherited: &VersionVector) {
+    pub(crate) fn begin(&mut self, epoch: u64, inherited: &VersionVector) {
         self.began.entry(epoch).or_insert_with(|| inherited.clone());
     }
 
     /// `provisional` has the term of each provisional commit.
-    pub(super) fn judge(&self, terms: &Terms, provisional: &BTreeMap<TxnId, u64>) -> Result<Counts, Law> {
+    pub(crate) fn judge(&self, terms: &Terms, provisional: &BTreeMap<TxnId, u64>) -> Result<Counts, Law> {
         let mut broken = self.broken.clone();
         for (txn, epoch) in provisional {
             let fate = terms.fate(*txn, *epoch, Certain::default());

@@ -3,7 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
@@ -11,10 +11,12 @@ use std::time::Duration;
 
 /// The process that a task belongs to. It ends with that process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Owner {
+pub(crate) enum Owner {
     World,
     Daemon(usize),
     Server(usize),
+    /// The part of a daemon that ends when its registers are rebuilt.
+    Applier(usize),
 }
 
 struct Task {
@@ -34,9 +36,9 @@ impl Wake for Wakeup {
 }
 
 #[derive(Default)]
-pub(super) struct Tasks {
+pub(crate) struct Tasks {
     /// In microseconds.
-    now: Cell<u64>,
+    pub(crate) now: Rc<Cell<u64>>,
     numbers: Cell<u64>,
     all: RefCell<BTreeMap<u64, Task>>,
     ready: Ready,
@@ -49,7 +51,7 @@ fn micros(time: Duration) -> u64 {
 }
 
 impl Tasks {
-    pub(super) fn now(&self) -> u64 {
+    pub(crate) fn now(&self) -> u64 {
         self.now.get()
     }
 
@@ -57,7 +59,7 @@ impl Tasks {
         self.numbers.replace(self.numbers.get() + 1)
     }
 
-    pub(super) fn spawn(&self, owner: Owner, future: impl Future<Output = ()> + 'static) {
+    pub(crate) fn spawn(&self, owner: Owner, future: impl Future<Output = ()> + 'static) {
         let number = self.number();
         let (future, waker) = (
             Box::pin(future),
@@ -67,16 +69,16 @@ impl Tasks {
         self.all.borrow_mut().insert(number, Task { owner, future, waker });
     }
 
-    pub(super) fn kill(&self, owner: Owner) {
+    pub(crate) fn kill(&self, owner: Owner) {
         self.all.borrow_mut().retain(|_, task| task.owner != owner);
         self.frozen_until.borrow_mut().remove(&owner);
     }
 
-    pub(super) fn freeze(&self, owner: Owner, time: Duration) {
+    pub(crate) fn freeze(&self, owner: Owner, time: Duration) {
         self.frozen_until.borrow_mut().insert(owner, self.now() + micros(time));
     }
 
-    pub(super) fn is_frozen(&self, owner: Owner) -> bool {
+    pub(crate) fn is_frozen(&self, owner: Owner) -> bool {
         self.frozen_until.borrow().get(&owner) > Some(&self.now())
     }
 
@@ -85,7 +87,7 @@ impl Tasks {
     }
 
     /// No sleep is without time, so that every loop lets time pass.
-    pub(super) async fn sleep(&self, time: Duration) {
+    pub(crate) async fn sleep(&self, time: Duration) {
         let (end, mut is_set) = (self.now() + micros(time).max(1), false);
         poll_fn(|context| {
             if self.now() >= end {
@@ -100,7 +102,7 @@ impl Tasks {
     }
 
     /// Runs all tasks until this one ends, and then drops them.
-    pub(super) fn run_until(&self, main: impl Future<Output = ()> + 'static) {
+    pub(crate) fn run_until(&self, main: impl Future<Output = ()> + 'static) {
         let is_over = Rc::new(Cell::new(false));
         let ends = Rc::clone(&is_over);
         self.spawn(Owner::World, async move {
@@ -117,7 +119,45 @@ impl Tasks {
                 waker.wake();
             }
         }
+        self.clear();
+    }
+
+    /// Runs the tasks that are ready, or whose time has come. Returns when the next one's time comes.
+    pub(crate) fn run_due(&self) -> Option<u64> {
+        loop {
+            let next = self.ready.lock().expect("there is one thread").pop_front();
+            if let Some(number) = next {
+                self.poll(number);
+                continue;
+            }
+            let mut timers = self.timers.borrow_mut();
+            let first = timers.first_entry()?;
+            if first.key().0 > self.now() {
+                return Some(first.key().0);
+            }
+            first.remove().wake();
+        }
+    }
+
+    /// Drops all tasks.
+    pub(crate) fn clear(&self) {
         self.all.take();
+        self.timers.take();
+    }
+
+    /// Waits for a condition that `waiting` announces, for a limited time.
+    pub(crate) async fn within<T>(
+        &self,
+        limit: Duration,
+        waiting: &Waiting,
+        look: impl FnMut() -> Option<T>,
+    ) -> Option<T> {
+        let (mut found, mut over) = (pin!(waiting.until(look)), pin!(self.sleep(limit)));
+        poll_fn(|context| match found.as_mut().poll(context) {
+            Poll::Pending => over.as_mut().poll(context).map(|()| None),
+            ready @ Poll::Ready(_) => ready.map(Some),
+        })
+        .await
     }
 
     fn poll(&self, number: u64) {
@@ -139,11 +179,11 @@ impl Tasks {
 }
 
 /// Tasks that wait for a condition.
-#[derive(Default)]
-pub(super) struct Waiting(RefCell<Vec<Waker>>);
+#[derive(Debug, Default)]
+pub(crate) struct Waiting(RefCell<Vec<Waker>>);
 
 impl Waiting {
-    pub(super) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
+    pub(crate) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
         poll_fn(|context| {
             let found = look();
             let mut wakers = self.0.borrow_mut();
@@ -155,7 +195,7 @@ impl Waiting {
         .await
     }
 
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.0.take().into_iter().for_each(Waker::wake);
     }
 }

@@ -5,37 +5,40 @@ use std::sync::Arc;
 
 use synapse_engine_change::{Change, Old, Tuple, Value};
 use synapse_engine_identity::{ColumnId, Hlc, RowId, TableId, TxnId};
-use synapse_engine_plan::{Added, Batch, Error, KeylessStep, Mapping, Row, Rows, Step, Table, rows_of, sum};
 use synapse_engine_replication::Rules;
-use synapse_engine_session::Whole;
+
+use crate::{Added, Batch, Error, KeylessStep, Mapping, Row, Rows, Step, Table, Whole, rows_of, sum};
 
 /// A row without the void commits.
 #[derive(Debug)]
-pub(super) enum Without {
+pub enum Without {
+    /// It does not exist.
     Absent,
+    /// It has these values.
     Known(Whole),
     /// The stream has no old row, so a peer has to be asked.
     Unknown,
 }
 
 /// A void commit.
-pub(super) type Commit = (TxnId, Hlc);
+pub type Commit = (TxnId, Hlc);
 
 /// What void commits did to one table.
 #[derive(Debug)]
-pub(super) struct Touched {
-    pub(super) table: Arc<Table>,
+pub struct Touched {
+    /// The table.
+    pub table: Arc<Table>,
     /// Each with its key.
-    pub(super) rows: BTreeMap<RowId, (Whole, Without)>,
+    pub rows: BTreeMap<RowId, (Whole, Without)>,
     /// The first void commit that wrote each of them.
-    pub(super) by: BTreeMap<RowId, Commit>,
+    pub by: BTreeMap<RowId, Commit>,
     /// Without a key: rows that came (true) or went, in order.
-    pub(super) keyless: Vec<(bool, Whole, Commit)>,
+    pub keyless: Vec<(bool, Whole, Commit)>,
 }
 
 /// Takes this node's changes after the end of its term, in order.
 #[derive(Debug, Default)]
-pub(super) struct Undo(pub(super) BTreeMap<TableId, Touched>);
+pub struct Undo(pub BTreeMap<TableId, Touched>);
 
 fn whole(row: &Row<'_>) -> Whole {
     Whole::of(row.len(), []).with(row)
@@ -52,7 +55,7 @@ fn images<'a>(change: &Change<'a>) -> (Option<Old<'a>>, Option<Tuple<'a>>) {
 
 impl Undo {
     /// A change of a void commit. The first one of each row tells what the row was.
-    pub(super) fn void(&mut self, mapping: &Mapping, change: &Change<'_>, by: Commit) {
+    pub fn void(&mut self, mapping: &Mapping, change: &Change<'_>, by: Commit) {
         let (table, (old, new)) = (mapping.table(), images(change));
         let touched = self.0.entry(table.id).or_insert_with(|| Touched {
             table: Arc::clone(table),
@@ -87,7 +90,7 @@ impl Undo {
     }
 
     /// A change that stands, such as a write past the endpoints. It acts on the rows as it does at a peer.
-    pub(super) fn standing(&mut self, mapping: &Mapping, change: &Change<'_>, rules: &Rules) -> Result<(), Error> {
+    pub fn standing(&mut self, mapping: &Mapping, change: &Change<'_>, rules: &Rules) -> Result<(), Error> {
         if matches!(change, Change::Truncate { .. }) {
             self.0.remove(&mapping.table().id);
         }
@@ -155,7 +158,8 @@ fn columns(row: &Row<'_>) -> Vec<ColumnId> {
 
 impl Touched {
     /// Deletes all touched rows, so that no void value is in the way of a unique index. Without a key it is the whole undo.
-    pub(super) fn clear(&self) -> Batch<'_> {
+    #[must_use]
+    pub fn clear(&self) -> Batch<'_> {
         let mut batch = self.batch(Step::Delete, |(key, _)| Some(key));
         batch.steps.extend(self.keyless.iter().rev().map(|(came, row, _)| {
             let (table, row) = (Arc::clone(&self.table), row.row());
@@ -176,7 +180,8 @@ impl Touched {
     }
 
     /// Inserts the rows that exist without the void commits.
-    pub(super) fn restore(&self) -> Batch<'_> {
+    #[must_use]
+    pub fn restore(&self) -> Batch<'_> {
         self.batch(Step::Insert, |(_, without)| match without {
             Without::Known(row) => Some(row),
             Without::Absent | Without::Unknown => None,

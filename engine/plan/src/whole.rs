@@ -2,7 +2,8 @@
 
 use synapse_engine_change::Value;
 use synapse_engine_identity::ColumnId;
-use synapse_engine_plan::Row;
+
+use crate::Row;
 
 /// A whole row, by local column.
 #[derive(Clone, Debug, PartialEq, Eq)]

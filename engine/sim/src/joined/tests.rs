@@ -1,0 +1,64 @@
+use crate::failover::{self, Mutant};
+use crate::{Law, Options, Report, run};
+
+const SEEDS: u64 = 300;
+
+fn options(mutant: Option<Mutant>) -> Options {
+    Options {
+        joined: true,
+        mutant,
+        ..Options::default()
+    }
+}
+
+#[test]
+fn every_law_holds_in_the_joined_world() {
+    let mut total = Report::default();
+    for seed in 0..SEEDS {
+        total.merge(&run(seed, &options(None)).unwrap_or_else(|violation| panic!("{violation}")));
+    }
+    assert!(
+        total.count("writers") > 2 * SEEDS && total.count("undos") > SEEDS / 2,
+        "{total:?}"
+    );
+    for what in [
+        "rows fetched for an undo",
+        "values asked for",
+        "writes past the writer",
+        "journals filled",
+        "overdrafts",
+        "schema changes",
+        "schema changes refused",
+        "nodes joined",
+        "nodes left",
+        "dead nodes removed",
+    ] {
+        assert!(total.count(what) > 0, "no seed came by {what:?}");
+    }
+}
+
+#[test]
+fn a_seed_determines_a_joined_run() {
+    assert_eq!(run(7, &options(None)), run(7, &options(None)));
+}
+
+#[test]
+fn the_joined_world_finds_each_fault_that_a_release_had() {
+    for (mutant, law) in [
+        (Mutant::ResentAsWrite, Law::Convergence),
+        (Mutant::SealWithoutOwnTerm, Law::Writer(failover::Law::WritesResume)),
+        (Mutant::UndoTakesAnotherRow, Law::Convergence),
+        (Mutant::PositionWithoutLease, Law::Writer(failover::Law::NoReadIsStale)),
+        (Mutant::ReadersStay, Law::Writer(failover::Law::NoReadIsVoid)),
+    ] {
+        let breaks = |seed: &u64| run(*seed, &options(Some(mutant))).is_err_and(|violation| violation.law == law);
+        let seed = (0..10 * SEEDS)
+            .find(breaks)
+            .unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));
+        println!("{mutant:?} breaks {law} in seed {seed}");
+        assert!(
+            run(seed, &options(None)).is_ok(),
+            "seed {seed} fails without {mutant:?} too"
+        );
+    }
+}
