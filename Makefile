@@ -114,11 +114,10 @@ soak-failover: ## The writer is killed, frozen and cut off under load (ROUNDS=50
 history: export SYNAPSE_TEST_DIR ?= /tmp
 history: ## Checks what clients are told while faults overlap (as root; MINUTES=60 SEED=s NODES=3 QUORUM=durable MAJOR=15 RATE=500 FAULTS=all)
 	@.ci/prerequisites test
-	@# The disks that fill up are mounted where no other process sees them.
-	@SYNAPSE_HISTORY_MINUTES=$(MINUTES) SYNAPSE_HISTORY_SEED=$(SEED) SYNAPSE_HISTORY_NODES=$(NODES) \
+	@SYNAPSE_HISTORY_MINUTES=$(MINUTES) SYNAPSE_HISTORY_SEED=$(or $(SEED),$$((RANDOM << 15 | RANDOM))) SYNAPSE_HISTORY_NODES=$(NODES) \
 	  SYNAPSE_HISTORY_QUORUM=$(QUORUM) SYNAPSE_HISTORY_MAJOR=$(MAJOR) SYNAPSE_HISTORY_RATE=$(or $(RATE),500) \
-	  SYNAPSE_HISTORY_FAULTS=$(or $(FAULTS),all) $$([ $$(id -u) != 0 ] || echo unshare --mount) \
-	  cargo test --quiet --profile $(or $(PROFILE),release) --workspace --test history_on_postgres -- --nocapture no_history
+	  SYNAPSE_HISTORY_FAULTS=$(or $(FAULTS),all) \
+	  cargo test --quiet --profile $(or $(PROFILE),release) --workspace --test history -- --nocapture no_history
 
 suites: ## The test suites of PostgreSQL and of six drivers, directly and through the endpoint (Debian; SUITES=asyncpg)
 	@.ci/prerequisites test

@@ -95,6 +95,10 @@ async fn pass(mut incoming: TcpStream, target: String, mut passes: watch::Receiv
         let Ok(connected) = TcpStream::connect(target).await else {
             return;
         };
+        // The daemons set it too. Without it a small message waits up to 40 ms for the acknowledgement of the last.
+        if incoming.set_nodelay(true).and(connected.set_nodelay(true)).is_err() {
+            return;
+        }
         let outgoing = outgoing.insert(connected);
         tokio::select! {
             _ = passes.changed() => {}
@@ -131,7 +135,6 @@ async fn copy(dialler: &mut TcpStream, target: &mut TcpStream, passes: Passes) {
 
 /// Passes on each read `by` later. Reads do not wait for each other, as on a long wire.
 async fn copy_late(mut from: ReadHalf<'_>, mut to: WriteHalf<'_>, by: Duration) -> std::io::Result<()> {
-    to.as_ref().set_nodelay(true)?;
     let (sender, mut on_the_way) = mpsc::channel(ON_THE_WAY_MAX);
     let read = async move {
         loop {

@@ -1,5 +1,24 @@
-//! The checks of `make history` find each kind of violation in a doctored history, and none in an honest one.
+//! Clients work through the endpoints while faults overlap, and all that they were told is checked. `make history` does
+//! it for longer.
+//!
+//! `workloads` make the histories, `faults` disturb the cluster, and `checks` judge. Start at `on_postgres`. `doctored`
+//! shows that the checks find each kind of violation.
 #![cfg(test)]
 
 mod checks;
+#[path = "../cluster/mod.rs"]
+#[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
+mod cluster;
 mod doctored;
+#[path = "../faults_on_postgres/clocks/faketime.rs"]
+#[expect(dead_code, reason = "other tests use the rest of it")]
+mod faketime;
+mod faults;
+mod on_postgres;
+#[path = "../faults_on_postgres/proxy.rs"]
+#[expect(dead_code, reason = "other tests use the rest of it")]
+mod proxy;
+mod round;
+mod settings;
+mod stage;
+mod workloads;

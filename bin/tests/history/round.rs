@@ -16,30 +16,14 @@ use crate::workloads::load::Load;
 /// How many violations of one kind are printed for each workload.
 const SHOWN: usize = 3;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_history_under_overlapping_faults_has_a_violation() {
-    let (mut transactions, mut faults) = (0, 0);
-    for settings in Settings::from_environment().rounds() {
-        println!("round: {settings}");
-        let round = run(&settings).await;
-        transactions += round.transactions;
-        faults += round.faults;
-        println!(
-            "in all: {transactions} transactions, {faults} faults, {} violations",
-            round.violations
-        );
-        assert_eq!(round.violations, 0, "replay: {settings}");
-    }
-}
-
-struct Counts {
+pub(crate) struct Counts {
     /// Those that were acknowledged.
-    transactions: u64,
-    faults: u32,
-    violations: usize,
+    pub(crate) transactions: u64,
+    pub(crate) faults: u32,
+    pub(crate) violations: usize,
 }
 
-async fn run(settings: &Settings) -> Counts {
+pub(crate) async fn run(settings: &Settings) -> Counts {
     let mut stage = Stage::new(settings).await;
     let (load, endpoints) = (Load::new(&stage.schema), stage.endpoints());
     if let Err(why) = stage.create(&load.tables()).await {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::faults::disks;
 use crate::faults::plan::{FAULTS, Fault};
 
 /// A longer run is made of rounds, each with a new cluster and the next seed. That bounds memory, disks and a replay.
@@ -23,22 +24,24 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Without variables it is a light minute that needs no root.
+    /// Without variables it is a light minute, with the faults that the user has the rights for.
     pub(crate) fn from_environment() -> Settings {
         let all = FAULTS.iter().map(|(_, fault)| *fault);
         let faults = match variable::<String>("FAULTS").as_deref() {
-            None => all.filter(|fault| *fault != Fault::FullDisk).collect(),
+            None => all
+                .filter(|fault| *fault != Fault::FullDisk || disks::are_allowed())
+                .collect(),
             Some("all") => all.collect(),
             Some("none") => Vec::new(),
             Some(names) => names.split(',').map(fault).collect(),
         };
         let settings = Settings {
             duration: Duration::from_secs_f64(variable("MINUTES").unwrap_or(1.0) * 60.0),
-            seed: variable("SEED").unwrap_or_else(|| rand::random::<u32>().into()),
+            seed: variable("SEED").unwrap_or(1),
             nodes: variable("NODES").unwrap_or(3),
             quorum: variable("QUORUM").unwrap_or_else(|| "durable".to_owned()),
             major: variable::<String>("MAJOR").map_or("15", |major| major.leak()),
-            rate: variable("RATE").unwrap_or(100),
+            rate: variable("RATE").unwrap_or(50),
             faults,
         };
         assert!(

@@ -1,4 +1,6 @@
 //! Each daemon and each server has a file system of its own, in memory, that can be made full. That needs root.
+//!
+//! They are mounted in a namespace that ends with the test, so no mount is left behind even if the test is killed.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,6 +9,30 @@ use crate::cluster::{Cluster, What};
 
 /// It takes memory only as it fills.
 const SIZE: &str = "4g";
+/// It is set for a test that has a mount namespace of its own.
+const PRIVATE: &str = "SYNAPSE_HISTORY_HAS_NAMESPACE";
+
+/// Root in a container may lack the right to mount.
+pub(crate) fn are_allowed() -> bool {
+    let tried = Command::new("unshare").args(["--mount", "true"]).output();
+    tried.is_ok_and(|output| output.status.success())
+}
+
+pub(crate) fn are_private() -> bool {
+    std::env::var_os(PRIVATE).is_some()
+}
+
+/// Runs the calling test again, in a new mount namespace. A process that has threads cannot move to one as a whole.
+pub(crate) fn run_privately() {
+    // The harness gives a test's thread the name of the test.
+    let thread = std::thread::current();
+    let test = thread.name().filter(|name| name.contains("::")).expect("a test calls");
+    assert!(are_allowed(), "full disks need root: name the other faults in FAULTS");
+    let mut unshare = Command::new("unshare");
+    unshare.arg("--mount").arg(std::env::current_exe().unwrap());
+    unshare.args(["--exact", test, "--nocapture"]).env(PRIVATE, "1");
+    assert!(unshare.status().unwrap().success(), "{test} has failed");
+}
 
 #[derive(Default)]
 pub(crate) struct Disks(Vec<PathBuf>);
@@ -14,10 +40,6 @@ pub(crate) struct Disks(Vec<PathBuf>);
 impl Disks {
     /// Moves the data of a node that is down.
     pub(crate) fn mount(&mut self, cluster: &Cluster, node: &str) {
-        assert!(
-            rustix::process::geteuid().is_root(),
-            "full disks need root: name the other faults in FAULTS"
-        );
         for dir in of(cluster, node, What::Both) {
             shell(
                 &dir,

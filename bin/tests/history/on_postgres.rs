@@ -1,0 +1,26 @@
+//! Rounds on real servers.
+
+use crate::faults::disks;
+use crate::faults::plan::Fault;
+use crate::round;
+use crate::settings::Settings;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_history_under_overlapping_faults_has_a_violation() {
+    let settings = Settings::from_environment();
+    if settings.faults.contains(&Fault::FullDisk) && !disks::are_private() {
+        return disks::run_privately();
+    }
+    let (mut transactions, mut faults) = (0, 0);
+    for settings in settings.rounds() {
+        println!("round: {settings}");
+        let round = round::run(&settings).await;
+        transactions += round.transactions;
+        faults += round.faults;
+        println!(
+            "in all: {transactions} transactions, {faults} faults, {} violations",
+            round.violations
+        );
+        assert_eq!(round.violations, 0, "replay: {settings}");
+    }
+}
