@@ -185,7 +185,7 @@ where
     // PostgreSQL has `transaction_timeout` since version 17. A database with encoding SQL_ASCII may hold bytes that are
     // not UTF-8. The advisory lock lets the session pass the gates of `setup/sql/ddl/fence.sql`.
     let later = "SELECT pg_advisory_lock_shared(1400456200, 2); \
-         SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_timeout'; \
+         SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL; \
          SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII'";
     client.batch_execute(later).await.map_err(doing())?;
     Ok(client)
