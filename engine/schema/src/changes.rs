@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::schema::Mode;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
@@ -131,15 +132,23 @@ impl Changes {
         self.notes.lock().expect(UNPOISONED)
     }
 
-    /// A session that all tasks share. It is kept only while schema changes travel.
+    /// A session that all tasks share. It is not kept in manual mode, where it is seldom needed.
     pub(crate) async fn session(&self) -> Result<Arc<Client>, Error> {
         let kept = self.session.lock().expect(UNPOISONED).clone();
         if let Some(client) = kept.filter(|client| !client.is_closed()) {
             return Ok(client);
         }
         let client = Arc::new(sql::connect(&self.shared, "schema").await?);
-        *self.session.lock().expect(UNPOISONED) = self.shared.schema.replicates().then(|| Arc::clone(&client));
+        *self.session.lock().expect(UNPOISONED) = Some(Arc::clone(&client));
+        self.release_session();
         Ok(client)
+    }
+
+    /// In manual mode, the shared session ends with its last user.
+    pub(crate) fn release_session(&self) {
+        if *self.shared.schema.mode.borrow() == Some(Mode::Manual) {
+            *self.session.lock().expect(UNPOISONED) = None;
+        }
     }
 }
 

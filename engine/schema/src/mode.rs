@@ -19,6 +19,8 @@ const SETTING: &str = "schema-changes";
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// For how long a new node keeps applications waiting for the mode.
 const UNDECIDED_MAX: Duration = Duration::from_secs(10);
+/// For how long a new node leaves the first comparison to the leader. Each comparison reads the catalogues of all nodes.
+const LEADER_FIRST: Duration = Duration::from_secs(4);
 /// After a refused switch the nodes rest so many times as long as the comparison took.
 const REST_FACTOR: u32 = 20;
 /// How many differences a warning names.
@@ -46,6 +48,7 @@ impl Changes {
             if self.shared.schema.mode.borrow().is_none() {
                 let stored = self.stored().await?.map_or(Some(Mode::Manual), |(mode, _)| mode);
                 self.shared.schema.mode.send_modify(|mode| *mode = mode.or(stored));
+                self.release_session();
             }
             Ok(())
         })
@@ -96,7 +99,10 @@ impl Changes {
                 if was != agreed || self.notes().mode.is_some() && due <= Instant::now() {
                     due = self.note_drift(was).await;
                 }
-            } else if due <= Instant::now() && self.shared.server.phase() == Phase::Streaming {
+            } else if due <= Instant::now()
+                && self.shared.server.phase() == Phase::Streaming
+                && !(state.is_some() && agreed.is_none() && self.waits_for_leader(began))
+            {
                 let asked = Instant::now();
                 if agreed == Some(Mode::Manual) {
                     self.take(agreed).await?;
@@ -119,6 +125,13 @@ impl Changes {
             }
             sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// Whether this node has no mode yet, and another node is to propose one.
+    fn waits_for_leader(&self, began: Instant) -> bool {
+        self.shared.schema.mode.borrow().is_none()
+            && began.elapsed() < LEADER_FIRST
+            && self.membership.leader() != Some(self.shared.me)
     }
 
     /// A node that left `replicate` on old knowledge would keep schema changes to itself, and nobody would notice.
@@ -153,6 +166,7 @@ impl Changes {
                 "the mode of schema changes is set"
             );
             self.shared.schema.mode.send_replace(mode);
+            self.release_session();
         }
         Ok(was)
     }
