@@ -3,6 +3,7 @@
 use crate::Narrator;
 use crate::engine::Health;
 use crate::error::{Error, Result};
+use crate::installed::Database;
 use crate::ports::PortPlan;
 use crate::query::{connect, statement_error};
 use crate::record::NodeRecord;
@@ -77,7 +78,7 @@ impl Sandbox {
         narrate(&format!("starting {name}"));
         if what.postgres() && self.record.node(name)?.postgres().is_none() {
             self.launch_postgres(name).await?;
-            let outcome = self.wait_for_postgres(name).await;
+            let outcome = self.wait_for_postgres(name, Database::Unknown).await;
             self.forget_ended(name)?;
             outcome?;
         }
@@ -118,9 +119,9 @@ impl Sandbox {
 
     async fn bring_in(&mut self, name: &str, narrate: Narrator<'_>) -> Result<()> {
         narrate(&format!("preparing {name}"));
-        self.node(self.record.node(name)?).prepare(None).await?;
+        let database = self.node(self.record.node(name)?).prepare().await?;
         self.launch_postgres(name).await?;
-        self.wait_for_postgres(name).await?;
+        self.wait_for_postgres(name, database).await?;
         let others_run = self.restart_others(name, narrate).await?;
         self.launch_engine(name)?;
         self.wait_for_engine(name, if others_run { Health::Joins } else { Health::Lives })
@@ -171,21 +172,24 @@ impl Sandbox {
         self.save()
     }
 
-    /// Waits until PostgreSQL answers, and creates the database if it does not exist.
-    pub(crate) async fn wait_for_postgres(&self, name: &str) -> Result<()> {
+    /// Waits until PostgreSQL answers, and makes what its database may lack.
+    pub(crate) async fn wait_for_postgres(&self, name: &str, database: Database) -> Result<()> {
         let record = self.record.node(name)?;
         let Some(process) = record.postgres() else {
             return Err(ended(record, "PostgreSQL"));
         };
-        let ready = async |postgres: &crate::postgres::Postgres<'_>| {
-            postgres.wait_ready(process).await?;
-            postgres.create_database(&self.record.database).await
-        };
-        self.node(record).with_postgres(ready).await?;
+        let node = self.node(record);
+        node.with_postgres(async |postgres| postgres.wait_ready(process).await)
+            .await?;
+        if database == Database::Installed {
+            return Ok(());
+        }
+        node.with_postgres(async |postgres| postgres.create_database(&self.record.database).await)
+            .await?;
         if record.role != role::SUPERUSER {
             // If the program cannot even print its script, this is not reported here: the daemon is started all the
             // same, and its log says why it fails.
-            let Ok(script) = self.node(record).engine().admin_script().await else {
+            let Ok(script) = node.engine().admin_script().await else {
                 return Ok(());
             };
             let client = connect(record.postgres_port, &self.record.database, name).await?;

@@ -24,6 +24,7 @@ mod engine;
 mod error;
 mod files;
 mod http;
+mod installed;
 mod node;
 mod owner;
 mod ports;

@@ -1,6 +1,6 @@
 //! One node of a sandbox: its files, its server, its daemon.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::certificates;
 use crate::endpoint;
@@ -9,6 +9,7 @@ use crate::engine::{
     socket_dsn,
 };
 use crate::error::{Error, Result};
+use crate::installed::Database;
 use crate::postgres::Postgres;
 use crate::record::NodeRecord;
 use crate::sandbox::Sandbox;
@@ -24,15 +25,21 @@ pub(crate) struct Node<'a> {
 impl Node<'_> {
     /// Makes whatever the node still lacks: directories, certificate, PostgreSQL's data, configuration. The data may
     /// come from [`initialized`](crate::Options::initialized).
-    pub(crate) async fn prepare(&self, initialized: Option<&Path>) -> Result<()> {
+    pub(crate) async fn prepare(&self) -> Result<Database> {
+        let initialized = self.sandbox.initialized.as_deref();
         let owner = &self.sandbox.owner;
         owner.make_dir(&self.dir(), 0o755)?;
         owner.make_dir(&self.dir().join("data"), 0o700)?;
         certificates::make_certificate(&self.sandbox.ca_dir(), &self.tls_dir(), &self.record.name, owner)?;
         self.configure()?;
+        let database = match initialized {
+            Some(all) if !self.record.data_dir.exists() => self.copy_installed(all).await?,
+            Some(_) | None => Database::Unknown,
+        };
         let more = self.sandbox.record.endpoint.as_ref().map_or("", |_| endpoint::SETTINGS);
         self.with_postgres(async |postgres| postgres.prepare(initialized, more).await)
-            .await
+            .await?;
+        Ok(database)
     }
 
     /// Writes `synapse.toml` from the record. All other nodes that the sandbox has now are peers.

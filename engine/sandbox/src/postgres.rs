@@ -68,21 +68,31 @@ impl Postgres<'_> {
 
     /// Copies a data directory that initdb has made before. The first time, it makes that directory.
     async fn copy_initialized(&self, made: &Path) -> Result<()> {
-        if !made.is_dir() {
-            self.initialize().await?;
-            let mut own = made.as_os_str().to_owned();
-            own.push(format!(".{}.{}", std::process::id(), self.port));
-            files::copy_dir(self.data_dir, Path::new(&own))?;
-            // If another process was faster, it has put the same content there.
-            return match fs::rename(&own, made) {
-                Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty => {
-                    fs::remove_dir_all(&own).map_err(Error::io("remove", &own))
-                }
-                done => done.map_err(Error::io("rename", &own)),
-            };
+        if made.is_dir() {
+            return self.copy_from(made);
         }
-        files::copy_dir(made, self.data_dir)?;
+        self.initialize().await?;
+        self.keep_as(made)
+    }
+
+    /// Makes the data directory, which must not exist, as a copy.
+    pub(crate) fn copy_from(&self, kept: &Path) -> Result<()> {
+        files::copy_dir(kept, self.data_dir)?;
         self.owner.give_all(self.data_dir)
+    }
+
+    /// Keeps a copy of the data directory of a server that is down. Others see all of the copy, or nothing.
+    pub(crate) fn keep_as(&self, kept: &Path) -> Result<()> {
+        let mut own = kept.as_os_str().to_owned();
+        own.push(format!(".{}.{}", std::process::id(), self.port));
+        files::copy_dir(self.data_dir, Path::new(&own))?;
+        // If another process was faster, it has put the same content there.
+        match fs::rename(&own, kept) {
+            Err(error) if error.kind() == std::io::ErrorKind::DirectoryNotEmpty => {
+                fs::remove_dir_all(&own).map_err(Error::io("remove", &own))
+            }
+            done => done.map_err(Error::io("rename", &own)),
+        }
     }
 
     async fn initialize(&self) -> Result<()> {
@@ -244,8 +254,8 @@ pub(crate) fn socket_dir(dir: &Path) -> PathBuf {
     ))
 }
 
-/// FNV-1a hash: gives a long path a short name that is the same in every run.
-fn fnv(bytes: &[u8]) -> u64 {
+/// FNV-1a hash: gives a long path or text a short name that is the same in every run.
+pub(crate) fn fnv(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
     })

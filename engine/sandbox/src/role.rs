@@ -9,7 +9,7 @@ pub(crate) const NAME: &str = "synapse";
 pub(crate) const SUPERUSER: &str = "postgres";
 
 /// The statements of that page.
-const SQL: &str = "
+pub(crate) const SQL: &str = "
 DO $$ BEGIN
     IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'synapse') THEN
         CREATE ROLE synapse LOGIN REPLICATION BYPASSRLS;

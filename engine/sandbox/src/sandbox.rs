@@ -20,6 +20,8 @@ pub struct Sandbox {
     pub(crate) owner: Owner,
     pub(crate) record: Record,
     pub(crate) lock: Lock,
+    /// [`Options::initialized`](crate::Options::initialized), if this value has brought the sandbox up.
+    pub(crate) initialized: Option<PathBuf>,
 }
 
 impl Sandbox {
@@ -37,6 +39,7 @@ impl Sandbox {
             dir,
             record,
             lock,
+            initialized: None,
         })
     }
 

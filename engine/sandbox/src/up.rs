@@ -47,9 +47,9 @@ pub struct Options {
     pub endpoint: Option<String>,
     /// Whether the demo makes the sandbox.
     pub demo: bool,
-    /// A directory that keeps data directories as initdb makes them, one for each version. Each is made once and copied
-    /// from then on. Servers made from the same one share a system identifier, as copies of one server do. `None` runs
-    /// initdb for each node.
+    /// A directory that keeps data directories for each version: as initdb makes them, and with the daemon's objects.
+    /// Each is made once and copied from then on. Servers made from the same one share a system identifier, as copies
+    /// of one server do. `None` runs initdb for each node.
     pub initialized: Option<PathBuf>,
 }
 
@@ -83,7 +83,7 @@ impl Sandbox {
     pub async fn up(options: &Options, narrate: Narrator<'_>) -> Result<Sandbox> {
         let mut sandbox = Sandbox::plan(options)?;
         sandbox.install()?;
-        let outcome = sandbox.bring_up(options.initialized.as_deref(), narrate).await;
+        let outcome = sandbox.bring_up(narrate).await;
         if let Err(error) = outcome {
             narrate("failed; stopping the processes that were started");
             sandbox.stop_all().await?;
@@ -118,6 +118,7 @@ impl Sandbox {
             owner,
             record,
             lock,
+            initialized: options.initialized.clone(),
         };
         let program = sandbox.record.synapsed.clone();
         sandbox.record.synapsed = sandbox.reachable(&program)?;
@@ -140,11 +141,11 @@ impl Sandbox {
         Ok(())
     }
 
-    async fn bring_up(&mut self, initialized: Option<&Path>, narrate: Narrator<'_>) -> Result<()> {
+    async fn bring_up(&mut self, narrate: Narrator<'_>) -> Result<()> {
         narrate("preparing PostgreSQL");
-        try_join_all(self.record.nodes.iter().map(|record| {
+        let databases = try_join_all(self.record.nodes.iter().map(|record| {
             let node = self.node(record);
-            async move { node.prepare(initialized).await }
+            async move { node.prepare().await }
         }))
         .await?;
         narrate("starting PostgreSQL");
@@ -152,7 +153,13 @@ impl Sandbox {
         for name in &names {
             self.launch_postgres(name).await?;
         }
-        try_join_all(names.iter().map(|name| self.wait_for_postgres(name))).await?;
+        try_join_all(
+            names
+                .iter()
+                .zip(databases)
+                .map(|(name, database)| self.wait_for_postgres(name, database)),
+        )
+        .await?;
         narrate("starting synapsed");
         for name in &names {
             self.launch_engine(name)?;

@@ -60,7 +60,7 @@ pub(crate) async fn servers(options: &Options) -> Sandbox {
     {
         sandbox
             .node(sandbox.record.node(&name).unwrap())
-            .prepare(None)
+            .prepare()
             .await
             .unwrap();
         sandbox.start(&name, What::Postgres, &silent).await.unwrap();
