@@ -79,28 +79,45 @@ impl Cluster {
     /// Pauses shipping from `from` to `to`. Returns when `to` knows of it.
     pub(crate) async fn hold(&self, from: &str, to: &str) {
         self.steer("hold", from, to).await;
-        self.until_peer(to, from, "held", |peer| peer["state"] == "held").await;
+        self.until_held(from, to).await;
     }
 
     /// Resumes shipping from `from` to `to`. Returns when `to` knows of it.
     pub(crate) async fn resume(&self, from: &str, to: &str) {
         self.steer("resume", from, to).await;
-        self.until_peer(to, from, "no longer held", |peer| peer["state"] != "held")
-            .await;
+        self.until_resumed(from, to).await;
     }
 
     /// Pauses shipping on every link. What different nodes write from here on is concurrent.
     pub(crate) async fn hold_all(&self) {
+        // A peer learns of it with the next heartbeat. So all links are steered first, and one heartbeat is waited for.
         for (from, to) in self.links() {
-            self.hold(&from, &to).await;
+            self.steer("hold", &from, &to).await;
+        }
+        for (from, to) in self.links() {
+            self.until_held(&from, &to).await;
         }
     }
 
-    /// Resumes every link.
+    /// Resumes every link: first those from n1, then those from n2, and so on.
     pub(crate) async fn resume_all(&self) {
-        for (from, to) in self.links() {
-            self.resume(&from, &to).await;
+        for of_node in self.links().chunk_by(|a, b| a.0 == b.0) {
+            for (from, to) in of_node {
+                self.steer("resume", from, to).await;
+            }
+            for (from, to) in of_node {
+                self.until_resumed(from, to).await;
+            }
         }
+    }
+
+    async fn until_held(&self, from: &str, to: &str) {
+        self.until_peer(to, from, "held", |peer| peer["state"] == "held").await;
+    }
+
+    async fn until_resumed(&self, from: &str, to: &str) {
+        self.until_peer(to, from, "no longer held", |peer| peer["state"] != "held")
+            .await;
     }
 
     async fn steer(&self, what: &str, from: &str, to: &str) {

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use tokio_postgres::{Client, Row};
+
 use super::Cluster;
 
 /// How many differing rows are shown for each node.
@@ -16,9 +18,18 @@ impl Cluster {
         let caller = std::panic::Location::caller();
         async move {
             self.settle().await;
-            for table in tables {
-                if let Some(difference) = self.difference(table).await {
-                    panic!("{caller}: {table} differs\n{difference}\n{}", self.report().await);
+            let mut all = Vec::new();
+            for name in self.names() {
+                all.push(self.digests(&name, tables).await);
+            }
+            for (i, table) in tables.iter().enumerate() {
+                let digests: Vec<_> = all.iter().map(|of_node| &of_node[i]).collect();
+                if digests.iter().any(|digest| *digest != digests[0]) {
+                    let rows = self.difference(table).await.unwrap_or_default();
+                    panic!(
+                        "{caller}: {table} differs: {digests:?}\n{rows}\n{}",
+                        self.report().await
+                    );
                 }
             }
             let verdict = self.verify(tables).await;
@@ -59,7 +70,7 @@ impl Cluster {
         for name in &names {
             let sql = format!(
                 "SELECT r FROM {} ORDER BY r COLLATE \"C\"",
-                self.rows_of(name, table).await
+                self.rows_of(&self.session(name).await, table).await
             );
             rows.push(self.query(name, &sql).await);
         }
@@ -78,22 +89,38 @@ impl Cluster {
 
     /// A digest of all rows of a table on one node, and their number.
     pub(crate) async fn digest(&self, node: &str, table: &str) -> (Option<String>, i64) {
-        let rows = self.rows_of(node, table).await;
-        let sql = format!("SELECT md5(string_agg(r, E'\\n' ORDER BY r COLLATE \"C\")), count(*) FROM {rows}");
-        let row = self.query(node, &sql).await.remove(0);
-        (row[0].clone(), row[1].as_ref().unwrap().parse().unwrap())
+        self.digests(node, &[table]).await.remove(0)
+    }
+
+    /// The digests of several tables. They share a session, which costs more than the digest of a small table.
+    async fn digests(&self, node: &str, tables: &[&str]) -> Vec<(Option<String>, i64)> {
+        let (session, mut digests) = (self.session(node).await, Vec::new());
+        for table in tables {
+            let rows = self.rows_of(&session, table).await;
+            let sql = format!("SELECT md5(string_agg(r, E'\\n' ORDER BY r COLLATE \"C\")), count(*) FROM {rows}");
+            let row = self.row(&session, &sql).await;
+            digests.push((row.get(0), row.get(1)));
+        }
+        digests
     }
 
     /// A subquery that returns a table's rows as text `r`. Columns are ordered by name, because nodes may have them in
     /// another order.
-    async fn rows_of(&self, node: &str, table: &str) -> String {
+    async fn rows_of(&self, session: &Client, table: &str) -> String {
         let quoted = table.replace('\'', "''");
         let sql = format!(
             "SELECT string_agg(quote_ident(attname), ', ' ORDER BY attname COLLATE \"C\") FROM pg_attribute \
              WHERE attrelid = '{quoted}'::regclass AND attnum > 0 AND NOT attisdropped"
         );
-        let columns = self.value(node, &sql).await.expect("a table has columns");
+        let columns: String = self.row(session, &sql).await.get(0);
         format!("(SELECT ROW({columns})::text AS r FROM {table}) AS rows")
+    }
+
+    async fn row(&self, session: &Client, sql: &str) -> Row {
+        match session.query_one(sql, &[]).await {
+            Ok(row) => row,
+            Err(error) => panic!("{error:?}\nin: {sql}\n{}", self.report().await),
+        }
     }
 }
 

@@ -79,11 +79,14 @@ impl Drop for Pgbench {
 impl Cluster {
     /// Waits until `pgbench` has committed more on each of these nodes.
     pub(crate) async fn pgbench_goes_on(&self, nodes: &[&str]) {
+        let mut waits = Vec::new();
         for node in nodes {
             let count = format!("SELECT count(*) FROM history WHERE node = '{node}'");
             let before = self.number(node, &count).await;
-            let more = async || (self.number(node, &count).await > before + 20).then_some(());
-            self.until(&format!("pgbench goes on on {node}"), more).await;
+            waits.push((node, format!("SELECT ({count}) > {before} + 20")));
+        }
+        for (node, more) in waits {
+            self.until_value(node, &more, "t").await;
         }
     }
 }

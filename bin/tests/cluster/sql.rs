@@ -89,9 +89,13 @@ impl Cluster {
 
     /// A session that stays open, for transactions that span several calls.
     pub(crate) async fn session(&self, node: &str) -> Client {
-        let dsn = &self.node(node).dsn;
-        let (client, connection) = tokio_postgres::connect(dsn, NoTls).await.unwrap();
+        self.try_session(node).await.unwrap()
+    }
+
+    /// A session with a server that may be down.
+    pub(crate) async fn try_session(&self, node: &str) -> Result<Client, tokio_postgres::Error> {
+        let (client, connection) = tokio_postgres::connect(&self.node(node).dsn, NoTls).await?;
         tokio::spawn(connection);
-        client
+        Ok(client)
     }
 }

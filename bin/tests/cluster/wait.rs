@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tokio_postgres::SimpleQueryMessage;
 
 use super::Cluster;
 
@@ -11,6 +12,11 @@ use super::Cluster;
 const PATIENCE: Duration = Duration::from_secs(90);
 /// The pause between two checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
+/// After this time a wait is a long one, and checks less often: a check may open sessions or start a program.
+const LONG: Duration = Duration::from_secs(3);
+const LOOK_EVERY_LATER: Duration = Duration::from_millis(100);
+/// How many checks of a value share a session. A new one costs more than these, and has the newest settings of its role.
+const LOOKS_PER_SESSION: u32 = 20;
 /// Log lines shown of each server when a test fails.
 const LOG_LINES: usize = 15;
 
@@ -37,15 +43,16 @@ impl Cluster {
 
     /// Waits until `look` returns a value.
     pub(crate) async fn until<T>(&self, what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
-        let deadline = Instant::now() + PATIENCE;
+        let began = Instant::now();
         loop {
             if let Some(found) = look().await {
                 return found;
             }
-            if Instant::now() >= deadline {
+            if began.elapsed() >= PATIENCE {
                 panic!("not within {} s: {what}\n{}", PATIENCE.as_secs(), self.report().await);
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            let is_long = began.elapsed() > LONG;
+            tokio::time::sleep(if is_long { LOOK_EVERY_LATER } else { LOOK_EVERY }).await;
         }
     }
 
@@ -62,8 +69,33 @@ impl Cluster {
                 let report = self.report().await;
                 panic!("{node}: {sql} is {value:?}, not {wanted}\n{members:?}\n{report}");
             }
+            if self.watch_value(node, sql, wanted, deadline).await {
+                return;
+            }
+        }
+    }
+
+    /// Checks a value several times in one session. After an error the caller's next check finds out whether it lasts.
+    async fn watch_value(&self, node: &str, sql: &str, wanted: &str, deadline: Instant) -> bool {
+        tokio::time::sleep(LOOK_EVERY).await;
+        let Ok(client) = self.try_session(node).await else {
+            return false;
+        };
+        for _ in 0..LOOKS_PER_SESSION {
+            let Ok(answer) = client.simple_query(sql).await else {
+                break;
+            };
+            // The last statement must have returned one row. The last message is its end.
+            if matches!(&answer[..], [.., SimpleQueryMessage::RowDescription(_), SimpleQueryMessage::Row(row), _] if row.get(0) == Some(wanted))
+            {
+                return true;
+            }
+            if Instant::now() >= deadline {
+                break;
+            }
             tokio::time::sleep(LOOK_EVERY).await;
         }
+        false
     }
 
     /// Waits until a node's view of a peer satisfies the condition, and returns that view.

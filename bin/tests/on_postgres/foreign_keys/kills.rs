@@ -57,7 +57,9 @@ async fn what_was_to_be_mended_is_mended_after_the_next_start() {
 /// Inserts children and deletes parents on a node. Some statements fail, because the server enforces its own foreign
 /// keys or is down.
 async fn burst(cluster: &Cluster, at: usize, round: usize) {
-    let node = format!("n{}", at + 1);
+    let Ok(session) = cluster.try_session(&format!("n{}", at + 1)).await else {
+        return;
+    };
     for step in 0..30 {
         let child = round * 10_000 + at * 1_000 + step;
         let (parent, gone) = (
@@ -66,10 +68,8 @@ async fn burst(cluster: &Cluster, at: usize, round: usize) {
         );
         let insert = format!("INSERT INTO c VALUES ({child}, {parent})");
         // Failures are expected here.
-        let _ = cluster.try_sql(&node, &insert).await;
-        let _ = cluster
-            .try_sql(&node, &format!("DELETE FROM p WHERE id = {gone}"))
-            .await;
+        let _ = session.batch_execute(&insert).await;
+        let _ = session.batch_execute(&format!("DELETE FROM p WHERE id = {gone}")).await;
     }
 }
 

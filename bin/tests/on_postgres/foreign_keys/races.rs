@@ -205,15 +205,16 @@ async fn children_come_and_parents_go_on_all_nodes_and_no_row_is_left_alone() {
         cluster.sql("n2", &format!("DELETE FROM p WHERE id = {parent}")).await;
         cluster.resume_all().await;
         let writes = async |at: usize, node: &str| {
+            let session = cluster.session(node).await;
             for step in 0..60 {
                 let id = (step * 7 + at * 31 + round * 13) % 200 + 1;
                 let child = round * 100_000 + at * 1_000 + step;
                 // Either statement may fail, because the server enforces its own foreign keys.
-                let _ = cluster
-                    .try_sql(node, &format!("INSERT INTO c VALUES ({child}, {id})"))
+                let _ = session
+                    .batch_execute(&format!("INSERT INTO c VALUES ({child}, {id})"))
                     .await;
                 let gone = (step * 11 + at * 17) % 200 + 1;
-                let _ = cluster.try_sql(node, &format!("DELETE FROM p WHERE id = {gone}")).await;
+                let _ = session.batch_execute(&format!("DELETE FROM p WHERE id = {gone}")).await;
             }
         };
         tokio::join!(writes(0, "n1"), writes(1, "n2"), writes(2, "n3"));
