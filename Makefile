@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-schema soak-failover regress suites soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -21,6 +21,8 @@ RELEASED := target/released
 export SYNAPSE_DEMO_DIR
 # Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
 soak soak-schema soak-failover: export SYNAPSE_TEST_DIR ?= /tmp
+# Tests then write all their rows, run all their rounds, and do not pace their loads.
+soak soak-volume soak-schema soak-failover: export SYNAPSE_FULL_VOLUME = 1
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z%-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -101,6 +103,11 @@ soak: ## Random kills in a cluster under load (MINUTES=60, or ROUNDS=200; SEED=s
 	@SYNAPSE_FAULT_$(if $(ROUNDS),ROUNDS=$(ROUNDS),MINUTES=$(MINUTES)) $(if $(SEED),SYNAPSE_FAULT_SEED=$(SEED)) \
 	  cargo test --quiet --release -p synapse-bin --test faults_on_postgres -- --nocapture \
 	  --exact kills::faults_on_two_nodes_at_once_lose_and_double_nothing
+
+soak-volume: ## The tests of clusters with more rows, rounds and seeds, and with loads at full pace
+	@.ci/prerequisites test
+	@fifteen=$$(cd .servers/15/bin && pwd -P); PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen \
+	  cargo nextest run --workspace -E 'package(synapse-bin) & kind(test)'
 
 soak-schema: ## Every fault at every step of a schema change, full disks too (as root)
 	@.ci/prerequisites test

@@ -4,6 +4,7 @@ use std::cell::Cell;
 
 use futures_util::future::join_all;
 use rustix::process::Signal;
+use synapse_wal_testing::volume;
 
 use crate::cluster::{Cluster, What};
 use crate::raw::Raw;
@@ -14,13 +15,15 @@ use crate::{THREE, has, start, start_with};
 async fn under_load(cluster: &mut Cluster, ports: &[u16], work: impl AsyncFnOnce(&mut Cluster)) {
     let (over, count, mut first) = (Cell::new(false), Cell::new(0), Raw::connect(ports[0], &[]).await);
     first.value("INSERT INTO t VALUES (0, 0)").await;
+    // The pause within the transaction paces the load.
+    let script = format!("Q BEGIN|Ba|E|S|Q SELECT{}|Q COMMIT", volume(" FROM pg_sleep(0.01)", ""));
     let client = async |port: &u16| {
         let mut client = Raw::connect(*port, &[]).await;
         client.run("Pa UPDATE t SET v = v + 1 WHERE id = 0|S").await;
         // Each transaction follows the last at once, so a move meets open ones.
         while !over.get() {
             assert_eq!(
-                client.run("Q BEGIN|Ba|E|S|Q SELECT|Q COMMIT").await,
+                client.run(&script).await,
                 "BEGIN ZT 2 UPDATE 1 ZT T () SELECT 1 ZT COMMIT ZI",
                 "{}",
                 client.error

@@ -3,6 +3,7 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use synapse_wal_testing::volume;
 
 use crate::cluster::{Cluster, Server};
 use crate::raw::Raw;
@@ -62,7 +63,7 @@ async fn random_messages_get_the_answers_of_a_direct_connection() {
         for schema in ["direct", "pooled"] {
             cluster.sql("n1", &format!("CREATE SCHEMA {schema} AUTHORIZATION app CREATE UNLOGGED TABLE d (v int UNIQUE DEFERRABLE INITIALLY DEFERRED)")).await;
         }
-        for seed in 0..std::env::var("SYNAPSE_SEEDS").map_or(30, |seeds| seeds.parse().unwrap()) {
+        for seed in 0..std::env::var("SYNAPSE_SEEDS").map_or(volume(10, 30), |seeds| seeds.parse().unwrap()) {
             compare(&cluster, seed).await;
         }
     }

@@ -235,7 +235,10 @@ async fn a_cluster_grows_from_one_node_to_four_under_quorum_commit() {
         let load = async {
             while !is_over.get() {
                 id += 1;
-                client.value(&format!("INSERT INTO t VALUES ({id})")).await;
+                // The pause only paces the load.
+                client
+                    .value(&format!("INSERT INTO t SELECT {id} FROM pg_sleep(0.01)"))
+                    .await;
                 rows.update(|rows| rows + 1);
             }
         };

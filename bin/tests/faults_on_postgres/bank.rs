@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use synapse_wal_testing::volume;
 use tokio::task::JoinSet;
 use tokio_postgres::NoTls;
 use tokio_postgres::error::Severity;
@@ -30,6 +31,11 @@ const ACCOUNTS: i32 = 2_000;
 const CLIENTS: usize = 3;
 /// The pause between two attempts to reach a server that is down.
 const RETRY_EVERY: Duration = Duration::from_millis(20);
+/// A client's pause between two transactions, unless the test waits for transactions. Clients that never rest are faster
+/// than the appliers, and the test would then spend its time on their backlog.
+const REST: Duration = Duration::from_millis(80);
+/// Clients keep their full pace for so many transactions after a wait, so that the fault that follows meets it.
+const OVERRUN: u64 = 50;
 
 /// Makes pgbench's tables on every node, and fills them on the first.
 pub(crate) async fn create(cluster: &Cluster) {
@@ -115,34 +121,42 @@ impl Tally {
 pub(crate) struct Load {
     stop: CancellationToken,
     clients: JoinSet<Tally>,
+    progress: Arc<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
     /// Transactions that were acknowledged so far.
-    acknowledged: Arc<AtomicU64>,
+    acknowledged: AtomicU64,
+    /// Clients do not rest before so many are.
+    hurry_until: AtomicU64,
 }
 
 impl Load {
     /// Starts clients on every node. No two rounds of one cluster have the same number.
     pub(crate) fn start(cluster: &Cluster, seed: u64, round: u64) -> Load {
         let (stop, mut clients) = (CancellationToken::new(), JoinSet::new());
-        let acknowledged = Arc::<AtomicU64>::default();
+        let progress = Arc::<Progress>::default();
         for node in cluster.names() {
             for number in 0..CLIENTS {
                 let name = format!("{node}.{number}.{round}");
                 let rng = SmallRng::seed_from_u64(seed ^ clients.len() as u64);
                 let dsn = cluster.node(&node).dsn.clone();
-                clients.spawn(client(dsn, name, rng, stop.clone(), Arc::clone(&acknowledged)));
+                clients.spawn(client(dsn, name, rng, stop.clone(), Arc::clone(&progress)));
             }
         }
         Load {
             stop,
             clients,
-            acknowledged,
+            progress,
         }
     }
 
     /// Returns when this many more transactions have been acknowledged, on any nodes.
     pub(crate) async fn goes_on(&self, cluster: &Cluster, transactions: u64) {
-        let wanted = self.acknowledged.load(Ordering::Relaxed) + transactions;
-        let enough = async || (self.acknowledged.load(Ordering::Relaxed) >= wanted).then_some(());
+        let wanted = self.progress.acknowledged.load(Ordering::Relaxed) + transactions;
+        self.progress.hurry_until.store(wanted + OVERRUN, Ordering::Relaxed);
+        let enough = async || (self.progress.acknowledged.load(Ordering::Relaxed) >= wanted).then_some(());
         cluster.until("the load goes on", enough).await;
     }
 
@@ -157,8 +171,9 @@ impl Load {
     }
 }
 
-async fn client(dsn: String, name: String, mut rng: SmallRng, stop: CancellationToken, all: Arc<AtomicU64>) -> Tally {
+async fn client(dsn: String, name: String, mut rng: SmallRng, stop: CancellationToken, all: Arc<Progress>) -> Tally {
     let (mut tally, mut number) = (Tally::default(), 0_u64);
+    let may_rest = volume(true, false);
     while !stop.is_cancelled() {
         let Ok((client, connection)) = tokio_postgres::connect(&dsn, NoTls).await else {
             tokio::time::sleep(RETRY_EVERY).await;
@@ -171,7 +186,10 @@ async fn client(dsn: String, name: String, mut rng: SmallRng, stop: Cancellation
             match client.batch_execute(&transaction(&mut rng, &tag)).await {
                 Ok(()) => {
                     tally.acknowledged.insert(tag);
-                    all.fetch_add(1, Ordering::Relaxed);
+                    let count = all.acknowledged.fetch_add(1, Ordering::Relaxed);
+                    if may_rest && count >= all.hurry_until.load(Ordering::Relaxed) {
+                        tokio::time::sleep(REST).await;
+                    }
                 }
                 Err(error) if rolled_back(&error) => {}
                 Err(_) => {

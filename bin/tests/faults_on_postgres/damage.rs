@@ -148,6 +148,7 @@ async fn damaged_progress_that_has_no_copy_stops_the_node_which_says_what_to_do(
 /// Writes on the nodes that are up, until each has many transactions of every other in its journal.
 async fn write(cluster: &Cluster) {
     let load = Load::start(cluster, rand::random(), 0);
+    load.goes_on(cluster, 400).await;
     let count = "SELECT count(*) > 200 FROM pgbench_history WHERE filler";
     for (node, other) in [("n1", "n2"), ("n2", "n1")] {
         cluster

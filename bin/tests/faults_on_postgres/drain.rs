@@ -22,6 +22,7 @@ async fn a_daemon_that_is_told_to_stop_ends_in_time_and_doubles_nothing() {
         let before = cluster.number(node, "SELECT count(*) FROM pgbench_history").await;
         let more = format!("SELECT count(*) > {before} + 50 FROM pgbench_history");
         cluster.until_value(node, &more, "t").await;
+        load.goes_on(&cluster, 100).await;
         let since = Instant::now();
         cluster.stop(node, What::Engine).await;
         assert!(since.elapsed() < STOP_MAX, "{node} took {:?}", since.elapsed());

@@ -10,47 +10,39 @@ use std::time::Duration;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
+use synapse_wal_testing::volume;
 use tokio::time::Instant;
 
 use crate::bank::{self, Load, Tally};
 use crate::cluster::{Cluster, Server, What};
 use crate::network::Network;
 
-/// Rounds of a test. The second meets nodes that have recovered before.
-const ROUNDS: u64 = 2;
 /// The most transactions that are committed before a fault, while a node is down, and after that.
 const TRANSACTIONS_MAX: u64 = 400;
+const WHATS: [What; 3] = [What::Engine, What::Postgres, What::Both];
 
+/// Each of the three has a round. The later ones meet nodes that have recovered before.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_daemons_lose_and_double_nothing() {
-    rounds(&[What::Engine], 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn killed_servers_lose_and_double_nothing() {
-    rounds(&[What::Postgres], 1).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn killed_nodes_lose_and_double_nothing() {
-    rounds(&[What::Both], 1).await;
+async fn killed_daemons_servers_and_nodes_lose_and_double_nothing() {
+    let mut whats = WHATS.into_iter().cycle();
+    rounds(volume(3, 6), 1, |_| whats.next().unwrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn faults_on_two_nodes_at_once_lose_and_double_nothing() {
-    rounds(&[What::Engine, What::Postgres, What::Both], 2).await;
+    rounds(2, 2, |rng| *WHATS.choose(rng).unwrap()).await;
 }
 
-/// In each round this separates a node from one or all others, kills one of `whats` on each of `victims` nodes, starts
-/// them again, and compares the nodes.
-async fn rounds(whats: &[What], victims: usize) {
+/// In each round this separates a node from one or all others, kills what `choose` says on each of `victims` nodes,
+/// starts them again, and compares the nodes.
+async fn rounds(rounds: u64, victims: usize, mut choose: impl FnMut(&mut SmallRng) -> What) {
     let number = |name| {
         env::var(name)
             .ok()
             .map(|text| text.parse::<u64>().unwrap_or_else(|_| panic!("{name}={text}")))
     };
     let seed = number("SYNAPSE_FAULT_SEED").unwrap_or_else(rand::random);
-    let rounds = number("SYNAPSE_FAULT_ROUNDS").unwrap_or(ROUNDS);
+    let rounds = number("SYNAPSE_FAULT_ROUNDS").unwrap_or(rounds);
     let minutes = number("SYNAPSE_FAULT_MINUTES");
     println!("replay with SYNAPSE_FAULT_SEED={seed}");
     let mut rng = SmallRng::seed_from_u64(seed);
@@ -65,7 +57,7 @@ async fn rounds(whats: &[What], victims: usize) {
         round += 1;
         let mut names = cluster.names();
         let nodes: Vec<String> = names.choose_multiple(&mut rng, victims).cloned().collect();
-        let mut fault = |node| (node, *whats.choose(&mut rng).expect("something is to be killed"));
+        let mut fault = |node| (node, choose(&mut rng));
         let faults: Vec<(String, What)> = nodes.into_iter().map(&mut fault).collect();
         names.shuffle(&mut rng);
         let (alone, others) = names.split_first().expect("a cluster has nodes");

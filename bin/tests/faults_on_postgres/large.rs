@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use synapse_wal_testing::volume;
 use tokio::time::Instant;
 
 use crate::cluster::{Cluster, Server};
@@ -28,7 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_larger_than_their_memory_passes_daemons_of_128_megabytes() {
     assert!(ROWS.unsigned_abs() * ROW_BYTES as u64 > MEMORY_MAX);
-    let mut cluster = Cluster::start_manual(&[Server::Own; 3]).await;
+    let mut cluster = Cluster::start_manual(&vec![Server::Own; volume(2, 3)]).await;
     for node in cluster.names() {
         let limited = |text: &str| format!("{text}\n[replication]\nmemory-limit = \"{MEMORY_LIMIT}\"\n");
         cluster.reconfigure(&node, limited).await;

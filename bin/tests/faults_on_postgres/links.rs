@@ -70,6 +70,7 @@ async fn what_held_links_kept_back_arrives_once_they_are_resumed() {
     cluster.hold("n1", "n3").await;
     cluster.hold("n3", "n2").await;
     let load = Load::start(&cluster, rand::random(), 0);
+    load.goes_on(&cluster, 900).await;
     let written = "SELECT count(*) >= 300 FROM pgbench_history WHERE filler LIKE 'n1.%'";
     cluster.until_value("n1", written, "t").await;
     let tally = load.stop().await;

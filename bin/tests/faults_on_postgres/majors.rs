@@ -9,6 +9,7 @@ async fn one_15_and_two_18_hold_the_same() {
     let cluster = Cluster::start(servers).await;
     bank::create(&cluster).await;
     let load = Load::start(&cluster, rand::random(), 0);
+    load.goes_on(&cluster, 1_200).await;
     for node in cluster.names() {
         let enough = format!("SELECT count(*) >= 400 FROM pgbench_history WHERE filler LIKE '{node}.%'");
         cluster.until_value(&node, &enough, "t").await;

@@ -1,5 +1,7 @@
 //! Processes that are killed while a node is filled.
 
+use synapse_wal_testing::volume;
+
 use crate::cluster::{Cluster, Server, What};
 use crate::load::Load;
 use crate::{NAMES, TABLES, add, fill};
@@ -12,9 +14,10 @@ async fn a_copy_goes_on_when_joiner_or_donor_are_killed() {
         .collect();
     let tables = format!("{TABLES}{extra}");
     cluster.sql("n1", &tables).await;
-    fill(&cluster, "n1", 100_000).await;
+    let rows = volume(20_000, 50_000);
+    fill(&cluster, "n1", 2 * rows).await;
     for i in 0..6 {
-        let sql = format!("INSERT INTO x{i} SELECT g, md5(g::text) FROM generate_series(1, 50000) g");
+        let sql = format!("INSERT INTO x{i} SELECT g, md5(g::text) FROM generate_series(1, {rows}) g");
         cluster.sql("n1", &sql).await;
     }
     let load = Load::start(&cluster, &["n1"]);

@@ -1,5 +1,7 @@
 //! Empty nodes that are filled.
 
+use synapse_wal_testing::volume;
+
 use crate::cluster::{Cluster, Server, What};
 use crate::load::Load;
 use crate::refused::begin_anew;
@@ -9,12 +11,13 @@ use crate::{NAMES, TABLES, add, fill};
 async fn nodes_are_filled_one_after_the_other_while_all_write() {
     let mut cluster = Cluster::start(&[Server::Own]).await;
     cluster.sql("n1", TABLES).await;
-    fill(&cluster, "n1", 200_000).await;
+    let rows = volume(30_000, 200_000);
+    fill(&cluster, "n1", rows).await;
     let load = Load::start(&cluster, &["n1"]);
     add(&mut cluster, "n2").await;
     cluster.sql("n2", TABLES).await;
     cluster.until_ready().await;
-    assert!(cluster.number("n2", "SELECT count(*) FROM t").await > 190_000);
+    assert!(cluster.number("n2", "SELECT count(*) FROM t").await > i64::from(rows / 20 * 19));
     load.stop().await;
     cluster.equal(&NAMES).await;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use synapse_wal_testing::volume;
 use tokio::task::JoinSet;
 use tokio_postgres::NoTls;
 use tokio_util::sync::CancellationToken;
@@ -14,9 +15,6 @@ use crate::cluster::Cluster;
 
 /// How many rows all writers update.
 const HOT: i64 = 50;
-/// The pause between two transactions of a writer. It limits the load, because the machine may be busy with other
-/// things.
-const EVERY: Duration = Duration::from_millis(2);
 /// The pause between two attempts to reach a server that is down.
 const RETRY_EVERY: Duration = Duration::from_millis(50);
 
@@ -64,6 +62,8 @@ impl Load {
 }
 
 async fn write(dsn: String, mut rng: SmallRng, stop: CancellationToken, committed: Arc<AtomicU64>) {
+    // The pause limits the load, because the machine may be busy with other things.
+    let pause = Duration::from_millis(volume(20, 2));
     while !stop.is_cancelled() {
         let Ok((client, connection)) = tokio_postgres::connect(&dsn, NoTls).await else {
             tokio::time::sleep(RETRY_EVERY).await;
@@ -72,7 +72,7 @@ async fn write(dsn: String, mut rng: SmallRng, stop: CancellationToken, committe
         tokio::spawn(connection);
         while !stop.is_cancelled() && client.batch_execute(&transaction(&mut rng)).await.is_ok() {
             committed.fetch_add(1, Ordering::Relaxed);
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(pause).await;
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! *What it is.* [`Server`] runs a server of any version from 14 to 18, and what tests ask of it: SQL through `psql`,
 //! load through `pgbench`, its files. [`Page`] follows a page of documentation. [`Surface`] compares what users
-//! rely on with its snapshot.
+//! rely on with its snapshot. [`volume`] chooses how much a test does.
 //!
 //! *The laws.* A missing server is a failure, never a reason to skip. A server is stopped when its value is dropped.
 //!
@@ -14,8 +14,10 @@ mod initdb;
 mod page;
 mod server;
 mod surface;
+mod volume;
 
 pub use initdb::initialize;
 pub use page::Page;
 pub use server::{Server, output, read, server_bin};
 pub use surface::Surface;
+pub use volume::volume;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
+use synapse_wal_testing::volume;
 use tokio_postgres::Client;
 
 use super::{apart, logged, verify};
@@ -57,7 +58,7 @@ async fn no_write_of_an_application_is_lost() {
     // While the load lasts, rows are made to differ and are repaired, both rows that n1 writes and others. Rows that
     // were written meanwhile are left to the next run. If another node writes a row at the moment of its repair, the
     // two conflict, so the third part does not differ.
-    for run in 1..=5 {
+    for run in 1..=volume(2, 5) {
         let wrong = format!(
             "UPDATE t SET a = 'wrong' WHERE id % 2 = 0 AND id <= {last} AND id NOT BETWEEN {} AND {}; \
              INSERT INTO t SELECT 10000 + 20 * {run} + i, 'extra', 0 FROM generate_series(1, 20) i",
