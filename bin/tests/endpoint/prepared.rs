@@ -6,14 +6,6 @@ use crate::{THREE, has, start};
 #[tokio::test]
 async fn a_prepared_transaction_is_waited_for_or_named_and_never_denied() {
     let mut cluster = start(&THREE, "wait-timeout = '3m'").await;
-    for node in cluster.names() {
-        cluster
-            .sql(&node, "ALTER SYSTEM SET max_prepared_transactions = 5")
-            .await;
-        cluster.stop(&node, What::Postgres).await;
-        cluster.start_again(&node, What::Postgres).await;
-        cluster.until_ready().await;
-    }
     let [writer, a, b] = &cluster.by_role().await;
     let mut client = cluster.client(b).await;
     let prepare = |id| format!("Q BEGIN|Q INSERT INTO t VALUES ({id})|Q PREPARE TRANSACTION 'g{id}'");
