@@ -87,7 +87,13 @@ async fn whoever_is_cut_off_no_transaction_fails_and_a_majority_decides() {
     }
     until_state(&cluster, "n3", "n1", "failed").await;
     cluster.pgbench_goes_on(&ALL).await;
-    assert!(ALL.iter().all(|node| !can_decide(&cluster, node)));
+    // Each attempt lasts until it times out, so they are made at once.
+    std::thread::scope(|scope| {
+        for node in ALL {
+            let cluster = &cluster;
+            scope.spawn(move || assert!(!can_decide(cluster, node), "{node}"));
+        }
+    });
     network.heal();
     leader(&cluster, &ALL).await;
     assert!(can_decide(&cluster, "n2"));
