@@ -26,7 +26,7 @@ pub(crate) struct Node {
 /// A cluster of two or more nodes. The first gets the load and the others receive it.
 pub(crate) enum Cluster {
     /// Servers with our daemons, each replicating to all others.
-    Ours(Ours),
+    Ours(Box<Ours>),
     /// Servers that subscribe to the first.
     Native(Native),
 }
@@ -37,14 +37,15 @@ impl Cluster {
         say(&format!("  making {} with {nodes} nodes", side.name()));
         let place = session.place(&format!("{}{nodes}", side.name()));
         let cluster = match side {
-            Side::Ours => Cluster::Ours(Ours::up(session, &place, nodes).await?),
+            Side::Ours => Cluster::Ours(Box::new(Ours::up(session, &place, nodes).await?)),
             Side::Native => Cluster::Native(Native::up(session, &place, nodes).await?),
             Side::Peer | Side::Alone => anyhow::bail!("a server that is not replicated is no cluster"),
         };
         let label = format!("{}{nodes}-fill", side.name());
-        fill::tables(session, &label, &cluster.nodes(), scale).await?;
-        if let Cluster::Native(native) = &cluster {
-            native.subscribe(InitialRows::Leave).await?;
+        fill::tables(session, &label, &cluster.ddl_nodes(), scale).await?;
+        match &cluster {
+            Cluster::Ours(ours) => ours.wait_schema(session, &label).await?,
+            Cluster::Native(native) => native.subscribe(InitialRows::Leave).await?,
         }
         fill::rows(session, &label, &cluster.nodes(), scale).await?;
         cluster.catch_up().await?;
@@ -63,6 +64,14 @@ impl Cluster {
     pub(crate) fn nodes(&self) -> Vec<Node> {
         match self {
             Cluster::Ours(ours) => ours.nodes(),
+            Cluster::Native(native) => native.nodes(),
+        }
+    }
+
+    /// The nodes on which a user runs a schema change. Native replication carries none, so there it is all of them.
+    pub(crate) fn ddl_nodes(&self) -> Vec<Node> {
+        match self {
+            Cluster::Ours(ours) => ours.nodes().into_iter().take(1).collect(),
             Cluster::Native(native) => native.nodes(),
         }
     }
@@ -122,10 +131,10 @@ impl Cluster {
         Ok(())
     }
 
-    /// Includes tables that were created on every node after the cluster was.
-    pub(crate) async fn learn_tables(&self) -> anyhow::Result<()> {
+    /// Returns when all nodes have and replicate the tables that were created on [`Cluster::ddl_nodes`].
+    pub(crate) async fn learn_tables(&self, session: &Session<'_>, label: &str) -> anyhow::Result<()> {
         match self {
-            Cluster::Ours(_) => Ok(()),
+            Cluster::Ours(ours) => ours.wait_schema(session, label).await,
             Cluster::Native(native) => native.refresh().await,
         }
     }
@@ -177,8 +186,8 @@ pub(crate) async fn both(
     }
     outcome.note(format!(
         "{nodes} nodes, pgbench scale {scale}. Native: `CREATE SUBSCRIPTION` with defaults over plain TCP. Ours: links with \
-         mutual TLS. All nodes on one machine, which pgbench shares with them; each side's servers are idle while the other \
-         is measured."
+         mutual TLS, and replicated schema changes. All nodes on one machine, which pgbench shares with them; each side's \
+         servers are idle while the other is measured."
     ));
     if let [ours, native] = clusters.as_slice() {
         outcome.note(settings::compare(

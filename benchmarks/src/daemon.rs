@@ -27,6 +27,16 @@ pub(crate) struct Status {
     /// How far the node has come in joining. `None` once it is a member.
     pub(crate) join: Option<IgnoredAny>,
     pub(crate) slot: Slot,
+    /// `None` until the node knows the cluster's mode.
+    pub(crate) schema_changes: Option<SchemaChanges>,
+}
+
+/// What becomes of a schema change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SchemaChanges {
+    Replicate,
+    Manual,
 }
 
 /// The state of a node.

@@ -1,4 +1,4 @@
-//! Creates pgbench's tables in the same way on both sides: the tables on every node, then the rows on the first.
+//! Creates pgbench's tables in the same way on both sides: first the tables, then the rows on the first node.
 
 use anyhow::Context;
 
@@ -12,7 +12,7 @@ const SUMS: &str = "SELECT concat_ws(' ', (SELECT sum(abalance) FROM pgbench_acc
      (SELECT sum(bbalance) FROM pgbench_branches), (SELECT count(*) FROM pgbench_history), \
      (SELECT sum(delta) FROM pgbench_history))";
 
-/// Creates empty tables with their keys on every node.
+/// Creates empty tables with their keys on each of these nodes.
 pub(crate) async fn tables(session: &Session<'_>, label: &str, nodes: &[Node], scale: u32) -> anyhow::Result<()> {
     for (index, node) in nodes.iter().enumerate() {
         let client = sql::connect(node.port, sql::DATABASE).await?;

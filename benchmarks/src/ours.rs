@@ -7,17 +7,20 @@ use anyhow::Context;
 use rustix::process::{Pid, Signal, kill_process};
 use synapse_engine_sandbox::{NodeRecord, Options, PgBin, Record, Sandbox, What, first_free_base};
 use synapse_wal_types::Lsn;
+use tokio::process::Command;
 use tokio::time::Instant;
 
 use crate::cluster::{CATCH_UP_MAX, Node};
-use crate::daemon::{Daemon, State};
+use crate::daemon::{Daemon, SchemaChanges, State};
 use crate::program::Raw;
 use crate::run::{Session, say};
 use crate::{cpu, settings, sql};
 
 /// How long it may take until the journal contains what its server has committed.
 const JOURNAL_MAX: Duration = Duration::from_secs(600);
-/// The pause between two checks whether it does.
+/// How long it may take until all nodes accept schema changes, or have lowered the fences of one.
+const SCHEMA_MAX: Duration = Duration::from_secs(60);
+/// The pause between two checks.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Servers and daemons. They run until the session clears its scratch directory.
@@ -27,17 +30,16 @@ pub(crate) struct Ours {
 }
 
 impl Ours {
-    /// Tables are made on every node, as they are for PostgreSQL's own replication.
+    /// Returns when the cluster replicates schema changes, as a new one does by default.
     pub(crate) async fn up(session: &Session<'_>, place: &Path, nodes: usize) -> anyhow::Result<Ours> {
-        Ours::up_in(session, place, nodes, "manual", None).await
+        Ours::up_with(session, place, nodes, None).await
     }
 
-    /// With this `[schema] changes`, and these further keys of `[endpoint]`.
-    pub(crate) async fn up_in(
+    /// As [`Ours::up`], with these further keys of `[endpoint]`.
+    pub(crate) async fn up_with(
         session: &Session<'_>,
         place: &Path,
         nodes: usize,
-        mode: &str,
         endpoint: Option<&str>,
     ) -> anyhow::Result<Ours> {
         let options = Options {
@@ -47,7 +49,6 @@ impl Ours {
             database: sql::DATABASE.to_owned(),
             synapsed: Some(session.options.daemon()),
             pg_bin: PgBin::All(session.server.bin.clone()),
-            schema_changes: Some(mode.to_owned()),
             endpoint: endpoint.map(str::to_owned),
             ..Options::new(place.to_owned())
         };
@@ -56,6 +57,7 @@ impl Ours {
         for node in ours.record().nodes.clone() {
             ours.tune(&node, What::Both).await?;
         }
+        ours.wait_replicating().await?;
         Ok(ours)
     }
 
@@ -82,17 +84,13 @@ impl Ours {
     pub(crate) async fn begin_anew(&mut self, session: &Session<'_>, label: &str) -> anyhow::Result<()> {
         self.stop_daemon(0).await?;
         let node = self.record_of(0)?;
-        let mut detach = tokio::process::Command::new(session.options.daemon().with_file_name("synapsectl"));
-        detach
-            .arg("--config")
-            .arg(&node.config)
-            .args(["node", "detach", "--confirm"]);
+        let mut detach = synapsectl(session, &node.config, &["node", "detach", "--confirm"]);
         session.raw.run(&format!("{label}-detach"), &mut detach).await?;
         // The sandbox has the daemon's data there. The daemon creates the directory again.
         let data = node.config.with_file_name("data");
         std::fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
         self.start_daemon(0).await?;
-        self.wait_joined(0).await
+        self.wait_replicating().await
     }
 
     pub(crate) fn nodes(&self) -> Vec<Node> {
@@ -145,6 +143,41 @@ impl Ours {
             anyhow::ensure!(Instant::now() < deadline, "{name} has not joined: {status:?}");
             tokio::time::sleep(LOOK_EVERY).await;
         }
+    }
+
+    /// Waits until all nodes are members and replicate schema changes. A new cluster that cannot agree on that goes on
+    /// in manual mode, and its figures would pass for those of the default.
+    pub(crate) async fn wait_replicating(&self) -> anyhow::Result<()> {
+        for (index, node) in self.record().nodes.iter().enumerate() {
+            self.wait_joined(index).await?;
+            let (daemon, deadline) = (Daemon::of(node), Instant::now() + SCHEMA_MAX);
+            while daemon.status().await?.schema_changes != Some(SchemaChanges::Replicate) {
+                anyhow::ensure!(
+                    Instant::now() < deadline,
+                    "{} does not replicate schema changes: its log says why",
+                    node.name
+                );
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until every node has made the schema changes that are committed.
+    pub(crate) async fn wait_schema(&self, session: &Session<'_>, label: &str) -> anyhow::Result<()> {
+        let timeout = format!("--timeout={}s", CATCH_UP_MAX.as_secs());
+        let mut wait = synapsectl(session, &self.record_of(0)?.config, &["wait", &timeout]);
+        session.raw.run(&format!("{label}-wait"), &mut wait).await?;
+        // The triggers of a fence are dropped a moment later, which must not fall into a measurement.
+        let deadline = Instant::now() + SCHEMA_MAX;
+        for node in &self.record().nodes {
+            let client = sql::connect(node.postgres_port, sql::DATABASE).await?;
+            while sql::value(&client, "SELECT count(*)::text FROM synapse.fences()").await? != "0" {
+                anyhow::ensure!(Instant::now() < deadline, "{} keeps its fences", node.name);
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        }
+        Ok(())
     }
 
     /// Saves the daemons' logs, then stops and removes everything.
@@ -214,6 +247,12 @@ pub(crate) async fn down(sandbox: Sandbox, raw: &Raw, label: &str) -> anyhow::Re
         raw.keep(&format!("{label}-{}-synapsed", node.name), &log)?;
     }
     Ok(sandbox.down(false, &|_| ()).await?)
+}
+
+fn synapsectl(session: &Session<'_>, config: &Path, arguments: &[&str]) -> Command {
+    let mut command = Command::new(session.options.daemon().with_file_name("synapsectl"));
+    command.arg("--config").arg(config).args(arguments);
+    command
 }
 
 fn narrate(line: &str) {

@@ -151,8 +151,9 @@ impl Run<'_> {
             Daemon::BeforeRows => ours.wait_journalled(position).await?,
         }
         ours.add_empty().await?;
+        // A new node gets its schema by hand. Until it has joined, its schema changes stay there.
         self.tables("target", ours.nodes().get(1..).unwrap_or_default()).await?;
-        let mut cluster = Cluster::Ours(ours);
+        let mut cluster = Cluster::Ours(Box::new(ours));
         cluster.tidy().await?;
         let meter = Meter::start(&cluster)?;
         cluster.join().await?;
@@ -160,6 +161,7 @@ impl Run<'_> {
         cluster.check_equal().await?;
         let settings = cluster.source_settings().await?;
         if let Cluster::Ours(ours) = cluster {
+            ours.wait_replicating().await?;
             ours.down(&self.session.raw, &self.label).await?;
         }
         Ok((cost, settings))

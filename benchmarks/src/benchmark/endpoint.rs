@@ -63,7 +63,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         .stdout;
     outcome.note(format!("The peer is {}. Both pool transactions on {POOL_SIZE} connections, in one thread, without TLS. pgbench has 32 clients over TCP. In a round each pool has {turns} turns of a second. The case names the way to the server. CPU is that of the pool's thread. PgBouncer has no prepared statements before 1.21.", version.lines().next().unwrap_or_default()));
     let keys = format!("pool-size = {POOL_SIZE}, max-clients = 10100, quorum = 'off', failover-after = '1m'");
-    let mut ours = Ours::up_in(session, &session.place("endpoint"), 1, "manual", Some(&keys)).await?;
+    let mut ours = Ours::up_with(session, &session.place("endpoint"), 1, Some(&keys)).await?;
     let port = ours.nodes()[0].port;
     pgbench::initialize(bin, &session.raw, "endpoint-fill", port, "dtpgv", 1).await?;
     write_scripts(&session.place("endpoint"))?;

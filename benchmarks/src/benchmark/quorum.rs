@@ -32,7 +32,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     let (mut outcome, bin) = (Outcome::default(), &session.server.bin);
     let turns = session.options.full_or_quick(10, 1);
     outcome.note(format!("One client commits rows one after the other, directly on the server. In a round each case has {turns} turns of {COMMITS} commits. Ours: three nodes, of which two make a quorum. Native: a primary that waits for any one of two physical standbys. Alone: a server without replication. All share one disk."));
-    let ours = Ours::up_in(session, &session.place("quorum"), 3, "manual", Some("")).await?;
+    let ours = Ours::up_with(session, &session.place("quorum"), 3, Some("")).await?;
     let waits = [
         ("synchronous_commit", "local"),
         ("synchronous_standby_names", "ANY 1 (*)"),
@@ -43,20 +43,16 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         primary.standby(&session.place("standby2"), bin).await?,
     );
     let alone = PlainServer::start(&session.place("alone"), bin).await?;
-    for port in ours
-        .nodes()
-        .iter()
-        .map(|node| node.port)
-        .chain([primary.port, alone.port])
-    {
-        sql::run(&sql::connect(port, sql::DATABASE).await?, &[TABLE]).await?;
-    }
     let connect = async |port| sql::connect(port, sql::DATABASE).await;
     let clients = [
         connect(ours.nodes()[0].port).await?,
         connect(primary.port).await?,
         connect(alone.port).await?,
     ];
+    for client in &clients {
+        sql::run(client, &[TABLE]).await?;
+    }
+    ours.wait_schema(session, "quorum").await?;
     for _ in 0..session.options.rounds() {
         let round = take_turns(session, &clients, turns).await?;
         let at = |side, case, percent| {

@@ -30,7 +30,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         "Three nodes. One adds {changes} columns to a table, while a client on each other node inserts a row into it every \
          5 ms. A failed insert fails the benchmark. Then one string creates many tables, without writers."
     ));
-    let ours = Ours::up_in(session, &session.place("schema"), 3, "replicate", None).await?;
+    let ours = Ours::up(session, &session.place("schema"), 3).await?;
     let nodes = ours.nodes();
     let client = sql::connect(nodes[0].port, sql::DATABASE).await?;
     sql::run(&client, &["CREATE TABLE t (id bigserial PRIMARY KEY)", TURN]).await?;

@@ -19,7 +19,7 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     let mut clusters = cluster::both(session, 2, 1, &mut outcome).await?;
     let count = session.options.full_or_quick(2_000_u32, 300);
     for cluster in &clusters {
-        make(cluster, count).await?;
+        make(session, cluster, count).await?;
     }
     outcome.note(format!(
         "{count} tables with a key and two columns. One transaction on the first node inserts {ROWS} rows into each; the next one \
@@ -50,9 +50,9 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
     Ok(outcome)
 }
 
-async fn make(cluster: &Cluster, count: u32) -> anyhow::Result<()> {
+async fn make(session: &Session<'_>, cluster: &Cluster, count: u32) -> anyhow::Result<()> {
     say(&format!("  making {count} tables, {}", cluster.side().name()));
-    for node in cluster.nodes() {
+    for node in cluster.ddl_nodes() {
         let client = sql::connect(node.port, sql::DATABASE).await?;
         for first in (0..count).step_by(MADE_AT_ONCE as usize) {
             let last = (first + MADE_AT_ONCE).min(count);
@@ -60,7 +60,7 @@ async fn make(cluster: &Cluster, count: u32) -> anyhow::Result<()> {
             sql::run(&client, &[between(first, last, make)]).await?;
         }
     }
-    cluster.learn_tables().await
+    cluster.learn_tables(session, "tables").await
 }
 
 /// Runs the statement once for each table, in one transaction.
