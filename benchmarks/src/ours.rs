@@ -84,8 +84,22 @@ impl Ours {
     pub(crate) async fn begin_anew(&mut self, session: &Session<'_>, label: &str) -> anyhow::Result<()> {
         self.stop_daemon(0).await?;
         let node = self.record_of(0)?;
-        let mut detach = synapsectl(session, &node.config, &["node", "detach", "--confirm"]);
+        // Only a superuser may remove SynapseDB's objects, and install them again.
+        let (text, config) = (
+            std::fs::read_to_string(&node.config)?,
+            node.config.with_file_name("detach.toml"),
+        );
+        std::fs::write(&config, text.replace(&format!("user={}", node.role), "user=postgres"))?;
+        let mut detach = synapsectl(session, &config, &["node", "detach", "--confirm"]);
         session.raw.run(&format!("{label}-detach"), &mut detach).await?;
+        let mut print = Command::new(session.options.daemon());
+        print.arg("--config").arg(&node.config).arg("--admin-script");
+        let script = session.raw.run(&format!("{label}-script"), &mut print).await?.stdout;
+        let client = sql::connect(node.postgres_port, sql::DATABASE).await?;
+        client
+            .batch_execute(&script)
+            .await
+            .context("cannot run the administrator's script")?;
         // The sandbox has the daemon's data there. The daemon creates the directory again.
         let data = node.config.with_file_name("data");
         std::fs::remove_dir_all(&data).with_context(|| format!("cannot remove {}", data.display()))?;
