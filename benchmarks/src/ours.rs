@@ -226,6 +226,12 @@ impl Ours {
             .sum()
     }
 
+    /// Processor time so far of all servers.
+    pub(crate) fn servers_cpu(&self) -> anyhow::Result<Duration> {
+        let nodes = self.record().nodes.iter();
+        nodes.map(|node| cpu::of_server(&node.data_dir)).sum()
+    }
+
     /// The name of a node.
     pub(crate) fn name(&self, index: usize) -> anyhow::Result<String> {
         Ok(self.record_of(index)?.name.clone())

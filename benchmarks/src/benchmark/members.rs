@@ -13,6 +13,8 @@ use crate::statistics::percentile;
 const P50: Metric = Metric::lower("death to seen, p50", "ms");
 const P99: Metric = Metric::lower("death to seen, p99", "ms");
 const CPU: Metric = Metric::lower("CPU of an idle daemon", "ms/s");
+/// A session of the daemon looks for schema changes all the time, and the server pays for that.
+const SERVER_CPU: Metric = Metric::lower("CPU of its server", "ms/s");
 
 /// How long seeing a death or a return may take before the benchmark gives up.
 const SEEN_MAX: Duration = Duration::from_secs(60);
@@ -34,10 +36,15 @@ pub(super) async fn measure(session: &Session<'_>) -> anyhow::Result<Outcome> {
         for victim in 0..nodes {
             until_seen(&ours, victim, "alive").await?;
         }
-        let (before, began) = (ours.daemons_cpu()?, Instant::now());
+        let (daemons, servers, began) = (ours.daemons_cpu()?, ours.servers_cpu()?, Instant::now());
         tokio::time::sleep(Duration::from_secs(idle)).await;
-        let used = (ours.daemons_cpu()? - before).div_f64(nodes as f64 * began.elapsed().as_secs_f64());
-        outcome.add(case, CPU, Side::Ours, millis(used));
+        let node_seconds = nodes as f64 * began.elapsed().as_secs_f64();
+        for (metric, used) in [
+            (CPU, ours.daemons_cpu()?.saturating_sub(daemons)),
+            (SERVER_CPU, ours.servers_cpu()?.saturating_sub(servers)),
+        ] {
+            outcome.add(case, metric, Side::Ours, millis(used) / node_seconds);
+        }
         let mut times = Vec::new();
         for death in 0..deaths {
             let victim = death % nodes;
