@@ -39,7 +39,7 @@ def cluster(synapsectl, work, mode, reports):
     sandbox = work / "cluster"
     pool = "session" if mode == "direct" else mode
     call(synapsectl, "sandbox", "up", "--dir", sandbox, "--nodes", 1, "--base-port", DIRECT_PORT, "--database", DATABASE,
-         "--schema-changes", "manual", "--pg-bin", SERVER, "--endpoint", f'pool = "{pool}", pool-size = 60, failover-after = "1m"')
+         "--pg-bin", SERVER, "--endpoint", f'pool = "{pool}", pool-size = 60, failover-after = "1m"')
     try:
         yield
     finally:
