@@ -109,3 +109,27 @@ async fn an_undo_leaves_no_value_of_the_row_that_has_taken_a_key() {
     }
     cluster.equal(&["docs"]).await;
 }
+
+/// The law **no acknowledged commit is lost**, if the writer is removed before it is replaced.
+#[tokio::test]
+async fn the_successor_of_a_removed_writer_has_its_commits() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let [writer, lagging, other] = &cluster.by_role().await;
+    cluster.sql(writer, "INSERT INTO t VALUES (1, 0)").await;
+    cluster.settle().await;
+    // Only the node that cannot apply the commit may write next.
+    cluster.alter_system(other, "default_transaction_read_only", "on").await;
+    let locker = cluster.session(lagging).await;
+    locker.batch_execute("BEGIN; SELECT FROM t FOR UPDATE").await.unwrap();
+    let mut client = cluster.client(lagging).await;
+    client.value("UPDATE t SET v = 1").await;
+    cluster.kill(writer, What::Both).await;
+    let removed = tokio::spawn(cluster.ctl(other, &["node", "remove", writer, "--confirm"]));
+    cluster
+        .until_problem(lagging, "has not applied all that the others hold")
+        .await;
+    client.send("Q SELECT v FROM t").await;
+    locker.batch_execute("COMMIT").await.unwrap();
+    has(&client.read("Z").await, "(1) SELECT 1");
+    has(&removed.await.unwrap(), "exit 0");
+}

@@ -8,7 +8,7 @@ use crate::rounds::signal;
 use crate::{THREE, has, start, start_with};
 
 impl Cluster {
-    async fn alter_system(&self, node: &str, name: &str, value: &str) {
+    pub(crate) async fn alter_system(&self, node: &str, name: &str, value: &str) {
         self.sql(node, &format!("ALTER SYSTEM SET {name} = '{value}'")).await;
         self.sql(node, "SELECT pg_reload_conf()").await;
     }

@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use crate::applications;
 use crate::cluster::{Cluster, What};
 use crate::full_journal::{noise, start, until_problem, until_streaming};
 
@@ -123,4 +124,24 @@ async fn a_disk_that_the_journal_has_filled_gets_room_when_the_peer_is_back() {
     cluster.until_value("n2", "SELECT count(*) FROM noise", "45").await;
     until_streaming(&cluster).await;
     cluster.equal(&["t"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_writer_with_a_full_disk_gives_way() {
+    let schema = "CREATE TABLE t (id int PRIMARY KEY, body text)";
+    let mut cluster = applications::start(Some("failover-after = '3s', wait-timeout = '3m'"), schema).await;
+    let disk = SmallDisk::under(&mut cluster).await;
+    if cluster.writer_first().await[0] != "n1" {
+        let moved = cluster.synapsectl("n1", &["writer", "move", "--to", "n1"]);
+        assert!(moved.status.success(), "{moved:?}");
+    }
+    let client = cluster.through("n2").await;
+    disk.fill();
+    let insert = "INSERT INTO t SELECT 1, string_agg(md5(n::text), '') FROM generate_series(1, 50000) n";
+    client.batch_execute(insert).await.unwrap();
+    assert_ne!(cluster.status("n2").await["writer"]["node"], "n1");
+    disk.free();
+    until_streaming(&cluster).await;
+    cluster.equal(&["t"]).await;
+    assert_eq!(cluster.number("n1", "SELECT count(*) FROM t").await, 1);
 }
