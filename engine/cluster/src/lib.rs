@@ -16,6 +16,7 @@
 
 mod command;
 mod lease;
+pub mod reconfiguration;
 mod refusal;
 mod round;
 mod state;

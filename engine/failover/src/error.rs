@@ -30,6 +30,11 @@ pub enum Error {
     #[error("it waits for a majority to leave the last writer")]
     NotSealed,
     #[error(
+        "a node has just joined or was removed, so the members that answer may lack acknowledged commits; \
+         hint: start the members that are down, or remove them"
+    )]
+    MembersChange,
+    #[error(
         "the last commits of {0} could not be undone after another failure, because too few nodes are free of void commits; \
          hint: start the server and the daemon of {0}, or of a writer before it"
     )]

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use synapse_engine_cluster::Command;
+use synapse_engine_cluster::reconfiguration::meets_old_quorums;
 use synapse_engine_cluster::succession::{half, inheritance, majority};
 use synapse_engine_cluster::terms::Term;
 use synapse_engine_identity::{NodeId, TxnId, VersionVector};
+use synapse_engine_replication::Members;
 use synapse_wal_types::Lsn;
 
 use crate::messages::Call;
@@ -21,7 +23,10 @@ pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVecto
     let (members, agreed) = (host.members(), host.agreed().ok_or(Error::LogClosed)?);
     let open = agreed.terms().last().copied();
     let open = open.filter(|last| last.end.is_none() && last.epoch < epoch);
-    let judge = |seals: &Seals| judge(seals, members.count(), open);
+    let judge = |seals: &Seals| {
+        let wanted = judge(seals, members.count(), open)?;
+        require_old_quorums(seals, &members, open).map(|()| wanted)
+    };
     let seal = |limit| Call(Request::Seal(epoch), limit, Reply::sealed);
     let is_majority = |seals: &Seals| seals.len() >= majority(members.count());
     let mut seals = seal(DISK_TIMEOUT).to_all(host, is_majority).await;
@@ -58,6 +63,16 @@ fn judge(seals: &Seals, members: usize, open: Option<Term>) -> Result<VersionVec
     match open {
         Some(term) if !may_end(term, seals, members) => Err(Error::TooFewIntact(term.writer.node)),
         Some(_) | None => Ok(wanted),
+    }
+}
+
+/// The last writer itself has all that it has acknowledged, whoever were the members.
+fn require_old_quorums(seals: &Seals, members: &Members, open: Option<Term>) -> Result<(), Error> {
+    let sealed: Vec<NodeId> = seals.keys().copied().collect();
+    match open.map(|term| term.writer) {
+        Some(writer) if members.contains(writer) && sealed.contains(&writer.node) => Ok(()),
+        Some(_) if !meets_old_quorums(members, &sealed) => Err(Error::MembersChange),
+        Some(_) | None => Ok(()),
     }
 }
 

@@ -1,7 +1,9 @@
 //! What the other members wait to hear from this node. It says each thing once it is true, and still knows it after a
 //! crash.
 
+use synapse_engine_cluster::reconfiguration::Carryover;
 use synapse_engine_cluster::{Command, Profile, State};
+use synapse_engine_identity::Origin;
 use synapse_engine_local::peer::Peer;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::lock;
@@ -20,10 +22,23 @@ fn description(shared: &Shared, state: &State) -> Option<Command> {
     (profile != *known).then_some(Command::Describe { node, profile })
 }
 
+/// Only a node with an endpoint acknowledges commits for a quorum. What is pruned, all have applied.
+fn has_carried_over(shared: &Shared, state: &State, carryover: &mut Carryover) -> bool {
+    let log = shared.logs.journal.existing(shared.me);
+    let log = log.filter(|log| shared.config.endpoint.is_some() && log.end() > log.begin());
+    let stored = |peer: Origin| {
+        let peers = shared.peers();
+        let beat = peers.get(&peer.node).and_then(|peer| peer.beat.as_ref());
+        beat.map(|(beat, _)| beat.durable.get(shared.me)).unwrap_or_default()
+    };
+    log.is_none_or(|log| carryover.is_done(state.members(), shared.me, log.end(), stored))
+}
+
 /// What can be said now.
-pub(crate) fn due(shared: &Shared, state: &State) -> Vec<Command> {
+pub(crate) fn due(shared: &Shared, state: &State, carryover: &mut Carryover) -> Vec<Command> {
     let by = shared.me.node;
     let said = state.members().duties(by).filter_map(|duty| match duty {
+        Duty::Count(_) | Duty::Complete { .. } if !has_carried_over(shared, state, carryover) => None,
         // The kernel knows the members of the state already.
         Duty::Count(joiner) => Some(MemberChange::Count { joiner, by }),
         Duty::Hold { removed, asked } => {

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_cluster::reconfiguration::Carryover;
 use synapse_engine_cluster::{Command, State};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_links::post::{Addressee, Post};
@@ -48,6 +49,7 @@ pub struct Membership {
     /// Held while the log is opened or changed.
     pub(crate) opening: tokio::sync::Mutex<()>,
     presence: Mutex<Presence>,
+    carryover: Mutex<Carryover>,
     began: Instant,
     /// How this node was removed, once another one has said so.
     removed: watch::Sender<Option<Removal>>,
@@ -90,6 +92,7 @@ impl Membership {
                 rand::random(),
                 Duration::ZERO,
             )),
+            carryover: Mutex::default(),
             began: Instant::now(),
             removed: watch::Sender::new(None),
             drained: watch::Sender::new(false),
@@ -287,7 +290,7 @@ impl Membership {
     }
 
     async fn say_what_is_due(&self, log: &Metadata, state: &State) {
-        let mut due = duties::due(&self.shared, state);
+        let mut due = duties::due(&self.shared, state, &mut self.carryover.lock().expect(UNPOISONED));
         let leads = log.leader() == Some(self.shared.me);
         due.extend(self.certificates_due(state, leads));
         if due.is_empty() {

@@ -215,11 +215,25 @@ impl World {
         }
     }
 
+    fn has_carried_over(&mut self, node: usize) -> bool {
+        let n = &self.nodes[node];
+        let stored = |peer| {
+            let peer = self.nodes.iter().find(|it| it.origin == peer);
+            peer.map(|peer| peer.disk.durable_end(n.origin)).unwrap_or_default()
+        };
+        let mut carryover = n.process.carryover;
+        let is_done = carryover.is_done(&n.members, n.origin, n.disk.end(n.origin), stored);
+        self.nodes[node].process.carryover = carryover;
+        is_done
+    }
+
     /// Confirms what the others wait for, as soon as it is true.
     pub(crate) fn do_duties(&mut self, node: usize) {
+        let has_carried_over = !self.options.joined || self.has_carried_over(node);
         let n = &self.nodes[node];
         let by = n.origin.node;
         let said = n.members.duties(by).filter_map(|duty| match duty {
+            Duty::Count(_) | Duty::Complete { .. } if !has_carried_over => None,
             Duty::Count(joiner) => Some(MemberChange::Count { joiner, by }),
             Duty::Hold { removed, asked } => {
                 let up_to = n.disk.end(removed);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_cluster::State;
+use synapse_engine_cluster::reconfiguration::Carryover;
 use synapse_engine_cluster::terms::Certain;
 use synapse_engine_failover::{Clock, Fence, Host, Memory, Network, handover, lease, quorum, witness};
 use synapse_engine_identity::Origin;
@@ -44,6 +45,7 @@ pub(crate) struct Process {
     pub(super) has_reader: bool,
     /// The rows that wait to be resent, while there are no registers.
     pub(crate) resends: Resends,
+    pub(crate) carryover: Carryover,
     pub(super) overdraft: Overdraft,
     pub(super) ceiling: u64,
     pub(crate) heartbeats: BTreeMap<Origin, Rc<Heartbeat>>,
