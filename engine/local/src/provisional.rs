@@ -106,6 +106,12 @@ impl Shared {
         })
     }
 
+    /// Whether the fate of all provisional commits of this node is known.
+    pub fn has_term_ended(&self) -> bool {
+        let end = |epoch| self.fates.borrow().agreed.terms().end(self.me, epoch);
+        self.state().term.is_none_or(|term| end(term.epoch).is_some())
+    }
+
     /// How far this node's own transactions are known to stand.
     pub fn standing(&self) -> Lsn {
         self.state()

@@ -30,6 +30,8 @@ pub struct Stream {
     pub quorum: watch::Sender<AtQuorum>,
     /// Whether commits on the server can wait for that.
     pub synchronous: AtomicBool,
+    /// Whether a peer's applier has waited in vain for such a commit to become visible here.
+    pub blocks_peer: AtomicBool,
     /// When the server that capture reads has started, or recovered from a crash. It is set before capture connects.
     pub server_run: AtomicU64,
     /// The position of the last provisional commit that capture has read.
@@ -57,6 +59,7 @@ impl Stream {
             sent: watch::Sender::default(),
             quorum: watch::Sender::default(),
             synchronous: AtomicBool::new(false),
+            blocks_peer: AtomicBool::new(false),
             server_run: AtomicU64::new(0),
             provisional: AtomicU64::new(0),
             clock: Clock::start(),

@@ -107,6 +107,10 @@ impl Writer {
         }
     }
 
+    async fn blocks_applier(&self) -> Result<bool, Error> {
+        Ok(self.session().await?.query_one(BLOCKS_APPLIER, &[]).await?.try_get(0)?)
+    }
+
     /// Watches for one tick whether the quorum moves.
     async fn watch_waits(&self) -> Result<(), Error> {
         let last = self.applied().get(self.shared.me);
@@ -117,14 +121,8 @@ impl Writer {
         let held = self.memory.lock().count().held();
         let lags = self.is_synchronous() && held.applied == before.applied && held.applied < before.durable;
         let is_full = self.is_synchronous() && !self.shared.logs.limit_allows_more();
-        if !(lags || is_full)
-            || !self
-                .session()
-                .await?
-                .query_one(BLOCKS_APPLIER, &[])
-                .await?
-                .try_get::<_, bool>(0)?
-        {
+        let blocks_peer = self.shared.stream.blocks_peer.swap(false, Ordering::Relaxed);
+        if !(lags || is_full) || !(blocks_peer || self.blocks_applier().await?) {
             return Ok(());
         }
         self.shared.logs.note_blocked_applier();

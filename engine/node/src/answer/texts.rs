@@ -1,5 +1,6 @@
 //! Reads values of rows for a peer that lacks them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synapse_engine_apply::batch;
@@ -63,7 +64,7 @@ pub(super) async fn standing(
         );
         let key = key.row();
         rows.push(row_with_key(table, |column| key[usize::from(column.0)]));
-        found.push(row_texts(&client, table, &key, &columns).await?);
+        found.push(own_or_displaced(&client, table, &key, &columns).await?);
         let bytes = found.iter().flatten().flatten().flatten().map(Vec::len);
         if bytes.sum::<usize>() > HELD_BYTES_MAX {
             send_standing(
@@ -157,6 +158,31 @@ async fn of_table(
     }))
 }
 
+/// A displaced row counts: the asker may not have the write that has displaced it yet, and the row may return.
+async fn own_or_displaced(
+    client: &Client,
+    table: &Table,
+    key: &Row<'_>,
+    columns: &[ColumnId],
+) -> Result<Option<Texts>, Error> {
+    Ok(match row_texts(client, table, key, columns).await? {
+        Some(texts) => Some(texts),
+        None => displaced_texts(client, table, key, columns).await?,
+    })
+}
+
+/// The peer asks because of an update that capture has read here. Until that is visible, the key has no row or another one.
+async fn until_visible(shared: &Shared, client: &Client) -> Result<(), Error> {
+    let now = in_progress(client).await?;
+    let late = shared.stream.kernel().map(|kernel| lock(&kernel).late(&now));
+    if await_visible(client, &late.unwrap_or_default()).await? {
+        return Ok(());
+    }
+    shared.logs.note_blocked_applier();
+    shared.stream.blocks_peer.store(true, Ordering::Relaxed);
+    Err(Error::Refused("a committed transaction is not visible yet".to_owned()))
+}
+
 async fn known_columns(
     shared: &Shared,
     table: &Table,
@@ -166,24 +192,8 @@ async fn known_columns(
 ) -> Result<Option<Texts>, Error> {
     let (before, client) = (shared.state(), sql::connect(shared, "values").await?);
     see_names(&client, table, Until::Disconnect).await?;
-    let mut texts = row_texts(&client, table, row, wanted).await?;
-    if texts.is_none() {
-        // The peer asks because of an update that capture has read here. That update may not be visible yet.
-        let now = in_progress(&client).await?;
-        let late = shared
-            .stream
-            .kernel()
-            .map(|kernel| lock(&kernel).late(&now))
-            .unwrap_or_default();
-        if !await_visible(&client, &late).await? {
-            shared.logs.note_blocked_applier();
-            return Err(Error::Refused("a committed transaction is not visible yet".to_owned()));
-        }
-        texts = row_texts(&client, table, row, wanted).await?;
-    }
-    if texts.is_none() {
-        texts = displaced_texts(&client, table, row, wanted).await?;
-    }
+    until_visible(shared, &client).await?;
+    let mut texts = own_or_displaced(&client, table, row, wanted).await?;
     // Flushes what was read. Otherwise a crash could undo it here, while a peer has it under another transaction's
     // stamp.
     let end = captured::flush(&client).await?;
@@ -201,8 +211,11 @@ async fn known_columns(
         texts = None;
     }
     // No value of a void commit may leave this node. Its undo may be waiting for the asker, so the answer cannot wait for that.
+    let has_ended = shared.has_term_ended();
     if shared.is_in_doubt() && is_in_doubt(shared, row, wanted).await? {
-        return Ok(None);
+        // The end of its term does not wait for the asker, and may show that the commit stands.
+        let unknown = || Error::TryAgain("it does not know yet which of its commits stand".to_owned());
+        return has_ended.then_some(None).ok_or_else(unknown);
     }
     if !shared.is_in_doubt() {
         shared.require_standing(&before.voided).await?;

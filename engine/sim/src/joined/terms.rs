@@ -66,6 +66,12 @@ impl Node {
         })
     }
 
+    /// Whether the fate of all provisional commits of this node is known.
+    pub(crate) fn has_term_ended(&self) -> bool {
+        let end = |epoch| self.agreed.terms().end(self.origin, epoch);
+        self.terms.own.is_none_or(|term| end(term.epoch).is_some())
+    }
+
     /// Whether the database may show rows of a void commit.
     pub(crate) fn is_in_doubt(&self) -> bool {
         let is_in_doubt = |term: OwnTerm| term.is_in_doubt(self.process.epoch, self.process.resumed, self.standing());

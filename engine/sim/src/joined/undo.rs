@@ -191,7 +191,10 @@ async fn standing(
     let mut found = Vec::new();
     for key in keys {
         cluster.pause(100).await;
-        found.push(cluster.world().nodes[peer].server.row(table, *key));
+        let server = &cluster.world().nodes[peer].server;
+        let displaced = server.row(Table::Displaced, *key).filter(|_| table == Table::Unique);
+        let displaced = displaced.map(|row| row[..table.columns().len()].to_vec());
+        found.push(server.row(table, *key).or(displaced));
     }
     cluster.captured(peer, STEP_TIMEOUT).await?;
     {

@@ -33,8 +33,8 @@ pub(crate) struct Question {
 #[derive(Debug)]
 pub(crate) enum Stand {
     Unread,
-    /// The row was not found, and these transactions have committed but are not visible yet. One of them may have
-    /// inserted the row, because peers ask only about updates that capture here has read.
+    /// These transactions have committed but are not visible yet. One of them may have brought the row to its key,
+    /// because peers ask only about updates that capture here has read.
     AwaitsLate(Vec<Xid>),
     /// The answer. It may be sent when the WAL is flushed and captured up to this position. The version vector is what
     /// was applied when the row was read.
@@ -45,7 +45,9 @@ impl World {
     /// Processes a peer's question, and answers it or schedules the next attempt.
     pub(crate) fn tell(&mut self, node: usize, mut question: Question) {
         let run = self.nodes[node].run;
-        let (applied, may_answer) = (self.frontier(node), self.nodes[node].may_answer());
+        let is_open = !self.nodes[node].has_term_ended()
+            && self.is_in_doubt(node, row_id(question.table, question.key), &question.columns);
+        let (applied, may_answer) = (self.frontier(node), self.nodes[node].may_answer() && !is_open);
         let n = &mut self.nodes[node];
         let Some(daemon) = n.daemon.as_ref() else { return };
         let in_progress = n.server.xacts.in_progress(None);
@@ -60,7 +62,7 @@ impl World {
         let read = |row| Stand::Read(row, n.server.wal.inserted(), applied);
         question.state = match question.state {
             Stand::Unread => match daemon.kernel.late(&in_progress) {
-                late if row.is_none() && !late.is_empty() => Stand::AwaitsLate(late),
+                late if !late.is_empty() => Stand::AwaitsLate(late),
                 _ => read(row),
             },
             Stand::AwaitsLate(late) if in_progress.iter().any(|t| late.contains(&t.xid)) => Stand::AwaitsLate(late),
