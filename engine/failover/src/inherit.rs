@@ -66,7 +66,7 @@ fn judge(seals: &Seals, members: usize, open: Option<Term>) -> Result<VersionVec
     }
 }
 
-/// The last writer itself has all that it has acknowledged, whoever were the members.
+/// The last writer has every commit that it acknowledged. If it is not sealed, the seals must meet the old quorums too.
 fn require_old_quorums(seals: &Seals, members: &Members, open: Option<Term>) -> Result<(), Error> {
     let sealed: Vec<NodeId> = seals.keys().copied().collect();
     match open.map(|term| term.writer) {
