@@ -4,6 +4,7 @@
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
 mod cluster;
+mod key_changes;
 mod login;
 mod moves;
 #[path = "../faults_on_postgres/network.rs"]

@@ -33,8 +33,17 @@ const IN_DOUBT: [&str; 10] = [
 ];
 
 /// Kills the writer while these transactions wait for a quorum. Returns their clients.
-pub(crate) async fn lose(cluster: &mut Cluster, [writer, a, b]: &[String; 3], transactions: &[&str]) -> Vec<Raw> {
+pub(crate) async fn lose(cluster: &mut Cluster, nodes: &[String; 3], transactions: &[&str]) -> Vec<Raw> {
     cluster.settle().await;
+    lose_at_once(cluster, nodes, transactions).await
+}
+
+/// As [`lose`], whatever the peers have applied.
+pub(crate) async fn lose_at_once(
+    cluster: &mut Cluster,
+    [writer, a, b]: &[String; 3],
+    transactions: &[&str],
+) -> Vec<Raw> {
     cluster.hold(writer, a).await;
     cluster.hold(writer, b).await;
     let mut clients = Vec::new();

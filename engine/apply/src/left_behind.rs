@@ -122,7 +122,8 @@ async fn round(applying: &Arc<Applying>) -> Result<(), Error> {
         })
     });
     followed.await.map_err(|error| Error::TryAgain(error.to_string()))??;
-    let (due, mut sent) = (left_behind.resends().due(&round), Vec::new());
+    let journalled = shared.logs.own()?.end();
+    let (due, mut sent) = (left_behind.resends().due(&round, journalled), Vec::new());
     let done = send_all(shared, &due, &mut sent).await;
     let mut kernel = lock(&kernel);
     left_behind.resends().end(&mut kernel, round, &sent);

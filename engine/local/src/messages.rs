@@ -143,6 +143,23 @@ pub enum Request {
     },
     /// Does nothing. A node that knows this request tells resent values from writes, which version 0.1.0 does not.
     KnowsResends,
+    /// Whether the node may still show rows of void commits. Version 0.1.0 does not know this request.
+    InDoubt,
+    /// The answer is [`Answer::RowTexts`]. Version 0.1.0 does not know this request.
+    RowBefore(RowBefore),
+}
+
+/// Some columns of a row as a key change found them, if the node still has these values.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowBefore {
+    /// Its table, with the columns that are wanted.
+    pub table: TableShape,
+    /// The text of its old key.
+    pub key: Vec<Vec<u8>>,
+    /// The node that has changed the key.
+    pub origin: Origin,
+    /// What that node had applied and committed before.
+    pub seen: VersionVector,
 }
 
 /// Rows as they are without the asker's void commits.
@@ -344,6 +361,7 @@ pub enum Answer {
     SchemaChange(schema::Reply),
     /// `None` if the origin has told nothing.
     HeardDrops(Option<Heard>),
+    InDoubt(bool),
 }
 
 /// One thing that a node's catalogue says.

@@ -2,6 +2,7 @@
 
 mod another;
 mod applied;
+mod before;
 mod blocks;
 mod copies;
 mod drops;
@@ -88,6 +89,8 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::Drops { schema, table } => Answer::Drops(drops::drops(shared, &schema, &table).await?),
         Request::HeardDrops { origin, schema, table } => drops::heard(shared, origin, &schema, &table)?,
         Request::KnowsResends => Answer::Done,
+        Request::InDoubt => Answer::InDoubt(shared.is_in_doubt()),
+        Request::RowBefore(wanted) => Answer::RowTexts(before::row(shared, &wanted).await?),
         Request::Writes { allowed } => hold::writes(daemon, allowed).await?,
         Request::Problems => crate::status::report(daemon).await,
         Request::Schema => return synapse_engine_schema::describe(shared, parts).await,

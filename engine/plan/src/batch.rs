@@ -132,6 +132,8 @@ pub struct Batch<'a> {
     pub old: HashMap<RowId, Row<'a>>,
     /// Rows that a key change brought without all of their values, each with the stamp of the last such transaction.
     pub left_behind: HashMap<RowId, Stamp>,
+    /// The keys that these rows had before, each with the stamp of the transaction that changed it.
+    pub old_keys: HashMap<RowId, Vec<(RowId, Stamp)>>,
     /// The row whose values a daemon has resent, with the stamp of that transaction. The batch has no other.
     pub resent: Option<(RowId, Stamp)>,
     /// Columns of a table that did not exist at the batch's origin. A row that comes without them gets their defaults.
@@ -145,6 +147,14 @@ pub struct Batch<'a> {
 }
 
 impl<'a> Batch<'a> {
+    /// Notes a key change that does not carry all values.
+    pub fn note_left_behind(&mut self, (from, to): (RowId, RowId), stamp: &Stamp) {
+        let mut old_keys = self.old_keys.remove(&from).unwrap_or_default();
+        old_keys.push((from, stamp.clone()));
+        self.old_keys.insert(to, old_keys);
+        self.left_behind.insert(to, stamp.clone());
+    }
+
     /// The tables that its TRUNCATEs empty.
     pub fn truncated(&self) -> impl Iterator<Item = &TruncateTable> {
         let tables = self.steps.iter().filter_map(|step| match step {

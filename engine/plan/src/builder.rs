@@ -355,7 +355,7 @@ impl<'a> Builder<'a> {
                 let (was, values) = (mapping.key_row(old.tuple()), mapping.whole(Some(old), new));
                 let toast_left_behind = left_behind(mapping, change).is_some();
                 if toast_left_behind {
-                    self.batch.left_behind.insert(to.row, stamp.clone());
+                    self.batch.note_left_behind((from.row, to.row), stamp);
                 }
                 let plain = self.decide(kernel, stamp, mapping, &from)? & self.decide(kernel, stamp, mapping, &to)?;
                 if plain && toast_left_behind {

@@ -102,13 +102,14 @@ impl<'a> Exact<'a> {
                 (live(table, values, span, &winners, (came, lacking)), made)
             }
         };
-        let met = |stamp: &&Stamp| registers.met_other_origins(stamp, row).is_some();
+        let old_keys = batch.old_keys.get(&row).into_iter().flatten();
+        let new_key = batch.left_behind.get(&row).map(|stamp| (row, stamp));
+        let mut keys = old_keys.map(|(old, stamp)| (*old, stamp)).chain(new_key);
+        let is_met = keys.any(|(key, stamp)| registers.met_other_origins(stamp, key).is_some());
         let unsent = match &write {
             ExactWrite::Live {
                 unknown, left_behind, ..
-            } if batch.left_behind.get(&row).filter(met).is_some() => {
-                unknown.iter().chain(left_behind).copied().collect()
-            }
+            } if is_met => unknown.iter().chain(left_behind).copied().collect(),
             ExactWrite::Live { .. } | ExactWrite::Nothing | ExactWrite::Delete | ExactWrite::Resent(_) => Vec::new(),
         };
         Ok(Some(Exact {

@@ -6,8 +6,8 @@
 //! *The picture.* [`Table`] (a local table) and [`Mapping`] (an origin's columns onto it) → `RowId` of a tuple →
 //! [`Builder`] → [`Batch`] of [`Step`]s and contested rows. A contested row goes through the exact path once it is
 //! locked: [`Exact`] (its target) → [`ComputedValues`] (values computed from several writes) → [`RowTarget`] (its
-//! values), and [`ExclusionSet`] where rows exclude each other. Beside the batches, [`Resends`] has the rows whose values
-//! nodes may differ in, and [`undo`] the rows of void commits.
+//! values), and [`ExclusionSet`] where rows exclude each other. [`search`] finds values on other nodes. Beside the
+//! batches, [`Resends`] has the rows whose values nodes may differ in, and [`undo`] the rows of void commits.
 //!
 //! *The laws.* A *group* is a run of changes that may be reordered. A row is in at most one step of a group; one
 //! that is deleted and inserted again is in two. Deletes come
@@ -31,6 +31,7 @@ mod net;
 mod orphan;
 mod resend;
 mod row_target;
+pub mod search;
 mod table;
 pub mod undo;
 mod whole;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use synapse_engine_change::{Change, Value};
 use synapse_engine_identity::{ColumnId, Origin, RowId, Stamp, VersionVector};
 use synapse_engine_replication::{Kernel, Overflow};
+use synapse_wal_types::Lsn;
 
 use crate::{Mapping, Whole, left_behind, rows_of};
 pub use found::Found;
@@ -87,6 +88,8 @@ pub struct Resends {
     rows: BTreeMap<RowId, (Unsent, State)>,
     /// The rows have followed the transactions up to here.
     followed: VersionVector,
+    /// This node's position after its last attempt.
+    attempted: Lsn,
     /// Counts the kernels. A round that began with an earlier one has no effect.
     generation: u64,
 }
@@ -202,8 +205,11 @@ impl Resends {
     }
 
     /// All changes of the round are followed. Returns the rows to send now.
-    pub fn due(&mut self, round: &Round) -> Vec<Unsent> {
-        if round.generation != self.generation {
+    ///
+    /// `journalled` is the end of this node's own log. Nothing is sent while a full journal lacks the last attempt: attempts
+    /// would pile up, and each would make the greater nodes repeat theirs.
+    pub fn due(&mut self, round: &Round, journalled: Lsn) -> Vec<Unsent> {
+        if round.generation != self.generation || journalled < self.attempted {
             return Vec::new();
         }
         let is_stable = |seen: &VersionVector| round.members.iter().all(|of| seen.get(*of) <= round.stable.get(*of));
@@ -221,6 +227,9 @@ impl Resends {
 
     /// Ends a round, after capture has read what it has sent. Rows that were due and are not in `sent` stay due.
     pub fn end<O: Overflow>(&mut self, kernel: &mut Kernel<O>, round: Round, sent: &[(RowId, Sent)]) {
+        if sent.iter().any(|(_, sent)| *sent == Sent::Values) {
+            self.attempted = kernel.stamper().state().last_txn;
+        }
         if round.generation != self.generation {
             return;
         }

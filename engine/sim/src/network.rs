@@ -3,13 +3,12 @@
 use std::rc::Rc;
 
 use synapse_engine_change::{Block, Part};
-use synapse_engine_identity::{ColumnId, Origin, TxnId, VersionVector};
+use synapse_engine_identity::Origin;
 use synapse_engine_replication::Heartbeat;
 use synapse_wal_types::Lsn;
 
-use crate::node::Cursor;
+use crate::node::{Cursor, Question, Told};
 use crate::options::Options;
-use crate::postgres::{Row, Table};
 use crate::rng::Rng;
 use crate::schedule::Micros;
 
@@ -29,19 +28,10 @@ pub(crate) enum Message {
     /// The sender lacks the transactions of `origin` after this one.
     Fetch { origin: Origin, after: Lsn },
     /// The sender needs values of a row that is restored as a whole.
-    Ask {
-        id: u64,
-        table: Table,
-        key: u64,
-        columns: Vec<ColumnId>,
-        /// What the sender has seen. It asks for the row of that state, not for a later row with the same key.
-        seen: VersionVector,
-        /// The key change that the receiver must have applied.
-        moved: Option<TxnId>,
-    },
+    Ask(Question),
     /// The row as the sender has it, if it exists there. Otherwise the requested columns, if the sender knows who wrote
     /// them.
-    Told { id: u64, row: Option<Row> },
+    Told { id: u64, told: Told },
 }
 
 /// One direction of the connection between two nodes.

@@ -23,6 +23,7 @@ use crate::schedule::{Micros, Schedule};
 use crate::steward::{Steward, Ways};
 use crate::violation::{Law, Violation};
 use begin::{node, nodes, rule};
+use synapse_engine_plan::search::Reply;
 
 /// An event.
 #[derive(Debug)]
@@ -180,6 +181,8 @@ pub(crate) struct World {
     pub(crate) faults_left: u64,
     /// Every conflict, with the node that found it.
     pub(crate) conflicts: Vec<(usize, TxnId, synapse_engine_identity::RowId)>,
+    /// The rows that a node has warned of, because no node had their values.
+    pub(crate) lost: Vec<(crate::postgres::Table, u64)>,
     pub(crate) trace: Vec<String>,
 }
 
@@ -241,6 +244,7 @@ impl World {
             broken: None,
             faults_left,
             conflicts: Vec::new(),
+            lost: Vec::new(),
             trace: Vec::new(),
         }
     }
@@ -349,7 +353,9 @@ impl World {
             }
             Event::LookForLate { node, run } if self.nodes[node].run == run => self.look_for_late(node),
             Event::Question { node, run, question } if self.nodes[node].run == run => self.tell(node, question),
-            Event::Unanswered { node, run, ask } if self.nodes[node].run == run => self.unanswered(node, ask),
+            Event::Unanswered { node, run, ask } if self.nodes[node].run == run => {
+                self.told(node, ask, Err(Reply::Silent))
+            }
             Event::Orphan { node, life, session } if self.nodes[node].life == life => self.orphan_ends(node, session),
             Event::Arrive {
                 from,

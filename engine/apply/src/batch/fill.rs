@@ -4,27 +4,70 @@ use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, NodeId, RowId, TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, Request};
+use synapse_engine_local::messages::{self, Answer, Request, RowBefore, TableShape};
 use synapse_engine_local::stream::lock;
+use synapse_engine_plan::search::{Before, KeyChanges, Next, Question, Reply, Search, seen_by};
 use synapse_engine_plan::{MissingValues, Row, Table};
 use synapse_engine_session::Texts;
+use tokio::sync::OnceCell;
 
 use super::exact::ExactRound;
 use super::failure::Failure;
 use super::values::FromJournals;
-use crate::applier::Applier;
+use crate::applier::{Applier, Fitting};
+
+/// Columns of a row.
+#[derive(Clone, Copy)]
+struct Wanted<'w> {
+    row: RowId,
+    table: &'w Table,
+    key: &'w Row<'w>,
+    columns: &'w [ColumnId],
+}
+
+/// The key changes of the batch's first transaction. It may be large, so it is read only when they are needed.
+#[derive(Clone, Copy)]
+struct FirstOfBatch<'k, 'j> {
+    journal: &'j OnceCell<FromJournals>,
+    key_changes: &'k OnceCell<KeyChanges<'j>>,
+}
+
+impl<'k, 'j> FirstOfBatch<'k, 'j> {
+    async fn read(self, applier: &Applier, txn: TxnId) -> Result<&'k KeyChanges<'j>, Failure> {
+        let journal = self.journal.get_or_try_init(|| async {
+            let mut journal = FromJournals::new(&applier.shared);
+            journal.read(&applier.shared, txn).await.map(|()| journal)
+        });
+        let journal = journal.await?;
+        let follow = || {
+            let mut key_changes = KeyChanges::default();
+            for (block, at) in journal.pieces(txn) {
+                for change in block.changes_of(*at) {
+                    key_changes.take(&Fitting(journal.tables()), change)?;
+                }
+            }
+            Ok(key_changes)
+        };
+        self.key_changes.get_or_try_init(|| async { follow() }).await
+    }
+}
+
+/// Values, or the answer that has none.
+type Told = Result<Texts, Reply>;
 
 impl Applier {
-    /// Finds the values that no journal here holds. After a key change they are not taken from the row that this node
-    /// has under the old key: it may be another one, from a local write that the key change had not seen. Returns the
-    /// rows that exist nowhere any more. Whoever deleted such a row had seen the write because of which it exists here,
-    /// and that delete is on its way.
+    /// Finds the values that no journal here holds. Returns the rows that exist nowhere any more.
     pub(super) async fn fill(
         &self,
         round: &ExactRound<'_, '_>,
         missing: &[MissingValues],
         fetched: &mut FromJournals,
     ) -> Result<Vec<RowId>, Failure> {
+        let (journal, key_changes) = (OnceCell::new(), OnceCell::new());
+        let first = FirstOfBatch {
+            journal: &journal,
+            key_changes: &key_changes,
+        };
         let mut gone = Vec::new();
         for lack in missing {
             let mut columns = lack.unknown.clone();
@@ -33,13 +76,19 @@ impl Applier {
                     columns.extend(more);
                 }
             }
-            let Some((table, row)) = round.batch.rows.get(&lack.row) else {
+            let Some((table, key)) = round.batch.rows.get(&lack.row) else {
                 continue;
             };
             if columns.is_empty() {
                 continue;
             }
-            let texts = match self.ask((lack.row, round), table, row, &columns).await? {
+            let wanted = Wanted {
+                row: lack.row,
+                table,
+                key,
+                columns: &columns,
+            };
+            let texts = match self.search(round, wanted, first).await? {
                 Some(texts) => Some(texts),
                 None => self.found(lack.row, &columns).await?,
             };
@@ -51,88 +100,109 @@ impl Applier {
         Ok(gone)
     }
 
-    /// Asks other nodes for the present values of a row. Later changes to them arrive by themselves. The first node
-    /// that may have the row must answer; any other node that cannot be reached counts as not having it.
-    async fn ask(
+    /// Asks nodes until one has the values. Later changes to them arrive by themselves.
+    async fn search(
         &self,
-        (id, round): (RowId, &ExactRound<'_, '_>),
-        table: &Table,
-        row: &Row<'_>,
-        columns: &[ColumnId],
+        round: &ExactRound<'_, '_>,
+        wanted: Wanted<'_>,
+        first: FirstOfBatch<'_, '_>,
     ) -> Result<Option<Texts>, Failure> {
-        let (holders, seen) = {
+        let moved = round.batch.left_behind.get(&wanted.row);
+        let nodes: Vec<NodeId> = self.shared.nodes().into_iter().collect();
+        let (mut search, seen, seen_before) = {
             let mut kernel = lock(&self.kernel);
             let mut seen = kernel.frontier().clone();
             seen.advance(round.span.origin, round.span.last);
             seen.advance(self.shared.me, kernel.stamper().state().captured);
-            (kernel.holders(id), seen)
+            let search = Search::new(&mut kernel, &nodes, wanted.row, moved.map(|stamp| stamp.txn));
+            (
+                search,
+                seen,
+                moved.and_then(|stamp| seen_by(&kernel, stamp, round.span)),
+            )
         };
-        let me = self.shared.me.node;
-        let first = holders.first.map(|origin| origin.node);
-        let request = request((id, seen), table, row, columns);
-        let moved = round.batch.left_behind.get(&id).map(|stamp| stamp.txn);
-        if let Some(node) = first {
-            let texts = self.texts(node, request.clone()).await;
-            let texts = texts.map_err(|error| Failure::Unanswered(error.to_string()))?;
-            if texts.is_some() || !holders.others && moved.is_none() {
-                return Ok(texts);
-            }
-        }
-        let others = self
-            .shared
-            .nodes()
-            .into_iter()
-            .filter(|node| *node != me && Some(*node) != first);
-        if let Some(moved) = moved {
-            return self
-                .ask_for_moved(others, moved, request)
-                .await
-                .map_err(|error| Failure::Unanswered(error.to_string()));
-        }
-        for node in others {
-            match self.texts(node, request.clone()).await {
-                Ok(None) => {}
-                Ok(texts) => return Ok(texts),
-                Err(error) => tracing::warn!(%error, "cannot find all values of a row that comes back"),
-            }
-        }
-        Ok(None)
-    }
-
-    /// Asks for a row that a key change has brought. On a node that has not applied it, the key belongs to another row. A
-    /// node that cannot be reached may be the only one with the values.
-    async fn ask_for_moved(
-        &self,
-        nodes: impl Iterator<Item = NodeId>,
-        moved: TxnId,
-        request: Request,
-    ) -> Result<Option<Texts>, AskError> {
-        let mut outcome = Ok(None);
-        for node in nodes {
-            let asked = async {
-                let wanted = VersionVector::from_iter([(moved.origin, moved.lsn)]);
-                let answer = ask_one(&self.shared, node, Request::Applied { wanted, patience_ms: 0 }).await?;
-                let Answer::Applied { applied, .. } = answer else {
-                    return Err(AskError::unexpected_answer(node));
-                };
-                // It is asked in any case, because a node that is starting knows no position yet, and then refuses.
-                let texts = self.texts(node, request.clone()).await?;
-                Ok(texts.filter(|_| node == moved.origin.node || applied.covers(moved)))
+        let mut silent = None;
+        loop {
+            let (node, question) = match search.next() {
+                Next::Ask(node, question) => (node, question),
+                Next::Unanswered => {
+                    let why = silent.unwrap_or_else(|| "earlier transactions have to be applied first".to_owned());
+                    return Err(Failure::Unanswered(why));
+                }
+                end @ (Next::Gone | Next::Lost) => {
+                    warn_of(end, wanted, round, silent);
+                    return Ok(None);
+                }
             };
-            match asked.await {
-                Ok(None) => {}
-                Ok(texts) => return Ok(texts),
-                Err(error) => outcome = Err(error),
+            let told = match (question, &seen_before) {
+                (Question::Row, _) => self.texts(node, wanted.request(&seen)).await,
+                (Question::RowAfter(moved), _) => self.after(node, moved, wanted.request(&seen)).await,
+                // Rows from before a schema change have other columns, and their table is locked here.
+                (Question::RowBefore(_), _) if self.unchanged_keys.is_some() => Ok(Err(Reply::No)),
+                (Question::RowBefore(_), None) => Ok(Err(Reply::Silent)),
+                (Question::RowBefore(moved), Some(seen)) => match first.read(self, moved).await?.before(wanted.row) {
+                    Some(before) => self.before(node, wanted, before, (moved, seen)).await,
+                    None => Ok(Err(Reply::No)),
+                },
+                (Question::InDoubt, _) => self.texts(node, Request::InDoubt).await,
+            };
+            match told {
+                Ok(Ok(texts)) => return Ok(Some(texts)),
+                Ok(Err(reply)) => search.reply(reply),
+                Err(error) => {
+                    silent.get_or_insert(error.to_string());
+                    search.reply(Reply::Silent);
+                }
             }
         }
-        outcome
     }
 
-    async fn texts(&self, node: NodeId, request: Request) -> Result<Option<Texts>, AskError> {
-        let Answer::RowTexts(texts) = ask_one(&self.shared, node, request).await? else {
+    async fn after(&self, node: NodeId, moved: TxnId, request: Request) -> Result<Told, AskError> {
+        let wanted = VersionVector::from_iter([(moved.origin, moved.lsn)]);
+        let answer = ask_one(&self.shared, node, Request::Applied { wanted, patience_ms: 0 }).await?;
+        let Answer::Applied { applied, .. } = answer else {
             return Err(AskError::unexpected_answer(node));
         };
-        Ok(texts)
+        // It is asked in any case, because a node that is starting knows no position yet, and then refuses.
+        let told = self.texts(node, request).await?;
+        let counts = node == moved.origin.node || applied.covers(moved);
+        Ok(if counts { told } else { Err(Reply::No) })
+    }
+
+    async fn before(
+        &self,
+        node: NodeId,
+        wanted: Wanted<'_>,
+        before: &Before<'_>,
+        (moved, seen): (TxnId, &VersionVector),
+    ) -> Result<Told, AskError> {
+        let (table, untouched) = (wanted.table, before.untouched(wanted.columns));
+        if untouched.is_empty() {
+            return Ok(Ok(before.after(wanted.columns, Vec::new())));
+        }
+        let request = Request::RowBefore(RowBefore {
+            table: TableShape {
+                schema: table.schema.clone(),
+                table: table.name.clone(),
+                columns: names(table, &untouched),
+                key: names(table, &table.key),
+            },
+            key: key_texts(table, &before.key).collect(),
+            origin: moved.origin,
+            seen: seen.clone(),
+        });
+        let told = self.texts(node, request).await?;
+        Ok(told.map(|found| before.after(wanted.columns, found)))
+    }
+
+    async fn texts(&self, node: NodeId, request: Request) -> Result<Told, AskError> {
+        match ask_one(&self.shared, node, request).await {
+            Ok(Answer::RowTexts(texts)) => Ok(texts.ok_or(Reply::No)),
+            Ok(Answer::InDoubt(is)) => Ok(Err(if is { Reply::Yes } else { Reply::No })),
+            Ok(_) => Err(AskError::unexpected_answer(node)),
+            Err(AskError::Failed { why, .. }) if why.starts_with(messages::UNKNOWN_REQUEST) => Ok(Err(Reply::No)),
+            Err(error) => Err(error),
+        }
     }
 
     /// The values of a row before the last of its known writes that has them, where whole old rows are sent. A changed
@@ -154,16 +224,43 @@ impl Applier {
     }
 }
 
-fn request((id, seen): (RowId, VersionVector), table: &Table, row: &Row<'_>, columns: &[ColumnId]) -> Request {
-    let text = |id: &ColumnId| match row[usize::from(id.0)] {
-        Value::Text(bytes) => Some((table.at(*id).name.clone(), bytes.to_vec())),
-        Value::Null | Value::Unchanged | Value::Binary(_) => None,
-    };
-    Request::RowTexts {
-        schema: table.schema.clone(),
-        table: table.name.clone(),
-        key: table.key.iter().filter_map(text).collect(),
-        columns: columns.iter().map(|id| table.at(*id).name.clone()).collect(),
-        known: Some((id.key, seen)),
+impl Wanted<'_> {
+    fn request(self, seen: &VersionVector) -> Request {
+        let table = self.table;
+        let key = names(table, &table.key).into_iter().zip(key_texts(table, self.key));
+        Request::RowTexts {
+            schema: table.schema.clone(),
+            table: table.name.clone(),
+            key: key.collect(),
+            columns: names(table, self.columns),
+            known: Some((self.row.key, seen.clone())),
+        }
+    }
+}
+
+fn names(table: &Table, columns: &[ColumnId]) -> Vec<String> {
+    columns.iter().map(|id| table.at(*id).name.clone()).collect()
+}
+
+fn key_texts(table: &Table, row: &Row<'_>) -> impl Iterator<Item = Vec<u8>> {
+    table.key.iter().map(|id| match row[usize::from(id.0)] {
+        Value::Text(bytes) | Value::Binary(bytes) => bytes.to_vec(),
+        Value::Null | Value::Unchanged => Vec::new(),
+    })
+}
+
+fn warn_of(end: Next, wanted: Wanted<'_>, round: &ExactRound<'_, '_>, silent: Option<String>) {
+    if let Some(error) = silent {
+        tracing::warn!(%error, "cannot find all values of a row that comes back");
+    }
+    if end == Next::Lost {
+        let key = key_texts(wanted.table, wanted.key).map(|text| String::from_utf8_lossy(&text).into_owned());
+        tracing::warn!(
+            table = %format_args!("{}.{}", wanted.table.schema, wanted.table.name),
+            key = %key.collect::<Vec<_>>().join(", "),
+            from = %round.span.origin.node,
+            hint = "unless it was deleted since, insert it again, and run `synapsectl verify`",
+            "no node has the large values of a row whose key was changed, so the row is gone"
+        );
     }
 }

@@ -180,8 +180,8 @@ impl Applier {
                         }
                         continue;
                     }
-                    if let Some(row) = left_behind(&mapping, &change) {
-                        batch.left_behind.insert(row, block.stamp(at));
+                    if let Some(keys) = rows_of(&mapping, &change)[0].zip(left_behind(&mapping, &change)) {
+                        batch.note_left_behind(keys, &block.stamp(at));
                     }
                     for row in rows_of(&mapping, &change).into_iter().flatten() {
                         let values = values_brought(&mapping, &change, row);

@@ -71,6 +71,11 @@ impl FromJournals {
     /// Reads what `txn` did, to look at `row`.
     pub(super) async fn want(&mut self, shared: &Shared, txn: TxnId, row: RowId) -> Result<(), Failure> {
         self.wanted.push((txn, row));
+        self.read(shared, txn).await
+    }
+
+    /// Reads what `txn` did.
+    pub(super) async fn read(&mut self, shared: &Shared, txn: TxnId) -> Result<(), Failure> {
         if self.pieces.contains_key(&txn) {
             return Ok(());
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
+use synapse_engine_change::Change;
 use synapse_engine_identity::{ColumnId, RowId, VersionVector};
 use synapse_engine_local::damage;
 use synapse_engine_local::error::Error;
@@ -19,44 +20,81 @@ pub(super) async fn taken_away(
     seen: &VersionVector,
     by: Removal,
 ) -> Result<BTreeSet<RowId>, Error> {
-    let (mut written, applied) = {
-        let mut kernel = lock(kernel);
-        let mut is_written = |row: &RowId| {
-            kernel
-                .registers_mut()
-                .known(*row)
-                .into_iter()
-                .any(|txn| !seen.covers(txn))
+    let is_written = |row: &RowId| is_written_since(kernel, *row, seen);
+    let mut written: BTreeSet<RowId> = rows.iter().copied().filter(is_written).collect();
+    let (directory, mut gone) = (shared.directory(), BTreeSet::new());
+    if !written.is_empty() {
+        let take = |change: &Change<'_>| {
+            take_away(&*directory, change, by, &mut written, &mut gone);
+            written.is_empty()
         };
-        let written: BTreeSet<RowId> = rows.iter().copied().filter(&mut is_written).collect();
+        any_unseen(shared, kernel, seen, take).await?;
+    }
+    Ok(gone)
+}
+
+/// Whether such a transaction has replaced a row, or its values in these columns.
+pub(super) async fn is_replaced(
+    shared: &Shared,
+    kernel: &Mutex<NodeKernel>,
+    (row, columns): (RowId, &[ColumnId]),
+    seen: &VersionVector,
+) -> Result<bool, Error> {
+    if !is_written_since(kernel, row, seen) {
+        return Ok(false);
+    }
+    let (known, end) = (lock(kernel).registers_mut().known(row), shared.logs.own()?.end());
+    if known.iter().any(|txn| txn.origin == shared.me && txn.lsn > end) {
+        shared.logs.note_blocked_applier();
+        return Err(Error::TryAgain("its journal is full".to_owned()));
+    }
+    let directory = shared.directory();
+    any_unseen(shared, kernel, seen, |change| {
+        replaces(&*directory, change, row, columns)
+    })
+    .await
+}
+
+fn is_written_since(kernel: &Mutex<NodeKernel>, row: RowId, seen: &VersionVector) -> bool {
+    let known = lock(kernel).registers_mut().known(row);
+    known.into_iter().any(|txn| !seen.covers(txn))
+}
+
+/// Visits the changes that are applied here and not `seen`, until `is_last` accepts one.
+async fn any_unseen(
+    shared: &Shared,
+    kernel: &Mutex<NodeKernel>,
+    seen: &VersionVector,
+    mut is_last: impl FnMut(&Change<'_>) -> bool,
+) -> Result<bool, Error> {
+    let applied = {
+        let kernel = lock(kernel);
         let mut applied = VersionVector::clone(kernel.stamper().applied());
         applied.advance(shared.me, kernel.stamper().state().captured);
-        (written, applied)
+        applied
     };
-    let (directory, mut gone) = (shared.directory(), BTreeSet::new());
     for (origin, up_to) in applied.iter() {
-        if written.is_empty() {
-            break;
-        }
         // What is pruned, the peer has applied.
         let log = shared.logs.journal.log(origin)?;
         let after = seen.get(origin).max(log.begin());
         let mut reader = log.read_after(after)?;
         while let Some(block) = damage::next_block(shared, &mut reader).await? {
-            if block.header().first > up_to || written.is_empty() {
+            if block.header().first > up_to {
                 break;
             }
             let block = shared.decode(&block)?;
             let news = block.transactions.iter().enumerate();
-            for (at, _) in news.filter(|(_, txn)| txn.lsn > after && txn.lsn <= up_to) {
-                for change in block.changes_of(at) {
-                    take_away(&*directory, &change, by, &mut written, &mut gone);
-                }
+            let news = news.filter(|(_, txn)| txn.lsn > after && txn.lsn <= up_to);
+            if news
+                .flat_map(|(at, _)| block.changes_of(at))
+                .any(|change| is_last(&change))
+            {
+                return Ok(true);
             }
             tokio::task::consume_budget().await;
         }
     }
-    Ok(gone)
+    Ok(false)
 }
 
 /// Whether a commit of this node that may be void has replaced a row, or its values in these columns.

@@ -53,7 +53,7 @@ fn hurry(shared: &Shared, now: std::time::Instant) {
 
 /// What is applied, and whether re-checks are pending. Only what capture has read in the stream counts: a transaction
 /// whose marker has not been read may still need a re-check.
-fn now(shared: &Shared) -> (VersionVector, bool) {
+pub(super) fn now(shared: &Shared) -> (VersionVector, bool) {
     match shared.stream.kernel() {
         None => (VersionVector::new(), true),
         Some(kernel) => {
@@ -67,7 +67,7 @@ fn now(shared: &Shared) -> (VersionVector, bool) {
 }
 
 /// The origins of which something is not applied here yet.
-fn missing(shared: &Shared, wanted: &VersionVector, applied: &VersionVector) -> Vec<Origin> {
+pub(super) fn missing(shared: &Shared, wanted: &VersionVector, applied: &VersionVector) -> Vec<Origin> {
     let lacks = wanted
         .iter()
         .filter(|(origin, lsn)| *origin != shared.me && applied.get(*origin) < *lsn);

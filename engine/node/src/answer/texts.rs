@@ -1,17 +1,19 @@
 //! Reads values of rows for a peer that lacks them.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_apply::batch;
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, KeyHash, RowId, VersionVector};
 use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, StandingRows};
+use synapse_engine_local::messages::{Answer, StandingRows, TableShape};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_engine_local::state::Join;
-use synapse_engine_local::stream::lock;
+use synapse_engine_local::stream::{NodeKernel, lock};
+use synapse_engine_local::tables::TableCatalog;
 use synapse_engine_plan::{Removal, Row, Table, row_with_key};
 use synapse_engine_session::{Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names};
 use tokio::sync::mpsc;
@@ -42,26 +44,13 @@ pub(super) async fn standing(
     ) {
         return Err(Error::TryAgain("it has not caught up".to_owned()));
     }
-    let differs = || {
-        Error::Refused(format!(
-            "its table {}.{} differs; hint: synapsectl schema diff",
-            shape.schema, shape.table
-        ))
-    };
     let directory = shared.directory();
-    let table = directory.get(&shape.schema, &shape.table).ok_or_else(differs)?;
-    let ids = |names: &[String]| names.iter().map(|name| table.column(name)).collect::<Option<Vec<_>>>();
-    let columns = ids(&shape.columns)
-        .filter(|_| ids(&shape.key).as_ref() == Some(&table.key))
-        .ok_or_else(differs)?;
+    let (table, columns) = columns_of(&directory, shape)?;
     let client = sql::connect(shared, "values").await?;
     see_names(&client, table, Until::Disconnect).await?;
     let (mut rows, mut found) = (Vec::new(), Vec::new());
     for key in &wanted.keys {
-        let key = Whole::of(
-            table.columns.len(),
-            table.key.iter().copied().zip(key.iter().cloned().map(Some)),
-        );
+        let key = with_key(table, key);
         let key = key.row();
         rows.push(row_with_key(table, |column| key[usize::from(column.0)]));
         found.push(own_or_displaced(&client, table, &key, &columns).await?);
@@ -84,6 +73,37 @@ pub(super) async fn standing(
     shared.require_standing(&before.voided).await
 }
 
+/// The local table of this shape, and its columns.
+pub(super) fn columns_of<'d>(
+    directory: &'d TableCatalog,
+    shape: &TableShape,
+) -> Result<(&'d Table, Vec<ColumnId>), Error> {
+    let differs = || {
+        Error::Refused(format!(
+            "its table {}.{} differs; hint: synapsectl schema diff",
+            shape.schema, shape.table
+        ))
+    };
+    let table = directory.get(&shape.schema, &shape.table).ok_or_else(differs)?;
+    let ids = |names: &[String]| names.iter().map(|name| table.column(name)).collect::<Option<Vec<_>>>();
+    let columns = ids(&shape.columns).filter(|_| ids(&shape.key).as_ref() == Some(&table.key));
+    Ok((table, columns.ok_or_else(differs)?))
+}
+
+pub(super) fn with_key(table: &Table, key: &[Vec<u8>]) -> Whole {
+    let texts = key.iter().cloned().map(Some);
+    Whole::of(table.columns.len(), table.key.iter().copied().zip(texts))
+}
+
+/// Waits until capture has read all that has committed. This also flushes: otherwise a crash could undo here what the peer
+/// keeps.
+pub(super) async fn all_captured(shared: &Shared, client: &Client) -> Result<Arc<Mutex<NodeKernel>>, Error> {
+    let read = captured::read(shared, captured::flush(client).await?);
+    tokio::time::timeout(CAPTURE_PATIENCE, read)
+        .await
+        .map_err(|_| Error::TryAgain("its capture is behind".to_owned()))?
+}
+
 async fn send_standing(
     shared: &Shared,
     client: &Client,
@@ -91,11 +111,7 @@ async fn send_standing(
     found: Vec<Option<Texts>>,
     parts: &mpsc::Sender<Answer>,
 ) -> Result<(), Error> {
-    // This also flushes. Otherwise a crash could undo here what the peer keeps.
-    let read = captured::read(shared, captured::flush(client).await?);
-    let kernel = tokio::time::timeout(CAPTURE_PATIENCE, read)
-        .await
-        .map_err(|_| Error::TryAgain("its capture is behind".to_owned()))??;
+    let kernel = all_captured(shared, client).await?;
     let gone = taken_away(shared, &kernel, rows, seen, Removal::KeyChange).await?;
     for (row, texts) in rows.iter().zip(found) {
         let texts = texts.filter(|_| !gone.contains(row));
@@ -159,7 +175,7 @@ async fn of_table(
 }
 
 /// A displaced row counts: the asker may not have the write that has displaced it yet, and the row may return.
-async fn own_or_displaced(
+pub(super) async fn own_or_displaced(
     client: &Client,
     table: &Table,
     key: &Row<'_>,
@@ -172,7 +188,7 @@ async fn own_or_displaced(
 }
 
 /// The peer asks because of an update that capture has read here. Until that is visible, the key has no row or another one.
-async fn until_visible(shared: &Shared, client: &Client) -> Result<(), Error> {
+pub(super) async fn until_visible(shared: &Shared, client: &Client) -> Result<(), Error> {
     let now = in_progress(client).await?;
     let late = shared.stream.kernel().map(|kernel| lock(&kernel).late(&now));
     if await_visible(client, &late.unwrap_or_default()).await? {

@@ -12,7 +12,7 @@ use crate::rows_of;
 /// the other.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// For each row, the last key change of each origin that brought it and that no write has met so far.
+    /// The key changes that no write has met so far, under their old and their new key.
     unmet: HashMap<RowId, Vec<(TxnId, Unsent)>>,
     /// In order. An attempt has what it had seen, and its own position.
     rows: Vec<(Unsent, Option<VersionVector>)>,
@@ -45,12 +45,13 @@ impl Found {
         let Some(unsent) = Unsent::by(journalled) else {
             return;
         };
-        if kernel.registers_mut().met_other_origins(stamp, unsent.row).is_some() {
-            self.rows.push((unsent, None));
-        } else {
-            let came = self.unmet.entry(unsent.row).or_default();
-            came.retain(|(txn, _)| txn.origin != stamp.txn.origin);
-            came.push((stamp.txn, unsent));
+        for key in rows_of(mapping, change).into_iter().flatten() {
+            if kernel.registers_mut().met_other_origins(stamp, key).is_some() {
+                return self.rows.push((unsent, None));
+            }
+            let came = self.unmet.entry(key).or_default();
+            came.retain(|(txn, known)| (txn.origin, known.row) != (stamp.txn.origin, unsent.row));
+            came.push((stamp.txn, unsent.clone()));
         }
     }
 

@@ -113,7 +113,7 @@ async fn ask(cluster: &Cluster, turn: Turn, mut round: Round, to: Migrated) -> O
 
 impl World {
     /// Whether a node has applied these transactions for good, and shows no void commit.
-    pub(super) fn has_settled(&self, node: usize, wanted: &VersionVector) -> bool {
+    pub(crate) fn has_settled(&self, node: usize, wanted: &VersionVector) -> bool {
         let n = &self.nodes[node];
         let has_applied = |daemon: &crate::node::Daemon| {
             let applied = daemon.kernel.stamper().applied();

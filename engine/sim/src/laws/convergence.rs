@@ -6,9 +6,10 @@ use crate::world::World;
 
 pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
     for table in Table::ALL {
-        let Some(expected) = expected(truth, table) else {
+        let Some(mut expected) = expected(truth, table) else {
             continue;
         };
+        expected.retain(|row| !is_lost(world, truth, table, row));
         for (node, n) in world.present() {
             let mut rows = n.server.rows(table);
             if table == Table::Displaced {
@@ -24,6 +25,13 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// A row that a key change brought may be gone on all nodes, with a warning, if a concurrent write has replaced it under its
+/// old key.
+fn is_lost(world: &World, truth: &Truth, table: Table, row: &Row) -> bool {
+    let is_gone = |key| world.present().all(|(_, n)| n.server.row(table, key).is_none());
+    row[0].is_some_and(|key| world.lost.contains(&(table, key)) && !truth.is_serial(table) && is_gone(key))
 }
 
 fn expected(truth: &Truth, table: Table) -> Option<Vec<Row>> {

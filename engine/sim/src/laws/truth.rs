@@ -288,7 +288,7 @@ impl Truth {
     }
 
     /// Whether each transaction that wrote a table saw all earlier ones, as on one server.
-    fn is_serial(&self, table: Table) -> bool {
+    pub(crate) fn is_serial(&self, table: Table) -> bool {
         self.writers_of(table)
             .windows(2)
             .all(|pair| pair[1].stamp.saw(pair[0].stamp.txn))

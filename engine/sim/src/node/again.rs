@@ -111,7 +111,7 @@ impl World {
         for block in self.journalled(node, &round.after, &round.known) {
             self.visit(node, &block, |journalled| resends.follow(&round, journalled));
         }
-        let due = resends.due(&round);
+        let due = resends.due(&round, self.nodes[node].disk.end(self.nodes[node].origin));
         self.daemon(node)?.again.resends = resends;
         Some(Sending {
             round,

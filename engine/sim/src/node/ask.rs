@@ -1,31 +1,27 @@
 //! Asks other nodes for values that no journal here holds, of rows that are restored as a whole.
 
-use std::collections::VecDeque;
-
 use synapse_engine_change::Value;
-use synapse_engine_identity::{ColumnId, RowId, TxnId};
-use synapse_engine_plan::MissingValues;
+use synapse_engine_identity::{ColumnId, NodeId, RowId, TxnId};
+use synapse_engine_plan::search::{KeyChanges, Next, Question, Reply, Search, seen_by};
+use synapse_engine_plan::{MissingValues, Span};
 
-use super::job::{Job, Stage};
+use super::job::{Job, Stage, text};
+use super::tell::{self, Stand};
 use crate::catalog::{datum, row_id, table_of};
 use crate::network::Message;
 use crate::postgres::{Row, Table};
 use crate::world::{Event, World};
 
-/// A row that a peer was asked for.
+/// A row that a node was asked for.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     row: RowId,
     columns: Vec<ColumnId>,
-    /// The peers to ask next if this one does not have the row.
-    others: VecDeque<usize>,
-    /// Whether the peer is the node whose write makes the row exist. Without its answer the values remain unknown.
-    decisive: bool,
-    /// The key change that has brought the row. Every peer has to answer then, and counts only if it has applied that.
-    moved: Option<TxnId>,
-    /// Whether a peer has not answered.
-    is_open: bool,
+    search: Search,
 }
+
+/// A row, or the answer that has none.
+pub(crate) type Told = Result<Row, Reply>;
 
 impl World {
     /// Asks for rows. The job waits for all answers.
@@ -39,120 +35,140 @@ impl World {
             let forgotten = authors.into_iter().flat_map(|(_, columns)| columns);
             let columns = unknown.into_iter().chain(forgotten).collect();
             let moved = job.left_behind.get(&row).map(|stamp| stamp.txn);
-            let (first, others) = self.may_have(node, row, moved.is_some());
-            let question = Asked {
-                row,
-                columns,
-                others,
-                decisive: first.is_some(),
-                moved,
-                is_open: false,
-            };
-            self.ask_next(node, &mut job, question, first);
+            let members = self.present().map(|(_, n)| n.origin);
+            let members = members.filter(|origin| self.nodes[node].members.contains(*origin));
+            let nodes: Vec<NodeId> = members.map(|origin| origin.node).collect();
+            let Some(daemon) = self.daemon(node) else { return };
+            let search = Search::new(&mut daemon.kernel, &nodes, row, moved);
+            self.ask_next(node, &mut job, Asked { row, columns, search });
         }
-        let all = job.asked.is_empty();
-        if let Some(daemon) = self.daemon(node) {
-            daemon.job = Some(job);
-        }
-        if all {
-            self.write_resolved(node);
-        }
+        self.go_on(node, job);
     }
 
-    /// The peer to ask first, and the peers to ask after it.
-    fn may_have(&mut self, node: usize, row: RowId, is_moved: bool) -> (Option<usize>, VecDeque<usize>) {
-        let Some(holders) = self.daemon(node).map(|daemon| daemon.kernel.holders(row)) else {
-            return (None, VecDeque::new());
-        };
-        let first = holders.first.map(|origin| self.index_of(origin));
-        let members = &self.nodes[node].members;
-        let others = self
-            .present()
-            .filter(|(_, n)| members.contains(n.origin))
-            .map(|(at, _)| at);
-        let others = others.filter(|peer| (holders.others || is_moved) && *peer != node && Some(*peer) != first);
-        (first, others.collect())
-    }
-
-    fn ask_next(&mut self, node: usize, job: &mut Job, mut wanted: Asked, peer: Option<usize>) {
-        let Some(peer) = peer.or_else(|| wanted.others.pop_front()) else {
-            job.told.insert(wanted.row, None);
-            job.is_unanswered |= wanted.is_open;
-            self.report.add("rows gone meanwhile", 1);
-            return;
-        };
-        let mut seen = self.frontier(node);
-        seen.advance(job.origin, job.last);
-        let me = self.nodes[node].origin;
+    fn go_on(&mut self, node: usize, job: Job) {
+        let (all, is_unanswered) = (job.asked.is_empty(), job.is_unanswered);
         let Some(daemon) = self.daemon(node) else { return };
-        seen.advance(me, daemon.kernel.stamper().state().captured);
-        let id = daemon.next_ask;
-        daemon.next_ask += 1;
-        let (table, key, columns) = (table_of(wanted.row.table), job.key(wanted.row), wanted.columns.clone());
-        let moved = wanted.moved.filter(|_| !wanted.decisive);
-        job.asked.insert(id, wanted);
-        self.trace(node, || format!("asks n{} for {table:?} {key}: {id}", peer + 1));
-        let message = Message::Ask {
-            id,
-            table,
-            key,
-            columns,
-            seen,
-            moved,
-        };
-        self.send(node, peer, message);
-        let run = self.nodes[node].run;
-        let patience = self.rng.between(1_000_000, 5_000_000) / if self.options.joined { 10 } else { 1 };
-        self.schedule.after(patience, Event::Unanswered { node, run, ask: id });
-    }
-
-    /// Handles the answer of a peer.
-    pub(super) fn told(&mut self, node: usize, id: u64, row: Option<Row>) {
-        let Some(mut job) = self.daemon(node).and_then(|daemon| daemon.job.take()) else {
-            return;
-        };
-        let wanted = job.asked.remove(&id).filter(|_| job.stage == Stage::Asking);
-        let answered = wanted.is_some();
-        match (wanted, row) {
-            (Some(wanted), Some(row)) => drop(job.told.insert(wanted.row, Some(row))),
-            (Some(wanted), None) => {
-                let next = Asked {
-                    decisive: false,
-                    ..wanted
-                };
-                self.ask_next(node, &mut job, next, None);
-            }
-            (None, _) => {}
-        }
-        let (all, is_unanswered) = (answered && job.asked.is_empty(), job.is_unanswered);
-        if let Some(daemon) = self.daemon(node) {
-            daemon.job = Some(job);
-        }
-        if all && is_unanswered {
+        daemon.job = Some(job);
+        if is_unanswered {
+            daemon.merge_max = 1;
+            self.report.add("questions unanswered", 1);
             self.roll_back(node);
         } else if all {
             self.write_resolved(node);
         }
     }
 
-    /// Handles a peer that has not answered in time. If it was the decisive one, the job is rolled back and tried
-    /// again.
-    pub(crate) fn unanswered(&mut self, node: usize, ask: u64) {
+    fn ask_next(&mut self, node: usize, job: &mut Job, mut wanted: Asked) {
+        let (peer, question) = match wanted.search.next() {
+            Next::Ask(peer, question) => (peer, question),
+            Next::Unanswered => return job.is_unanswered = true,
+            end @ (Next::Gone | Next::Lost) => {
+                let place = (table_of(wanted.row.table), job.key(wanted.row));
+                self.lost.extend((end == Next::Lost).then_some(place));
+                job.told.insert(wanted.row, None);
+                return self.report.add("rows gone meanwhile", 1);
+            }
+        };
+        let peer = self.present().find(|(_, n)| n.origin.node == peer).map(|(at, _)| at);
+        let put = self.put(node, job, &wanted, question);
+        let (peer, mut question) = match (peer, put) {
+            (Some(peer), Ok(question)) => (peer, question),
+            (_, Err(Ok(row))) => return drop(job.told.insert(wanted.row, Some(row))),
+            (_, reply) => {
+                wanted
+                    .search
+                    .reply(reply.err().and_then(Result::err).unwrap_or(Reply::Silent));
+                return self.ask_next(node, job, wanted);
+            }
+        };
         let Some(daemon) = self.daemon(node) else { return };
-        let asking = daemon.job.as_mut().filter(|job| job.stage == Stage::Asking);
-        let mut wanted = asking.and_then(|job| job.asked.get_mut(&ask));
-        wanted
-            .iter_mut()
-            .for_each(|wanted| wanted.is_open = wanted.moved.is_some());
-        match wanted.map(|wanted| wanted.decisive) {
-            None => {}
-            Some(false) => self.told(node, ask, None),
-            Some(true) => {
-                daemon.merge_max = 1;
-                self.report.add("questions unanswered", 1);
-                self.roll_back(node);
+        let ask = daemon.next_ask;
+        (question.id, daemon.next_ask) = (ask, ask + 1);
+        job.asked.insert(ask, wanted);
+        self.trace(node, || format!("asks n{}: {question:?}", peer + 1));
+        let run = self.nodes[node].run;
+        match peer == node {
+            true => self.schedule.after(100, Event::Question { node, run, question }),
+            false => self.send(node, peer, Message::Ask(question)),
+        }
+        let patience = self.rng.between(1_000_000, 5_000_000) / if self.options.joined { 10 } else { 1 };
+        self.schedule.after(patience, Event::Unanswered { node, run, ask });
+    }
+
+    /// What is sent for a question. The error is the answer, where that is known without asking.
+    fn put(&self, node: usize, job: &Job, wanted: &Asked, about: Question) -> Result<tell::Question, Told> {
+        let kernel = &self.nodes[node].daemon.as_ref().ok_or(Err(Reply::Silent))?.kernel;
+        let mut question = tell::Question {
+            peer: node,
+            id: 0,
+            table: table_of(wanted.row.table),
+            key: job.key(wanted.row),
+            columns: wanted.columns.clone(),
+            seen: self.frontier(node),
+            about,
+            state: Stand::Unread,
+        };
+        question.seen.advance(job.origin, job.last);
+        question.seen.advance(kernel.me(), kernel.stamper().state().captured);
+        let Question::RowBefore(moved) = about else {
+            return Ok(question);
+        };
+        let (origin, first, last) = (job.origin, job.first, job.last);
+        let seen = seen_by(kernel, &job.left_behind[&wanted.row], Span { origin, first, last });
+        question.seen = seen.ok_or(Err(Reply::Silent))?;
+        let key_changes = self.key_changes(node, job, moved);
+        let before = key_changes.before(wanted.row).ok_or(Err(Reply::No))?;
+        question.key = datum(before.key[0]).flatten().expect("a key is not null");
+        question.columns = before.untouched(&wanted.columns);
+        match question.columns.is_empty() {
+            true => Err(Ok(self.after(node, job, (wanted, moved), &Row::new()))),
+            false => Ok(question),
+        }
+    }
+
+    fn key_changes<'j>(&self, node: usize, job: &'j Job, moved: TxnId) -> KeyChanges<'j> {
+        let mut key_changes = KeyChanges::default();
+        let blocks = job.blocks.iter().filter(|block| block.stamp(0).txn == moved);
+        for change in blocks.flat_map(|block| block.changes_of(0)) {
+            let taken = key_changes.take(self.catalog(node), change);
+            taken.expect("all nodes have the same tables");
+        }
+        key_changes
+    }
+
+    /// A row after a key change that has `found` it.
+    fn after(&self, node: usize, job: &Job, (wanted, moved): (&Asked, TxnId), found: &Row) -> Row {
+        let key_changes = self.key_changes(node, job, moved);
+        let before = key_changes.before(wanted.row).expect("it was asked for");
+        let untouched = before.untouched(&wanted.columns).into_iter();
+        let found = untouched.map(|id| text(found[usize::from(id.0)])).collect();
+        let mut row = vec![None; table_of(wanted.row.table).columns().len()];
+        for (id, text) in wanted.columns.iter().zip(before.after(&wanted.columns, found)) {
+            row[usize::from(id.0)] = text.and_then(|text| datum(Value::Text(&text))?);
+        }
+        row
+    }
+
+    /// Handles an answer, or the lack of one.
+    pub(crate) fn told(&mut self, node: usize, id: u64, told: Told) {
+        let is_awaited = |job: &mut Job| job.stage == Stage::Asking && job.asked.contains_key(&id);
+        let Some(mut job) = self.daemon(node).and_then(|daemon| daemon.job.take_if(is_awaited)) else {
+            return;
+        };
+        let mut wanted = job.asked.remove(&id).expect("it is awaited");
+        match (told, wanted.search.next()) {
+            (Ok(found), Next::Ask(_, Question::RowBefore(moved))) => {
+                self.report.add("rows found under their old key", 1);
+                let row = self.after(node, &job, (&wanted, moved), &found);
+                job.told.insert(wanted.row, Some(row));
+            }
+            (Ok(row), _) => drop(job.told.insert(wanted.row, Some(row))),
+            (Err(reply), _) => {
+                wanted.search.reply(reply);
+                self.ask_next(node, &mut job, wanted);
             }
         }
+        self.go_on(node, job);
     }
 
     /// The values of a row that does not exist here, from the writes that won it. They are for a peer whose journal has

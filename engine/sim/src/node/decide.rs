@@ -55,6 +55,7 @@ impl World {
             rows: BTreeMap::new(),
             lacking: HashMap::new(),
             left_behind: BTreeMap::new(),
+            old_keys: HashMap::new(),
             unsent: Vec::new(),
             resent: None,
             gone: BTreeSet::new(),

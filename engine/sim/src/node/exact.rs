@@ -61,6 +61,7 @@ impl World {
         };
         let mut batch = Batch {
             lacking: job.lacking.clone(),
+            old_keys: job.old_keys.clone(),
             resent: job.resent.clone(),
             ..Batch::default()
         };

@@ -101,6 +101,8 @@ pub(crate) struct Job {
     pub(crate) lacking: HashMap<TableId, ColumnSet>,
     /// Rows that a key change brought without all of their values.
     pub(crate) left_behind: BTreeMap<RowId, Stamp>,
+    /// As [`Batch::old_keys`].
+    pub(crate) old_keys: HashMap<RowId, Vec<(RowId, Stamp)>>,
     /// Rows of which this node has to send values that no node has sent.
     pub(crate) unsent: Vec<Unsent>,
     /// As [`Batch::resent`].
@@ -131,7 +133,7 @@ pub(crate) struct Job {
     pub(crate) resolved: Vec<Resolved>,
     /// Rows that a peer was asked for, by the number of the question.
     pub(crate) asked: BTreeMap<u64, Asked>,
-    /// Whether a peer that may have the only copy of a row has not answered.
+    /// Whether a node that may have the only copy of a row has not answered.
     pub(crate) is_unanswered: bool,
     /// The answers; `None` when no peer has the row.
     pub(crate) told: BTreeMap<RowId, Option<postgres::Row>>,
@@ -194,6 +196,7 @@ impl Job {
         let kept = |row: &Row<'_>| row.iter().map(|value| Kept::of(*value)).collect::<Vec<_>>();
         self.rows = batch.rows.iter().map(|(id, (_, row))| (*id, kept(row))).collect();
         self.lacking.clone_from(&batch.lacking);
+        self.old_keys.clone_from(&batch.old_keys);
         self.resent.clone_from(&batch.resent);
         self.left_behind = batch
             .left_behind

@@ -36,10 +36,11 @@ use crate::joined::{DownUntil, Process, Terms};
 use crate::postgres::{Answer, Migrated, Server, SessionId, SqlState};
 use crate::schedule::Micros;
 pub(crate) use again::Again;
+pub(crate) use ask::Told;
 pub(crate) use job::Job;
 pub(crate) use mender::{Mending, Rule};
 pub(crate) use parts::Cursor;
-pub(crate) use tell::{Question, Stand};
+pub(crate) use tell::Question;
 
 /// The owner of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

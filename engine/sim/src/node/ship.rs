@@ -7,7 +7,7 @@ use synapse_engine_change::Part;
 use synapse_engine_replication::Monotonic;
 use synapse_wal_types::Lsn;
 
-use super::{Cursor, Phase, Question, Stand};
+use super::{Cursor, Phase};
 use crate::network::Message;
 use crate::violation::Law;
 use crate::world::{Event, World};
@@ -91,30 +91,8 @@ impl World {
                     }
                 }
             }
-            Message::Ask {
-                id,
-                table,
-                key,
-                columns,
-                seen,
-                moved,
-            } => {
-                let (peer, state) = (from, Stand::Unread);
-                self.tell(
-                    to,
-                    Question {
-                        peer,
-                        id,
-                        table,
-                        key,
-                        columns,
-                        seen,
-                        moved,
-                        state,
-                    },
-                );
-            }
-            Message::Told { id, row } => self.told(to, id, row),
+            Message::Ask(question) => self.tell(to, question),
+            Message::Told { id, told } => self.told(to, id, told),
             Message::Fetch { origin, after } => {
                 let mut cursor = Cursor { after, parts: 0 };
                 for _ in 0..FETCH_MAX {

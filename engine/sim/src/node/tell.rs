@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use synapse_engine_change::Block;
-use synapse_engine_identity::{ColumnId, RowId, TxnId, VersionVector};
+use synapse_engine_identity::{ColumnId, RowId, VersionVector};
+use synapse_engine_plan::search::{self, Reply};
 use synapse_engine_plan::{Removal, replaces, take_away};
 use synapse_wal_types::{Lsn, Xid};
 
+use super::ask::Told;
 use crate::catalog::row_id;
 use crate::network::Message;
 use crate::postgres::{Row, Table};
@@ -17,20 +19,21 @@ use crate::world::{Event, World};
 const CRASHES_ONE_IN: u64 = 3;
 
 /// A question of a peer that is being answered.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Question {
     pub(crate) peer: usize,
     pub(crate) id: u64,
     pub(crate) table: Table,
     pub(crate) key: u64,
     pub(crate) columns: Vec<ColumnId>,
+    /// What the peer has seen. It asks for the row of that state, not for a later row with the same key.
     pub(crate) seen: VersionVector,
-    pub(crate) moved: Option<TxnId>,
+    pub(crate) about: search::Question,
     pub(crate) state: Stand,
 }
 
 /// The state of an answer.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Stand {
     Unread,
     /// These transactions have committed but are not visible yet. One of them may have brought the row to its key,
@@ -44,10 +47,15 @@ pub(crate) enum Stand {
 impl World {
     /// Processes a peer's question, and answers it or schedules the next attempt.
     pub(crate) fn tell(&mut self, node: usize, mut question: Question) {
+        if let Some(reply) = self.reply_at_once(node, &question) {
+            return self.answer(node, &question, Err(reply));
+        }
         let run = self.nodes[node].run;
         let is_open = !self.nodes[node].has_term_ended()
             && self.is_in_doubt(node, row_id(question.table, question.key), &question.columns);
-        let (applied, may_answer) = (self.frontier(node), self.nodes[node].may_answer() && !is_open);
+        // A row under its old key has only values that another node has applied.
+        let is_old = matches!(question.about, search::Question::RowBefore(_));
+        let (applied, may_answer) = (self.frontier(node), is_old || self.nodes[node].may_answer() && !is_open);
         let n = &mut self.nodes[node];
         let Some(daemon) = n.daemon.as_ref() else { return };
         let in_progress = n.server.xacts.in_progress(None);
@@ -69,33 +77,20 @@ impl World {
             Stand::AwaitsLate(_) => read(row),
             read @ Stand::Read(..) => read,
         };
-        match question.state {
-            Stand::Read(row, end, mut applied) if end <= n.server.wal.flushed() && is_read(end) && may_answer => {
-                let Question {
-                    peer,
-                    id,
-                    table,
-                    key,
-                    columns,
-                    seen,
-                    moved,
-                    ..
-                } = question;
-                applied.advance(self.nodes[node].origin, end);
-                let row = row.filter(|_| !self.is_another(node, (table, key), Removal::Any, &applied, &seen));
-                let row = row.or_else(|| self.as_written(node, table, key, &columns));
-                let row = row.filter(|_| {
-                    moved.is_none_or(|moved| applied.covers(moved))
-                        && !self.is_in_doubt(node, row_id(table, key), &columns)
-                });
-                self.nodes[node].told.extend(row.iter().flatten().skip(1).flatten());
-                self.trace(node, || format!("tells n{} of {table:?} {key}: {row:?}", peer + 1));
-                if self.rng.one_in(CRASHES_ONE_IN) {
+        match &question.state {
+            Stand::Read(row, end, applied) if *end <= n.server.wal.flushed() && is_read(*end) && may_answer => {
+                let (row, mut applied) = (row.clone(), applied.clone());
+                applied.advance(self.nodes[node].origin, *end);
+                let told = match is_old {
+                    true => self.old_row(node, &question, row, &applied),
+                    false => self.present_row(node, &question, row, &applied).ok_or(Reply::No),
+                };
+                if self.rng.one_in(CRASHES_ONE_IN) && question.peer != node {
                     let life = self.nodes[node].life;
                     let delay = self.rng.latency(300);
                     self.schedule.after(delay, Event::Crash { node, life });
                 }
-                self.send(node, peer, Message::Told { id, row });
+                self.answer(node, &question, told);
             }
             Stand::Unread | Stand::AwaitsLate(_) | Stand::Read(..) => {
                 n.server.flush_wanted = true;
@@ -104,6 +99,60 @@ impl World {
                 let delay = self.rng.latency(300);
                 self.schedule.after(delay, Event::Question { node, run, question });
             }
+        }
+    }
+
+    fn answer(&mut self, node: usize, question: &Question, told: Told) {
+        let Question {
+            peer, id, table, key, ..
+        } = *question;
+        self.nodes[node].told.extend(told.iter().flatten().skip(1).flatten());
+        self.trace(node, || format!("tells n{} of {table:?} {key}: {told:?}", peer + 1));
+        match peer == node {
+            true => self.told(node, id, told),
+            false => self.send(node, peer, Message::Told { id, told }),
+        }
+    }
+
+    /// The answer, if no row has to be read for it.
+    fn reply_at_once(&self, node: usize, question: &Question) -> Option<Reply> {
+        let n = &self.nodes[node];
+        let applied = n.daemon.as_ref()?.kernel.stamper().applied();
+        match (question.about, &question.state) {
+            (search::Question::InDoubt, _) => Some(if n.is_in_doubt() { Reply::Yes } else { Reply::No }),
+            (search::Question::RowBefore(moved), Stand::Unread) if applied.covers(moved) => Some(Reply::No),
+            (search::Question::RowBefore(_), Stand::Unread) => {
+                (!self.has_settled(node, &question.seen)).then_some(Reply::Silent)
+            }
+            _ => None,
+        }
+    }
+
+    fn present_row(&mut self, node: usize, of: &Question, row: Option<Row>, applied: &VersionVector) -> Option<Row> {
+        let (table, key) = (of.table, of.key);
+        let row = row.filter(|_| !self.is_another(node, (table, key), Removal::Any, applied, &of.seen));
+        let row = row.or_else(|| self.as_written(node, table, key, &of.columns));
+        let is_early = matches!(of.about, search::Question::RowAfter(moved) if !applied.covers(moved));
+        row.filter(|_| !is_early && !self.is_in_doubt(node, row_id(table, key), &of.columns))
+    }
+
+    /// As `engine/node/src/answer/before.rs`.
+    fn old_row(&mut self, node: usize, of: &Question, row: Option<Row>, applied: &VersionVector) -> Told {
+        let (row, id) = (row.ok_or(Reply::No)?, row_id(of.table, of.key));
+        let known = self.daemon(node).ok_or(Reply::Silent)?.kernel.registers_mut().known(id);
+        let n = &mut self.nodes[node];
+        if known
+            .iter()
+            .any(|txn| txn.origin == n.origin && txn.lsn > n.disk.end(n.origin))
+        {
+            n.process.is_awaited = true;
+            return Err(Reply::Silent);
+        }
+        let unseen = self.journalled(node, &of.seen, applied);
+        let mut changes = unseen.iter().flat_map(|block| block.changes_of(0));
+        match changes.any(|change| replaces(self.catalog(node), &change, id, &of.columns)) {
+            true => Err(Reply::No),
+            false => Ok(row),
         }
     }
 

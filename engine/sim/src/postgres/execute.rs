@@ -271,6 +271,12 @@ impl Server {
         if !fits(heap.version(seen)) && running.found.is_none() {
             return RowStep::Next;
         }
+        // The applier's key change needs the new key to be free.
+        let moved = update.as_ref().and_then(|(set, ..)| set(&heap.version(seen).row)[0]);
+        let is_taken = |new: u64| new != key && heap.seen(new, &self.xacts, snapshot, top).is_some();
+        if guard.is_some() && moved.is_some_and(is_taken) {
+            return RowStep::Next;
+        }
         running.found = Some(seen);
         let keeps_key = |(set, ..): &NewRow<'_>| set(&heap.version(seen).row)[0] == Some(key);
         let strength = match update.as_ref().is_some_and(keeps_key) {

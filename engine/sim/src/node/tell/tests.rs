@@ -50,7 +50,7 @@ fn question() -> Question {
         key: 1,
         columns: vec![ColumnId(1), ColumnId(2)],
         seen: synapse_engine_identity::VersionVector::default(),
-        moved: None,
+        about: search::Question::Row,
         state: Stand::Unread,
     }
 }
