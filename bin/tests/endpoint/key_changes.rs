@@ -10,8 +10,8 @@ const SCHEMA: &str = "SET ROLE app; CREATE TABLE docs (id int PRIMARY KEY, place
 const FILL: &str = "INSERT INTO docs SELECT i, i, repeat(chr(96 + i), 9000) FROM generate_series(1, 4) i";
 const ROWS: &str = "SELECT string_agg(concat_ws(' ', id, left(body, 1)), ', ' ORDER BY id) FROM docs WHERE id > 10";
 
-async fn start() -> Cluster {
-    let cluster = start_with(&THREE, KEYS).await;
+async fn start(keys: &str) -> Cluster {
+    let cluster = start_with(&THREE, keys).await;
     cluster.ddl(SCHEMA).await;
     cluster.sql("n1", FILL).await;
     cluster.settle().await;
@@ -31,7 +31,7 @@ async fn locked(cluster: &Cluster, node: &str) -> tokio_postgres::Client {
 /// The law **writes resume without an operator**.
 #[tokio::test]
 async fn a_successor_needs_no_value_from_a_dead_writer() {
-    let mut cluster = start().await;
+    let mut cluster = start(KEYS).await;
     let [writer, a, b] = &cluster.by_role().await;
     let lockers = [locked(&cluster, a).await, locked(&cluster, b).await];
     let mut client = cluster.client(a).await;
@@ -56,7 +56,7 @@ async fn a_successor_needs_no_value_from_a_dead_writer() {
 /// The law **no acknowledged commit is lost**. Only a concurrent write that has replaced the same values takes the row along.
 #[tokio::test]
 async fn a_void_delete_takes_no_row_whose_key_change_stands() {
-    let mut cluster = start().await;
+    let mut cluster = start(KEYS).await;
     let nodes @ [writer, a, b] = &cluster.by_role().await;
     let lockers = [locked(&cluster, a).await, locked(&cluster, b).await];
     for (from, to) in [(a, writer), (b, writer), (a, b), (b, a)] {
@@ -89,4 +89,23 @@ async fn a_void_delete_takes_no_row_whose_key_change_stands() {
     let log = std::fs::read_to_string(&cluster.node(a).log).unwrap();
     let warning = log.lines().find(|line| line.contains("so the row is gone"));
     assert!(warning.is_some_and(|line| line.contains("14")), "{warning:?}");
+}
+
+/// A commit is invisible until peers have applied it, and they need values of its rows for that.
+#[tokio::test]
+async fn a_commit_that_waits_until_it_is_applied_gives_peers_its_values() {
+    let cluster = start(&format!("{KEYS}, quorum = 'applied'")).await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let mut client = cluster.client(a).await;
+    client.value("UPDATE docs SET id = id + 10 WHERE id < 3").await;
+    cluster.settle().await;
+    for node in [a, b] {
+        cluster.hold(node, writer).await;
+    }
+    cluster.sql(a, "DELETE FROM docs WHERE id = 12").await;
+    cluster.until_value(b, ROWS, "11 a").await;
+    client.value("UPDATE docs SET place = 9 WHERE id = 12").await;
+    cluster.resume_all().await;
+    cluster.equal(&["docs"]).await;
+    assert_eq!(client.value(ROWS).await, "11 a, 12 b");
 }
