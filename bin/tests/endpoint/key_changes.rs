@@ -62,7 +62,11 @@ async fn a_void_delete_takes_no_row_whose_key_change_stands() {
     for (from, to) in [(a, writer), (b, writer), (a, b), (b, a)] {
         cluster.hold(from, to).await;
     }
-    cluster.client(a).await.value("UPDATE docs SET id = id + 10").await;
+    cluster
+        .client(a)
+        .await
+        .value("UPDATE docs SET id = id + 10 WHERE id < 5")
+        .await;
     // It cannot be retried with the same result.
     let delete = "BEGIN; DELETE FROM docs RETURNING random(); COMMIT";
     let mut void = lose_at_once(&mut cluster, nodes, &[delete]).await.remove(0);
@@ -79,6 +83,9 @@ async fn a_void_delete_takes_no_row_whose_key_change_stands() {
         .until_problem(&next, "has not applied all that the others hold")
         .await;
     cluster.start_again(writer, What::Both).await;
+    for node in [a, b] {
+        cluster.until_value(node, ROWS, "11 a, 12 b, 13 c").await;
+    }
     cluster.resume_all().await;
     cluster
         .until_value(writer, "SELECT count(*) FROM synapse.voided", "1")
@@ -108,4 +115,23 @@ async fn a_commit_that_waits_until_it_is_applied_gives_peers_its_values() {
     cluster.resume_all().await;
     cluster.equal(&["docs"]).await;
     assert_eq!(client.value(ROWS).await, "11 a, 12 b");
+}
+
+/// The law **writes resume without an operator**, when the writer's last update brings a row back.
+#[tokio::test]
+async fn a_row_that_comes_back_takes_its_values_from_a_third_node() {
+    let mut cluster = start(KEYS).await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let mut client = cluster.client(b).await;
+    // No journal has the body under this key.
+    client.value("UPDATE docs SET id = 11 WHERE id = 1").await;
+    cluster.settle().await;
+    cluster.hold(a, writer).await;
+    cluster.hold(a, b).await;
+    cluster.sql(a, "DELETE FROM docs WHERE id = 11").await;
+    let locker = locked(&cluster, a).await;
+    client.value("UPDATE docs SET place = -place").await;
+    cluster.kill(writer, What::Both).await;
+    locker.batch_execute("COMMIT").await.unwrap();
+    cluster.until_value(a, ROWS, "11 a").await;
 }

@@ -149,14 +149,14 @@ pub enum Request {
     RowBefore(RowBefore),
 }
 
-/// Some columns of a row as a key change found them, if the node still has these values.
+/// Some columns of a row as a write has found them, if the node still has these values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RowBefore {
     /// Its table, with the columns that are wanted.
     pub table: TableShape,
-    /// The text of its old key.
+    /// The text of its key at that time.
     pub key: Vec<Vec<u8>>,
-    /// The node that has changed the key.
+    /// The node that has written.
     pub origin: Origin,
     /// What that node had applied and committed before.
     pub seen: VersionVector,

@@ -1,8 +1,7 @@
 //! The search on other nodes for values of a row that no journal here holds: who is asked what, and in which order.
 //!
-//! The node whose write makes the row exist is asked first. If a key change of that node has brought the row, the search
-//! does not depend on it: the node may be dead, or a void commit may have removed the row there. Then the values are
-//! taken from a node that still has the row under its old key, or already under its new one.
+//! The node whose write makes the row exist is asked first. But it may be dead, or a void commit may have removed the values
+//! there. Then they are taken from a node that has the row as that write found it, or that has applied the write.
 
 mod key_changes;
 
@@ -11,7 +10,6 @@ use std::collections::VecDeque;
 use synapse_engine_identity::{NodeId, RowId, Stamp, TxnId, VersionVector};
 use synapse_engine_replication::{Kernel, Overflow};
 
-use crate::Span;
 pub use key_changes::{Before, KeyChanges};
 
 /// A question to one node.
@@ -19,9 +17,9 @@ pub use key_changes::{Before, KeyChanges};
 pub enum Question {
     /// For the values of the row.
     Row,
-    /// The same, but the answer counts only if the node has applied this key change. Before that the key is another row's.
+    /// The same, but the answer counts only if the node has applied this write. Before that the key may be another row's.
     RowAfter(TxnId),
-    /// For the values under the old key, as this key change found them.
+    /// For the values as this write found them. After a key change they are under the old key.
     RowBefore(TxnId),
     /// Whether the node may still show rows of void commits.
     InDoubt,
@@ -45,18 +43,18 @@ pub enum Next {
     Ask(NodeId, Question),
     /// Whoever deleted the row had seen the write because of which it exists here. That delete is on its way.
     Gone,
-    /// As [`Next::Gone`], or the row is lost: a concurrent write has replaced it under its old key, and the node that changed
-    /// the key is removed, or has replaced it in a void commit.
+    /// As [`Next::Gone`], or the row is lost: concurrent writes have replaced the values, and the first node is removed, or
+    /// has replaced them in a void commit.
     Lost,
     /// A node that may have the only copy has not answered. The batch is tried again.
     Unanswered,
 }
 
-/// What a key change had seen, its own node's transactions included. `None` while the batch has earlier transactions: a
-/// smaller batch commits these first.
-pub fn seen_by<O: Overflow>(kernel: &Kernel<O>, moved: &Stamp, batch: Span) -> Option<VersionVector> {
-    let earlier = (batch.origin, kernel.frontier().get(batch.origin));
-    (moved.txn.lsn == batch.first).then(|| moved.context.iter().chain([earlier]).collect())
+/// What the first transaction of a batch had seen, its own node's transactions included. Nodes are asked for what a write
+/// has found only if it is the first: a smaller batch commits the earlier ones.
+pub fn seen_by<O: Overflow>(kernel: &Kernel<O>, first: &Stamp) -> VersionVector {
+    let earlier = (first.txn.origin, kernel.frontier().get(first.txn.origin));
+    first.context.iter().chain([earlier]).collect()
 }
 
 /// The search for one row.
@@ -66,8 +64,10 @@ pub struct Search {
     questions: VecDeque<(NodeId, Question)>,
     /// The node whose write makes the row exist.
     first: Option<NodeId>,
-    /// The questions for the row under its old key, until they are needed. The first is to this node.
-    before: Vec<(NodeId, Question)>,
+    /// The questions that are asked if that node cannot tell. They begin with this node.
+    instead: Vec<(NodeId, Question)>,
+    /// Whether a key change of that node has brought the row.
+    is_moved: bool,
     /// What follows if no node has values.
     end: Next,
 }
@@ -78,22 +78,24 @@ impl Search {
     pub fn new<O: Overflow>(kernel: &mut Kernel<O>, nodes: &[NodeId], row: RowId, moved: Option<TxnId>) -> Search {
         let (me, holders) = (kernel.me(), kernel.holders(row));
         let first = holders.first.map(|origin| origin.node);
+        // A re-check comes too late for what a write has found.
         let lives_by = kernel.registers_mut().decisive(row);
-        // A re-check comes too late for the old key.
-        let is_pending = |moved: &TxnId| moved.origin != me && !kernel.frontier().covers(*moved);
-        let came = moved
-            .filter(is_pending)
-            .filter(|moved| lives_by.is_some_and(|by| by.origin == moved.origin && by.lsn >= moved.lsn));
+        let lives_by = lives_by.filter(|by| by.origin != me && !kernel.frontier().covers(*by));
+        let came = moved.filter(|moved| lives_by.is_some_and(|by| by.origin == moved.origin && by.lsn >= moved.lsn));
         let peers = nodes.iter().copied();
         let peers = peers.filter(|node| *node != me.node && Some(*node) != first);
-        let question = moved.map(Question::RowAfter);
-        let others = question.or(holders.others.then_some(Question::Row));
         let ask = |question: Option<Question>| move |node| Some((node, question?));
-        let here_first = [me.node].into_iter().chain(peers.clone());
+        let others = moved.map(Question::RowAfter);
+        let others = others.or(holders.others.then_some(Question::Row));
+        let before = [me.node].into_iter().chain(peers.clone());
+        let before = before.filter_map(ask(came.or(lives_by).map(Question::RowBefore)));
+        let after = lives_by.filter(|_| came.is_none()).map(Question::RowAfter);
         let mut search = Search {
-            questions: peers.filter_map(ask(others)).collect(),
             first,
-            before: here_first.filter_map(ask(came.map(Question::RowBefore))).collect(),
+            // In this order, because a node may apply the write between the two questions.
+            instead: before.chain(peers.clone().filter_map(ask(after))).collect(),
+            questions: peers.filter_map(ask(others)).collect(),
+            is_moved: came.is_some(),
             end: Next::Gone,
         };
         match first {
@@ -115,12 +117,14 @@ impl Search {
         let Some((node, question)) = self.questions.pop_front() else {
             return;
         };
-        let (is_first, came) = (Some(node) == self.first, !self.before.is_empty());
+        let (is_first, has_others) = (Some(node) == self.first, !self.instead.is_empty());
         match (question, reply) {
-            (Question::Row, Reply::No) if is_first && came => {
+            (Question::Row, Reply::No) if is_first && has_others => {
                 self.questions.push_front((node, Question::InDoubt));
                 // The row may have moved on there. This node keeps its values, because the next key change needs them.
-                self.questions.push_front(self.before[0]);
+                if self.is_moved {
+                    self.questions.push_front(self.instead[0]);
+                }
             }
             (_, Reply::No) => {}
             (_, Reply::Yes) => self.do_without_first(),
@@ -128,7 +132,7 @@ impl Search {
             (Question::Row, Reply::Silent) if !is_first => {}
             (_, Reply::Silent) => {
                 self.end = Next::Unanswered;
-                match (is_first, came) {
+                match (is_first, has_others) {
                     (true, true) => self.do_without_first(),
                     (true, false) => self.questions.clear(),
                     (false, _) => {}
@@ -137,12 +141,11 @@ impl Search {
         }
     }
 
-    /// The old key is asked for before the new one, because a node may apply the key change between the two questions.
     fn do_without_first(&mut self) {
-        if self.end == Next::Gone && !self.before.is_empty() {
+        if self.end == Next::Gone && !self.instead.is_empty() {
             self.end = Next::Lost;
         }
-        self.questions = self.before.drain(..).chain(self.questions.drain(..)).collect();
+        self.questions = self.instead.drain(..).chain(self.questions.drain(..)).collect();
     }
 }
 

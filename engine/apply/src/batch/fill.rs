@@ -118,7 +118,7 @@ impl Applier {
             (
                 search,
                 seen,
-                moved.and_then(|stamp| seen_by(&kernel, stamp, round.span)),
+                round.txns.first().map(|first| seen_by(&kernel, &first.stamp())),
             )
         };
         let mut silent = None;
@@ -139,11 +139,13 @@ impl Applier {
                 (Question::RowAfter(moved), _) => self.after(node, moved, wanted.request(&seen)).await,
                 // Rows from before a schema change have other columns, and their table is locked here.
                 (Question::RowBefore(_), _) if self.unchanged_keys.is_some() => Ok(Err(Reply::No)),
-                (Question::RowBefore(_), None) => Ok(Err(Reply::Silent)),
-                (Question::RowBefore(moved), Some(seen)) => match first.read(self, moved).await?.before(wanted.row) {
-                    Some(before) => self.before(node, wanted, before, (moved, seen)).await,
-                    None => Ok(Err(Reply::No)),
-                },
+                (Question::RowBefore(write), Some(seen)) if write.lsn == round.span.first => {
+                    match first.read(self, write).await?.before(wanted.row) {
+                        Some(before) => self.before(node, wanted, before, (write, seen)).await,
+                        None => Ok(Err(Reply::No)),
+                    }
+                }
+                (Question::RowBefore(_), _) => Ok(Err(Reply::Silent)),
                 (Question::InDoubt, _) => self.texts(node, Request::InDoubt).await,
             };
             match told {
@@ -260,7 +262,7 @@ fn warn_of(end: Next, wanted: Wanted<'_>, round: &ExactRound<'_, '_>, silent: Op
             key = %key.collect::<Vec<_>>().join(", "),
             from = %round.span.origin.node,
             hint = "unless it was deleted since, insert it again, and run `synapsectl verify`",
-            "no node has the large values of a row whose key was changed, so the row is gone"
+            "no node has the large values of an updated row, so the row is gone"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Reads a row under its old key, for a node that applies a key change and cannot get its values from the origin.
+//! Reads a row as an update has found it, for a node that cannot get its values from the update's origin.
 
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::RowBefore;
@@ -14,7 +14,7 @@ use super::texts::{all_captured, columns_of, own_or_displaced, until_visible, wi
 /// The asker may be this node's own applier, which holds locks that a queued `ALTER TABLE` waits for.
 const LOCK_TIMEOUT: &str = "SET lock_timeout = '2s'";
 
-/// `None` if a transaction that the key change had not seen has replaced the values, or if the key change is applied.
+/// `None` if a transaction that the update had not seen has replaced the values, or if the update is applied.
 pub(super) async fn row(shared: &Shared, wanted: &RowBefore) -> Result<Option<Texts>, Error> {
     let (applied, rechecks) = now(shared);
     if applied.get(wanted.origin) > wanted.seen.get(wanted.origin) {

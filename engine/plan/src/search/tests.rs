@@ -29,10 +29,12 @@ fn search(changes: &[&str], origin: Reply, in_doubt: Reply, third: Reply) -> Str
 }
 
 #[test]
-fn only_its_own_node_is_asked_for_an_updated_row() {
-    let search = |origin| search(&["update t 2 x ~"], origin, Reply::Yes, Reply::No);
-    assert_eq!(search(Reply::No), "n2 new: Gone");
-    assert_eq!(search(Reply::Silent), "n2 new: Unanswered");
+fn other_nodes_are_asked_for_an_updated_row_only_if_its_node_cannot_tell() {
+    use Reply::{No, Silent, Yes};
+    let search = |origin, in_doubt| search(&["update t 2 x ~"], origin, in_doubt, No);
+    assert_eq!(search(No, No), "n2 new, n2 doubt: Gone");
+    assert_eq!(search(No, Yes), "n2 new, n2 doubt, n1 old, n3 old, n3 new: Lost");
+    assert_eq!(search(Silent, No), "n2 new, n1 old, n3 old, n3 new: Unanswered");
 }
 
 #[test]

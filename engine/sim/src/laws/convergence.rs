@@ -27,8 +27,7 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
     Ok(())
 }
 
-/// A row that a key change brought may be gone on all nodes, with a warning, if a concurrent write has replaced it under its
-/// old key.
+/// A row may be gone on all nodes, with a warning, if concurrent writes have replaced values that its update did not send.
 fn is_lost(world: &World, truth: &Truth, table: Table, row: &Row) -> bool {
     let is_gone = |key| world.present().all(|(_, n)| n.server.row(table, key).is_none());
     row[0].is_some_and(|key| world.lost.contains(&(table, key)) && !truth.is_serial(table) && is_gone(key))

@@ -2,8 +2,8 @@
 
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, NodeId, RowId, TxnId};
+use synapse_engine_plan::MissingValues;
 use synapse_engine_plan::search::{KeyChanges, Next, Question, Reply, Search, seen_by};
-use synapse_engine_plan::{MissingValues, Span};
 
 use super::job::{Job, Stage, text};
 use super::tell::{self, Stand};
@@ -113,9 +113,8 @@ impl World {
         let Question::RowBefore(moved) = about else {
             return Ok(question);
         };
-        let (origin, first, last) = (job.origin, job.first, job.last);
-        let seen = seen_by(kernel, &job.left_behind[&wanted.row], Span { origin, first, last });
-        question.seen = seen.ok_or(Err(Reply::Silent))?;
+        let first = job.stamps.first().filter(|first| first.txn == moved);
+        question.seen = seen_by(kernel, first.ok_or(Err(Reply::Silent))?);
         let key_changes = self.key_changes(node, job, moved);
         let before = key_changes.before(wanted.row).ok_or(Err(Reply::No))?;
         question.key = datum(before.key[0]).flatten().expect("a key is not null");

@@ -53,7 +53,7 @@ impl World {
         let run = self.nodes[node].run;
         let is_open = !self.nodes[node].has_term_ended()
             && self.is_in_doubt(node, row_id(question.table, question.key), &question.columns);
-        // A row under its old key has only values that another node has applied.
+        // A row as an update has found it has only values that another node has applied.
         let is_old = matches!(question.about, search::Question::RowBefore(_));
         let (applied, may_answer) = (self.frontier(node), is_old || self.nodes[node].may_answer() && !is_open);
         let n = &mut self.nodes[node];
