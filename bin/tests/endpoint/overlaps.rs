@@ -133,3 +133,46 @@ async fn the_successor_of_a_removed_writer_has_its_commits() {
     has(&client.read("Z").await, "(1) SELECT 1");
     has(&removed.await.unwrap(), "exit 0");
 }
+
+/// The law **one writer**, when a majority that was removed returns.
+#[tokio::test]
+async fn removed_nodes_that_return_together_choose_no_second_writer() {
+    let mut cluster = start_with(&THREE, "wait-timeout = '3m'").await;
+    let [writer, lost, survivor] = &cluster.by_role().await;
+    let mut client = cluster.client(survivor).await;
+    client.value("INSERT INTO t VALUES (1)").await;
+    cluster.settle().await;
+    for node in [writer, lost] {
+        cluster.kill(node, What::Both).await;
+        cluster
+            .until_peer(survivor, node, "it is down", |peer| peer["state"] != "connected")
+            .await;
+    }
+    has(
+        &cluster
+            .ctl(survivor, &["node", "remove", writer, lost, "--confirm"])
+            .await,
+        "exit 0",
+    );
+    client.value("INSERT INTO t VALUES (2)").await;
+    // They have a writer of their own before they hear of the survivor.
+    cluster.kill(survivor, What::Engine).await;
+    for node in [writer, lost] {
+        cluster.start_again(node, What::Both).await;
+    }
+    cluster.client(lost).await.value("SELECT 1").await;
+    // Their epoch passes the survivor's.
+    has(&cluster.ctl(lost, &["writer", "move"]).await, "exit 0");
+    cluster.start_again(survivor, What::Engine).await;
+    for node in [writer, lost] {
+        cluster.until_problem(node, "was removed from the cluster").await;
+    }
+    for (id, node) in (3..).zip([survivor, writer, lost]) {
+        let insert = format!("INSERT INTO t VALUES ({id})");
+        cluster.client(node).await.value(&insert).await;
+    }
+    assert_eq!(cluster.number(survivor, "SELECT count(*) FROM t").await, 5);
+    let resync = ["node", "join", "--from", survivor, "--replace-local", "--confirm"];
+    has(&cluster.ctl(lost, &resync).await, "exit 0");
+    cluster.until_value(lost, "SELECT count(*) FROM t", "5").await;
+}

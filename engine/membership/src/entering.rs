@@ -64,6 +64,9 @@ impl Membership {
 
     /// Makes another node a member. Its certificate names it, so its earlier incarnations are lost.
     pub(crate) async fn admit(self: &Arc<Self>, node: Origin, entrant: Entrant) -> Reply {
+        if self.removed.borrow().is_some() {
+            return Reply::NotNow("it was removed from the cluster itself".to_owned());
+        }
         let Some(log) = self.open_log() else {
             return Reply::NotNow("its metadata log is not open yet".to_owned());
         };

@@ -49,13 +49,11 @@ pub(crate) fn founding(nodes: &[Standing]) -> Result<Founding, String> {
     })
 }
 
-/// How this node was removed, if most of the others that answer say so. One of them alone may be wrong: somebody may have
-/// had it go on without members that still run.
+/// How this node was removed, if another one says so. One is enough: after the loss of a majority only the survivors know it,
+/// and the others would go on as a second cluster.
 pub(crate) fn removal(others: &[Standing]) -> Option<Removal> {
-    let founded = others.iter().filter(|other| other.founded).count();
-    let said: Vec<Removal> = others.iter().filter_map(|other| other.removed).collect();
-    let removal = said.iter().copied().max_by_key(|removal| removal.cut);
-    removal.filter(|_| 2 * said.len() > founded)
+    let said = others.iter().filter_map(|other| other.removed);
+    said.max_by_key(|removal| removal.cut)
 }
 
 /// Where a node is reached: at the address that it names itself, or where another one reaches it.

@@ -1,7 +1,8 @@
 //! Who belongs to the cluster, and who is alive, in a running daemon.
 //!
 //! *What it is.* [`Membership`] runs the metadata log of this node. `founding` begins the log once all nodes can take
-//! part in it. `entering` makes a node a member before it takes its copy, `removing` removes one. `duties` says to the others what they wait for.
+//! part in it. `entering` makes a node a member before it takes its copy, `removing` removes one,
+//! and `removed` keeps it out. `duties` says to the others what they wait for.
 //! `admitting` gives new nodes a certificate for a one-time token, `certificates` keeps that of this node valid, and
 //! `authorities` does what operators ask for.
 //! [`presence`] says which nodes are alive, and `giving_up` what becomes of those that are away for too long.
@@ -29,6 +30,7 @@ mod leases;
 mod membership;
 mod messages;
 pub mod presence;
+mod removed;
 mod removing;
 mod settings;
 mod token;

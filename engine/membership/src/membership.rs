@@ -52,7 +52,7 @@ pub struct Membership {
     carryover: Mutex<Carryover>,
     began: Instant,
     /// How this node was removed, once another one has said so.
-    removed: watch::Sender<Option<Removal>>,
+    pub(crate) removed: watch::Sender<Option<Removal>>,
     /// Whether this node takes no writes, because it is drained.
     drained: watch::Sender<bool>,
     /// Whether this node sees a majority of the voters. A leader that is cut off goes on calling itself one.
@@ -116,6 +116,7 @@ impl Membership {
                 () = shutdown.cancelled() => {}
                 () = self.watch_nodes() => {}
                 () = self.take_part() => {}
+                () = self.watch_removal() => {}
             }
             let log = self.log.send_replace(None);
             if let Some(log) = log {
@@ -276,8 +277,7 @@ impl Membership {
                 self.say_what_is_due(&log, &state).await;
                 self.give_up(&log, &state).await;
             }
-            // A node that was removed while it was down hears no leader any more, and may still believe in the last one.
-            if (!state.is_founded() || self.leader().is_none()) && found_at <= Instant::now() {
+            if !state.is_founded() && found_at <= Instant::now() {
                 self.look_for_others(&log).await;
                 found_at = Instant::now() + FOUND_EVERY;
             }
@@ -306,7 +306,7 @@ impl Membership {
         }
     }
 
-    /// As long as this node knows no leader: founds the log if it is up to this node, or learns that it was removed.
+    /// Founds the log if it is up to this node.
     async fn look_for_others(&self, log: &Metadata) {
         let mut nodes = vec![self.standing(self.shared.me)];
         for peer in self.post.linked() {
@@ -314,8 +314,7 @@ impl Membership {
                 nodes.push(standing);
             }
         }
-        if let Some(removal) = removal(&nodes[1..]) {
-            self.removed.send_replace(Some(removal));
+        if removal(&nodes[1..]).is_some() {
             return;
         }
         // The node that has begun the cluster needs nobody else.
@@ -437,6 +436,9 @@ impl Addressee for Membership {
         Box::pin(async move {
             let reply = match decode(&question) {
                 Some(Question::Log(message)) => match self.open_log() {
+                    Some(log) if self.has_left(&log, from) => {
+                        Reply::NotNow(format!("{from} was removed from the cluster"))
+                    }
                     Some(log) => Reply::Log(log.answer(&message).await),
                     None => Reply::NotNow("its metadata log is not open yet".to_owned()),
                 },

@@ -118,6 +118,8 @@ impl Membership {
             gone_on.map_err(undecided)?;
             let log = self.open_log().ok_or_else(stopping)?;
             replies = log.propose(commands, PATIENCE).await;
+            // After a restart this node must refuse their messages at once.
+            log.remember().await.map_err(|error| undecided(error.to_string()))?;
         }
         let replies = replies.map_err(|error| undecided(error.to_string()))?;
         let refused = replies.into_iter().find_map(|reply| match reply {

@@ -4,8 +4,8 @@
 //! they are the whole group. They hold all that was agreed if no more than half of the voters are lost, because a
 //! majority had to write it. Otherwise the last decisions may be gone with the lost nodes.
 //!
-//! Whoever does this must know that the others are lost. If they run, and see each other, there are two groups from then
-//! on.
+//! Whoever does this must know that the others are lost. If they run, and see each other, there are two groups until they
+//! hear of their removal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

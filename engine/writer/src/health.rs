@@ -14,14 +14,17 @@ use synapse_engine_setup::WAITS_FOR_ALL_STANDBYS;
 use synapse_shard_gate::Gate;
 use synapse_wal_types::Lsn;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_postgres::Row;
 
 use crate::Writer;
 use crate::read_only::READ_ONLY;
 
-/// Whether commits wait for capture, and the prepared transactions. It locks no table of the catalogue. The session's name is
-/// read by `synapse.applied_by_all`.
+/// Whether commits wait for capture, the prepared transactions, and whether a standby is missing. It locks no table of the
+/// catalogue. The session's name is read by `synapse.applied_by_all`.
 const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum') AND {waits for all}, \
-    ARRAY(SELECT gid FROM pg_prepared_xact() WHERE dbid = s.datoid ORDER BY prepared), set_config('application_name', $2, false) \
+    ARRAY(SELECT gid FROM pg_prepared_xact() WHERE dbid = s.datoid ORDER BY prepared), set_config('application_name', $2, false), \
+    (SELECT count(*) FROM pg_stat_get_wal_senders() WHERE sync_state IN ('sync', 'quorum')) \
+      < cardinality(string_to_array(regexp_replace(current_setting('synchronous_standby_names'), '\"[^\"]*\"', 'x', 'g'), ',')) \
     FROM pg_get_replication_slots() s JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid \
     WHERE s.slot_name = $1 AND w.state = 'streaming' AND w.flush_lsn IS NOT NULL";
 /// Capture starts again after many a passing error. Clients stay for this long meanwhile.
@@ -31,6 +34,10 @@ const PREPARED_MAX: usize = 256;
 pub(crate) const FROZEN: &str =
     "its server does not answer; hint: see whether its processes are stopped, or its machine is overloaded";
 pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits cannot wait for it; hint: set synchronous_commit = local and synchronous_standby_names = '\"synapsed capture\"' on its server; with further names it must wait for all of them, like FIRST 2 (\"synapsed capture\", archive)";
+
+pub(crate) const LACKS_STANDBY: &str = "its commits wait for a standby that is not connected; hint: compare pg_stat_replication with synchronous_standby_names on its server, and start that standby or remove its name";
+/// A standby that restarts is back within this time.
+const STANDBY_PATIENCE: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Health {
@@ -107,12 +114,20 @@ impl Writer {
             )
             .await;
             if let Some(row) = row.map_err(|_| Error::TryAgain(FROZEN.to_owned()))?? {
-                shared.stream.synchronous.store(row.try_get(0)?, Ordering::Relaxed);
-                self.note_prepared(&row.try_get::<_, Vec<String>>(1)?);
+                self.note_ping(&row)?;
             }
             self.answered(server_run, unusable());
             sleep(self.tick()).await;
         }
+    }
+
+    fn note_ping(&self, row: &Row) -> Result<(), Error> {
+        let is_synchronous = row.try_get(0)?;
+        self.shared.stream.synchronous.store(is_synchronous, Ordering::Relaxed);
+        self.note_prepared(&row.try_get::<_, Vec<String>>(1)?);
+        let (lacks, mut state) = (is_synchronous && row.try_get(3)?, self.state());
+        state.lacks_standby = lacks.then(|| state.lacks_standby.unwrap_or_else(Instant::now));
+        Ok(())
     }
 
     fn answered(&self, server_run: u64, unusable: Option<String>) {
@@ -196,6 +211,12 @@ impl Writer {
             (
                 self.shared.logs.journal.space().is_full(),
                 "the disk of its journal is full",
+            ),
+            (
+                state
+                    .lacks_standby
+                    .is_some_and(|since| since.elapsed() > limit.max(STANDBY_PATIENCE)),
+                LACKS_STANDBY,
             ),
             (is_stalled, "its commits wait for capture, which does not move"),
         ];

@@ -19,6 +19,7 @@
 mod alike;
 mod catalog;
 mod deadlock;
+mod exposed;
 mod failing;
 mod fence;
 mod handover;

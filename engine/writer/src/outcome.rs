@@ -69,6 +69,9 @@ impl Writer {
             (Some("committed"), _, Some(_)) => {}
             _ => return Ok(Outcome::Unknown),
         }
+        if doubt.term.is_some() && !restarted {
+            self.note_exposed();
+        }
         let last = self.committed().await?.get(doubt.origin);
         // After two crashes the time misleads. The id has then gone to a transaction of the daemon, which the journal lacks.
         Ok(match self.search(doubt, last).await? {

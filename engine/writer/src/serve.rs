@@ -12,7 +12,9 @@ use synapse_engine_local::config::endpoint::Writes;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_transport::Tunnel;
-use synapse_shard_gate::{Answer, Appended, FromNode, Gate, Node, Opening, Question, Report, connect, receive, send};
+use synapse_shard_gate::{
+    Answer, Appended, FromNode, Gate, GateState, Node, Opening, Question, Report, connect, receive, send,
+};
 use synapse_wal_client::Duplex;
 use tokio::io::{copy_bidirectional, duplex, split};
 use tokio::sync::watch;
@@ -146,6 +148,7 @@ impl Writer {
         let durable = shared.logs.durable.borrow().clone();
         let memory = self.memory.lock();
         let state = self.state();
+        let writer = memory.fence().and_then(|fence| fence.gate.state());
         FromNode::Report(Box::new(Report {
             origin: shared.me,
             database: shared.config.postgres.dsn.database().to_owned(),
@@ -154,7 +157,10 @@ impl Writer {
                 .filter_map(|(node, member)| Some((node, member.address.clone()?)))
                 .collect(),
             epoch: memory.epoch(),
-            writer: memory.fence().and_then(|fence| fence.gate.state()),
+            writer: writer.map(|gate| GateState {
+                closing: gate.closing || *self.exposed.borrow() > 0,
+                ..gate
+            }),
             general: state.general.as_ref().and_then(|gate| gate.state()),
             unfit: unfit.or_else(|| memory.delayed().map(ToString::to_string)),
             in_doubt: shared.is_in_doubt(),
@@ -172,6 +178,12 @@ impl Writer {
                     .prepared
                     .clone()
                     .filter(|_| state.general.is_some() || state.leaving),
+            ),
+            removed: Appended(
+                members
+                    .removed()
+                    .chain(members.past().map(|(origin, _)| origin))
+                    .collect(),
             ),
         }))
     }

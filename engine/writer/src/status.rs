@@ -11,7 +11,7 @@ use synapse_engine_failover::{Clock, GIVE_UP, handover, quorum, witness};
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::config::endpoint::Writes;
 
-use crate::health::{FROZEN, NOT_SYNCHRONOUS};
+use crate::health::{FROZEN, LACKS_STANDBY, NOT_SYNCHRONOUS};
 use crate::logins::NO_LOGINS;
 use crate::messages::Question;
 use crate::read_only::READ_ONLY;
@@ -121,6 +121,9 @@ impl Writer {
         if state.is_read_only && memory.fence().is_some() {
             problems.push(format!("this node is the writer, and {READ_ONLY}"));
         }
+        if state.lacks_standby.is_some_and(|since| since.elapsed() > USUAL) {
+            problems.push(format!("this node cannot acknowledge writes: {LACKS_STANDBY}"));
+        }
         problems.extend(
             memory
                 .delayed()
@@ -154,7 +157,7 @@ impl Writer {
         let prepared = state.prepared.as_ref().filter(|names| is_former && !names.is_empty());
         let prepared = prepared.map(|names| {
             format!(
-                "this node is not the writer, and has prepared transactions, which keep their locks: {}; hint: run COMMIT PREPARED or ROLLBACK PREPARED on its own server",
+                "this node is not the writer, and has prepared transactions, which keep their locks: {}; hint: run COMMIT PREPARED or ROLLBACK PREPARED on its own server; a commit there can overwrite newer writes, so read `synapsectl conflict list` afterwards",
                 handover::names(names)
             )
         });

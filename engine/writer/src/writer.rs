@@ -43,6 +43,8 @@ pub struct Writer {
     pub(crate) syncing: tokio::sync::Mutex<()>,
     /// How far a quorum has this node's stream on disk.
     pub(crate) held: watch::Sender<Lsn>,
+    /// How many commits have become visible without a quorum, and are not known to stand yet.
+    pub(crate) exposed: watch::Sender<usize>,
     /// How often commits were let go without `remote_apply`, to end a deadlock between nodes.
     pub(crate) deadlocks: AtomicU64,
     session: tokio::sync::Mutex<Option<Arc<Client>>>,
@@ -64,6 +66,8 @@ pub(crate) struct State {
     pub(crate) controls: HashMap<u64, watch::Sender<()>>,
     pub(crate) stall: Option<crate::stall::Stall>,
     pub(crate) is_read_only: bool,
+    /// Since when a standby is missing that `synchronous_standby_names` waits for.
+    pub(crate) lacks_standby: Option<Instant>,
     /// The names of the server's prepared transactions. `None` if there are too many to report.
     pub(crate) prepared: Option<Vec<String>>,
     /// Roles that can sign in on the writer, and not in the same way here.
@@ -88,6 +92,7 @@ impl Writer {
             controls: HashMap::new(),
             stall: None,
             is_read_only: false,
+            lacks_standby: None,
             prepared: None,
             odd_roles: Vec::new(),
             differences: Vec::new(),
@@ -101,6 +106,7 @@ impl Writer {
             entered: Notify::new(),
             syncing: tokio::sync::Mutex::default(),
             held: watch::Sender::default(),
+            exposed: watch::Sender::default(),
             deadlocks: AtomicU64::new(0),
             session: tokio::sync::Mutex::default(),
             shared,
@@ -131,6 +137,7 @@ impl Writer {
                 () = lease::follow(&*self), if serves => {}
                 () = handover::give_way(&*self), if serves => {}
                 () = self.watch_read_only(), if serves => {}
+                () = self.watch_exposed(), if serves => {}
                 () = self.free_capture(), if serves => {}
                 () = self.watch_vacancy(), if serves => {}
                 () = self.watch_catalog(), if serves => {}

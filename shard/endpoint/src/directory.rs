@@ -169,14 +169,40 @@ impl Directory {
         self.stopping || self.own().is_some_and(|known| known.report.leaving)
     }
 
+    /// The nodes in contact that another one reports as removed. After the loss of a majority they may not know it, and choose a
+    /// writer among themselves. Those that the endpoint's own node has removed have no say.
+    fn removed(&self) -> Vec<Origin> {
+        let has_say = |it: &&Known| {
+            self.own()
+                .is_none_or(|own| !own.report.removed.0.contains(&it.report.origin))
+        };
+        let is_removed = |origin: &Origin| {
+            self.nodes
+                .values()
+                .filter(has_say)
+                .any(|by| by.report.removed.0.contains(origin))
+        };
+        self.nodes
+            .values()
+            .map(|known| known.report.origin)
+            .filter(is_removed)
+            .collect()
+    }
+
     /// Opens and shuts doors by the reports. Returns whether the clients have to be woken.
     pub(crate) fn review(&mut self) -> bool {
-        let epoch = self.nodes.values().map(|known| known.report.epoch).max();
+        let removed = self.removed();
+        let reports = self.nodes.values().map(|known| &known.report);
+        let epoch = reports
+            .filter(|it| !removed.contains(&it.origin))
+            .map(|it| it.epoch)
+            .max();
         for known in self.nodes.values_mut() {
-            let report = &known.report;
+            let (report, is_member) = (&known.report, !removed.contains(&known.report.origin));
             // A frozen writer does not say that it has lost the lease. The others do.
-            let term = report.writer.filter(|_| Some(report.epoch) == epoch);
-            for (door, gate) in [(&mut known.writer, term), (&mut known.general, report.general)] {
+            let term = report.writer.filter(|_| is_member && Some(report.epoch) == epoch);
+            let general = report.general.filter(|_| is_member);
+            for (door, gate) in [(&mut known.writer, term), (&mut known.general, general)] {
                 self.stirred |= door.as_ref().is_some_and(|door| door.follow(gate));
                 *door = door.take().filter(|door| !door.is_shut()).or_else(|| {
                     Some(Door::new(

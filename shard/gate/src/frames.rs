@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 /// A catalogue of several hundred thousand functions fits.
 const FRAME_BYTES_MAX: u32 = 16 << 20;
 
-/// The last field of a message, which version 0.1.0 does not have. That version ignores it, and its own messages get the default.
+/// One of the last fields of a message, which version 0.1.0 does not have. That version ignores it, and its own messages get the default.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Appended<T>(pub T);
 

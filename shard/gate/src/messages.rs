@@ -72,6 +72,8 @@ pub struct Report {
     pub catalog: u64,
     /// The names of the prepared transactions on its server. `None` if it cannot tell.
     pub prepared: Appended<Option<Vec<String>>>,
+    /// The nodes that were removed from the cluster.
+    pub removed: Appended<Vec<Origin>>,
 }
 
 /// A gate that is not shut.

@@ -187,8 +187,10 @@ impl Turn<'_> {
     }
 
     fn notice(&mut self, message: Message<'_>) {
+        // The question for its outcome tells the writer that it shows rows which can become void.
+        let is_in_doubt = self.may_become_void() && !self.is_bound();
         let exchange = &mut self.relay.exchange;
-        let may_wait_again = exchange.phase == Phase::Closed && !exchange.is_cancelled;
+        let may_wait_again = exchange.phase == Phase::Closed && !exchange.is_cancelled && !is_in_doubt;
         match message.field(b'R') {
             // The node has ended a deadlock with capture.
             b"SyncRepWaitForLSN" if may_wait_again && message.field(b'C') == b"01000" => exchange.lacks_quorum = true,

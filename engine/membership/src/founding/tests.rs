@@ -79,7 +79,7 @@ fn the_log_begins_only_when_all_agree_on_who_they_are() {
 }
 
 #[test]
-fn a_node_stops_only_if_most_of_the_others_say_that_it_was_removed() {
+fn a_node_stops_if_one_other_says_that_it_was_removed() {
     let removed = Some(Removal {
         given_up: false,
         cut: None,
@@ -89,9 +89,5 @@ fn a_node_stops_only_if_most_of_the_others_say_that_it_was_removed() {
     others.iter_mut().for_each(|other| other.founded = true);
     assert_eq!(removal(&others), None);
     others[0].removed = removed;
-    assert_eq!(removal(&others), None, "n1 goes on by itself");
-    assert_eq!(removal(&others[..2]), None);
-    assert_eq!(removal(&others[..1]), removed);
-    others[1].removed = removed;
     assert_eq!(removal(&others), removed);
 }

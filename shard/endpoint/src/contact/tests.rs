@@ -44,6 +44,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         inherited: VersionVector::new(),
         catalog: 0,
         prepared: synapse_shard_gate::Appended(None),
+        removed: synapse_shard_gate::Appended(Vec::new()),
     };
     directory.hear(contact, report, at);
     directory.review();
