@@ -113,6 +113,8 @@ pub trait Server {
     fn fitness(&self) -> Fitness;
     /// Whether the server has missed a few pings. It may be frozen.
     fn is_silent(&self) -> bool;
+    /// Why it has failed for a while to apply a transaction. It is a successor only if no other node can be.
+    fn lag(&self) -> Option<String>;
     /// A fence that no client knows yet.
     fn new_fence(&self) -> Self::Fence;
     /// Whether the server has run without a crash since the fence was made.

@@ -40,6 +40,8 @@ pub async fn follow(host: &impl Host) {
                 resigned = lease.epoch;
                 let limit = (host.settings().failover_after / 10).min(DISK_TIMEOUT / 5);
                 Call(Request::Resign, limit, Reply::done).to_all(host, |_| false).await;
+                // A better node gets its time, before this one asks again.
+                heard = host.now();
             }
             _ if !misses_writer(host) => heard = host.now(),
             _ if matches!(fitness, Fitness::Fit | Fitness::Impaired(_)) => {
@@ -93,6 +95,24 @@ pub(crate) async fn give(host: &impl Host, seen: Option<&Lease>, to: Origin) -> 
         valid_ms: u32::try_from(host.settings().failover_after.as_millis()).unwrap_or(u32::MAX),
     })
     .await
+}
+
+/// The law **writes resume**, if a lock or a backlog holds up this node's applier. Gives the lease to a fit node that has
+/// applied all that this one holds.
+async fn pass_on(host: &impl Host, epoch: u64) -> Option<NodeId> {
+    let (limit, members) = (host.settings().failover_after, host.members());
+    let lease = witness::lease(host).filter(|lease| lease.epoch == epoch)?;
+    let call = Call(Request::Candidate, limit / 3, Reply::candidate);
+    let mut nodes = call.to_all(host, |_| false).await;
+    let call = Call(Request::CatchUp(host.holds()), limit, Reply::done);
+    while let Some(node) = best(host, &nodes) {
+        nodes.remove(&node);
+        let to = members.origins().find(|origin| origin.node == node)?;
+        if call.to(host, to).await.is_ok() {
+            return give(host, Some(&lease), to).await.ok().map(|()| node);
+        }
+    }
+    None
 }
 
 /// Is the writer for as long as it can.
@@ -151,7 +171,11 @@ async fn write<H: Host>(host: &H, epoch: u64, fence: &H::Fence) -> String {
                 tracing::warn!(epoch, %why, "this node has the writer lease, and cannot write yet; retrying");
             }
         }
+        let is_behind = why == Error::NotApplied;
         host.memory().lock().delayed = Some(why);
+        if is_behind && let Some(node) = pass_on(host, epoch).await {
+            return format!("{node} has applied what this node could not");
+        }
         host.sleep(POLL_INTERVAL).await;
     };
     let applied = host.applied();

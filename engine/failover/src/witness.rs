@@ -51,10 +51,14 @@ pub fn misses_writer(host: &impl Host) -> bool {
 
 /// What this node says of itself.
 pub fn candidate(host: &impl Host) -> Candidate {
-    let writes = host.memory().lock().fence.is_some();
+    let (writes, delayed) = {
+        let memory = host.memory().lock();
+        (memory.fence.is_some(), memory.delayed.as_ref().map(Error::to_string))
+    };
+    let lag = || host.lag().filter(|_| !writes);
     Candidate {
         writes,
-        unfit: host.fitness().why(),
+        unfit: host.fitness().why().or_else(lag).or(delayed),
         misses_writer: misses_writer(host),
     }
 }

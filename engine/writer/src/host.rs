@@ -177,6 +177,12 @@ impl Server for Writer {
             .unwrap_or(Fitness::Fit)
     }
 
+    fn lag(&self) -> Option<String> {
+        let (peers, now) = (self.shared.peers(), std::time::Instant::now());
+        let why = peers.values().find_map(|peer| peer.trying.as_ref()?.too_long(now));
+        why.map(|why| format!("it {why}"))
+    }
+
     fn is_silent(&self) -> bool {
         self.state().health.is_silent(self.config.failover_after)
     }

@@ -237,6 +237,10 @@ impl Server for Daemon {
         }
     }
 
+    fn lag(&self) -> Option<String> {
+        None
+    }
+
     fn is_silent(&self) -> bool {
         false
     }
