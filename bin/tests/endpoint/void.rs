@@ -220,3 +220,24 @@ async fn a_write_that_rests_on_a_void_commit_leaves_no_silent_orphan() {
     cluster.until_ready().await;
     cluster.equal(&["t", "orders", "lines", "remarks"]).await;
 }
+
+#[tokio::test]
+async fn a_void_commit_that_has_discarded_a_displaced_row_asks_for_a_resync() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    cluster
+        .ddl("SET ROLE app; CREATE TABLE users (id int PRIMARY KEY, mail text UNIQUE)")
+        .await;
+    let nodes @ [writer, a, b] = &cluster.by_role().await;
+    cluster.hold_all().await;
+    cluster.sql(a, "INSERT INTO users VALUES (1, 'm')").await;
+    cluster.sql(b, "INSERT INTO users VALUES (2, 'm')").await;
+    cluster.resume_all().await;
+    cluster
+        .sql(writer, "GRANT SELECT, DELETE ON synapse.displaced TO app")
+        .await;
+    let discard = "BEGIN; DELETE FROM synapse.displaced RETURNING random(); COMMIT";
+    let mut client = lose(&mut cluster, nodes, &[discard]).await.remove(0);
+    assert_eq!(client.read("Z").await, "E40001 ZI");
+    cluster.start_again(writer, What::Both).await;
+    cluster.until_problem(writer, "synapse.displaced; hint: resync").await;
+}

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_identity::{Hlc, VersionVector};
+use synapse_engine_identity::{Hlc, KeyHash, RowId, VersionVector};
 use synapse_engine_local::captured;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::provisional::{OwnTerm, UndoStep, Voided, committing};
@@ -21,11 +21,14 @@ use crate::applier::Applier;
 use crate::batch::{Failure, as_json};
 use crate::orphans::Keys;
 use orphans::Suspects;
-use tail::Tail;
+use tail::{Tail, impossible};
 
 /// Whether the rows were taken back before a crash. And an id far ahead, which lets every row pass the guard.
 const BEFORE: &str = "SELECT EXISTS (SELECT FROM synapse.voided WHERE origin = $1 AND lsn = $2::text::pg_lsn), \
     greatest((pg_snapshot_xmax(pg_current_snapshot())::text::int8 + 1000000) % 4294967296, 3)::oid";
+/// The rivals of a discarded row stay until the applier has looked at them.
+const DISCARDED: &str = "SELECT table_schema, table_name, encode(row_id, 'hex') FROM synapse.rivals \
+    EXCEPT SELECT table_schema, table_name, encode(row_id, 'hex') FROM synapse.displaced";
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const AGAIN_EVERY: Duration = Duration::from_secs(1);
 /// How long a step may wait before `status` says why.
@@ -185,6 +188,7 @@ impl Applier {
         // Others may have written these rows until now.
         self.until_journalled().await?;
         let mut tail = Tail::read(shared, &self.kernel, void.epoch, end).await?;
+        self.require_nothing_discarded(&tail).await?;
         tail.complete(shared, &self.position()).await?;
         // Only a later write can have left an orphan.
         let keys = match tail.later {
@@ -193,6 +197,24 @@ impl Applier {
         };
         undo(transaction, &tail, &keys).await?;
         self.applying.orphans.noted();
+        Ok(())
+    }
+
+    /// The journal has the delete of a displaced row as an ordinary one, and nothing of its place among its rivals.
+    async fn require_nothing_discarded(&self, tail: &Tail) -> Result<(), Error> {
+        let directory = self.shared.directory();
+        for found in self.catalog.query(DISCARDED, &[]).await? {
+            let (table, key) = (
+                directory.get(found.get(0), found.get(1)),
+                KeyHash::from_hex(found.get(2)),
+            );
+            if let Some((table, key)) = table.zip(key)
+                && let Some(touched) = tail.undo.0.get(&table.id)
+                && touched.rows.contains_key(&RowId { table: table.id, key })
+            {
+                return Err(impossible("one of them has changed or truncated synapse.displaced"));
+            }
+        }
         Ok(())
     }
 

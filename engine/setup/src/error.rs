@@ -59,6 +59,18 @@ pub enum Error {
         /// The tables and sequences, quoted as SQL.
         objects: Vec<String>,
     },
+    /// Other sessions have locks on a table.
+    #[error(
+        "failed to {action}: {table} is locked by {holders}\nhint: let these transactions end, or use pg_terminate_backend; a commit that waits for a quorum on a node without a slot never ends"
+    )]
+    Locked {
+        /// What was being done.
+        action: &'static str,
+        /// The table.
+        table: String,
+        /// The sessions, for the reader.
+        holders: String,
+    },
     /// Some tables or sequences could not be changed.
     #[error("failed to change {}: {first}", objects.join(", "))]
     Failed {
@@ -131,9 +143,11 @@ impl Error {
     pub fn class(&self) -> ErrorClass {
         match self {
             Error::Postgres { source, .. } => class_of(source),
-            Error::Busy { .. } | Error::Living { .. } | Error::SlotActive { .. } | Error::OriginActive { .. } => {
-                ErrorClass::Transient
-            }
+            Error::Busy { .. }
+            | Error::Locked { .. }
+            | Error::Living { .. }
+            | Error::SlotActive { .. }
+            | Error::OriginActive { .. } => ErrorClass::Transient,
             Error::NeedsSuperuser { .. }
             | Error::NotOwner { .. }
             | Error::SchemaTaken

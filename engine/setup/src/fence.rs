@@ -1,4 +1,5 @@
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
 
 use crate::act::act;
 use crate::session::begin;
@@ -46,6 +47,12 @@ pub async fn lower_fence(client: &mut Client) -> Result<usize> {
     Ok(lowered)
 }
 
+/// Who has locks on a table.
+const HOLDERS: &str = "SELECT coalesce(string_agg(DISTINCT coalesce('process ' || l.pid, 'a prepared transaction'), ', '), 'another session') \
+    FROM pg_catalog.pg_locks l, pg_catalog.pg_class c, pg_catalog.pg_namespace n, pg_catalog.pg_database d \
+    WHERE (n.nspname, c.relname, d.datname) = ($1, $2, pg_catalog.current_database()) \
+      AND (l.relation, l.database, c.relnamespace) = (c.oid, d.oid, n.oid) AND l.granted";
+
 async fn tables(client: &Client) -> Result<Vec<(String, String, bool)>> {
     let rows = client
         .query(TABLES, &[])
@@ -56,6 +63,19 @@ async fn tables(client: &Client) -> Result<Vec<(String, String, bool)>> {
 
 async fn execute(client: &mut Client, doing: &'static str, what: Act, table: (String, String)) -> Result<()> {
     let transaction = begin(client).await?;
-    act(&transaction, doing, what, table).await?;
-    transaction.commit().await.map_err(Error::doing(doing))
+    match act(&transaction, doing, what, table.clone()).await {
+        Err(Error::Postgres { source, .. }) if source.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+            transaction.rollback().await.map_err(Error::doing(doing))?;
+            let holders = client.query_one(HOLDERS, &[&table.0, &table.1]).await;
+            Err(Error::Locked {
+                action: doing,
+                table: format!("{}.{}", table.0, table.1),
+                holders: holders.map_err(Error::doing(doing))?.get(0),
+            })
+        }
+        done => {
+            done?;
+            transaction.commit().await.map_err(Error::doing(doing))
+        }
+    }
 }

@@ -35,7 +35,7 @@ pub(super) struct Tail {
     bytes: u64,
 }
 
-fn impossible(why: &str) -> Error {
+pub(super) fn impossible(why: &str) -> Error {
     Error::Refused(format!("{why}; hint: resync this node: {RESYNC}"))
 }
 

@@ -114,10 +114,19 @@ fn through_endpoint(mut script: VecDeque<Statement>) -> VecDeque<Statement> {
         .pop_back_if(|last| matches!(last, Statement::Commit(_)))
         .is_some()
     {
-        let truncates = script
-            .iter()
-            .any(|statement| matches!(statement, Statement::Truncate { .. }));
-        script.extend((!truncates).then_some(Statement::Tag(Tag::Provisional)));
+        // No undo takes these back: their node would have to be copied again.
+        let is_final = |statement: &Statement| {
+            matches!(
+                statement,
+                Statement::Truncate { .. }
+                    | Statement::Delete {
+                        table: crate::postgres::Table::Displaced,
+                        ..
+                    }
+            )
+        };
+        let is_provisional = !script.iter().any(is_final);
+        script.extend(is_provisional.then_some(Statement::Tag(Tag::Provisional)));
         script.push_back(Statement::Commit(Durability::Quorum));
     }
     script

@@ -88,9 +88,9 @@ impl Node {
         self.is_in_doubt() || self.has_only_standing()
     }
 
-    /// Whether no undo and no schema change is under way.
+    /// Whether no undo, no quorum and no schema change is under way.
     pub(crate) fn is_at_rest(&self) -> bool {
-        !self.is_in_doubt() && self.terms.turn.is_none()
+        !self.is_in_doubt() && self.standing() >= self.shippable() && self.terms.turn.is_none()
     }
 
     /// Whether it may be copied, or leave.
