@@ -291,3 +291,28 @@ async fn the_status_names_what_keeps_capture_from_a_commit() {
     let is_well = async || cluster.ctl("n1", &["status"]).await.starts_with("exit 0").then_some(());
     cluster.until("the status has no problem", is_well).await;
 }
+
+/// The law **no read is stale**. A quorum has the commit on disk, and the writer's process waits until it is applied.
+#[tokio::test]
+async fn a_commit_in_doubt_is_not_acknowledged_before_the_writer_shows_it() {
+    let cluster = start(&THREE, "wait-timeout = '3m', quorum = 'applied'").await;
+    let [writer, a, b] = &cluster.by_role().await;
+    let mut client = cluster.client(a).await;
+    client.value("INSERT INTO t VALUES (1, 0)").await;
+    cluster.settle().await;
+    let lockers = [cluster.session(a).await, cluster.session(b).await];
+    for locker in &lockers {
+        locker.batch_execute("BEGIN; SELECT FROM t FOR UPDATE").await.unwrap();
+    }
+    client.send("Q UPDATE t SET v = 1").await;
+    cluster.until_waiting(writer, "SyncRep").await;
+    // The endpoint drops the server connection, and asks all nodes for the outcome.
+    client.cancel().await;
+    tokio::select! {
+        answer = client.read("Z") => panic!("the commit is invisible, and its client has got {answer}"),
+        () = cluster.until_problem(a, "has tried to apply") => {}
+    }
+    drop(lockers);
+    assert_eq!(client.read("Z").await, "UPDATE 1 ZI");
+    assert_eq!(client.value("SELECT v FROM t").await, "1");
+}

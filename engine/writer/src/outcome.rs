@@ -51,8 +51,19 @@ impl Writer {
         let has_all = end.is_some_and(|end| log.end() >= end);
         Ok(match self.search(doubt, standing).await? {
             Outcome::Unknown if has_all && log.begin() <= doubt.after => Outcome::Aborted,
+            Outcome::Committed(_) if self.is_invisible(doubt).await? => Outcome::Unknown,
             found @ (Outcome::Committed(_) | Outcome::Aborted | Outcome::Unknown) => found,
         })
+    }
+
+    /// Whether the process of a commit on this node's server still waits for the quorum.
+    async fn is_invisible(&self, doubt: Doubt) -> Result<bool, Error> {
+        if doubt.origin != self.shared.me || doubt.server_run != self.server_run() || self.write_gate().is_none() {
+            return Ok(false);
+        }
+        let session = self.session().await?;
+        let row = session.query_one(STATUS, &[&doubt.xid.to_string(), &0_i64]).await?;
+        Ok(row.try_get::<_, Option<&str>>(0)? == Some("in progress"))
     }
 
     async fn own_outcome(&self, doubt: Doubt) -> Result<Outcome, Error> {
@@ -70,6 +81,9 @@ impl Writer {
             _ => return Ok(Outcome::Unknown),
         }
         if doubt.term.is_some() && !restarted {
+            if let stands @ Outcome::Committed(_) = self.search(doubt, self.shared.standing()).await? {
+                return Ok(stands);
+            }
             self.note_exposed();
         }
         let last = self.committed().await?.get(doubt.origin);

@@ -190,7 +190,8 @@ impl Endpoint {
         };
         // The client is told only what a commit would have waited for, and what its next statement will see.
         let is_safe = |directory: &mut Directory| {
-            let writer = &directory.writing()?.report;
+            let writing = directory.writing()?;
+            let writer = &writing.report;
             let holders = directory
                 .nodes
                 .values()
@@ -199,13 +200,26 @@ impl Endpoint {
             // A writer in between may have lacked it.
             let in_time = doubt.term.is_some()
                 || writer.epoch <= epoch + 1 && (writer.origin == txn.origin || writer.inherited.covers(txn));
-            (is_held && writer.applied.covers(txn)).then_some(if in_time {
+            let resolved = if in_time {
                 Resolved::Committed
             } else {
                 Resolved::CommittedLate
-            })
+            };
+            let is_its_server =
+                writer.origin == txn.origin && writer.general.is_some_and(|gate| gate.server_run == doubt.server_run);
+            (is_held && writer.applied.covers(txn))
+                .then(|| (resolved, is_its_server.then(|| Arc::clone(&writing.contact))))
         };
-        self.watch(is_safe).await
+        loop {
+            // Its process may still wait for the quorum there. Peers have it then, and the writer does not show it yet.
+            match self.watch(is_safe).await {
+                (resolved, None) => return resolved,
+                (resolved, Some(origin)) => match origin.ask(Question::Outcome(doubt)).await {
+                    Ok(Answer::Outcome(Outcome::Committed(_))) => return resolved,
+                    Ok(_) | Err(_) => sleep(ASK_EVERY).await,
+                },
+            }
+        }
     }
 
     /// Asks every node again and again. One that is frozen holds up no other.
