@@ -1,6 +1,7 @@
 //! Nodes that join: filled from another under load, refused, replaced, killed half-way.
 #![cfg(test)]
 
+mod behind;
 mod certificates;
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]

@@ -90,6 +90,10 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::HeardDrops { origin, schema, table } => drops::heard(shared, origin, &schema, &table)?,
         Request::KnowsResends => Answer::Done,
         Request::InDoubt => Answer::InDoubt(shared.is_in_doubt()),
+        // A node that is being copied has no values that others lack. Its capture does not run, so nothing may wait for that.
+        Request::RowBefore(_) | Request::RowTexts { known: Some(_), .. } if !shared.state().join.streams() => {
+            Answer::RowTexts(None)
+        }
         Request::RowBefore(wanted) => Answer::RowTexts(before::row(shared, &wanted).await?),
         Request::Writes { allowed } => hold::writes(daemon, allowed).await?,
         Request::Problems => crate::status::report(daemon).await,

@@ -73,7 +73,7 @@ async fn any_unseen(
         applied.advance(shared.me, kernel.stamper().state().captured);
         applied
     };
-    for (origin, up_to) in applied.iter() {
+    for (origin, up_to) in applied.iter().filter(|(origin, up_to)| *up_to > seen.get(*origin)) {
         // What is pruned, the peer has applied.
         let log = shared.logs.journal.log(origin)?;
         let after = seen.get(origin).max(log.begin());
