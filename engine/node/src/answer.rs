@@ -41,14 +41,8 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
     let one = match request {
         Request::Position => position(shared).await?,
         Request::Applied { wanted, patience_ms } => applied::applied(shared, &wanted, patience_ms).await,
-        Request::Hold { to } => {
-            hold(shared, to)?;
-            Answer::Done
-        }
-        Request::Resume { to } => {
-            resume(shared, to)?;
-            Answer::Done
-        }
+        Request::Hold { to } => hold(shared, to).map(|()| Answer::Done)?,
+        Request::Resume { to } => resume(shared, to).map(|()| Answer::Done)?,
         Request::MemberStatus => Answer::MemberStatus(join::member_status(shared)?),
         Request::CopyTables => {
             refresh(shared, &mut sql::connect(shared, "tables").await?).await?;
