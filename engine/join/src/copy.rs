@@ -138,7 +138,7 @@ async fn stream(
     client: &mut tokio_postgres::Client,
     begins: &[(Origin, Lsn)],
 ) -> Result<(), Error> {
-    let applied: VersionVector = begins.iter().copied().collect();
+    let mut applied: VersionVector = begins.iter().copied().collect();
     for (origin, lsn) in applied.iter() {
         synapse_engine_setup::ensure_origin(client, &origin).await?;
         let name = synapse_engine_setup::origin_name(&origin);
@@ -149,6 +149,9 @@ async fn stream(
     client
         .execute("SELECT pg_logical_emit_message(true, 'synapse.join', '')", &[])
         .await?;
+    // No log of a past member is followed, but the copy has all of it. Other members may still remember its writes, and would
+    // take this node's for concurrent ones.
+    applied.join(&shared.members().past().collect());
     make_slot(shared, client, applied, |join| {
         let copies = match join {
             Join::Copying { copies, .. } | Join::Passing(copies) => std::mem::take(copies),
