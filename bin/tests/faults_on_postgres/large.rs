@@ -29,7 +29,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_larger_than_their_memory_passes_daemons_of_128_megabytes() {
     assert!(ROWS.unsigned_abs() * ROW_BYTES as u64 > MEMORY_MAX);
-    let mut cluster = Cluster::start_manual(&vec![Server::Own; volume(2, 3)]).await;
+    let mut cluster = Cluster::start(&vec![Server::Own; volume(2, 3)]).await;
     for node in cluster.names() {
         let limited = |text: &str| format!("{text}\n[replication]\nmemory-limit = \"{MEMORY_LIMIT}\"\n");
         cluster.reconfigure(&node, limited).await;
@@ -37,9 +37,8 @@ async fn a_transaction_larger_than_their_memory_passes_daemons_of_128_megabytes(
     cluster.until_ready().await;
     let mut code = 0;
     assert_peaks(&cluster, 0, &mut code);
-    cluster
-        .sql_all("CREATE TABLE big (id int8 PRIMARY KEY, a int, b text)")
-        .await;
+    let table = "CREATE TABLE big (id int8 PRIMARY KEY, a int, b text)";
+    cluster.ddl(table).await;
     // Digests do not compress well.
     let digests: Vec<String> = (0..ROW_BYTES / 32)
         .map(|i| format!("md5((g * 31 + {i})::text)"))
