@@ -158,12 +158,16 @@ async fn strings_are_cut_where_the_server_cuts_them() {
             let length = *[1, 4, 20, 200].choose(&mut random).unwrap();
             let noise: String = (0..length).map(|_| *bits.choose(&mut random).unwrap()).collect();
             cut(&noise).await;
-            statements.push(match random.random_range(0..6) {
+            statements.push(match random.random_range(0..7) {
                 0 => format!("SELECT name'{}'", noise.replace('\'', "''")),
                 1 => format!("SELECT E'{}'", noise.replace('\\', "\\\\").replace('\'', "\\'")),
                 2 => format!("SELECT 1 AS a$$, $ab${noise}$ab$"),
                 3 => format!("SELECT 1 AS \"{}\"", noise.replace('"', "\"\"")),
                 4 => format!("SELECT -- {}\n1", noise.replace('\n', "")),
+                5 => format!(
+                    "SELECT E'a' -- b\n '{}', '\\'",
+                    noise.replace('\\', "\\\\").replace('\'', "\\'")
+                ),
                 _ => format!("SELECT /*/* {} */;*/ 1", noise.replace('*', "")),
             });
         }

@@ -61,6 +61,7 @@ DECLARE
     v_end    integer;
     v_depth  integer := 0;
     v_atomic boolean := false;
+    v_escape boolean := false;
     v_atoms  text[];
     v_word   text;
     v_last   text := '';
@@ -71,7 +72,11 @@ BEGIN
     WHILE i <= cardinality(a) AND NOT (a[i] = ';' AND v_depth <= 0 AND NOT v_atomic) LOOP
         j := i;
         IF a[i] IN ('''', '"', '-', '/', '$') THEN
-            j := synapse.token_end(a, i, a[i] = '''' AND (p_escapes OR v_last = 'e' AND v_end = v_at));
+            -- A literal that continues in the next line keeps the mode of its first part.
+            IF a[i] = '''' AND v_last <> '''' THEN
+                v_escape := v_last = 'e' AND v_end = v_at;
+            END IF;
+            j := synapse.token_end(a, i, a[i] = '''' AND (p_escapes OR v_escape));
         ELSIF a[i + 1] = '$' AND a[i] ~ c_letter THEN
             WHILE a[j + 1] = '$' OR a[j + 1] ~ c_letter LOOP
                 j := j + 1;
