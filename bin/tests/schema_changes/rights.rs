@@ -46,4 +46,16 @@ async fn code_in_a_statement_stays_in_its_role() {
     ] {
         has(&refusal(&daemon, sql).await, "42501");
     }
+
+    let reader = cluster.session("n2").await;
+    reader
+        .batch_execute("SET SESSION AUTHORIZATION reader; CREATE TEMP TABLE own ()")
+        .await
+        .unwrap();
+    for tables in ["", "'own'", "NULL", "0"] {
+        has(
+            &refusal(&reader, &format!("SELECT synapse.fence({tables})")).await,
+            "42501",
+        );
+    }
 }

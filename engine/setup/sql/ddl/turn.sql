@@ -104,6 +104,13 @@ CREATE OR REPLACE FUNCTION synapse.session_role() RETURNS name
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$ SELECT CASE current_setting('role') WHEN 'none' THEN session_user ELSE current_setting('role')::name END $$;
 
+CREATE OR REPLACE FUNCTION synapse.may_create() RETURNS boolean
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT has_database_privilege(synapse.session_role(), current_database(), 'CREATE')
+        OR EXISTS (SELECT FROM pg_namespace WHERE nspname !~ '^pg_' AND has_schema_privilege(synapse.session_role(), oid, 'CREATE'))
+$$;
+
 CREATE OR REPLACE FUNCTION synapse.fence(VARIADIC tables regclass[] DEFAULT '{}') RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -114,7 +121,12 @@ BEGIN
     FOR v_table IN SELECT oid FROM pg_class WHERE oid = ANY (tables) AND NOT pg_has_role(synapse.session_role(), relowner, 'USAGE') LOOP
         RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', v_table);
     END LOOP;
-    IF synapse.ddl_way() = 'replicate' THEN
+    -- Anybody may own a temporary table.
+    IF NOT synapse.may_create() AND NOT EXISTS (
+        SELECT FROM pg_class WHERE relpersistence <> 't' AND pg_has_role(synapse.session_role(), relowner, 'USAGE')) THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = format('role %I owns no table, and may create nothing in this database', synapse.session_role());
+    ELSIF synapse.ddl_way() = 'replicate' THEN
         PERFORM synapse.ask('{}', '{}', '{}');
         PERFORM synapse.ask('{}', synapse.shared_tables(ARRAY(SELECT synapse.with_heirs(t) FROM unnest(tables) AS t)), '{}');
     END IF;

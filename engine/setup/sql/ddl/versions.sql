@@ -17,8 +17,7 @@ AS $$
 DECLARE
     v_hint text;
 BEGIN
-    IF NOT has_database_privilege(synapse.session_role(), current_database(), 'CREATE') AND NOT EXISTS (
-        SELECT FROM pg_namespace WHERE nspname !~ '^pg_' AND has_schema_privilege(synapse.session_role(), oid, 'CREATE')) THEN
+    IF NOT synapse.may_create() THEN
         RAISE insufficient_privilege USING MESSAGE = format('role %I may create nothing in this database', synapse.session_role());
     ELSIF synapse.ddl_way() <> 'replicate' THEN
         PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Versioned migrations need [schema] changes = "replicate".', '55000');
