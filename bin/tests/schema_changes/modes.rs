@@ -92,3 +92,29 @@ async fn a_node_joins_with_the_present_schema_and_passes_the_earlier_ones() {
         2
     );
 }
+
+#[tokio::test]
+async fn event_triggers_that_are_turned_off_are_a_problem_with_a_remedy() {
+    let cluster = start(&[Server::Eighteen]).await;
+    for off in [
+        "ALTER DATABASE app SET event_triggers = off",
+        "ALTER ROLE app SET event_triggers = false",
+        "ALTER EVENT TRIGGER _synapse_2 DISABLE",
+        "ALTER SYSTEM SET event_triggers = off",
+    ] {
+        cluster.sql("n1", off).await;
+    }
+    cluster.sql("n1", "SELECT pg_reload_conf()").await;
+    let problem = cluster.until_status("n1", "problems", "ALTER SYSTEM").await;
+    let (remedy, _) = problem
+        .split_once("superuser run ")
+        .unwrap()
+        .1
+        .split_once("; Then")
+        .unwrap();
+    assert_eq!(remedy.matches("ALTER").count(), 4, "{remedy}");
+    for statement in remedy.split(';') {
+        cluster.sql("n1", statement).await;
+    }
+    cluster.until_status("n1", "problems", "[]").await;
+}

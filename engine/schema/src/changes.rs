@@ -47,6 +47,8 @@ pub(crate) struct Notes {
     pub(crate) stale: Option<String>,
     /// Whether the database refuses this daemon's key.
     pub(crate) wrong_key: bool,
+    /// The statements that would let the event triggers fire in every session again.
+    pub(crate) triggers_off: Option<String>,
 }
 
 impl Changes {
@@ -71,6 +73,7 @@ impl Changes {
                 () = again("leave the key", || self.leave_key()) => {}
                 () = again("serve requests", || self.serve()) => {}
                 () = again("lower fences", || self.lower_fences()) => {}
+                () = again("check the event triggers", || self.watch_triggers()) => {}
                 () = again("run jobs", || self.run_jobs()) => {}
             }
             self.fences.open_gates().await;
@@ -85,7 +88,10 @@ impl Changes {
         let stuck = notes.fenced.as_ref().zip(notes.stuck.as_ref());
         let stuck = stuck.map(|((_, what), why)| format!("{what}, and takes no writes: {why}"));
         let key = notes.wrong_key.then(|| crate::obstacle::WRONG_KEY.to_owned());
-        stuck.into_iter().chain(key).collect()
+        let off = notes.triggers_off.iter().map(|remedy| {
+            format!("event triggers are turned off, so schema changes are not replicated; hint: as a superuser run {remedy} Then compare the nodes with `synapsectl schema diff`")
+        });
+        stuck.into_iter().chain(key).chain(off).collect()
     }
 
     /// What an operator should know.

@@ -18,6 +18,7 @@ mod mode;
 
 mod serve;
 
+mod triggers;
 mod turn;
 
 mod answer;
