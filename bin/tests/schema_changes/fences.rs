@@ -199,3 +199,80 @@ async fn a_change_waits_for_its_turn_while_an_index_waits_for_its_snapshot() {
     waited.unwrap();
     cluster.all_equal().await;
 }
+
+#[tokio::test]
+async fn verify_outlives_a_dropped_table_and_a_dropped_column() {
+    let cluster = start(&[crate::cluster::Server::Own; 2]).await;
+    cluster
+        .ddl("CREATE TABLE a (); CREATE TABLE b (); CREATE TABLE c (id int PRIMARY KEY, v int)")
+        .await;
+    let blocker = cluster.session("n1").await;
+    blocker.batch_execute("BEGIN; LOCK a").await.unwrap();
+    let changes = async {
+        cluster
+            .until_value(
+                "n1",
+                "SELECT count(*) FROM pg_locks WHERE relation = 'a'::regclass AND NOT granted",
+                "1",
+            )
+            .await;
+        cluster.sql("n1", "DROP TABLE b; ALTER TABLE c DROP v").await;
+        blocker.batch_execute("END").await.unwrap();
+    };
+    let (verdict, ()) = tokio::join!(cluster.verify(&[]), changes);
+    let tables = verdict["tables"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|table| &table["table"]);
+    assert!(
+        verdict["equal"] == true && tables.eq(["public.a", "public.c"]),
+        "{verdict}"
+    );
+}
+
+/// As on a former writer, whose last commit still waits for its quorum.
+#[tokio::test]
+async fn rows_of_a_peer_wait_for_a_change_that_its_own_node_does_not_show_yet() {
+    let cluster = start(&[crate::cluster::Server::Own; 2]).await;
+    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
+    for sql in [
+        "ALTER SYSTEM SET synchronous_commit = local",
+        "ALTER SYSTEM SET synchronous_standby_names = absent",
+        "SELECT pg_reload_conf()",
+    ] {
+        cluster.sql("n1", sql).await;
+    }
+    cluster
+        .until_value("n1", "SHOW synchronous_standby_names", "absent")
+        .await;
+    for (change, table) in [
+        ("ALTER TABLE t ADD v int", "t"),
+        ("CREATE TABLE u (id int PRIMARY KEY, v int)", "u"),
+    ] {
+        let (session, change) = (
+            cluster.session("n1").await,
+            format!("SET synchronous_commit = on; {change}"),
+        );
+        let meanwhile = async {
+            let insert = format!("INSERT INTO {table} VALUES (1, 7)");
+            cluster
+                .until("the peer has the change", async || {
+                    cluster.try_sql("n2", &insert).await.ok()
+                })
+                .await;
+            assert!(!cluster.synapsectl("n2", &["wait", "--timeout", "1s"]).status.success());
+            cluster
+                .sql(
+                    "n1",
+                    "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'",
+                )
+                .await;
+        };
+        tokio::join!(session.batch_execute(&change), meanwhile).0.unwrap();
+        cluster
+            .until_value("n1", &format!("SELECT max(v) FROM {table}"), "7")
+            .await;
+    }
+    cluster.all_equal().await;
+}

@@ -16,6 +16,7 @@ pub mod tell;
 mod verdict;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::try_join_all;
@@ -25,6 +26,7 @@ use synapse_engine_local::error::AskError;
 use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_local::shared::Shared;
 
+use crate::wait::wait;
 pub(crate) use comparing::Comparing;
 use plan::{Shapes, TablePlan};
 use tell::Tell;
@@ -35,6 +37,8 @@ pub use verdict::Verdict;
 const BUCKETS: u32 = 1 << 14;
 /// How many differences are listed with their values, over all tables together.
 pub(crate) const LISTED_MAX: usize = 100;
+/// How long a schema change gets to reach all nodes, before their tables are read again.
+const SCHEMA_CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Which tables to compare.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,7 +92,14 @@ pub fn verify<'a>(
         let (mut equal, mut to_list) = (true, LISTED_MAX);
         for (at, plan) in plans.iter().enumerate() {
             let tell = tell.of_table(&plan.name, at + 1, plans.len());
-            let verdict = table(shared, plan, to_list, &tell).await?;
+            let verdict = match table(shared, plan, to_list, &tell).await {
+                // The table may have been dropped or altered since the plan was made.
+                Err(VerifyError::Ask(AskError::Failed { .. })) => match plan_again(shared, plan, wanted).await? {
+                    Some(plan) => table(shared, &plan, to_list, &tell).await?,
+                    None => continue,
+                },
+                verdict => verdict?,
+            };
             to_list = to_list.saturating_sub(verdict.differences.len());
             equal &= verdict.equal;
             tell.done(&verdict).await;
@@ -106,6 +117,24 @@ pub(crate) async fn plans(shared: &Arc<Shared>, wanted: &VerifyRequest) -> Resul
     }
     let shapes = try_join_all(shared.nodes().into_iter().map(|node| shapes(shared, node))).await?;
     plan::plans(&shapes, wanted)
+}
+
+/// `None` if no node has the table any more. That is an error if the request names it.
+async fn plan_again(
+    shared: &Arc<Shared>,
+    old: &TablePlan,
+    wanted: &VerifyRequest,
+) -> Result<Option<TablePlan>, VerifyError> {
+    // A node that lacks the change after this shows as a difference.
+    wait(shared, SCHEMA_CHANGE_TIMEOUT).await;
+    let wanted = VerifyRequest {
+        after: None,
+        ..wanted.clone()
+    };
+    Ok(plans(shared, &wanted)
+        .await?
+        .into_iter()
+        .find(|plan| plan.name == old.name))
 }
 
 async fn shapes(shared: &Arc<Shared>, node: NodeId) -> Result<Shapes, AskError> {
