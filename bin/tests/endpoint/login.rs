@@ -243,3 +243,29 @@ async fn a_caller_that_hangs_up_on_the_port_of_the_links_is_not_worth_a_warning(
     let log = cluster.until("the wrong protocol is logged", log).await;
     assert!(!log.contains(&addresses[0]), "{log}");
 }
+
+#[tokio::test]
+async fn the_certificate_of_postgresqls_manual_serves_with_its_own_key_only() {
+    let dir = tempfile::tempdir_in("/tmp").unwrap();
+    let script = "for name in root server; do openssl req -new -nodes -out $name.csr -keyout $name.key -subj /CN=$name; done
+        openssl x509 -req -in root.csr -signkey root.key -out root.crt
+        openssl x509 -req -in server.csr -days 365 -CA root.crt -CAkey root.key -CAcreateserial -out server.crt; chmod -R a+rX .";
+    let made = std::process::Command::new("sh")
+        .args(["-ec", script])
+        .current_dir(&dir)
+        .output()
+        .unwrap();
+    assert!(made.status.success(), "{made:?}");
+    let [certificate, key, other] = ["server.crt", "server.key", "root.key"].map(|name| dir.path().join(name));
+    let cluster = start(&[Server::Own], &format!("certificate = {certificate:?}, key = {key:?}")).await;
+    has(&psql(&cluster, "n1", "sslmode=require").await, "in as app");
+    std::fs::rename(other, key).unwrap();
+    let warns = async || {
+        cluster
+            .ctl("n1", &["status"])
+            .await
+            .contains("its own key")
+            .then_some(())
+    };
+    cluster.until("another key is refused", warns).await;
+}

@@ -4,6 +4,7 @@
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
 mod cluster;
+mod crowded;
 mod key_changes;
 mod login;
 mod moves;
@@ -21,7 +22,9 @@ mod raw;
 mod read_laws;
 mod readers;
 mod rounds;
+mod sessions;
 mod state;
+mod twin;
 mod types;
 mod unwell;
 mod void;

@@ -22,6 +22,17 @@ fn untagged(body: &[u8]) -> Vec<u8> {
     [&u32::try_from(body.len() + 4).unwrap().to_be_bytes(), body].concat()
 }
 
+/// The text in UTF-8, with a single byte for each `\xNN`.
+fn bytes(text: &str) -> Vec<u8> {
+    let mut parts = text.split("\\x");
+    let mut bytes = Vec::from(parts.next().unwrap());
+    for part in parts {
+        bytes.push(u8::from_str_radix(&part[..2], 16).unwrap());
+        bytes.extend(part[2..].bytes());
+    }
+    bytes
+}
+
 fn lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
@@ -42,7 +53,7 @@ impl Raw {
             .map(|(name, value)| format!("{name}\0{value}\0"))
             .collect();
         socket
-            .write_all(&untagged(format!("\0\x03\0\0{pairs}\0").as_bytes()))
+            .write_all(&untagged(&bytes(&format!("\0\x03\0\0{pairs}\0"))))
             .await
             .unwrap();
         let mut raw = Raw {
@@ -75,9 +86,13 @@ impl Raw {
                 "E" => "\0".repeat(5),
                 _ => rest.to_owned(),
             };
-            put(&mut out, message.as_bytes()[0], &[body.as_bytes()]);
+            put(&mut out, message.as_bytes()[0], &[&bytes(&body)]);
         }
-        self.socket.write_all(&out).await.unwrap();
+        self.send_bytes(&out).await;
+    }
+
+    pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) {
+        self.socket.write_all(bytes).await.unwrap();
     }
 
     /// Reads until these tags have come, in this order.
@@ -128,7 +143,7 @@ impl Raw {
             &"Z".repeat(
                 script
                     .split('|')
-                    .filter(|message| message.starts_with(['S', 'Q']))
+                    .filter(|message| message.starts_with(['S', 'Q', 'F']))
                     .count(),
             ),
         )
@@ -153,8 +168,12 @@ impl Raw {
 
     /// Sends a cancel request, and waits until its connection is closed.
     pub(crate) fn cancel(&self) -> impl Future<Output = ()> + use<> {
+        self.cancel_at(self.socket.get_ref().peer_addr().unwrap().port())
+    }
+
+    pub(crate) fn cancel_at(&self, port: u16) -> impl Future<Output = ()> + use<> {
         let (address, request) = (
-            self.socket.get_ref().peer_addr().unwrap(),
+            ("127.0.0.1", port),
             untagged(&[&[4, 210, 22, 46], &self.key[..]].concat()),
         );
         async move {

@@ -25,7 +25,9 @@ async fn a_client_keeps_its_state_and_sees_nobody_elses() {
         let other = &mut cluster.client("n1").await;
         settings(&cluster, one, other).await;
         pins(&cluster, one).await;
-        other
+        cluster
+            .client("n1")
+            .await
             .value("SELECT hidden('SET lock_timeout = 5; CREATE TEMP TABLE x (); SELECT pg_advisory_lock(9)')")
             .await;
         let left =

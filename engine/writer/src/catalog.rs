@@ -1,23 +1,38 @@
 //! Reads what endpoints need to know of functions, views and types.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{self, BoxFuture, FutureExt};
+use synapse_engine_failover::Server;
 use synapse_engine_local::error::Error;
-use synapse_shard_route::{Catalog, Code, Effect, Function};
+use synapse_engine_local::shared::Shared;
+use synapse_engine_local::sql;
+use synapse_shard_route::{Catalog, Code, Effect, Function, Use};
 use synapse_shard_types::{Form, Type, Types};
+use tokio::time::{Instant, sleep_until};
 
 use crate::Writer;
 use crate::failing::Failing;
 use crate::roles::digest;
 
-/// How soon a changed function is noticed. A new one counts as a write until then.
+/// How soon any change is noticed. Changed code is noticed at once if its transaction had the DDL lock on this node.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-const VERSION: &str = "SELECT coalesce(sum(hashtext(xmin::text))::int8, 0) FROM (\
-    SELECT xmin FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin FROM pg_rewrite WHERE oid >= 16384 \
-    UNION ALL SELECT xmin FROM pg_trigger WHERE NOT tgisinternal UNION ALL SELECT xmin FROM pg_policy \
-    UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_' \
-    UNION ALL SELECT t.xmin FROM pg_type t JOIN pg_namespace n ON n.oid = typnamespace WHERE t.oid >= 16384 AND nspname !~ '^pg_') all_rows";
+/// Changes with the functions, and with what calls them.
+const CODE_VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
+    SELECT xmin::text FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin::text FROM pg_rewrite WHERE oid >= 16384 \
+    UNION ALL SELECT concat(xmin, tgrelid::regclass) FROM pg_trigger WHERE NOT tgisinternal \
+    UNION ALL SELECT concat(xmin, polrelid::regclass) FROM pg_policy \
+    UNION ALL SELECT xmin::text FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384) all_rows (version)";
+/// Changes with all else that endpoints know. Temporary tables do not count.
+const VERSION: &str = "WITH kept AS (SELECT oid, xmin FROM pg_namespace WHERE nspname !~ '^pg_') \
+    SELECT coalesce(sum(hashtext(xmin::text))::int8, 0) FROM (SELECT xmin FROM kept \
+    UNION ALL SELECT xmin FROM pg_type WHERE oid >= 16384 AND typnamespace IN (SELECT oid FROM kept) \
+    UNION ALL SELECT xmin FROM pg_constraint WHERE oid >= 16384 AND connamespace IN (SELECT oid FROM kept) \
+    UNION ALL SELECT d.xmin FROM pg_attrdef d JOIN pg_class c ON c.oid = adrelid WHERE relpersistence <> 't' \
+    UNION ALL SELECT s.xmin FROM pg_sequence s JOIN pg_class c ON c.oid = seqrelid WHERE relpersistence <> 't' \
+    UNION ALL SELECT xmin FROM pg_inherits) all_rows";
 
 /// A domain has the `typsend` of its base type. The name of an array's own type may differ between nodes.
 const TYPES: &str = "SELECT t.oid, hashtextextended(format('%I.%I', nspname, coalesce(e.typname, t.typname)) COLLATE \"C\", (e.oid IS NULL)::int), \
@@ -27,18 +42,6 @@ const TYPES: &str = "SELECT t.oid, hashtextextended(format('%I.%I', nspname, coa
 
 const FUNCTIONS: &str = "SELECT proname::text, bool_and(provolatile <> 'v') FROM pg_proc GROUP BY 1 \
     HAVING bool_and(provolatile <> 'v' OR oid < 16384)";
-
-/// Names, their code, and whether they are views. Only trees that call `set_config` are printed, because that locks their tables.
-const CODE: &str = r"
-    WITH trees (name, tree, is_view, oid) AS (
-        SELECT proname, prosqlbody::text, false, oid FROM pg_proc WHERE oid >= 16384 AND prosqlbody IS NOT NULL
-        UNION ALL SELECT relname, ev_action::text, true, c.oid FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class WHERE r.oid >= 16384)
-    SELECT proname::text, prosrc, false FROM pg_proc WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
-    UNION SELECT relname, proname::text, false FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid WHERE NOT tgisinternal
-    UNION SELECT name, CASE WHEN proname <> 'set_config' THEN proname::text WHEN is_view THEN pg_get_viewdef(t.oid) ELSE pg_get_function_sqlbody(t.oid) END, is_view
-            FROM trees t, regexp_matches(tree, ':funcid (\d+)', 'g') m JOIN pg_proc p ON p.oid = m[1]::oid
-    UNION SELECT name, relname::text, is_view FROM trees, regexp_matches(tree, ':relid (\d+)', 'g') m JOIN pg_class c ON c.oid = m[1]::oid
-           WHERE relkind = 'v' OR NOT is_view";
 
 /// True: a view that calls a volatile function. False: each node has its own content.
 const RELATIONS: &str = r"
@@ -67,15 +70,43 @@ const READERS: &str = r"
 const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class
     WHERE r.oid >= 16384 AND ev_type <> '1' AND ev_action::text ~ '(^\(|\} )\{QUERY :commandType 1 '";
 
+/// One reading of the catalogue, for all endpoints. It outlasts a question that has timed out.
+pub(crate) type Reading = future::Shared<BoxFuture<'static, Result<Catalog, String>>>;
+
 impl Writer {
+    async fn version(&self, sql: &str) -> Result<u64, Error> {
+        let sum: i64 = self.session().await?.query_typed_one(sql, &[]).await?.try_get(0)?;
+        Ok(digest(&sum))
+    }
+
+    async fn version_of_rest(&self) -> Result<u64, Error> {
+        Ok(digest(&(
+            self.version(VERSION).await?,
+            self.shared.directory().fingerprint,
+        )))
+    }
+
     pub(crate) async fn watch_catalog(&self) {
-        let version = async || Ok::<i64, Error>(self.session().await?.query_one(VERSION, &[]).await?.try_get(0)?);
-        let mut failing = Failing::default();
+        let (mut failing, mut due, mut rest) = (Failing::default(), Instant::now(), 0);
         loop {
-            if let Some(version) = failing.note("look for changed functions", version().await) {
-                self.state().catalog = digest(&(version, self.shared.directory().fingerprint));
+            let looked = async {
+                if Instant::now() >= due {
+                    due = Instant::now() + LOOK_EVERY;
+                    rest = self.version_of_rest().await?;
+                }
+                self.version(CODE_VERSION).await
+            };
+            if let Some(code) = failing.note("look for changed functions", looked.await) {
+                let mut state = self.state();
+                state.catalog = digest(&(code, rest));
+                if std::mem::replace(&mut state.code, code) != code {
+                    self.announce();
+                }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::select! {
+                () = sleep_until(due) => {}
+                () = self.shared.schema.ended.notified() => {}
+            }
         }
     }
 
@@ -94,49 +125,58 @@ impl Writer {
     }
 
     pub(crate) async fn catalog(&self) -> Result<Catalog, Error> {
-        let (session, mut catalog) = (self.session().await?, Catalog::default());
-        session.batch_execute("SET jit = off").await?;
-        for row in session.query(FUNCTIONS, &[]).await? {
-            let function = if row.try_get(1)? {
-                Function::Stable
-            } else {
-                Function::BuiltIn
-            };
-            catalog.functions.insert(row.try_get(0)?, function);
-        }
-        let left_out = synapse_engine_local::tables::catalog(&self.shared)
-            .await?
-            .why_not_replicated;
-        catalog
-            .relations
-            .extend(left_out.into_iter().map(|table| (table.name, Effect::Local)));
-        for row in session.query(RELATIONS, &[]).await? {
-            catalog.relations.insert(
-                row.try_get(0)?,
-                if row.try_get(1)? { Effect::Write } else { Effect::Local },
-            );
-        }
-        let (mut code, mut views) = (Vec::new(), Vec::<String>::new());
-        for row in session.query(CODE, &[]).await? {
-            // A database in SQL_ASCII may hold bytes that are no UTF-8. Such a source may do anything.
-            code.push((row.try_get(0)?, Code::scan(row.try_get(1).unwrap_or("set_config"))));
-            views.extend(row.try_get::<_, bool>(2)?.then_some(row.try_get(0)?));
-        }
-        catalog.leaves = Code::resolve(&code);
-        views.retain(|view| catalog.leaves.contains_key(&view.to_lowercase()));
-        catalog
-            .relations
-            .extend(views.into_iter().map(|view| (view, Effect::Write)));
-        let mut readers = Vec::new();
-        for row in session.query(READERS, &[]).await? {
-            let used: Option<&str> = row.try_get(2)?;
-            let code = used.map_or_else(|| Code::scan(row.try_get(1).unwrap_or("execute")), Code::using);
-            readers.push((row.try_get(0)?, code));
-        }
-        catalog.follow_local(&readers);
-        for row in session.query(ANSWERING, &[]).await? {
-            catalog.relations.insert(row.try_get(0)?, Effect::Utility);
-        }
-        Ok(catalog)
+        let version = [self.version(CODE_VERSION).await?, self.version_of_rest().await?];
+        let reading = {
+            let (mut state, shared) = (self.state(), Arc::clone(&self.shared));
+            state
+                .reading
+                .take_if(|(of, reading)| *of != version || matches!(reading.peek(), Some(Err(_))));
+            let new = async move { read(&shared).await.map_err(|error| error.to_string()) };
+            state
+                .reading
+                .get_or_insert_with(|| (version, new.boxed().shared()))
+                .1
+                .clone()
+        };
+        reading.await.map_err(Error::TryAgain)
     }
+}
+
+/// It takes seconds with ten thousand tables. So it has its own session, and logins do not wait for it.
+async fn read(shared: &Arc<Shared>) -> Result<Catalog, Error> {
+    let (session, mut catalog) = (sql::connect(shared, "catalogue").await?, Catalog::default());
+    session.batch_execute("SET jit = off").await?;
+    for row in session.query(FUNCTIONS, &[]).await? {
+        let function = if row.try_get(1)? {
+            Function::Stable
+        } else {
+            Function::BuiltIn
+        };
+        catalog.functions.insert(row.try_get(0)?, function);
+    }
+    let left_out = synapse_engine_local::tables::catalog(shared).await?.why_not_replicated;
+    catalog
+        .relations
+        .extend(left_out.into_iter().map(|table| (table.name, Effect::Local)));
+    for row in session.query(RELATIONS, &[]).await? {
+        catalog.relations.insert(
+            row.try_get(0)?,
+            if row.try_get(1)? { Effect::Write } else { Effect::Local },
+        );
+    }
+    catalog.set_reach(crate::reach::read(&session).await?);
+    let mut readers = Vec::new();
+    for row in session.query(READERS, &[]).await? {
+        let used: Option<&str> = row.try_get(2)?;
+        let code = used.map_or_else(
+            || Code::scan(row.try_get(1).unwrap_or("execute")),
+            |name| Code::using(Use::Read, name),
+        );
+        readers.push((row.try_get(0)?, code));
+    }
+    catalog.follow_local(&readers);
+    for row in session.query(ANSWERING, &[]).await? {
+        catalog.relations.insert(row.try_get(0)?, Effect::Utility);
+    }
+    Ok(catalog)
 }

@@ -30,6 +30,7 @@ mod messages;
 mod outcome;
 mod positions;
 mod quorum;
+mod reach;
 mod read_only;
 mod roles;
 mod serve;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use synapse_engine_failover::{DISK_TIMEOUT, witness};
 use synapse_engine_identity::Origin;
 use synapse_engine_local::error::Error;
-use synapse_shard_gate::Role;
+use synapse_shard_gate::{Appended, Role};
 use tokio_postgres::types::Type;
 
 use crate::Writer;
@@ -24,7 +24,11 @@ const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN 
     has_database_privilege(oid, current_database(), 'CONNECT'), rolsuper, \
     pg_has_role(oid, 'pg_monitor', 'USAGE'), pg_has_role(oid, 'pg_signal_backend', 'USAGE'), \
     concat(oid, rolsuper, pg_conf_load_time(), array(SELECT s.xmin FROM pg_db_role_setting s WHERE setrole IN (0, a.oid) ORDER BY setdatabase, setrole)), \
-    oid, rolcanlogin FROM pg_authid a WHERE rolname = $1";
+    oid, rolcanlogin, EXISTS (SELECT FROM pg_event_trigger WHERE evtevent = 'login' AND evtenabled <> 'D'), \
+    (SELECT c ILIKE '%=remote_apply' FROM pg_db_role_setting, unnest(setconfig) c \
+      WHERE setrole IN (0, a.oid) AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
+        AND starts_with(c, 'synchronous_commit=') ORDER BY setrole DESC, setdatabase DESC LIMIT 1) IS TRUE \
+    FROM pg_authid a WHERE rolname = $1";
 const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin, \
     (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::int8 FROM pg_authid \
     WHERE rolname !~ '^pg_' AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
@@ -59,6 +63,8 @@ impl Writer {
             revision: row.try_get(5)?,
             number: row.try_get(6)?,
             may_log_in: row.try_get(7)?,
+            has_login_trigger: Appended(row.try_get(8)?),
+            awaits_apply: Appended(row.try_get(9)?),
         }))
     }
 

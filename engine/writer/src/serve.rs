@@ -2,7 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -113,7 +113,9 @@ impl Writer {
             let question: (u64, Question) = timeout(silence, receive(&mut from)).await??;
             io::Result::Ok(Some((question, from)))
         });
+        let (is_subscribed, mut signals) = (&AtomicBool::new(false), self.signals.subscribe());
         let answer = |(number, question)| async move {
+            is_subscribed.fetch_or(matches!(question, Question::Subscribe), Ordering::Relaxed);
             let answer = timeout(DISK_TIMEOUT, self.answer_endpoint(question)).await;
             let answer = answer.unwrap_or_else(|_| Err(Error::TryAgain("its server does not answer".to_owned())));
             Ok(answer
@@ -127,6 +129,7 @@ impl Writer {
         loop {
             let message = tokio::select! {
                 Some(answer) = answers.next() => answer?,
+                signal = signals.recv() => signal.ok().filter(|_| is_subscribed.load(Ordering::Relaxed)).map(FromNode::Signal),
                 _ = changed.changed() => Some(self.report()),
                 _ = ticks.tick() => Some(self.report()),
             };
@@ -171,6 +174,8 @@ impl Writer {
             weight: self.config.weight.get(),
             inherited: memory.inherited().clone(),
             catalog: state.catalog,
+            code: Appended(state.code),
+            passes_signals: Appended(true),
             applied,
             durable,
             prepared: Appended(
@@ -190,7 +195,13 @@ impl Writer {
 
     async fn answer_endpoint(&self, question: Question) -> Result<Option<Answer>, Error> {
         Ok(Some(match question {
-            Question::Ping => return Ok(None),
+            Question::Ping | Question::Subscribe => return Ok(None),
+            Question::Signal(signal) => {
+                self.signals
+                    .send(signal)
+                    .expect("the connection that has brought it listens");
+                return Ok(None);
+            }
             Question::Role(name) => Answer::Role(self.role(&name).await?),
             Question::Catalog => Answer::Catalog(Box::new(self.catalog().await?)),
             Question::Types => Answer::Types(self.types().await?),

@@ -14,14 +14,17 @@ use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
 use synapse_engine_replication::Monotonic;
-use synapse_shard_gate::Gate;
+use synapse_shard_gate::{Gate, Signal};
 use synapse_wal_types::Lsn;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use crate::fence::WriteFence;
 use crate::health::Health;
+
+/// An endpoint that is further behind misses signals.
+const SIGNALS_MAX: usize = 256;
 
 /// This node's part in the one address.
 #[derive(Debug)]
@@ -37,6 +40,7 @@ pub struct Writer {
     state: Mutex<State>,
     /// Wakes the reports to endpoints.
     pub(crate) changed: watch::Sender<()>,
+    pub(crate) signals: broadcast::Sender<Signal>,
     /// An endpoint has wanted a new connection to the server.
     pub(crate) entered: Notify,
     /// Held during an fsync for a peer's commit. Those that wait for it share the next one.
@@ -60,6 +64,9 @@ pub(crate) struct State {
     pub(crate) has_streamed: bool,
     pub(crate) leaving: bool,
     pub(crate) catalog: u64,
+    pub(crate) code: u64,
+    /// With the versions that it was begun for.
+    pub(crate) reading: Option<([u64; 2], crate::catalog::Reading)>,
     /// The latest `Hold` of each peer.
     pub(crate) vouched: BTreeMap<Origin, (u64, Lsn)>,
     /// Each is dropped when the control connection with that number ends.
@@ -88,6 +95,8 @@ impl Writer {
             has_streamed: false,
             leaving: false,
             catalog: 0,
+            code: 0,
+            reading: None,
             vouched: BTreeMap::new(),
             controls: HashMap::new(),
             stall: None,
@@ -103,6 +112,7 @@ impl Writer {
             memory: Memory::new(Monotonic(0), config.failover_after),
             state: Mutex::new(state),
             changed: watch::Sender::default(),
+            signals: broadcast::Sender::new(SIGNALS_MAX),
             entered: Notify::new(),
             syncing: tokio::sync::Mutex::default(),
             held: watch::Sender::default(),

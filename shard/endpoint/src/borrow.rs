@@ -9,26 +9,24 @@ use std::time::Duration;
 
 use synapse_engine_identity::VersionVector;
 use synapse_shard_gate::{Answer, Question};
-use synapse_shard_pool::{Error, Place, Pool, Server};
+use synapse_shard_pool::{Place, Pool, Server};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::balance::Breaker;
 use crate::clients::Activity;
 use crate::directory::Directory;
 use crate::door::{Access, Door};
-use crate::prepared::OtherNodes;
-use crate::session::{Lent, Over, Session, read_only};
+use crate::pump::while_connected;
+use crate::session::{Connection, Lent, Over, Session, read_only};
 use crate::{Endpoint, lock};
 
 /// The pause after a server has not let the endpoint in.
-const AGAIN: Duration = Duration::from_millis(100);
-/// A new password reaches the other nodes within this time.
-const PASSWORD_MAX: Duration = Duration::from_secs(3);
+pub(crate) const AGAIN: Duration = Duration::from_millis(100);
 /// How many holders of a full pool an error names.
 const HOLDERS_MAX: usize = 3;
 /// What helps when a server has too many connections.
-const FULL: &str = "end other sessions there, raise max_connections or the role's limit, or lower [endpoint] pool-size";
+pub(crate) const FULL: &str =
+    "end other sessions there, raise max_connections or the role's limit, or lower [endpoint] pool-size";
 
 type Route = (Arc<Door>, Arc<Pool>);
 
@@ -46,11 +44,11 @@ impl Session {
         })
     }
 
-    /// One that was opened with other parameters is closed, to make room.
     fn idle_server(&self, place: &Place, opening: &Settings) -> Option<Box<Server>> {
-        place
-            .take(|server| server.startup == *opening && self.relay.fits(&server.backend))
-            .filter(|server| server.startup == *opening)
+        match self.next {
+            Connection::Any => place.take(opening, |server| self.relay.fits(&server.backend)),
+            Connection::New | Connection::Own => None,
+        }
     }
 
     /// `None` if the client has cancelled its statement meanwhile.
@@ -81,8 +79,7 @@ impl Session {
             // The session ends: a client that went on after a failed BEGIN would commit each statement by itself.
             Some(Err(_)) => Err(self.end(&self.timed_out(failure))),
             None => {
-                self.relay
-                    .fail(Problem::new("57014", "canceling statement due to user request"));
+                self.endpoint.with_cache(|cache| self.relay.cancel_waiting(cache));
                 client.cancel_done();
                 Ok(None)
             }
@@ -98,7 +95,7 @@ impl Session {
                 .filter(|(_, pool)| access == Access::Write && !pool.is_closed())
             {
                 Some(route) => route.clone(),
-                None => Box::pin(self.find(access, asked)).await,
+                None => Box::pin(self.find(access, asked)).await?,
             };
             self.is(Activity::Waiting(Some((door.origin.node, access))), asked);
             if self.lacks_types(&door) {
@@ -106,11 +103,28 @@ impl Session {
                 sleep(AGAIN).await;
                 continue;
             }
-            let Some(place) = pool.place().await else { continue };
+            // Such a first turn only greets the client, and cannot pin it.
+            let place = if self.ungreeted.is_some() && self.pooling != Pooling::Session && self.next != Connection::Own
+            {
+                Box::pin(pool.place_for_login()).await
+            } else {
+                let received = &self.endpoint.metrics.port(self.client.who.port).received;
+                while_connected(&mut self.socket, &mut self.relay, received, pool.place()).await?
+            };
+            let Some(place) = place else { continue };
             let opening = split.as_ref().unwrap_or(&self.opening);
             let server = match self.idle_server(&place, opening) {
                 Some(server) => Ok(server),
-                None => Box::pin(self.open(&door, access, opening.clone(), asked)).await?,
+                None => {
+                    let own = self
+                        .ungreeted
+                        .iter()
+                        .filter(|_| self.next == Connection::Own)
+                        .flat_map(Settings::iter);
+                    let opening = own.chain(opening.iter()).collect();
+                    place.make_room();
+                    Box::pin(self.open(&door, access, opening, asked)).await?
+                }
             };
             match server {
                 Ok(server) => {
@@ -126,7 +140,7 @@ impl Session {
         }
     }
 
-    async fn find(&mut self, access: Access, asked: Instant) -> Route {
+    async fn find(&mut self, access: Access, asked: Instant) -> Result<Route, Problem> {
         self.is(Activity::Waiting(None), asked);
         let (endpoint, who, seat) = (&*self.endpoint, &self.client.who, &mut self.seat);
         let route = |door: &Arc<Door>| {
@@ -136,11 +150,13 @@ impl Session {
             )
         };
         if access == Access::Write {
-            let _first = endpoint.line.lock().await;
-            return self
-                .route
-                .insert(endpoint.until(|directory| directory.writer.as_ref().map(route)).await)
-                .clone();
+            let writer = async {
+                let _first = endpoint.line.lock().await;
+                endpoint.until(|directory| directory.writer.as_ref().map(route)).await
+            };
+            let received = &endpoint.metrics.port(who.port).received;
+            let route = while_connected(&mut self.socket, &mut self.relay, received, writer).await?;
+            return Ok(self.route.insert(route).clone());
         }
         let floor = if endpoint.config.read_your_writes {
             endpoint.floor(asked).await
@@ -162,11 +178,11 @@ impl Session {
             .await
         };
         if is_current || matches!(asked.await, Ok(Ok(Answer::Whether(true)))) {
-            return chosen.clone();
+            return Ok(chosen.clone());
         }
-        endpoint
+        Ok(endpoint
             .until(|directory| directory.writing()?.general().map(route))
-            .await
+            .await)
     }
 
     /// A session that keeps its connection to a reader waits before each transaction until that node is current.
@@ -191,67 +207,6 @@ impl Session {
             .detail("The session keeps its server connection, so it cannot read on another node.")
             .hint("Connect again. `synapsectl status` says more.");
         Err(self.end(&problem))
-    }
-
-    /// The inner error is worth another attempt.
-    async fn open(
-        &mut self,
-        door: &Door,
-        access: Access,
-        opening: Settings,
-        asked: Instant,
-    ) -> Result<Result<Box<Server>, String>, Problem> {
-        let (key, node) = (lock(&self.user.key).clone(), door.origin.node);
-        let signed_in = async { Server::sign_in(door.contact.enter(Some(door.gate.id)).await?, opening, key).await };
-        let Some(opened) = door.gone.run_until_cancelled(signed_in).await else {
-            return Ok(Err(format!("{node} has gone")));
-        };
-        // What is wrong with one role says nothing about the node.
-        let of_node = |problem: &Problem| problem.code.starts_with("57") || problem.code.starts_with("53");
-        let why = match opened {
-            Ok(mut server) => {
-                server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node));
-                if access == Access::Read {
-                    // For `target_session_attrs=standby`.
-                    server.backend.reported.set("in_hot_standby", b"on");
-                }
-                lock(&self.endpoint.directory)
-                    .nodes
-                    .entry(node)
-                    .and_modify(|known| known.breaker = Breaker::default());
-                return Ok(Ok(server));
-            }
-            Err(Error::Refused(problem)) if problem.code == "28P01" && asked.elapsed() < PASSWORD_MAX => {
-                problem.message
-            }
-            Err(Error::Refused(problem)) if problem.code.starts_with("28") => {
-                if let Some(change) = self.change_of_role().await {
-                    return Err(change);
-                }
-                let what = format!(
-                    "the server of {node} has refused the endpoint: {}; hint: see its pg_hba.conf",
-                    problem.message
-                );
-                self.endpoint.note_refusal(what);
-                return Err(problem.hint(&format!("The server of {node} has refused the endpoint. It needs this role with the same stored password, and a line of pg_hba.conf that allows it scram-sha-256 from where the daemon connects.")));
-            }
-            Err(Error::Refused(problem)) if !of_node(&problem) => return Err(problem),
-            Err(error) => {
-                if matches!(&error, Error::Refused(problem) if problem.code == "53300") {
-                    let what = format!("the server of {node} has refused the endpoint: {error}; hint: {FULL}");
-                    self.endpoint.note_refusal(what);
-                }
-                self.endpoint.update(|directory| {
-                    directory
-                        .nodes
-                        .entry(node)
-                        .and_modify(|known| known.breaker.failed(Instant::now()));
-                });
-                error.to_string()
-            }
-        };
-        sleep(AGAIN).await;
-        Ok(Err(format!("{node}: {why}")))
     }
 
     fn timed_out(&self, failure: Option<String>) -> Problem {

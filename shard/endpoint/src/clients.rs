@@ -67,6 +67,16 @@ impl Client {
         self.wake();
     }
 
+    /// Its own task cancels, so its connection cannot change hands meanwhile. libpq waits for this to return.
+    pub(crate) async fn cancel(&self) {
+        let done = self.cancelled.notified();
+        self.cancel.store(true, Ordering::Release);
+        self.wake();
+        if timeout(CANCEL_MAX, done).await.is_err() {
+            self.cancel_done();
+        }
+    }
+
     pub(crate) fn wants_cancel(&self) -> bool {
         self.cancel.load(Ordering::Acquire)
     }
@@ -147,20 +157,10 @@ impl Clients {
         lock(&self.by_pid).values().for_each(|client| client.wake());
     }
 
-    /// The client's own task cancels, so its connection cannot change hands meanwhile. libpq waits for this to return.
-    pub(crate) async fn cancel(&self, pid: u32, secret: u32) {
-        let Some(client) = lock(&self.by_pid)
+    pub(crate) fn find(&self, pid: u32, secret: u32) -> Option<Arc<Client>> {
+        lock(&self.by_pid)
             .get(&pid)
             .filter(|client| client.secret == secret)
             .cloned()
-        else {
-            return;
-        };
-        let done = client.cancelled.notified();
-        client.cancel.store(true, Ordering::Release);
-        client.wake();
-        if timeout(CANCEL_MAX, done).await.is_err() {
-            client.cancel_done();
-        }
     }
 }

@@ -16,14 +16,33 @@ use crate::clients::Activity;
 
 /// Scripts that were written for PgBouncer use the second.
 pub(crate) const NAMES: [&str; 2] = ["synapse_console", "pgbouncer"];
-const HELP: &str =
-    "SHOW POOLS|CLIENTS|SERVERS|STATS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RECONNECT, KILL, KILL_CLIENT id";
+const HELP: &str = "SHOW POOLS|CLIENTS|SERVERS|STATS|STATS_TOTALS|DATABASES|LISTS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RECONNECT, KILL, KILL_CLIENT id";
 const PARAMETERS: [&str; 5] = [
     "server_version\x0014.0 (SynapseDB console)",
     "client_encoding\0UTF8",
     "server_encoding\0UTF8",
     "DateStyle\0ISO",
     "standard_conforming_strings\0on",
+];
+
+/// Drivers set these when they connect. They mean nothing to the console.
+const OF_DRIVERS: [&str; 16] = [
+    "APPLICATION_NAME",
+    "BYTEA_OUTPUT",
+    "CHARACTERISTICS",
+    "CLIENT_ENCODING",
+    "CLIENT_MIN_MESSAGES",
+    "DATESTYLE",
+    "DEFAULT_TRANSACTION_READ_ONLY",
+    "EXTRA_FLOAT_DIGITS",
+    "INTERVALSTYLE",
+    "LOCK_TIMEOUT",
+    "NAMES",
+    "SEARCH_PATH",
+    "STANDARD_CONFORMING_STRINGS",
+    "STATEMENT_TIMEOUT",
+    "TIME",
+    "TIMEZONE",
 ];
 
 struct Console<'a> {
@@ -63,13 +82,17 @@ pub(crate) async fn run(
         let command = match read_message(socket).await? {
             (b'Q', body) => String::from_utf8_lossy(text(&body).0).to_uppercase(),
             (b'X', _) => return Ok(()),
-            _ => return Err(Problem::new("0A000", "the console takes simple queries only").into()),
+            (b'S', _) => continue,
+            _ => {
+                refuse_until_sync(socket).await?;
+                continue;
+            }
         };
         let words: Vec<&str> = command.trim_end().trim_end_matches(';').split_whitespace().collect();
         let done = match words[..] {
             ["SHOW", what] => console.show(what).ok_or_else(unknown),
-            // Drivers send these when they connect.
-            [] | ["SET", ..] => Ok(()),
+            [] => Ok(()),
+            ["SET", ref rest @ ..] => set(rest),
             _ if !role.signals => Err(lacks("pg_signal_backend")),
             _ => console
                 .command(&words)
@@ -82,6 +105,33 @@ pub(crate) async fn run(
             (Err(problem), _) => put(&mut console.out, b'E', &[&problem.body("ERROR")]),
         }
     }
+}
+
+async fn refuse_until_sync(socket: &mut Box<dyn Duplex>) -> std::io::Result<()> {
+    let problem = Problem::new("0A000", "the console takes simple queries only");
+    let mut error = Vec::new();
+    put(
+        &mut error,
+        b'E',
+        &[&problem
+            .hint("Use psql, or the driver's simple query mode.")
+            .body("ERROR")],
+    );
+    write_all(socket, &error).await?;
+    while read_message(socket).await?.0 != b'S' {}
+    Ok(())
+}
+
+fn set(words: &[&str]) -> Result<(), Problem> {
+    let name = words
+        .iter()
+        .find(|word| **word != "SESSION")
+        .and_then(|word| word.split('=').next());
+    if name.is_some_and(|name| OF_DRIVERS.contains(&name.trim_matches('"'))) {
+        return Ok(());
+    }
+    Err(Problem::new("0A000", "the console cannot change settings")
+        .hint("Change [endpoint] in the configuration file, and restart synapsed."))
 }
 
 fn unknown() -> Problem {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -41,6 +41,7 @@ pub(crate) struct Contact {
     questions: mpsc::Sender<(u64, Question)>,
     asked: Mutex<HashMap<u64, Asker>>,
     next: AtomicU64,
+    is_subscribed: AtomicBool,
     ended: CancellationToken,
 }
 
@@ -54,6 +55,7 @@ impl Contact {
             questions,
             asked: Mutex::default(),
             next: AtomicU64::new(1),
+            is_subscribed: AtomicBool::new(false),
             ended: CancellationToken::new(),
         };
         (Arc::new(contact), queued)
@@ -69,6 +71,15 @@ impl Contact {
             Way::Own(_) => None,
             Way::Tunnel(_, address) => Some(address),
         }
+    }
+
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.is_subscribed.load(Ordering::Relaxed)
+    }
+
+    /// Sends what gets no answer. Returns whether there was room for it.
+    pub(crate) fn tell(&self, question: Question) -> bool {
+        self.questions.try_send((0, question)).is_ok()
     }
 
     pub(crate) async fn ask(&self, question: Question) -> Result<Answer, String> {
@@ -141,6 +152,10 @@ impl Contact {
                     .map_err(|_| io::Error::other("it is silent"))??
                 {
                     FromNode::Report(report) => {
+                        if report.passes_signals.0 && !self.is_subscribed() {
+                            self.is_subscribed
+                                .store(self.tell(Question::Subscribe), Ordering::Relaxed);
+                        }
                         let now = report
                             .general
                             .or(report.writer)
@@ -148,6 +163,7 @@ impl Contact {
                         catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
                         endpoint.update(|directory| directory.hear(self, *report, Instant::now()));
                     }
+                    FromNode::Signal(signal) => endpoint.hear_signal(self, signal),
                     // The asker may have given up.
                     FromNode::Answer(number, answer) => {
                         drop(lock(&self.asked).remove(&number).map(|asker| asker.send(answer)))
@@ -241,30 +257,6 @@ async fn keep(endpoint: Arc<Endpoint>, way: Way, nearest: bool) {
     contact.end();
     endpoint.update(|directory| directory.lose(&contact, &error));
     sleep(PAUSE).await;
-}
-
-/// Fetches the catalogue whenever it has changed.
-pub(crate) async fn follow_catalog(endpoint: Arc<Endpoint>) {
-    let mut changed = endpoint.changed.subscribe();
-    while changed.changed().await.is_ok() {
-        let Some((contact, report)) = lock(&endpoint.directory).informant() else {
-            continue;
-        };
-        if [0, endpoint.catalog_version.load(Ordering::Acquire)].contains(&report.catalog) {
-            continue;
-        }
-        let answer = contact.ask(Question::Catalog).await;
-        if let Ok(Answer::Catalog(catalog)) = answer {
-            *lock(&endpoint.catalog) = Arc::from(catalog);
-            endpoint.catalog_version.store(report.catalog, Ordering::Release);
-        } else {
-            tracing::warn!(
-                why = answer.err(),
-                "the endpoint cannot read which functions write; retrying"
-            );
-            sleep(5 * PAUSE).await;
-        }
-    }
 }
 
 #[cfg(test)]

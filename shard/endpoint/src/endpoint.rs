@@ -1,7 +1,7 @@
 //! What the tasks of an endpoint share, and the threads on which they run.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
@@ -11,12 +11,13 @@ use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
 use synapse_shard_gate::Node;
-use synapse_shard_route::Catalog;
+use synapse_shard_spare::Budget;
 use tokio::runtime::Builder;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use crate::catalog::{self, CatalogCopy};
 use crate::clients::Clients;
 use crate::directory::Directory;
 use crate::door::Access;
@@ -31,6 +32,8 @@ const STACK_BYTES: usize = 128 << 20;
 const GRACE: Duration = Duration::from_secs(5);
 /// How often idle connections expire, clients of long queries are checked, and the certificate is read again.
 const TIDY_EVERY: Duration = Duration::from_secs(5);
+/// A cancel request that falls further behind the answers waits for its timeout.
+const CANCELS_MAX: usize = 64;
 /// For how long `status` tells of a refused login.
 const TOLD_FOR: Duration = Duration::from_secs(300);
 
@@ -57,8 +60,10 @@ pub struct Endpoint {
     pub(crate) floor: tokio::sync::Mutex<Option<(Instant, Arc<VersionVector>)>>,
     pub(crate) clients: Clients,
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
-    pub(crate) catalog: Mutex<Arc<Catalog>>,
-    pub(crate) catalog_version: AtomicU64,
+    pub(crate) catalog: CatalogCopy,
+    pub(crate) memory: Arc<Budget>,
+    /// The process ids for which other endpoints have carried out a cancel request.
+    pub(crate) cancelled: broadcast::Sender<u32>,
     pub(crate) tls: Mutex<Option<Tls>>,
     /// New clients are refused, and the others leave between two transactions.
     pub(crate) leaving: AtomicBool,
@@ -87,8 +92,9 @@ impl Endpoint {
             floor: tokio::sync::Mutex::default(),
             clients: Clients::default(),
             users: Mutex::default(),
-            catalog: Mutex::default(),
-            catalog_version: AtomicU64::new(0),
+            catalog: CatalogCopy::new(),
+            memory: Budget::new(usize::try_from(config.client_memory.0).unwrap_or(usize::MAX)),
+            cancelled: broadcast::Sender::new(CANCELS_MAX),
             tls: Mutex::default(),
             leaving: AtomicBool::new(false),
             refusal: Mutex::default(),
@@ -149,7 +155,7 @@ impl Endpoint {
         synapse_shard_socket::hold_rounds();
         listen::start(self)?;
         tokio::spawn(contact::keep_all(Arc::clone(self)));
-        tokio::spawn(contact::follow_catalog(Arc::clone(self)));
+        tokio::spawn(catalog::follow(Arc::clone(self)));
         loop {
             sleep(TIDY_EVERY).await;
             self.clients.doubt_holders();
@@ -173,6 +179,9 @@ impl Endpoint {
         let leaving = directory.is_leaving();
         if directory.review() | (self.leaving.swap(leaving, Ordering::Relaxed) != leaving) {
             self.clients.wake_all();
+        }
+        if let Some((_, report)) = directory.informant() {
+            self.catalog.hear(&report);
         }
         self.changed.send_replace(());
     }

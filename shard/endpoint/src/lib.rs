@@ -19,6 +19,7 @@
 
 mod balance;
 mod borrow;
+mod catalog;
 mod clients;
 mod console;
 mod contact;
@@ -28,10 +29,12 @@ mod endpoint;
 mod listen;
 mod login;
 mod metrics;
+mod open;
 mod prepared;
 mod pump;
 mod recover;
 mod session;
+mod signals;
 mod startup;
 mod tls;
 mod types;

@@ -1,14 +1,14 @@
 //! Moves bytes between the sockets and the relay. A session has no read buffer: it uses that of its thread.
 
 use std::cell::RefCell;
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use synapse_shard_relay::{Need, Problem, Step, Turn};
-use synapse_shard_route::Cache;
+use synapse_engine_local::telemetry::Counter;
+use synapse_shard_relay::{Need, Problem, Relay, Step, Turn};
 use synapse_shard_spare::remove;
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -16,13 +16,11 @@ use tokio::time::Instant;
 
 use crate::door::Access;
 use crate::session::{Lent, Over, Session};
-use crate::{Endpoint, lock};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
 thread_local! {
     static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; BUFFER_BYTES]);
-    static CACHE: RefCell<Cache> = RefCell::default();
 }
 
 pub(crate) enum Event {
@@ -30,21 +28,6 @@ pub(crate) enum Event {
     Cancel,
     /// A transaction is about to begin on a reader that the session has kept.
     Read,
-}
-
-impl Endpoint {
-    pub(crate) fn with_cache<T>(&self, work: impl FnOnce(&mut Cache) -> T) -> T {
-        CACHE.with_borrow_mut(|cache| {
-            cache.follow(self.catalog_version.load(Ordering::Acquire), || {
-                Arc::clone(&lock(&self.catalog))
-            });
-            let done = work(cache);
-            if let parsed @ 1.. = cache.take_parsed() {
-                self.metrics.parsed.add(parsed);
-            }
-            done
-        })
-    }
 }
 
 /// Returns how many bytes have come. With 0 the task is woken when there are some.
@@ -76,6 +59,31 @@ fn write(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, bytes: &[u8]) 
     match Pin::new(socket).poll_flush(context)? {
         Poll::Ready(()) | Poll::Pending => Ok(count),
     }
+}
+
+/// Waits for something, unless the client leaves meanwhile. Its end is seen behind at most one buffer of messages.
+pub(crate) async fn while_connected<T>(
+    socket: &mut Box<dyn Duplex>,
+    relay: &mut Relay,
+    received: &Counter,
+    wanted: impl Future<Output = T>,
+) -> Result<T, Problem> {
+    let (mut wanted, mut room) = (pin!(wanted), BUFFER_BYTES);
+    poll_fn(|context| {
+        let done = wanted.as_mut().poll(context);
+        while done.is_pending() && room > 0 {
+            let count = read(socket, context, |bytes| relay.receive(bytes));
+            let count = count
+                .map_err(|_| Problem::new("08006", "the client has left before its query had a server connection"))?;
+            if count == 0 {
+                break;
+            }
+            received.add(count as u64);
+            room = room.saturating_sub(count);
+        }
+        done.map(Ok)
+    })
+    .await
 }
 
 impl Session {
@@ -133,8 +141,8 @@ impl Session {
         })
     }
 
-    /// Waits until the session needs a server connection.
-    pub(crate) fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Over>> {
+    /// Waits until the session needs a server connection, or the verdict on a long text.
+    pub(crate) fn poll_idle(&mut self, context: &mut Context<'_>) -> Poll<Result<Need, Over>> {
         loop {
             if let Some(problem) = self.dismissal() {
                 return Poll::Ready(Err(self.end(&problem)));
@@ -144,14 +152,14 @@ impl Session {
             } else {
                 self.endpoint.with_cache(|cache| self.relay.need(cache))
             };
-            let is_due = |relay: &synapse_shard_relay::Relay| need == Need::Server && relay.output().is_empty();
+            let is_due = |relay: &Relay| need != Need::Input && relay.output().is_empty();
             if need == Need::End {
                 return Poll::Ready(Err(Over));
             }
             let moved = !is_due(&self.relay) && self.pump_client(context).map_err(|_| Over)?;
             // A client that does not read its answers gets no connection.
             if is_due(&self.relay) {
-                return Poll::Ready(Ok(()));
+                return Poll::Ready(Ok(need));
             }
             if !moved {
                 if self.client.wants_cancel() {

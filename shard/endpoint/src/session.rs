@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
 use synapse_shard_pool::{Place, Pool, Server, write_all};
-use synapse_shard_relay::{Pooling, Problem, Relay, Settings, Step, Turn};
+use synapse_shard_relay::{Need, Pooling, Problem, Relay, Settings, Step, Turn};
 use synapse_shard_socket::now;
 use synapse_wal_client::Duplex;
+use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio::time::{Instant, timeout};
 
 use crate::clients::{Activity, Client};
@@ -36,12 +37,23 @@ pub(crate) struct Session {
     /// The startup message of its server connections.
     pub(crate) opening: Settings,
     /// The settings that it has connected with, until it is greeted.
-    ungreeted: Option<Settings>,
+    pub(crate) ungreeted: Option<Settings>,
+    pub(crate) next: Connection,
     /// Where its last write went. That holds until the pool is closed.
     pub(crate) route: Option<(Arc<Door>, Arc<Pool>)>,
     pub(crate) seat: Option<Seat>,
     /// Those of the node of its last transaction.
     pub(crate) types: Option<Arc<NodeTypes>>,
+}
+
+/// Which server connection a session takes next.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Connection {
+    Any,
+    /// A used one has failed it.
+    New,
+    /// A new one with all of the client's parameters, so that the `login` event triggers run for this client.
+    Own,
 }
 
 /// A server connection in the hands of a session.
@@ -74,15 +86,17 @@ impl Session {
             PoolMode::Transaction => Pooling::Transaction,
             PoolMode::Statement => Pooling::Statement,
         });
-        let (mut opening, mut settings) = (Settings::default(), startup.settings);
+        let (mut opening, mut settings) = (startup.at_start, startup.settings);
         if pooling == Pooling::Session {
-            std::mem::swap(&mut opening, &mut settings);
+            opening = opening.iter().chain(std::mem::take(&mut settings).iter()).collect();
         }
         // These come last, so that no option of the client takes their place.
         opening.set("user", startup.role.as_bytes());
         opening.set("database", startup.database.as_bytes());
         match endpoint.config.quorum {
             _ if opening.get("synchronous_commit").is_some() => {}
+            // A role's own level counts if it is the stronger one.
+            _ if user.has(|role| role.awaits_apply.0) => opening.set("synchronous_commit", b"remote_apply"),
             Quorum::Off => {}
             Quorum::Durable => opening.set("synchronous_commit", b"remote_write"),
             Quorum::Applied => opening.set("synchronous_commit", b"remote_apply"),
@@ -92,9 +106,17 @@ impl Session {
         }
         // Equal clients share one copy of all three.
         let key = [opening, settings];
-        let known = lock(&user.greetings).iter().find(|(of, _)| *of == key).cloned();
+        let next = if user.has(|role| role.has_login_trigger.0) {
+            Connection::Own
+        } else {
+            Connection::Any
+        };
+        let known = lock(&user.greetings)
+            .iter()
+            .find(|(of, _)| *of == key && next == Connection::Any)
+            .cloned();
         let ([opening, settings], reported) = known.map_or((key, None), |(key, reported)| (key, Some(reported)));
-        let mut relay = Relay::new(client.id, pooling, settings.clone());
+        let mut relay = Relay::new(client.id, pooling, settings.clone(), endpoint.memory.share());
         let ungreeted = reported
             .inspect(|reported| relay.greet(reported))
             .is_none()
@@ -108,6 +130,7 @@ impl Session {
             pooling,
             opening,
             ungreeted,
+            next,
             route: None,
             seat: None,
             types: None,
@@ -118,13 +141,25 @@ impl Session {
         let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         self.client.waker.get_or_init(|| waker);
         while self.transaction().await.is_ok() {}
-        let said = Box::pin(timeout(GOODBYE_MAX, write_all(&mut self.socket, self.relay.output()))).await;
+        let said = Box::pin(timeout(GOODBYE_MAX, self.say_goodbye())).await;
         tracing::debug!(address = %self.client.who.address, ?said, "a client's session has ended");
+    }
+
+    /// A client reads its error only after it has sent the rest of its message.
+    async fn say_goodbye(&mut self) -> std::io::Result<()> {
+        write_all(&mut self.socket, self.relay.output()).await?;
+        if std::mem::take(&mut self.relay).is_within_message() {
+            self.socket.shutdown().await?;
+            copy(&mut self.socket, &mut sink()).await?;
+        }
+        Ok(())
     }
 
     /// From the client's next message until it has no server connection again.
     async fn transaction(&mut self) -> Result<(), Over> {
-        poll_fn(|context| self.poll_idle(context)).await?;
+        while poll_fn(|context| self.poll_idle(context)).await? == Need::Parse {
+            Box::pin(self.parse_long_text()).await?;
+        }
         let (lent, waited) = match self.borrow_at_once() {
             None => {
                 // Not the time of the round: a reader is promised all that had committed before its query came.
@@ -140,7 +175,12 @@ impl Session {
         };
         self.metrics().waits.observe(waited);
         self.follow_types(&lent.door);
-        self.turn(&mut lent).begin();
+        match self.next {
+            Connection::Any | Connection::New => self.turn(&mut lent).begin(),
+            Connection::Own => {
+                Arc::clone(&self.endpoint).with_cache(|cache| self.turn(&mut lent).begin_after_login(cache))
+            }
+        }
         self.is(lent.activity(), began);
         loop {
             match poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)).await {
@@ -157,6 +197,8 @@ impl Session {
                     self.follow_types(&lent.door);
                     self.is(lent.activity(), now);
                 }
+                Event::Step(Step::Parse) => Box::pin(self.parse_long_text()).await?,
+                Event::Step(Step::Unfit) => break self.next = Connection::New,
                 Event::Step(Step::End) => return Err(Box::pin(self.leave(lent)).await),
                 Event::Step(Step::Abandoned) => break self.endpoint.metrics.rolled_back.add(1),
                 Event::Step(Step::Lost(last_words)) => break Box::pin(self.recover(lent, last_words)).await?,
@@ -167,11 +209,18 @@ impl Session {
     }
 
     fn ended(&mut self, lent: &Lent, took: Duration) {
+        let was = std::mem::replace(&mut self.next, Connection::Any);
+        if self.relay.take_defined_code() {
+            self.endpoint.catalog.outdate();
+        }
         let Some(settings) = self.ungreeted.take() else {
             let exchanges = self.relay.take_exchanges();
             self.metrics().queries.add(exchanges);
             return self.metrics().transactions.observe(took);
         };
+        if was == Connection::Own {
+            return;
+        }
         let (key, mut greetings) = ([self.opening.clone(), settings], lock(&self.user.greetings));
         greetings.retain(|(of, _)| *of != key);
         greetings.insert(0, (key, lent.server.backend.reported.clone()));

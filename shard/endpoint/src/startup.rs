@@ -19,6 +19,17 @@ const GSS_REQUEST: u32 = 80_877_104;
 const HANDSHAKE: u8 = 0x16;
 /// `MAX_STARTUP_PACKET_LENGTH`
 const PACKET_BYTES_MAX: u32 = 10_000;
+/// These take effect only while a server connection starts.
+const AT_START: [&str; 8] = [
+    "local_preload_libraries",
+    "session_preload_libraries",
+    "log_connections",
+    "log_disconnections",
+    "ignore_system_indexes",
+    "post_auth_delay",
+    "jit_debugging_support",
+    "jit_profiling_support",
+];
 
 /// A client that has sent its startup message.
 pub(crate) struct Arrival {
@@ -34,6 +45,8 @@ pub(crate) struct Startup {
     pub(crate) database: String,
     pub(crate) pooling: Option<Pooling>,
     pub(crate) settings: Settings,
+    /// What only a startup message can say. The client shares server connections only with those that have the same.
+    pub(crate) at_start: Settings,
     /// `NegotiateProtocolVersion`, if the client has asked for more than 3.0.
     pub(crate) negotiation: Vec<u8>,
 }
@@ -59,7 +72,6 @@ pub(crate) async fn arrive(endpoint: &Endpoint, socket: TcpStream) -> io::Result
             (SSL_REQUEST | GSS_REQUEST, _) => write_all(&mut socket, if shakes_hands { b"S" } else { b"N" }).await?,
             (CANCEL_REQUEST, [pid, secret]) => {
                 endpoint
-                    .clients
                     .cancel(u32::from_be_bytes(*pid), u32::from_be_bytes(*secret))
                     .await;
                 return tokio::io::AsyncWriteExt::shutdown(&mut socket).await.map(|()| None);
@@ -97,7 +109,7 @@ impl Startup {
                     .set(&String::from_utf8_lossy(name).to_lowercase(), value),
             }
         }
-        startup.take_options(&String::from_utf8_lossy(options))?;
+        startup.take_options(options)?;
         if !matches!(
             startup.settings.take("replication").as_deref(),
             None | Some(b"false" | b"off" | b"no" | b"0")
@@ -117,6 +129,12 @@ impl Startup {
                 ));
             }
         };
+        for (name, value) in startup.settings.clone().iter() {
+            if AT_START.contains(&name) || str::from_utf8(value).is_err() {
+                startup.settings.take(name);
+                startup.at_start.set(name, value);
+            }
+        }
         if startup.database.is_empty() {
             startup.database.clone_from(&startup.role);
         }
@@ -130,36 +148,52 @@ impl Startup {
         Ok(startup)
     }
 
-    /// As `pg_split_opts` reads them. A parameter of the message itself goes before them.
-    fn take_options(&mut self, options: &str) -> Result<(), Problem> {
-        let (mut words, mut word, mut letters) = (Vec::new(), String::new(), options.chars());
-        while let Some(letter) = letters.next() {
-            match letter {
-                '\\' => word.extend(letters.next()),
-                _ if letter.is_ascii_whitespace() => words.push(std::mem::take(&mut word)),
-                _ => word.push(letter),
-            }
-        }
-        let (named, mut words) = (
-            self.settings.clone(),
-            words.iter().chain([&word]).filter(|word| !word.is_empty()),
-        );
+    /// A parameter of the message itself goes before an option. Switches like `-e` are left to the server.
+    fn take_options(&mut self, options: &[u8]) -> Result<(), Problem> {
+        let (named, mut words, mut switches) = (self.settings.clone(), words(options).into_iter(), Vec::new());
         while let Some(word) = words.next() {
-            let setting = if word == "-c" {
-                words.next().map(String::as_str)
-            } else {
-                word.strip_prefix("-c").or(word.strip_prefix("--"))
+            let setting = match &word[..] {
+                b"-c" => words.next().unwrap_or_default(),
+                [b'-', b'c' | b'-', setting @ ..] => setting.to_vec(),
+                _ => {
+                    switches.extend(word.iter().flat_map(|byte| [b'\\', *byte]).chain([b' ']));
+                    continue;
+                }
             };
-            let setting = setting
-                .and_then(|setting| setting.split_once('='))
-                .filter(|(name, _)| !name.is_empty());
-            let (name, value) = setting
-                .ok_or_else(|| Problem::new("42601", format!("invalid option {word}: expected -c name=value")))?;
-            let name = name.to_lowercase().replace('-', "_");
-            self.settings.set(&name, named.get(&name).unwrap_or(value.as_bytes()));
+            let Some(end @ 1..) = setting.iter().position(|byte| *byte == b'=') else {
+                return Err(Problem::new(
+                    "42601",
+                    format!("invalid option {}: expected -c name=value", word.escape_ascii()),
+                ));
+            };
+            let name = String::from_utf8_lossy(&setting[..end])
+                .to_lowercase()
+                .replace('-', "_");
+            self.settings
+                .set(&name, named.get(&name).unwrap_or(&setting[end + 1..]));
+        }
+        if !switches.is_empty() {
+            self.at_start.set("options", &switches);
         }
         Ok(())
     }
+}
+
+/// As `pg_split_opts` reads them.
+fn words(options: &[u8]) -> Vec<Vec<u8>> {
+    let (mut words, mut word, mut bytes) = (Vec::new(), Vec::new(), options.iter().copied());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => word.extend(bytes.next()),
+            _ if byte.is_ascii_whitespace() => words.push(std::mem::take(&mut word)),
+            _ => word.push(byte),
+        }
+    }
+    words
+        .into_iter()
+        .chain([word])
+        .filter(|word| !word.is_empty())
+        .collect()
 }
 
 #[cfg(test)]

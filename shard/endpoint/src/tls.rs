@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use rustls::ServerConfig;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{InconsistentKeys, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use synapse_engine_local::config::endpoint::EndpointSection;
@@ -44,7 +45,7 @@ impl Tls {
         );
         let mut server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, key))
+            .and_then(|builder| Ok(builder.with_no_client_auth().with_cert_resolver(resolver(chain, &key)?)))
             .map_err(|error| {
                 let hint = "it needs its own key: RSA of 2048 bits or more, ECDSA with P-256 or P-384, or Ed25519";
                 unusable(certificate, format!("{error}; hint: {hint}"))
@@ -87,4 +88,17 @@ impl Tls {
         let kept = kept.map(|why| format!("the endpoint keeps the certificate that it has: {why}"));
         end.into_iter().chain(kept)
     }
+}
+
+/// rustls compares the keys only in a certificate of X.509 version 3. PostgreSQL's manual makes one of version 1.
+fn resolver(
+    chain: Vec<CertificateDer<'static>>,
+    key: &PrivateKeyDer<'_>,
+) -> Result<Arc<SingleCertAndKey>, rustls::Error> {
+    let key = rustls::crypto::ring::sign::any_supported_type(key)?;
+    let both = chain.first().zip(key.public_key());
+    if !both.is_some_and(|(own, public)| own.windows(public.len()).any(|part| *part == *public)) {
+        return Err(InconsistentKeys::KeyMismatch.into());
+    }
+    Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }

@@ -27,6 +27,11 @@ pub(crate) struct User {
 }
 
 impl User {
+    /// Whether this holds for the role, as its latest login has found it.
+    pub(crate) fn has(&self, property: impl FnOnce(&Role) -> bool) -> bool {
+        lock(&self.found).as_ref().is_some_and(|(role, _)| property(role))
+    }
+
     /// Each node gives a role its own number. Between two nodes only the password tells.
     fn is(&self, role: &Role, node: Origin) -> bool {
         lock(&self.found).as_ref().is_none_or(|(before, at)| {

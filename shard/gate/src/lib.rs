@@ -23,4 +23,4 @@ mod messages;
 
 pub use frames::{Appended, receive, send};
 pub use gate::{Gate, Node, connect};
-pub use messages::{Answer, Doubt, FromNode, GateState, Opening, Outcome, Question, Report, Role};
+pub use messages::{Answer, Doubt, FromNode, GateState, Opening, Outcome, Question, Report, Role, Signal};

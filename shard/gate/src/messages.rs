@@ -31,6 +31,19 @@ pub enum FromNode {
     Report(Box<Report>),
     /// The answer to the question with this number, or why there is none.
     Answer(u64, Result<Answer, String>),
+    /// What an endpoint tells all endpoints, after [`Question::Subscribe`].
+    Signal(Signal),
+}
+
+/// What endpoints tell each other through a node. A signal may be lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Signal {
+    /// A cancel request with this process id and secret has reached an endpoint that does not know the client.
+    Cancel(u32, u32),
+    /// The endpoint of that client has carried it out.
+    Cancelled(u32),
+    /// The node's server has too many connections, or too many of this role.
+    Full(Option<String>),
 }
 
 /// What a node offers.
@@ -74,6 +87,10 @@ pub struct Report {
     pub prepared: Appended<Option<Vec<String>>>,
     /// The nodes that were removed from the cluster.
     pub removed: Appended<Vec<Origin>>,
+    /// Changes with its functions, and with what calls them.
+    pub code: Appended<u64>,
+    /// Whether it passes [`Signal`]s on. A node that does not would close the connection.
+    pub passes_signals: Appended<bool>,
 }
 
 /// A gate that is not shut.
@@ -106,6 +123,10 @@ pub enum Question {
     Outcome(Doubt),
     /// Which numbers do the types have there?
     Types,
+    /// The endpoint wants the signals. It gets no answer.
+    Subscribe,
+    /// For all endpoints that want it. It gets no answer.
+    Signal(Signal),
 }
 
 /// What a node answers.
@@ -139,6 +160,10 @@ pub struct Role {
     pub signals: bool,
     /// Changes when its open connections are outdated.
     pub revision: String,
+    /// The database has a `login` event trigger.
+    pub has_login_trigger: Appended<bool>,
+    /// Its own `synchronous_commit`, or else the database's, is `remote_apply`.
+    pub awaits_apply: Appended<bool>,
 }
 
 impl std::fmt::Debug for Role {

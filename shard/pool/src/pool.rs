@@ -3,6 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use synapse_shard_relay::Settings;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
@@ -10,13 +11,13 @@ use crate::Server;
 
 /// A connection that nobody has used for so long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
-/// The idle limit of a connection that has run a volatile function, which may have left an advisory lock.
-const TAINTED_MAX: Duration = Duration::from_secs(5);
 
 /// The connections of one role to one node.
 pub struct Pool {
     size: usize,
     places: Arc<Semaphore>,
+    /// One more, for a connection that only checks a new client's parameters.
+    login: Arc<Semaphore>,
     /// With the time since when they are idle. The last one is used first, so that the others can expire.
     idle: Mutex<Vec<(Instant, Box<Server>)>>,
 }
@@ -25,7 +26,7 @@ pub struct Pool {
 pub struct Place {
     /// The pool that it belongs to.
     pub pool: Arc<Pool>,
-    _permit: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 impl Pool {
@@ -35,6 +36,7 @@ impl Pool {
         Arc::new(Pool {
             size,
             places: Arc::new(Semaphore::new(size)),
+            login: Arc::new(Semaphore::new(1)),
             idle: Mutex::default(),
         })
     }
@@ -48,7 +50,20 @@ impl Pool {
     /// Waits for a place. `None` once the pool is closed.
     pub async fn place(self: Arc<Self>) -> Option<Place> {
         Some(Place {
-            _permit: Arc::clone(&self.places).acquire_owned().await.ok()?,
+            permit: Arc::clone(&self.places).acquire_owned().await.ok()?,
+            pool: self,
+        })
+    }
+
+    /// Waits for a place, or for the one that is kept for logins. So a full pool holds up no login.
+    pub async fn place_for_login(self: Arc<Self>) -> Option<Place> {
+        let permit = tokio::select! {
+            biased;
+            permit = Arc::clone(&self.places).acquire_owned() => permit,
+            permit = Arc::clone(&self.login).acquire_owned() => permit,
+        };
+        Some(Place {
+            permit: permit.ok()?,
             pool: self,
         })
     }
@@ -57,7 +72,7 @@ impl Pool {
     #[must_use]
     pub fn free_place(self: &Arc<Self>) -> Option<Place> {
         Some(Place {
-            _permit: Arc::clone(&self.places).try_acquire_owned().ok()?,
+            permit: Arc::clone(&self.places).try_acquire_owned().ok()?,
             pool: Arc::clone(self),
         })
     }
@@ -76,15 +91,22 @@ impl Pool {
 
     /// Closes the connections that have been idle for too long, or that their server has left.
     pub fn expire(&self) {
-        self.idle().retain_mut(|(since, server)| {
-            since.elapsed()
-                < if server.backend.is_tainted() {
-                    TAINTED_MAX
-                } else {
-                    IDLE_MAX
-                }
-                && server.is_quiet()
-        });
+        self.idle()
+            .retain_mut(|(since, server)| since.elapsed() < IDLE_MAX && server.is_quiet());
+    }
+
+    /// Since when its oldest idle connection is idle.
+    #[must_use]
+    pub fn idle_since(&self) -> Option<Instant> {
+        self.idle().first().map(|(since, _)| *since)
+    }
+
+    /// Closes that connection.
+    pub fn close_oldest(&self) {
+        let mut idle = self.idle();
+        if !idle.is_empty() {
+            idle.remove(0);
+        }
     }
 
     /// How many places are taken.
@@ -101,11 +123,18 @@ impl Pool {
 }
 
 impl Place {
-    /// An idle connection, if possible one that `fits`. Without one the caller opens another.
-    pub fn take(&self, fits: impl Fn(&Server) -> bool) -> Option<Box<Server>> {
+    fn is_for_login(&self) -> bool {
+        Arc::ptr_eq(self.permit.semaphore(), &self.pool.login)
+    }
+
+    /// An idle connection that was opened with these parameters, if possible one that `fits`.
+    pub fn take(&self, startup: &Settings, fits: impl Fn(&Server) -> bool) -> Option<Box<Server>> {
         let mut idle = self.pool.idle();
-        while !idle.is_empty() {
-            let at = idle.iter().rposition(|(_, server)| fits(server)).unwrap_or(0);
+        while !self.is_for_login() {
+            let best = idle
+                .iter()
+                .rposition(|(_, server)| server.startup == *startup && fits(server));
+            let at = best.or_else(|| idle.iter().position(|(_, server)| server.startup == *startup))?;
             let (_, mut server) = idle.remove(at);
             if server.is_quiet() {
                 return Some(server);
@@ -114,10 +143,17 @@ impl Place {
         None
     }
 
+    /// The caller is about to open a connection. An idle one is closed if the pool would have too many.
+    pub fn make_room(&self) {
+        if self.pool.idle().len() + self.pool.active() > self.pool.size {
+            self.pool.close_oldest();
+        }
+    }
+
     /// Leaves a connection for the next client.
     pub fn give_back(self, server: Box<Server>, now: Instant) {
         let mut idle = self.pool.idle();
-        if !self.pool.is_closed() && !server.backend.is_busy() && now < server.retires {
+        if !self.pool.is_closed() && !self.is_for_login() && !server.backend.is_busy() && now < server.retires {
             idle.push((now, server));
         }
     }

@@ -59,7 +59,7 @@ impl Server {
     pub async fn sign_in(socket: Box<dyn Duplex>, startup: Settings, key: Option<Key>) -> Result<Box<Self>, Error> {
         let mut server = Box::new(Server {
             socket,
-            backend: Backend::default(),
+            backend: Backend::opened(),
             startup,
             retires: Instant::now() + LIFE_MAX,
             key: Vec::new(),

@@ -6,7 +6,7 @@ use crate::loss::rolled_back;
 use crate::output::HELD_BYTES_MAX;
 use crate::relay::{Phase, Status};
 use crate::wire::{HEADER, Message, USER_TYPE, header, numbers, text};
-use crate::{Problem, Step, Turn};
+use crate::{Pooling, Problem, Step, Turn};
 
 /// A longer row is passed on in pieces.
 const WHOLE_BYTES_MAX: usize = 64 << 10;
@@ -101,9 +101,7 @@ impl Turn<'_> {
                 self.backend.reported.set(&String::from_utf8_lossy(name), text(value).0);
             }
             (b'A', _) => self.relay.output.push(tag, body),
-            (b'E', _) if message.field(b'V') != b"ERROR" => {
-                self.relay.step = Some(Step::Lost(Some(Box::new(Problem::of(message)))))
-            }
+            (b'E', _) if message.field(b'V') != b"ERROR" => self.relay.step = Some(self.after_fatal(message)),
             (_, Some(&mut Answer::Errand(errand))) => self.errand_answer(errand, message),
             (b'N', _) => self.notice(message),
             (b'E', Some(_)) => self.error(message),
@@ -116,6 +114,29 @@ impl Turn<'_> {
             (_, Some(Answer::Ready)) => self.pass(message),
             (_, Some(_)) => self.extended(message),
         }
+    }
+
+    fn after_fatal(&mut self, error: Message<'_>) -> Step {
+        // `idle_session_timeout` has ended the connection before it began the client's transaction.
+        if error.field(b'C') != b"57P05" || self.backend.is_pinned() || self.relay.pooling == Pooling::Session {
+            Step::Lost(Some(Box::new(Problem::of(error))))
+        } else if self.relay.exchange.phase == Phase::Settling {
+            Step::Lost(None)
+        } else {
+            self.relay.repeat();
+            Step::Unfit
+        }
+    }
+
+    /// Whether `SET temp_buffers` has failed because of an earlier temporary table, and can run again on a new connection.
+    fn needs_new_connection(&self, error: Message<'_>) -> bool {
+        let transaction = &self.relay.transaction;
+        let can_repeat = transaction.repeats == 0
+            && !transaction.commit.may_have_happened()
+            && self.relay.output.unrecorded.is_none();
+        let is_refused =
+            error.field(b'C') == b"22023" && String::from_utf8_lossy(error.field(b'D')).contains("temp_buffers");
+        is_refused && can_repeat && self.backend.was_used && !self.is_bound()
     }
 
     /// The description of the rows of a `Query`.
@@ -204,6 +225,11 @@ impl Turn<'_> {
     }
 
     fn error(&mut self, message: Message<'_>) {
+        if self.needs_new_connection(message) {
+            self.relay.rewind();
+            self.relay.step = Some(Step::Unfit);
+            return;
+        }
         let Turn { relay, backend } = self;
         match backend.expected.front() {
             Some(Expected {
@@ -244,6 +270,10 @@ impl Turn<'_> {
         {
             relay.names.undo(skipped.mark);
             backend.has_unnamed = false;
+            if matches!(skipped.answer, Answer::Discarded) {
+                // No client has this number.
+                backend.last_draw = Some((0, 0));
+            }
         }
         if relay.exchange.phase == Phase::Open {
             relay.exchange.phase = Phase::Skipping;

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use crate::inspect::Inspection;
 use crate::names::{Description, Shape};
 use crate::types::Rows;
 use crate::wire::put;
@@ -43,9 +44,14 @@ pub struct Backend {
     /// How many bytes of a large message are still to be passed on.
     pub(crate) passing: usize,
     pub(crate) last_client: u64,
-    /// The last client that may have drawn from a sequence, and how many statements of it had written by then.
-    pub(crate) last_writer: (u64, u64),
-    pub(crate) tainted: bool,
+    /// Whether it had a turn before this one.
+    pub(crate) was_used: bool,
+    /// The last client that may have drawn from a sequence, and how often it had by then. `None` if `currval` has no value.
+    pub(crate) last_draw: Option<(u64, u64)>,
+    pub(crate) taint: Taint,
+    pub(crate) inspection: Option<Box<Inspection>>,
+    /// Whether this turn may have left what no inspection finds.
+    pub(crate) has_run_opaque_code: bool,
     pub(crate) pin: Pin,
 }
 
@@ -54,6 +60,16 @@ pub(crate) struct Prepared {
     /// `None` if the server may lack it, or has it in an outdated form.
     pub(crate) shape: Option<Shape>,
     pub(crate) used: u64,
+}
+
+/// What has to be cleaned before another client gets a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Taint {
+    #[default]
+    None,
+    State,
+    /// Its cached plans too.
+    Plans,
 }
 
 /// Whether a connection holds something for its client that no other connection could.
@@ -81,6 +97,8 @@ pub(crate) enum Answer {
     Passed,
     /// Only an error goes to the client.
     Hidden,
+    /// The same, for `DISCARD SEQUENCES`.
+    Discarded,
     /// The description of a statement, with what has come so far.
     Shape(Shape, Box<Description>),
     /// The description of a statement whose parameters may need a translation.
@@ -107,6 +125,10 @@ pub(crate) enum Errand {
     Apply,
     /// Changes a setting that the client has not asked to change, or changes it back.
     Restore,
+    /// Reads the sources that the catalogue may lack.
+    NewCode,
+    /// Reads the settings that code has changed.
+    Inspect,
     /// Reads what a transaction has left.
     ReadBack,
     /// Waits for the quorum that a commit has not waited for.
@@ -116,16 +138,19 @@ pub(crate) enum Errand {
 }
 
 impl Backend {
+    /// The state of a new connection. A `login` event trigger may have run on it.
+    #[must_use]
+    pub fn opened() -> Self {
+        Backend {
+            taint: Taint::Plans,
+            ..Backend::default()
+        }
+    }
+
     /// Whether only its present client can use it.
     #[must_use]
     pub fn is_pinned(&self) -> bool {
         self.pin != Pin::Free
-    }
-
-    /// Whether it has run code that may have left something.
-    #[must_use]
-    pub fn is_tainted(&self) -> bool {
-        self.tainted
     }
 
     /// Whether the server owes an answer.

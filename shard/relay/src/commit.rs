@@ -79,9 +79,9 @@ impl Turn<'_> {
                 self.has_same_answers()?;
                 self.relay.transaction.commit = Commit::Blind;
                 self.relay.exchange.block = Status::Idle;
-                self.writes();
+                self.relay.transaction.wrote = true;
             }
-            (Effect::Write | Effect::Utility, _) => self.writes(),
+            (Effect::Write | Effect::Utility, _) => self.relay.transaction.wrote = true,
             (Effect::Commit, _) => {
                 self.before_commit()?;
                 self.relay.exchange.owed =
@@ -91,11 +91,6 @@ impl Turn<'_> {
         }
         self.relay.exchange.last = Some(effect);
         Ok(())
-    }
-
-    fn writes(&mut self) {
-        self.relay.writes += 1;
-        (self.relay.transaction.wrote, self.backend.last_writer) = (true, (self.relay.id, self.relay.writes));
     }
 
     fn ends_block(&mut self) {

@@ -14,6 +14,9 @@
 //!
 //! *The laws.*
 //! - **Clean release.** A connection is given back only after `ReadyForQuery` outside of a transaction, with nothing sent since.
+//! - **Clean or cleaned.** A connection that may have run the application's code is cleaned before another client's statement.
+//! - **State is kept.** Before such a connection is given back, the server is asked for what the code may have left. What cannot
+//!   move pins the session.
 //! - **Ticket first.** A commit that the grammar sees is sent only after the transaction's id has come back.
 //! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
 //!
@@ -24,7 +27,10 @@
 mod answers;
 mod backend;
 mod commit;
+mod handover;
+mod inspect;
 mod loss;
+mod memory;
 mod names;
 mod output;
 mod relay;

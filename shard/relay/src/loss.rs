@@ -1,11 +1,11 @@
 //! What becomes of a session when its server connection is lost.
 
-use synapse_shard_route::{Cache, Effect};
+use synapse_shard_route::{Cache, Effect, Trace};
 
 use crate::commit::Commit;
 use crate::names::Names;
-use crate::relay::{Exchange, Phase, Status, Transaction, effect};
-use crate::wire::Message;
+use crate::relay::{Exchange, Phase, Status, Transaction, verdict};
+use crate::wire::{Message, text};
 use crate::{Pooling, Problem, Relay, Step, Ticket, Turn};
 
 /// A statement may be what brings its server down.
@@ -43,7 +43,7 @@ impl Turn<'_> {
     /// Whether the session cannot go on with another connection. Session pooling promises to keep what nobody can see, too.
     #[must_use]
     pub fn is_bound(&self) -> bool {
-        self.backend.is_pinned() || self.relay.pooling == Pooling::Session && self.backend.tainted
+        self.backend.is_pinned() || self.relay.pooling == Pooling::Session && self.backend.has_run_opaque_code
     }
 
     /// Whether the server works on a statement of the client.
@@ -90,9 +90,7 @@ impl Turn<'_> {
     #[must_use]
     pub fn lose(&self) -> Loss {
         let relay = &*self.relay;
-        let leaves_state = !relay.transaction.changes.is_empty()
-            || !relay.exchange.traces.is_empty()
-            || relay.transaction.pin_in_doubt;
+        let leaves_state = self.has_changed_state();
         match relay.transaction.commit {
             _ if self.backend.passing > 0 => Loss::Torn,
             _ if self.is_bound() => Loss::State,
@@ -124,6 +122,41 @@ impl Relay {
     /// A cancel request of the client goes to the server.
     pub fn cancels(&mut self) {
         self.exchange.is_cancelled = true;
+    }
+
+    /// The client cancels while it waits for a connection. If it was opening a transaction block, the block is open and has
+    /// failed. Otherwise the statements that it has sent behind `BEGIN` would each commit.
+    pub fn cancel_waiting(&mut self, cache: &mut Cache) {
+        let mut begins = false;
+        for message in Message::all(&self.input[self.cursor..]).filter(|_| !self.output.is_repeating()) {
+            let verdict = verdict(message, &mut self.names, cache, self.lexing);
+            begins |= verdict.is_some_and(|it| it.traces.contains(&Trace::Begins));
+            if begins && matches!(message.tag, b'Q' | b'E') && self.status == Status::Idle {
+                self.status = Status::InBlock;
+            }
+            if matches!(message.tag, b'Q' | b'S') {
+                break;
+            }
+        }
+        self.answer_lone_begin(cache);
+        self.fail(Problem::new("57014", "canceling statement due to user request"));
+    }
+
+    /// Drivers do not expect `BEGIN` to fail, and would not roll back. The next statement gets the error, as on a server.
+    fn answer_lone_begin(&mut self, cache: &mut Cache) {
+        let first = Message::first(&self.input[self.cursor..]).filter(|_| self.status == Status::InBlock);
+        let Some(query @ Message { tag: b'Q', .. }) = first else {
+            return;
+        };
+        let sql = text(query.body).0.trim_ascii();
+        let is_lone = !sql.strip_suffix(b";").unwrap_or(sql).contains(&b';');
+        if is_lone && cache.verdict(sql, self.lexing).effect == Effect::Begin {
+            let is_start = sql.get(..5).is_some_and(|word| word.eq_ignore_ascii_case(b"start"));
+            self.output
+                .push(b'C', if is_start { b"START TRANSACTION\0" } else { b"BEGIN\0" });
+            self.cursor += query.size();
+            self.finish(Status::InBlock);
+        }
     }
 
     /// The transaction under way must not be sent again.
@@ -216,7 +249,7 @@ impl Relay {
         let (tag, size, effect) = (
             message.tag,
             message.size(),
-            effect(message, &mut self.names, cache, self.lexing),
+            verdict(message, &mut self.names, cache, self.lexing).map(|it| it.effect),
         );
         match self.failure.take() {
             // The client wants what has happened.

@@ -83,6 +83,10 @@ impl Names {
         self.named.len()
     }
 
+    pub(crate) fn unnamed_bytes(&self) -> usize {
+        self.unnamed.as_ref().map_or(0, |it| it.statement.definition.len())
+    }
+
     pub(crate) fn set(&mut self, name: &[u8], named: Option<Named>) {
         let is_new = named.is_some();
         let before = self.replace(name, named);

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synapse_shard_route::{Cache, Effect, Lexing, Trace, Verdict};
-use synapse_shard_spare::{append, remove};
+use synapse_shard_route::{Cache, Effect, Lexing, LongText, Trace, Verdict};
+use synapse_shard_spare::{Share, append, remove};
 use synapse_shard_types::may_differ;
 
-use crate::backend::Backend;
+use crate::backend::{Backend, Taint};
 use crate::commit::Commit;
 use crate::loss::Interrupted;
+use crate::memory::out_of_memory;
 use crate::names::{Named, Names, Shape};
 use crate::output::{HELD_BYTES_MAX, Output};
+use crate::settings::Setters;
 use crate::settle::Change;
 use crate::types::{Numbers, Rows};
 use crate::wire::{HEADER, Message, header, numbers, text};
@@ -48,6 +50,7 @@ pub struct Relay {
     pub(crate) startup: Settings,
     /// That, and what it has set since.
     pub(crate) settings: Settings,
+    pub(crate) setters: Setters,
     /// The `ParameterStatus` that it has been told.
     pub(crate) told: Settings,
     pub(crate) lexing: Lexing,
@@ -60,8 +63,12 @@ pub struct Relay {
     pub(crate) failure: Option<Box<Problem>>,
     pub(crate) step: Option<Step>,
     pub(crate) exchanges: u64,
-    /// How many of its statements may have written.
-    pub(crate) writes: u64,
+    /// How many of its statements may have drawn from a sequence.
+    pub(crate) draws: u64,
+    /// Once it has, it draws only on a connection without other clients' values.
+    pub(crate) reads_last_values: bool,
+    pub(crate) has_defined_code: bool,
+    pub(crate) memory: Share,
 }
 
 /// What `ReadyForQuery` says.
@@ -151,6 +158,8 @@ pub(crate) enum Phase {
 pub enum Need {
     /// More bytes of the client.
     Input,
+    /// The verdict on its [`Relay::long_text`].
+    Parse,
     /// A server connection.
     Server,
     /// Nothing: it is over when its output is sent.
@@ -168,6 +177,10 @@ pub enum Step {
     Lost(Option<Box<Problem>>),
     /// The connection has to be closed. The client has its error, and goes on.
     Abandoned,
+    /// The connection has to be closed. The client goes on with one that nobody has used.
+    Unfit,
+    /// The turn goes on when the cache has the verdict on [`Relay::long_text`].
+    Parse,
 }
 
 /// A session while it has a server connection.
@@ -182,7 +195,7 @@ pub struct Turn<'a> {
 impl Relay {
     /// The session of a client that has signed in. `id` is above 0, and no other client has it. Its first turn greets the client.
     #[must_use]
-    pub fn new(id: u64, pooling: Pooling, startup: Settings) -> Self {
+    pub fn new(id: u64, pooling: Pooling, startup: Settings, memory: Share) -> Self {
         let exchange = Exchange {
             phase: Phase::Settling,
             ..Exchange::default()
@@ -193,6 +206,7 @@ impl Relay {
             settings: startup.clone(),
             startup,
             exchange,
+            memory,
             ..Relay::default()
         }
     }
@@ -254,10 +268,31 @@ impl Relay {
         std::mem::take(&mut self.exchanges)
     }
 
+    /// Whether it has changed functions, triggers or the like since the last call.
+    pub fn take_defined_code(&mut self) -> bool {
+        std::mem::take(&mut self.has_defined_code)
+    }
+
+    /// Whether the client has begun a message and not ended it.
+    #[must_use]
+    pub fn is_within_message(&self) -> bool {
+        self.cursor < self.input.len() && Message::first(&self.input[self.cursor..]).is_none()
+    }
+
+    /// The next message's text, if parsing it would hold up other clients.
+    pub fn long_text(&self, cache: &mut Cache) -> Option<LongText> {
+        let message = Message::first(&self.input[self.cursor..]).filter(|it| it.size() > LongText::BYTES_MIN)?;
+        match message.tag {
+            b'Q' => cache.long_text(text(message.body).0, self.lexing),
+            b'P' => cache.long_text(text(text(message.body).1).0, self.lexing),
+            _ => None,
+        }
+    }
+
     /// Whether this connection needs no preparation for this client.
     #[must_use]
     pub fn fits(&self, backend: &Backend) -> bool {
-        backend.settings == self.settings && (!backend.tainted || backend.last_client == self.id)
+        backend.settings == self.settings && (backend.taint == Taint::None || backend.last_client == self.id)
     }
 
     /// Does what needs no server.
@@ -276,6 +311,7 @@ impl Relay {
             match tag {
                 b'X' => return Need::End,
                 b'H' | b'd' | b'c' | b'f' => drop(self.input.drain(self.cursor..self.cursor + size)),
+                _ if size > LongText::BYTES_MIN && self.long_text(cache).is_some() => return Need::Parse,
                 _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
                 b'P' if self.prepares_begin(cache) => {}
                 _ => return Need::Server,
@@ -283,13 +319,18 @@ impl Relay {
         }
     }
 
-    /// Ends the session if the next message is none that a server would take.
+    /// Ends the session if the next message is none that a server would take, or if there is no memory for it.
     pub(crate) fn check_input(&mut self) -> bool {
         let (tag, size) = match header(&self.input[self.cursor..]) {
-            None
-            | Some((b'B'..=b'F' | b'H' | b'P' | b'Q' | b'S' | b'X' | b'c' | b'd' | b'f', HEADER..=MESSAGE_BYTES_MAX)) =>
-            {
-                return true;
+            None => return true,
+            Some((
+                b'B'..=b'F' | b'H' | b'P' | b'Q' | b'S' | b'X' | b'c' | b'd' | b'f',
+                size @ HEADER..=MESSAGE_BYTES_MAX,
+            )) => {
+                return self
+                    .reserve(size)
+                    .map_err(|exhausted| self.end(&out_of_memory(exhausted)))
+                    .is_ok();
             }
             Some(header) => header,
         };
@@ -348,7 +389,9 @@ impl Relay {
                     false
                 }
                 b'P' if numbers(text(rest).1).any(may_differ) => false,
-                b'Q' | b'P' | b'B' => effect(message, &mut self.names, cache, self.lexing) == Some(Effect::Read),
+                b'Q' | b'P' | b'B' => {
+                    verdict(message, &mut self.names, cache, self.lexing).is_some_and(|it| it.effect == Effect::Read)
+                }
                 tag => b"DECS".contains(&tag),
             };
             parsed.extend((message.tag == b'P').then_some(first));
@@ -384,6 +427,7 @@ impl Relay {
         self.output.finish();
         remove(&mut self.input, std::mem::take(&mut self.cursor));
         self.names.settle(usize::MAX);
+        self.release_memory();
         (self.status, self.interrupted) = (status, None);
         self.transaction = Transaction {
             from: status,
@@ -392,13 +436,18 @@ impl Relay {
     }
 }
 
-/// The effect of the statement that a message names.
-pub(crate) fn effect(message: Message<'_>, names: &mut Names, cache: &mut Cache, lexing: Lexing) -> Option<Effect> {
+/// The verdict on the statement that a message names.
+pub(crate) fn verdict(
+    message: Message<'_>,
+    names: &mut Names,
+    cache: &mut Cache,
+    lexing: Lexing,
+) -> Option<Arc<Verdict>> {
     let (first, rest) = text(message.body);
     match message.tag {
-        b'Q' => Some(cache.verdict(first, lexing).effect),
-        b'P' => Some(cache.statement(rest, lexing).verdict.effect),
-        b'B' => Some(names.get(text(rest).0)?.statement.verdict.effect),
+        b'Q' => Some(cache.verdict(first, lexing)),
+        b'P' => Some(Arc::clone(&cache.statement(rest, lexing).verdict)),
+        b'B' => Some(Arc::clone(&names.get(text(rest).0)?.statement.verdict)),
         _ => None,
     }
 }

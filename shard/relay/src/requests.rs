@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use synapse_shard_route::{Cache, Effect, Trace, Verdict};
+use synapse_shard_route::{Cache, Effect, LongText, Trace, Verdict};
 
-use crate::backend::{Answer, Expected};
+use crate::backend::{Answer, Expected, Pin};
 use crate::output::RECORD_BYTES_MAX;
 use crate::relay::{Phase, Status};
 use crate::types::Rows;
@@ -18,6 +18,9 @@ pub(crate) const NO_ARGUMENTS: &[u8] = &[0; 6];
 /// The rest of an `Execute` for all rows.
 pub(crate) const ALL_ROWS: &[u8] = &[0; 4];
 
+/// The OIDs of `set_config` and `setseed`.
+const SETTERS: [u32; 2] = [2078, 1599];
+
 /// The message waits for an answer of the server. It is tried again after each.
 pub(crate) struct Stalled;
 
@@ -29,6 +32,9 @@ impl Turn<'_> {
         while self.relay.step.is_none() && !self.relay.output.diverged && self.takes_messages() {
             if !self.relay.check_input() {
                 return Some(Step::End);
+            }
+            if self.relay.input.len() > LongText::BYTES_MIN && self.relay.long_text(cache).is_some() {
+                return Some(Step::Parse);
             }
             let input = std::mem::take(&mut self.relay.input);
             let rest = &input[self.relay.cursor..];
@@ -47,6 +53,7 @@ impl Turn<'_> {
         if relay.cursor > RECORD_BYTES_MAX && !relay.output.is_repeating() {
             relay.output.give_up("It has sent more than 1 MB.");
             relay.input.drain(..std::mem::take(&mut relay.cursor));
+            relay.input.shrink_to(2 * RECORD_BYTES_MAX);
             relay.names.settle(relay.exchange.mark);
         }
         relay.step.take()
@@ -113,7 +120,14 @@ impl Turn<'_> {
             self.drain()?;
         }
         let (first, rest) = text(message.body);
+        let is_one_string = first.len() + 1 == message.body.len();
         match (message.tag, first) {
+            // The server refuses these as they are. No part of them must take effect.
+            (b'Q', _) if !is_one_string => {
+                self.drain()?;
+                self.close_exchange(b'Q', &[message.body]);
+            }
+            (tag @ (b'D' | b'C'), _) if !is_one_string => self.send(tag, &[message.body], Answer::Passed),
             (b'Q', _) => self.query(first, cache)?,
             (b'P', _) => self.parse(first, rest, cache),
             (b'B', _) => self.bind(first, rest, following, cache)?,
@@ -124,13 +138,24 @@ impl Turn<'_> {
                 self.relay.transaction.portals.remove(name);
                 self.send(b'C', &[message.body], Answer::Passed);
             }
-            (b'F', _) => {
-                self.drain()?;
-                self.runs(Effect::Utility)?;
-                self.close_exchange(b'F', &[message.body]);
-            }
+            (b'F', _) => self.function_call(message.body, cache)?,
             (tag, _) => self.send(tag, &[message.body], Answer::Passed),
         }
+        Ok(())
+    }
+
+    fn function_call(&mut self, call: &[u8], cache: &Cache) -> Sent {
+        let traces = cache.of_function_call();
+        if traces.contains(&Trace::LastValue) {
+            self.own_sequences(Effect::Utility)?;
+        }
+        self.drain()?;
+        self.runs(Effect::Utility)?;
+        self.leaves(&traces);
+        if SETTERS.iter().any(|oid| call.starts_with(&oid.to_be_bytes())) {
+            self.backend.pin = Pin::Lasting;
+        }
+        self.close_exchange(b'F', &[call]);
         Ok(())
     }
 
@@ -139,16 +164,19 @@ impl Turn<'_> {
         self.drain()?;
         let verdict = cache.verdict(sql, self.relay.lexing);
         self.provide_for(&verdict)?;
-        self.drain()?;
         let commits = self.relay.exchange.block == Status::Idle
             && (verdict.effect == Effect::Write || self.relay.transaction.wrote);
         let converts = commits && verdict.effect == Effect::Write && !verdict.has_parameters;
+        if !converts {
+            self.drain()?;
+        }
         self.runs(if commits && !converts {
             Effect::Unknown
         } else {
             verdict.effect
         })?;
         self.leaves(&verdict.traces);
+        self.skim(&verdict.traces, sql);
         self.relay.exchange.rows = Rows::of(&verdict.traces);
         self.relay.names.set(b"", None);
         self.backend.has_unnamed = false;
@@ -172,8 +200,15 @@ impl Turn<'_> {
         let (name, arguments) = text(rest);
         let (on_server, verdict) = self.ensure(name, following.first() == Some(&b'D'), cache)?;
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
-        if let Some(verdict) = &verdict {
+        if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.traces.is_empty()) {
             self.provide_for(verdict)?;
+            let definition = self
+                .relay
+                .names
+                .get(name)
+                .map(|it| Arc::clone(&it.statement.definition));
+            self.skim(&verdict.traces, definition.as_deref().unwrap_or_default());
+            self.skim(&verdict.traces, arguments);
         }
         let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
         self.send(

@@ -9,6 +9,9 @@ use synapse_shard_route::Lexing;
 /// `RESET ALL` leaves these alone. They are set last, in this order, because they take rights away.
 pub(crate) const ROLES: [&str; 2] = ["session_authorization", "role"];
 
+/// Begins a query of ours. With a client's `SERIALIZABLE, READ ONLY, DEFERRABLE` it would wait for other transactions.
+pub(crate) const WITHOUT_WAITING: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ";
+
 /// Values by name. Cheap to copy and to compare.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
@@ -16,6 +19,7 @@ pub struct Settings {
     digest: u64,
     /// A digest of those that may change the meaning of a statement.
     pub(crate) meaning: u64,
+    pub(crate) bytes: usize,
 }
 
 impl PartialEq for Settings {
@@ -50,14 +54,16 @@ impl Settings {
     pub fn set(&mut self, name: &str, value: &[u8]) {
         self.take(name);
         self.toggle(name, value);
+        self.bytes += name.len() + value.len();
         Arc::make_mut(&mut self.values).insert(name.to_owned(), value.to_vec());
     }
 
     /// Removes a value.
     pub fn take(&mut self, name: &str) -> Option<Vec<u8>> {
-        Arc::make_mut(&mut self.values)
-            .remove(name)
-            .inspect(|value| self.toggle(name, value))
+        Arc::make_mut(&mut self.values).remove(name).inspect(|value| {
+            self.toggle(name, value);
+            self.bytes -= name.len() + value.len();
+        })
     }
 
     fn toggle(&mut self, name: &str, value: &[u8]) {
@@ -85,29 +91,53 @@ impl Settings {
         }
     }
 
-    /// Puts these in force, and no others.
-    pub(crate) fn sql(&self) -> String {
-        format!("RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; {}", self.calls())
-    }
-
     /// Puts these in force.
     pub(crate) fn calls(&self) -> String {
-        let mut ordered: Vec<_> = self.iter().collect();
-        ordered.sort_by_key(|(name, _)| ROLES.iter().position(|role| role == name));
-        let set = |(name, value): (&str, _)| {
-            format!(
-                "pg_catalog.set_config({}, {}, false)",
-                literal(name.as_bytes()),
-                literal(value)
-            )
+        Setters::default().calls(self)
+    }
+}
+
+/// The roles under which a client has changed its settings. Its login role may lack the right to some of them.
+#[derive(Debug, Default)]
+pub(crate) struct Setters {
+    roles: BTreeMap<String, Vec<u8>>,
+    are_needed: bool,
+}
+
+impl Setters {
+    pub(crate) fn note(&mut self, setting: &str, role: Option<&[u8]>) {
+        match role.filter(|_| !ROLES.contains(&setting)) {
+            Some(role) => self.roles.insert(setting.to_owned(), role.to_vec()),
+            None => self.roles.remove(setting),
         };
-        let calls: Vec<String> = ordered.into_iter().map(set).collect();
-        format!("SELECT {}", calls.join(", "))
+    }
+
+    /// Returns whether [`Setters::calls`] tries something new from now on.
+    pub(crate) fn begin_to_use(&mut self) -> bool {
+        !self.roles.is_empty() && !std::mem::replace(&mut self.are_needed, true)
+    }
+
+    /// Puts these settings in force.
+    pub(crate) fn calls(&self, settings: &Settings) -> String {
+        let mut ordered: Vec<_> = settings.iter().collect();
+        ordered.sort_by_key(|(name, _)| ROLES.iter().position(|role| role == name));
+        let set =
+            |name: &str, value: &str| format!("pg_catalog.set_config({}, {value}, false)", literal(name.as_bytes()));
+        let call = |(name, value)| match self.roles.get(name).filter(|_| self.are_needed) {
+            Some(role) => [
+                set("role", &literal(role)),
+                set(name, &literal(value)),
+                set("role", "NULL"),
+            ]
+            .join(", "),
+            None => set(name, &literal(value)),
+        };
+        format!("SELECT {}", Vec::from_iter(ordered.into_iter().map(call)).join(", "))
     }
 }
 
 /// An expression for a text. It means the same in every encoding, and with every `standard_conforming_strings`.
-fn literal(text: &[u8]) -> String {
+pub(crate) fn literal(text: &[u8]) -> String {
     if text
         .iter()
         .all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'\'' | b'\\'))
@@ -118,12 +148,17 @@ fn literal(text: &[u8]) -> String {
     format!("pg_catalog.convert_from(pg_catalog.decode('{hex}', 'hex'), 'UTF8')")
 }
 
-/// An expression for the value of a setting, which [`from_hex`] reads.
+/// An expression for a text, which [`from_hex`] reads in any client encoding.
+pub(crate) fn hex(text: &str) -> String {
+    format!("pg_catalog.encode(pg_catalog.convert_to({text}, 'UTF8'), 'hex')")
+}
+
+/// The same for the value of a setting.
 pub(crate) fn as_hex(name: &str) -> String {
-    format!(
-        "pg_catalog.encode(pg_catalog.convert_to(pg_catalog.current_setting({}, true), 'UTF8'), 'hex')",
+    hex(&format!(
+        "pg_catalog.current_setting({}, true)",
         literal(name.as_bytes())
-    )
+    ))
 }
 
 /// The same, but NULL if the value is not the session's own. `pg_settings` leaves out the roles.

@@ -1,34 +1,29 @@
-//! Session state at both ends of a turn: put in force before, read back after.
+//! Reads a session's state back at the end of a transaction.
 //!
 //! The grammar says which settings a transaction may have changed. The server says what they are now. So savepoints, rollbacks and
 //! `SET LOCAL` need no imitation.
 
-use synapse_shard_route::Trace;
+use synapse_shard_route::{Suspicion, Trace};
 
-use crate::backend::{Errand, Pin};
+use crate::backend::{Errand, Pin, Taint};
 use crate::commit::Commit;
 use crate::relay::{Exchange, Phase, Status};
 use crate::requests::{Sent, Stalled};
-use crate::settings::{ROLES, as_hex, as_hex_if_set, from_hex};
+use crate::settings::{ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
 use crate::wire::Message;
 use crate::{Pooling, Problem, Settings, Step, Turn};
 
-/// With the reset of the settings this is `DISCARD ALL`, but it keeps prepared statements.
-const CLEAN: &str =
-    "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; DISCARD SEQUENCES; ";
 /// Whether the connection holds something for its client.
 const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
     OR EXISTS (SELECT FROM pg_catalog.pg_cursors WHERE is_holdable) \
     OR EXISTS (SELECT FROM pg_catalog.pg_prepared_statements WHERE from_sql) \
     OR EXISTS (SELECT FROM pg_catalog.pg_depend WHERE refclassid = 2615 AND refobjid = pg_catalog.pg_my_temp_schema()) \
     OR EXISTS (SELECT FROM pg_catalog.pg_locks WHERE locktype = 'advisory' AND pid = pg_catalog.pg_backend_pid())";
-/// The server's log shows the text in the error.
-const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that was lost with its node'::pg_catalog.int4";
 /// A commit that writes WAL, and waits. A quorum that has it has all before it.
 const CONFIRM: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'synapse-quorum', ''), pg_catalog.set_config('synchronous_commit', \
     CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'remote_write' END, true)";
 /// These cannot be set for a session.
-const NOT_KEPT: [&str; 5] = [
+pub(crate) const NOT_KEPT: [&str; 5] = [
     "is_superuser",
     "in_hot_standby",
     "transaction_isolation",
@@ -46,53 +41,26 @@ pub(crate) enum Change {
 }
 
 impl Turn<'_> {
-    /// Begins the turn: the connection gets the client's state.
-    pub fn begin(&mut self) {
-        assert!(!self.backend.is_busy() && !self.backend.is_pinned(), "clean release");
-        let Turn { relay, backend } = self;
-        (relay.step, backend.has_unnamed) = (None, false);
-        if backend.baseline != backend.reported {
-            backend.baseline = backend.reported.clone();
-        }
-        if !relay.fits(backend) {
-            let clean = if std::mem::take(&mut backend.tainted) {
-                CLEAN
-            } else {
-                ""
-            };
-            backend.errand(Errand::Apply, &(clean.to_owned() + &relay.settings.sql()));
-        }
-        backend.last_client = relay.id;
-        if relay.status == Status::Failed {
-            backend.errand(Errand::Abort, ABORT);
-        }
-        self.finish_if_settled();
-    }
-
-    /// The client has left. Returns whether the connection can serve another one; if so, after the next [`Step::Idle`].
-    pub fn leave(&mut self) -> bool {
-        let Turn { relay, backend } = self;
-        if !relay.is_idle() || backend.is_busy() || backend.pin == Pin::Lasting {
-            return false;
-        }
-        (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
-        (backend.pin, backend.tainted) = (Pin::Free, false);
-        backend.prepared.clear();
-        backend.errand(Errand::Apply, "DISCARD ALL");
-        true
-    }
-
     /// Notes what a statement that is being sent may leave.
     pub(crate) fn leaves(&mut self, traces: &[Trace]) {
         for trace in traces {
             match trace {
-                Trace::Taint => self.backend.tainted = true,
+                Trace::Taint => self.backend.taint = self.backend.taint.max(Taint::State),
+                Trace::TaintsPlans => self.backend.taint = Taint::Plans,
+                Trace::Inspect(suspicion, settings) => self.suspect(*suspicion, settings),
+                Trace::NewCode => self.inspection().may_have_new_code = true,
+                Trace::CallsNew(name) => drop(self.inspection().called.insert(name.clone())),
+                Trace::DefinesCode => self.relay.has_defined_code = true,
+                Trace::Draws => {
+                    self.relay.draws += 1;
+                    self.backend.last_draw = Some((self.relay.id, self.relay.draws));
+                }
                 Trace::Takes => self.relay.transaction.pin_in_doubt = true,
                 Trace::Gives => self.relay.transaction.pin_in_doubt |= self.backend.pin == Pin::Held,
                 Trace::Lasting | Trace::SetByParameter(_) => self.backend.pin = Pin::Lasting,
                 Trace::Set(name) if name == "seed" => self.backend.pin = Pin::Lasting,
                 Trace::LooksUpTypes => self.relay.numbers.are_known = true,
-                Trace::TypeByParameter(_) | Trace::LastValue | Trace::Maintenance => {}
+                Trace::TypeByParameter(_) | Trace::LastValue | Trace::Maintenance | Trace::Begins => {}
                 Trace::Set(_)
                 | Trace::Reset(_)
                 | Trace::ResetAll
@@ -118,7 +86,7 @@ impl Turn<'_> {
                     .push(b'N', &problem.hint("Listen on the writer port.").body("WARNING"));
             }
             b"ROLLBACK" => relay.transaction.undone = true,
-            b"SET" | b"RESET" if traces.contains(&Trace::Unparsed) => backend.pin = Pin::Lasting,
+            b"SET" | b"RESET" | b"LOAD" if traces.contains(&Trace::Unparsed) => backend.pin = Pin::Lasting,
             b"DEALLOCATE ALL" | b"DISCARD ALL" => {
                 relay.names.clear();
                 backend.prepared.clear();
@@ -174,7 +142,7 @@ impl Turn<'_> {
                 relay.rewind();
                 relay.step = Some(Step::Idle);
             } else {
-                self.read_back();
+                self.settle();
             }
         } else if relay.pooling == Pooling::Statement {
             relay.end(
@@ -194,6 +162,7 @@ impl Turn<'_> {
             relay.tell(&backend.reported);
             relay.output.push(b'Z', &[status as u8]);
             (relay.status, relay.exchange) = (status, Exchange::default());
+            relay.release_memory();
         }
     }
 
@@ -243,14 +212,14 @@ impl Turn<'_> {
     }
 
     fn note_changes(&mut self) {
-        let Turn { relay, backend } = self;
-        for trace in std::mem::take(&mut relay.exchange.traces) {
+        for trace in std::mem::take(&mut self.relay.exchange.traces) {
+            let Turn { relay, backend } = self;
             let changes = &mut relay.transaction.changes;
             match trace {
                 // The error may be that this role must not set it. Then it must not be set at the next turn either.
-                Trace::Set(_) if relay.exchange.failed => {
+                Trace::Set(name) if relay.exchange.failed => {
                     if relay.exchange.keeps_a_part {
-                        backend.pin = Pin::Lasting;
+                        self.suspect(Suspicion::Sets, &[name].into());
                     }
                 }
                 Trace::Set(name) => drop(changes.insert(name, Change::Set)),
@@ -276,13 +245,20 @@ impl Turn<'_> {
                 | Trace::LastValue
                 | Trace::Maintenance
                 | Trace::Taint
+                | Trace::TaintsPlans
+                | Trace::Inspect(..)
+                | Trace::NewCode
+                | Trace::CallsNew(_)
+                | Trace::DefinesCode
+                | Trace::Draws
+                | Trace::Begins
                 | Trace::Lasting
                 | Trace::Unparsed => {}
             }
         }
     }
 
-    fn read_back(&mut self) {
+    fn settle(&mut self) {
         let Turn { relay, backend } = self;
         relay.exchange.phase = Phase::Settling;
         let transaction = &mut relay.transaction;
@@ -294,37 +270,47 @@ impl Turn<'_> {
                     .or_insert(Change::Reported);
             }
         }
+        self.inspect();
+    }
+
+    /// Reads what the statements themselves may have left.
+    pub(crate) fn read_back(&mut self) {
+        let transaction = &self.relay.transaction;
         if transaction.pin_in_doubt || !transaction.changes.is_empty() {
-            transaction.changes.retain(|name, _| !NOT_KEPT.contains(&name.as_str()));
-            if transaction.changes.contains_key(ROLES[0]) {
-                transaction.changes.entry(ROLES[1].to_owned()).or_insert(Change::Set);
-            }
-            let holds = if transaction.pin_in_doubt { HOLDS } else { "NULL" };
-            let values: String = transaction
-                .changes
-                .iter()
-                .map(|(name, change)| match change {
-                    Change::Set | Change::Reset => format!(", {}", as_hex(name)),
-                    Change::Reported => format!(", {}", as_hex_if_set(name)),
-                })
-                .collect();
-            backend.errand(Errand::ReadBack, &format!("SELECT {holds}{values}"));
+            self.ask_for_state(transaction.pin_in_doubt);
         }
         self.finish_if_settled();
+    }
+
+    pub(crate) fn ask_for_state(&mut self, may_hold: bool) {
+        let (transaction, backend) = (&mut self.relay.transaction, &mut self.backend);
+        transaction.changes.retain(|name, _| !NOT_KEPT.contains(&name.as_str()));
+        if let Some(&change) = transaction.changes.get(ROLES[0]) {
+            transaction.changes.entry(ROLES[1].to_owned()).or_insert(change);
+        }
+        let holds = if may_hold || transaction.pin_in_doubt {
+            HOLDS
+        } else {
+            "NULL"
+        };
+        let values: String = transaction
+            .changes
+            .iter()
+            .map(|(name, change)| match change {
+                Change::Set | Change::Reset => format!(", {}", as_hex(name)),
+                Change::Reported => format!(", {}", as_hex_if_set(name)),
+            })
+            .collect();
+        backend.errand(Errand::ReadBack, &format!("{WITHOUT_WAITING}SELECT {holds}{values}"));
     }
 
     pub(crate) fn errand_answer(&mut self, errand: Errand, message: Message<'_>) {
         match (message.tag, errand) {
             (b'D', Errand::ReadBack) => self.take_state(message),
-            // What cannot be read stays where it is.
-            (b'E', Errand::ReadBack) => self.backend.pin = Pin::Lasting,
-            (b'E', Errand::Apply | Errand::Restore) => {
-                self.relay.end(
-                    &Problem::of(message)
-                        .hint("The endpoint could not give this session's settings to a server connection."),
-                );
-                self.relay.step = Some(Step::End);
-            }
+            (b'D', Errand::NewCode) => self.take_new_source(message),
+            (b'D', Errand::Inspect) => self.take_setting(message),
+            (b'E', Errand::ReadBack | Errand::NewCode | Errand::Inspect) => self.not_read(errand, message),
+            (b'E', Errand::Apply | Errand::Restore) => self.not_applied(errand, message),
             (b'E', Errand::Confirm) => self.release(),
             (b'N', Errand::Confirm) if message.field(b'R') == b"SyncRepWaitForLSN" => self.release(),
             (b'Z', Errand::Restore | Errand::Confirm) => {
@@ -342,7 +328,8 @@ impl Turn<'_> {
                         Errand::Apply,
                         &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
                     ),
-                    Errand::ReadBack | Errand::Restore | Errand::Confirm | Errand::Abort => {}
+                    Errand::NewCode => return self.inspect(),
+                    Errand::Inspect | Errand::ReadBack | Errand::Restore | Errand::Confirm | Errand::Abort => {}
                 }
                 self.finish_if_settled();
             }
@@ -356,6 +343,9 @@ impl Turn<'_> {
         if let Some(holds) = values.next().flatten().filter(|_| backend.pin != Pin::Lasting) {
             backend.pin = if holds == "t" { Pin::Held } else { Pin::Free };
         }
+        backend.inspection.take_if(|_| backend.pin == Pin::Free);
+        let role = |settings: &Settings| settings.get("role").filter(|role| *role != b"none").map(<[u8]>::to_vec);
+        let role_before = role(&backend.settings);
         for ((name, change), value) in relay.transaction.changes.iter().zip(values) {
             match value.and_then(from_hex) {
                 Some(value) if *change != Change::Reset || relay.transaction.undone => {
@@ -364,6 +354,10 @@ impl Turn<'_> {
                 Some(_) | None => drop(backend.settings.take(name)),
             }
         }
+        let role = role(&backend.settings).or(role_before);
+        for name in relay.transaction.changes.keys() {
+            relay.setters.note(name, role.as_deref());
+        }
         relay.settings = relay.startup.clone();
         backend
             .settings
@@ -371,7 +365,7 @@ impl Turn<'_> {
             .for_each(|(name, value)| relay.settings.set(name, value));
     }
 
-    fn finish_if_settled(&mut self) {
+    pub(crate) fn finish_if_settled(&mut self) {
         if self.relay.exchange.phase == Phase::Settling && !self.backend.is_busy() {
             self.relay.tell(&self.backend.reported);
             self.relay.finish(Status::Idle);

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use synapse_shard_route::{Cache, Statement, Trace, Verdict};
 
-use crate::backend::{Answer, Prepared};
+use crate::backend::{Answer, Prepared, Taint};
+use crate::memory::out_of_memory;
 use crate::names::{Description, Named, Shape};
 use crate::requests::{Sent, Stalled};
 use crate::{Pooling, Problem, Turn};
@@ -69,6 +70,11 @@ impl Turn<'_> {
         // The last unnamed statement goes even if this one fails.
         self.relay.names.set(name, None);
         let statement = cache.statement(definition, self.relay.lexing);
+        if !name.is_empty()
+            && let Err(exhausted) = self.relay.reserve_for(&statement)
+        {
+            return self.refuse(out_of_memory(exhausted));
+        }
         let shape = self.prepare(self.server_name(name, &statement).bytes(), definition, Answer::Passed);
         self.relay.names.set(
             name,
@@ -224,10 +230,13 @@ impl Turn<'_> {
             {
                 self.occupy(name.as_bytes());
             }
-            // An error is better than the number that another client has drawn, or an older one of this client.
-            let own = (self.relay.id, self.relay.writes);
-            if *trace == Trace::LastValue && std::mem::replace(&mut self.backend.last_writer, own) != own {
-                self.insert("DISCARD SEQUENCES", Answer::Hidden);
+            // The server plans at `Bind`, also if no `Execute` follows.
+            if *trace == Trace::TaintsPlans {
+                self.backend.taint = Taint::Plans;
+            }
+            self.relay.reads_last_values |= *trace == Trace::LastValue;
+            if matches!(trace, Trace::LastValue | Trace::Draws) && self.relay.reads_last_values {
+                self.own_sequences(verdict.effect)?;
             }
         }
         Ok(())

@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use synapse_shard_route::Cache;
+use synapse_shard_spare::Share;
 
 use crate::wire::{Message, put};
 use crate::{Backend, Loss, Need, Pooling, Problem, Relay, Settings, Step, Ticket, Turn};
@@ -30,7 +31,7 @@ struct Bench {
 impl Bench {
     fn new() -> Self {
         let mut bench = Bench {
-            relay: Relay::new(1, Pooling::Transaction, Settings::default()),
+            relay: Relay::new(1, Pooling::Transaction, Settings::default(), Share::default()),
             backend: None,
             cache: Cache::default(),
         };
@@ -65,8 +66,8 @@ impl Bench {
                 "clean release"
             );
             match step {
-                Some(Step::Idle | Step::Abandoned) => self.backend = None,
-                Some(Step::End | Step::Lost(_)) => *self = Bench::new(),
+                Some(Step::Idle | Step::Abandoned | Step::Unfit) => self.backend = None,
+                Some(Step::End | Step::Lost(_) | Step::Parse) => *self = Bench::new(),
                 None => {}
             }
         }
@@ -123,8 +124,8 @@ fn a_commit_whose_wait_was_cancelled_is_told_only_after_another_wait() {
         bench
     };
     let mut bench = after_the_commit("ZI");
-    assert_eq!(bench.client(""), "Q ");
-    assert_eq!(bench.server("T|D|CSELECT 1\0|ZI"), " CZ");
+    assert_eq!(bench.client(""), "QQQ ");
+    assert_eq!(bench.server("T|D|CSELECT 1\0|ZI|ZI|ZI"), " CZ");
     // The client would see the commit before a quorum has it.
     for more in ["ZT", "N", "G", "ZI|EVERROR\0\0", &format!("ZI|{CANCELLED}")] {
         let mut bench = after_the_commit(more);

@@ -177,7 +177,19 @@ impl Problem {
     #[must_use]
     pub fn of(error: Message<'_>) -> Self {
         let field = |kind| String::from_utf8_lossy(error.field(kind));
-        Problem::new(&field(b'C'), field(b'M')).detail(&field(b'D'))
+        Problem::new(&field(b'C'), field(b'M'))
+            .detail(&field(b'D'))
+            .with(b'R', &field(b'R'))
+    }
+
+    /// The server's function that has raised it. Unlike the message, that is the same in every language.
+    #[must_use]
+    pub fn routine(&self) -> &[u8] {
+        Message {
+            tag: b'E',
+            body: &self.more,
+        }
+        .field(b'R')
     }
 
     /// Adds the circumstances.

@@ -1,14 +1,15 @@
 //! Verdicts by text, bounded in bytes.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use foldhash::HashMap;
+use synapse_shard_spare::Share;
 
 use crate::fold::fold;
-use crate::judge::judge;
-use crate::{Catalog, Verdict};
+use crate::judge::{judge, unparsed};
+use crate::{Catalog, Freshness, Leaves, Trace, Use, Verdict};
 
-/// Longer texts are not parsed: other clients of the thread would wait for tens of milliseconds.
+/// Longer texts are not parsed: a tree takes up to two hundred times the memory of its text.
 const PARSED_BYTES_MAX: usize = 512 << 10;
 /// The size of one generation of a map.
 const GENERATION_BYTES: usize = 2 << 20;
@@ -41,13 +42,36 @@ pub struct Statement {
     pub definition: Arc<[u8]>,
     /// What it does.
     pub verdict: Arc<Verdict>,
+    /// What its definition takes of the clients' memory, once a client has prepared it.
+    pub memory: OnceLock<Arc<Share>>,
     catalog: u64,
+}
+
+/// A text that is to be parsed on another thread, so that no other client waits for it.
+#[derive(Debug)]
+pub struct LongText {
+    text: Vec<u8>,
+    catalog: Arc<Catalog>,
+    freshness: Freshness,
+    version: u64,
+}
+
+impl LongText {
+    /// The grammar takes a few milliseconds at most for a shorter one.
+    pub const BYTES_MIN: usize = 8 << 10;
+
+    /// Parses it. The result goes to [`Cache::learn`].
+    #[must_use]
+    pub fn judge(&self) -> Verdict {
+        judge(&String::from_utf8_lossy(&self.text), &self.catalog, self.freshness)
+    }
 }
 
 /// The verdicts that one thread knows.
 #[derive(Debug, Default)]
 pub struct Cache {
     catalog: Arc<Catalog>,
+    freshness: Freshness,
     version: u64,
     texts: Recent<Verdict>,
     statements: Recent<Statement>,
@@ -57,10 +81,12 @@ pub struct Cache {
 
 impl Cache {
     /// Forgets all verdicts if the catalogue has another version now.
-    pub fn follow(&mut self, version: u64, catalog: impl FnOnce() -> Arc<Catalog>) {
+    pub fn follow(&mut self, version: u64, catalog: impl FnOnce() -> (Arc<Catalog>, Freshness)) {
         if version != self.version {
+            let (catalog, freshness) = catalog();
             *self = Cache {
-                catalog: catalog(),
+                catalog,
+                freshness,
                 version,
                 parsed: self.parsed,
                 ..Cache::default()
@@ -76,19 +102,56 @@ impl Cache {
     /// The verdict on a text.
     pub fn verdict(&mut self, text: &[u8], lexing: Lexing) -> Arc<Verdict> {
         if !lexing.can_read(text) {
-            return Arc::new(Verdict::unparsed());
+            return Arc::new(unparsed(text, &self.catalog));
         }
+        self.known(text).unwrap_or_else(|| {
+            let verdict = judge(&String::from_utf8_lossy(text), &self.catalog, self.freshness);
+            self.keep(text, verdict)
+        })
+    }
+
+    fn known(&mut self, text: &[u8]) -> Option<Arc<Verdict>> {
         let folded = fold(text, &mut self.key).map_or(text, |()| &self.key);
-        if let Some(known) = self.texts.get(folded).or_else(|| self.texts.get(text)) {
-            return known;
-        }
+        self.texts.get(folded).or_else(|| self.texts.get(text))
+    }
+
+    fn keep(&mut self, text: &[u8], verdict: Verdict) -> Arc<Verdict> {
+        let folded = fold(text, &mut self.key).filter(|()| !verdict.literals_matter);
+        let verdict = Arc::new(verdict);
         self.parsed += 1;
-        let verdict = Arc::new(judge(&String::from_utf8_lossy(text), &self.catalog));
-        self.texts.put(
-            if verdict.literals_matter { text } else { folded }.into(),
-            Arc::clone(&verdict),
-        );
+        self.texts
+            .put(folded.map_or(text, |()| &self.key).into(), Arc::clone(&verdict));
         verdict
+    }
+
+    /// The work that [`Cache::verdict`] would have with this text, if any.
+    pub fn long_text(&mut self, text: &[u8], lexing: Lexing) -> Option<LongText> {
+        (lexing.can_read(text) && self.known(text).is_none()).then(|| LongText {
+            text: text.to_vec(),
+            catalog: Arc::clone(&self.catalog),
+            freshness: self.freshness,
+            version: self.version,
+        })
+    }
+
+    /// Keeps the verdict on a long text, unless the catalogue has changed meanwhile.
+    pub fn learn(&mut self, long: &LongText, verdict: Verdict) {
+        if long.version == self.version {
+            self.keep(&long.text, verdict);
+        }
+    }
+
+    /// What a function call of the protocol may leave. It names its function by a number.
+    #[must_use]
+    pub fn of_function_call(&self) -> Vec<Trace> {
+        self.catalog.traces(Leaves::UNKNOWN | Leaves::DRAWS)
+    }
+
+    /// What the `login` event triggers may have left.
+    #[must_use]
+    pub fn of_login(&self) -> Vec<Trace> {
+        self.catalog
+            .traces(self.catalog.leaves(Use::Login, "").unwrap_or_default() | Leaves::UNKNOWN)
     }
 
     /// The statement with this definition.
@@ -103,6 +166,7 @@ impl Cache {
             id: u128::from_le_bytes(*digest.as_bytes().first_chunk().expect("a digest has 32 bytes")),
             definition: definition.into(),
             verdict: self.verdict(text, lexing),
+            memory: OnceLock::new(),
             catalog: self.version,
         });
         if is_shared {
@@ -115,7 +179,11 @@ impl Cache {
     /// Judges a statement again if the catalogue has changed since it was prepared.
     pub fn refresh(&mut self, statement: &mut Arc<Statement>, lexing: Lexing) {
         if statement.catalog != self.version {
-            *statement = self.statement(&statement.definition, lexing);
+            let judged = self.statement(&statement.definition, lexing);
+            if let Some(share) = statement.memory.get() {
+                judged.memory.get_or_init(|| Arc::clone(share));
+            }
+            *statement = judged;
         }
     }
 

@@ -1,10 +1,13 @@
 //! What a verdict needs of the server's catalogue.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Code, Effect, Leaves};
+use crate::reach::key;
+use crate::released::{Suspects, if_sent};
+use crate::{Code, Effect, Leaves, Reach, Suspicion, Trace, Use};
 
 /// Each node has its own values in these columns of a row.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
@@ -16,8 +19,20 @@ pub struct Catalog {
     pub functions: HashMap<String, Function>,
     /// Relations for which a `SELECT` is more than a read: views that call volatile functions, and what only one node has.
     pub relations: HashMap<String, Effect>,
-    /// What a function, a view, or the triggers of a table may leave in a session. Most leave nothing.
-    pub leaves: HashMap<String, Leaves>,
+    suspects: Suspects,
+    /// `None` from a node of version 0.1.0.
+    #[serde(deserialize_with = "if_sent")]
+    reach: Option<Reach>,
+}
+
+/// Whether a catalogue still describes the server's code.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Freshness {
+    /// No change is known.
+    #[default]
+    Current,
+    /// Code has changed, so the catalogue proves nothing about a session's state.
+    Outdated,
 }
 
 /// What the functions of one name do.
@@ -32,18 +47,66 @@ pub enum Function {
 }
 
 impl Catalog {
+    /// Takes what each name can run.
+    pub fn set_reach(&mut self, reach: Reach) {
+        (self.suspects, self.reach) = (Suspects::of(&reach), Some(reach));
+    }
+
+    /// `None` if it does not know the name.
+    pub(crate) fn leaves(&self, how: Use, name: &str) -> Option<Leaves> {
+        match &self.reach {
+            Some(reach) => reach.get(how, name),
+            None => Some(self.suspects.get(how, name)),
+        }
+    }
+
+    /// Whether a text that is not parsed has a name that pins.
+    pub(crate) fn pins(&self, text: &[u8]) -> bool {
+        let names = self.reach.iter().flat_map(|reach| &reach.names);
+        let pinning = names.filter(|((_, name), leaves)| leaves.has(Leaves::PINS) && !name.is_empty());
+        let mut spellings = pinning.flat_map(|((_, name), _)| [name.clone(), name.to_uppercase()]);
+        spellings.any(|name| memchr::memmem::find(text, name.as_bytes()).is_some())
+    }
+
+    /// What the relay has to do about such code.
+    pub(crate) fn traces(&self, leaves: Leaves) -> Vec<Trace> {
+        let settings = || match &self.reach {
+            Some(reach) => Arc::clone(&reach.settings),
+            None => Arc::new(self.suspects.settings()),
+        };
+        let may_discard = self.reach.as_ref().is_some_and(|reach| !reach.has_cached_sequence);
+        let discards = may_discard.then_some((Leaves::DRAWS, Trace::LastValue));
+        let all = [
+            (Leaves::PINS, Trace::Lasting),
+            (Leaves::USER_CODE, Trace::Taint),
+            (Leaves::IMMUTABLE | Leaves::READS_SESSION, Trace::TaintsPlans),
+            (Leaves::HOLDS, Trace::Takes),
+            (Leaves::UNEXAMINED, Trace::Inspect(Suspicion::Unproven, settings())),
+            (Leaves::SETS, Trace::Inspect(Suspicion::Sets, settings())),
+            (Leaves::OPAQUE, Trace::Inspect(Suspicion::Opaque, settings())),
+            (Leaves::UNKNOWN, Trace::NewCode),
+            (Leaves::DRAWS, Trace::Draws),
+            (Leaves::READS_LAST_VALUE, Trace::LastValue),
+        ];
+        let all = all.into_iter().chain(discards);
+        all.filter_map(|(these, trace)| leaves.has(these).then_some(trace))
+            .collect()
+    }
+
     /// Marks all that reads what only one node has, also through others. `readers`: functions, views and tables with
     /// policies, each with the code that a `SELECT` of it runs.
     pub fn follow_local(&mut self, readers: &[(String, Code)]) {
         let mut users = HashMap::<&str, Vec<&str>>::new();
         for (user, code) in readers {
-            code.names().for_each(|name| users.entry(name).or_default().push(user));
+            code.uses
+                .iter()
+                .for_each(|(_, name)| users.entry(name).or_default().push(user));
         }
         // Dynamic SQL may read anything.
         let is_of_node = |name: &&str| name.starts_with("pg_") || *name == "execute" || SYSTEM_COLUMNS.contains(name);
         let of_node = users.keys().copied().filter(is_of_node);
         let known = self.relations.keys().map(String::as_str);
-        let mut open: Vec<String> = of_node.chain(known).map(str::to_lowercase).collect();
+        let mut open: Vec<String> = of_node.chain(known).map(key).collect();
         while let Some(name) = open.pop() {
             for user in users.remove(name.as_str()).unwrap_or_default() {
                 match self.functions.get_mut(user) {
@@ -51,7 +114,7 @@ impl Catalog {
                     Some(Function::BuiltIn | Function::Local) | None => {}
                 }
                 self.relations.entry(user.to_owned()).or_insert(Effect::Local);
-                open.push(user.to_lowercase());
+                open.push(key(user));
             }
         }
     }

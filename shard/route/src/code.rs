@@ -1,150 +1,196 @@
-//! What code in any language may leave in its session, by the words in its source.
+//! Reads the words of a source in SQL or PL/pgSQL.
 //!
-//! This is a guess. A wrong hit costs a round trip, in which the server tells the truth.
+//! State needs certain words, so a source without them has none to keep. A wrong hit costs a round trip, in which the server tells
+//! the truth. No client's isolation rests on this file: a connection that has run any such code is cleaned.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
+use crate::reach::key;
+use crate::{Leaves, Use};
 
-use crate::Trace;
+/// How far behind `set` a text that is not parsed is read.
+const WINDOW_BYTES: usize = 300;
+/// How many such places of one text are read.
+const WINDOWS_MAX: usize = 256;
 
-/// Settings of PostgreSQL that every role may read and set. Names with a dot count too.
-const USUAL: [&str; 5] = ["search_path", "role", "statement_timeout", "lock_timeout", "work_mem"];
-
-/// What code may leave.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Leaves {
-    settings: BTreeSet<String>,
-    /// What only its connection can hold.
-    holds: bool,
-    unnamed: Unnamed,
-}
-
-/// Whether it changes a setting that cannot be named.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-enum Unnamed {
-    #[default]
-    No,
-    Perhaps,
-    /// It calls `set_config` with a computed name.
-    Surely,
-}
-
-impl Leaves {
-    /// Returns whether it has grown.
-    fn join(&mut self, other: &Leaves) -> bool {
-        let before = (self.settings.len(), self.holds, self.unnamed);
-        self.settings.extend(other.settings.iter().cloned());
-        (self.holds, self.unnamed) = (self.holds || other.holds, self.unnamed.max(other.unnamed));
-        before != (self.settings.len(), self.holds, self.unnamed)
-    }
-
-    pub(crate) fn traces(&self) -> impl Iterator<Item = Trace> {
-        self.settings
-            .iter()
-            .cloned()
-            .map(Trace::Set)
-            .chain(self.holds.then_some(Trace::Takes))
-            .chain((self.unnamed == Unnamed::Surely).then_some(Trace::Lasting))
-            .chain([Trace::Taint])
-    }
-
-    fn sets(&mut self, name: &str) {
-        if name.contains('.') || USUAL.contains(&name) {
-            self.settings.insert(name.to_owned());
-        } else {
-            self.unnamed = self.unnamed.max(Unnamed::Perhaps);
-        }
-    }
-}
-
-/// The source of a function or of a `DO` block, or the names that a view or a table's triggers use.
+/// What a piece of code does by itself, and what it names.
 #[derive(Debug, Default)]
 pub struct Code {
-    own: Leaves,
-    names: BTreeSet<String>,
+    pub(crate) own: Leaves,
+    pub(crate) uses: BTreeSet<(Use, String)>,
+    /// The custom settings that it sets or reads, like `app.tenant`. The server cannot list these.
+    pub settings: BTreeSet<String>,
 }
 
 impl Code {
     /// Reads a source.
     #[must_use]
     pub fn scan(source: &str) -> Self {
-        let (mut spaced, mut code) = (String::new(), Code::default());
-        for letter in source.to_lowercase().chars() {
-            match letter {
-                '(' | ')' | '\'' | ';' | '|' => spaced.extend([' ', letter, ' ']),
-                '"' => {}
-                _ if letter.is_alphanumeric() || matches!(letter, '_' | '.') => spaced.push(letter),
-                _ => spaced.push(' '),
-            }
+        let (source, mut code) = (source.to_lowercase(), Code::default());
+        code.read(&without_comments(&source));
+        // With these, what looks like a comment may be in a literal.
+        let quotes = |after: &str| !after.starts_with(|letter: char| letter.is_ascii_digit());
+        if source.contains('\\') || source.split('$').skip(1).any(quotes) {
+            code.read(&source);
         }
-        let (words, mut updates): (Vec<&str>, _) = (spaced.split_whitespace().collect(), false);
-        for (at, word) in words.iter().enumerate() {
-            let name = word.rsplit('.').next().unwrap_or_default();
-            match (name, &words[at + 1..]) {
-                ("update" | ";", _) => updates = name == "update",
-                ("set_config", rest) if is_local(rest) => {}
-                ("set_config", ["(", "'", setting, "'", next, ..]) if *next != "|" => code.own.sets(setting),
-                ("set_config", ["(", ..]) => code.own.unnamed = Unnamed::Surely,
-                ("set_config", _) => code.own.unnamed = code.own.unnamed.max(Unnamed::Perhaps),
-                ("set", ["local" | "constraints", ..]) => {}
-                ("set" | "reset", ["session", setting, ..] | [setting, ..]) if !std::mem::take(&mut updates) => {
-                    code.own.sets(setting)
-                }
-                ("temp" | "temporary", ["table" | "view", ..]) | ("listen", _) | ("with", ["hold", ..]) => {
-                    code.own.holds = true
-                }
-                _ if name.contains("_advisory_") && !name.contains("_xact_") => code.own.holds = true,
-                _ => drop(code.names.insert(name.to_owned())),
-            }
+        code
+    }
+
+    /// Reads only the places that may change a custom setting, in a text or a value of any size and encoding.
+    #[must_use]
+    pub fn skim(bytes: &[u8]) -> Self {
+        let mut places = memchr::memchr2_iter(b's', b'S', bytes).filter(|at| may_set(&bytes[*at..]));
+        let mut code = Code::default();
+        for at in places.by_ref().take(WINDOWS_MAX) {
+            code.read(&String::from_utf8_lossy(&bytes[at..bytes.len().min(at + WINDOW_BYTES)]).to_lowercase());
+        }
+        if places.next().is_some() {
+            code.own |= Leaves::PINS;
         }
         code
     }
 
     /// Code of which the server has recorded that it uses this name.
     #[must_use]
-    pub fn using(name: &str) -> Self {
-        Code {
-            names: [name.to_lowercase()].into(),
-            ..Code::default()
-        }
+    pub fn using(how: Use, name: &str) -> Self {
+        let mut code = Code::default();
+        code.names(how, name);
+        code
     }
 
-    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
-        self.names.iter().map(String::as_str)
-    }
-
-    /// With all that it names.
-    pub(crate) fn leaves(mut self, known: &HashMap<String, Leaves>) -> Leaves {
-        for named in self.names.iter().filter_map(|name| known.get(name)) {
-            self.own.join(named);
-        }
-        self.own
-    }
-
-    /// What each of these leaves, also through the others. The keys are in lower case.
+    /// Adds what its source does not show.
     #[must_use]
-    pub fn resolve(all: &[(String, Code)]) -> HashMap<String, Leaves> {
-        let (mut users, mut leaves) = (HashMap::<&str, Vec<&str>>::new(), HashMap::<String, Leaves>::new());
-        for (user, code) in all {
-            code.names
-                .iter()
-                .for_each(|name| users.entry(name).or_default().push(user));
+    pub fn with(mut self, more: Leaves) -> Self {
+        self.own |= more;
+        self
+    }
+
+    /// Whether it leaves state that the server cannot list.
+    #[must_use]
+    pub fn pins(&self) -> bool {
+        self.own.has(Leaves::PINS)
+    }
+
+    fn names(&mut self, how: Use, name: &str) {
+        if how == Use::Call {
+            self.own |= Leaves::of_built_in(name);
         }
-        let mut open: Vec<(&str, Leaves)> = all
-            .iter()
-            .map(|(name, code)| (name.as_str(), code.own.clone()))
-            .filter(|(_, own)| *own != Leaves::default())
-            .collect();
-        while let Some((name, more)) = open.pop() {
-            let name = name.to_lowercase();
-            let users = users.get(name.as_str());
-            if leaves.entry(name).or_default().join(&more) {
-                open.extend(users.into_iter().flatten().map(|user| (*user, more.clone())));
+        self.uses.insert((how, key(name)));
+    }
+
+    fn mentions(&mut self, setting: &str, does: Leaves) {
+        self.own |= does;
+        if setting == "seed" && does == Leaves::SETS {
+            self.own |= Leaves::PINS;
+        } else if setting.contains('.') && !is_computed(setting) {
+            self.settings.insert(setting.to_owned());
+        }
+    }
+
+    fn read(&mut self, source: &str) {
+        let spaced = spaced(source);
+        let words: Vec<&str> = spaced.split_whitespace().collect();
+        let has = |any: &[&str]| words.iter().any(|word| any.contains(word));
+        let writes = has(&["insert", "update", "delete", "merge", "truncate", "copy"]);
+        let (is_dynamic, has_set_clause) = (has(&["execute"]), has(&["update", "alter"]));
+        let mut in_update = false;
+        for (at, word) in words.iter().enumerate() {
+            let (name, rest) = (word.rsplit('.').next().unwrap_or_default(), &words[at + 1..]);
+            match (name, rest) {
+                ("update" | ";" | "then" | "loop", _) => in_update = name == "update",
+                ("set", ["local" | "constraints", ..]) => {}
+                ("set", [column, ..]) if std::mem::take(&mut in_update) && !column.contains('.') => {}
+                ("set" | "reset", ["session", setting, ..] | [setting, ..]) => {
+                    // `'SET ' || name` may also be a part of an `UPDATE`, and `cannot set %` one of a message.
+                    let begins = matches!(words[..at], [.., "'" | ";" | "(" | "execute"]) && !has_set_clause;
+                    if is_dynamic && is_computed(setting) && (setting.contains('.') || begins) {
+                        self.own |= Leaves::PINS;
+                    }
+                    self.mentions(setting, Leaves::SETS);
+                }
+                ("pg_settings", _) if in_update => self.own |= Leaves::SETS,
+                _ if word.starts_with("pg_temp") => self.own |= Leaves::HOLDS,
+                _ => self.word(name, rest),
+            }
+            self.names(if writes { Use::Write } else { Use::Read }, name);
+            if rest.first() == Some(&"(") {
+                self.names(Use::Call, name);
             }
         }
-        leaves
     }
+
+    fn word(&mut self, word: &str, rest: &[&str]) {
+        match (word, rest) {
+            ("set_config", _) if is_local(rest) => {}
+            ("set_config", ["(", "'", setting, "'", next, ..]) if *next != "|" && !is_computed(setting) => {
+                self.mentions(setting, Leaves::SETS);
+            }
+            ("set_config", ["(", ..]) | ("load", ["'", _, "'", ..]) => self.own |= Leaves::PINS,
+            ("current_setting", ["(", "'", setting, "'", ..]) | ("show", [setting, ..]) => {
+                self.mentions(setting, Leaves::READS_SESSION);
+            }
+            ("current_user" | "current_role" | "user" | "current_schema", _) => self.own |= Leaves::READS_SESSION,
+            ("execute", _) => self.own |= Leaves::OPAQUE,
+            ("create" | "listen" | "unlisten" | "prepare" | "discard", _)
+            | ("into", ["temp" | "temporary", ..])
+            | ("with", ["hold", ..]) => self.own |= Leaves::HOLDS,
+            _ => {}
+        }
+    }
+}
+
+/// Whether these bytes begin with `set_config`, `setseed`, or `set` and a name with a dot.
+fn may_set(bytes: &[u8]) -> bool {
+    fn behind<'a>(bytes: &'a [u8], word: &[u8]) -> Option<&'a [u8]> {
+        let (start, rest) = bytes.split_at_checked(word.len())?;
+        start.eq_ignore_ascii_case(word).then_some(rest)
+    }
+    let Some(rest) = behind(&bytes[..bytes.len().min(WINDOW_BYTES)], b"set") else {
+        return false;
+    };
+    if !rest.first().is_some_and(u8::is_ascii_whitespace) {
+        return behind(rest, b"_config").or(behind(rest, b"seed")).is_some();
+    }
+    let mut words = rest.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    let name = words.find(|word| !word.eq_ignore_ascii_case(b"session"));
+    name.is_some_and(|name| name[..name.len() - 1].contains(&b'.'))
+}
+
+/// Whether this is only a part of a name: a pattern of `format`, or the end of a literal.
+fn is_computed(name: &str) -> bool {
+    name == "'" || name.contains('%') || name.ends_with('.')
+}
+
+/// Puts blanks between the words and the signs that matter, and drops the other signs.
+fn spaced(source: &str) -> String {
+    let mut spaced = String::with_capacity(source.len());
+    for letter in source.replace("''", "'").chars() {
+        match letter {
+            '(' | ')' | '\'' | ';' | '|' => spaced.extend([' ', letter, ' ']),
+            '"' => {}
+            '%' if !spaced.ends_with('.') => spaced.push_str(" % "),
+            _ if letter.is_alphanumeric() || matches!(letter, '_' | '.' | '%') => spaced.push(letter),
+            _ => spaced.push(' '),
+        }
+    }
+    spaced
+}
+
+fn without_comments(mut source: &str) -> String {
+    let mut kept = String::with_capacity(source.len());
+    while let Some(at) = source.find(['\'', '"', '-', '/']) {
+        let (before, rest) = source.split_at(at);
+        let through = |from: usize, end: &str| rest[from..].find(end).map_or(rest.len(), |at| from + at + end.len());
+        let (length, is_comment) = match rest.as_bytes() {
+            [b'-', b'-', ..] => (rest.find(['\n', '\r']).unwrap_or(rest.len()), true),
+            [b'/', b'*', ..] => (through(2, "*/"), true),
+            [b'\'' | b'"', ..] => (through(1, &rest[..1]), false),
+            _ => (1, false),
+        };
+        kept.extend([before, if is_comment { " " } else { &rest[..length] }]);
+        source = &rest[length..];
+    }
+    kept + source
 }
 
 /// Whether the last of these arguments is `true`.

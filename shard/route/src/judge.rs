@@ -1,29 +1,20 @@
 //! From PostgreSQL's parse tree to a verdict.
 
-use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{CopyStmt, DoStmt, FuncCall, RangeVar, TransactionStmt, VariableSetStmt};
-use pg_raw_parse::raw::{DiscardMode, TransactionStmtKind as Kind, VariableSetKind};
-use pg_raw_parse::walk::{Recurse, walk_manual};
+use std::sync::Arc;
 
-use crate::catalog::SYSTEM_COLUMNS;
-use crate::lookup::Lookup;
-use crate::{Catalog, Code, Effect, Function, Trace, Verdict};
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableSetStmt};
+use pg_raw_parse::raw::{DiscardMode, TransactionStmtKind as Kind, VariableSetKind};
+
+use crate::{Catalog, Code, Effect, Freshness, Leaves, Suspicion, Trace, Use, Verdict};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
-/// Volatile functions of PostgreSQL that change nothing.
-const HARMLESS: [&str; 7] = [
-    "random",
-    "clock_timestamp",
-    "timeofday",
-    "gen_random_uuid",
-    "uuidv4",
-    "uuidv7",
-    "pg_sleep",
-];
+/// A tree has fewer nodes than this for each byte of its text. A walk that sees more has met shared nodes, and is given up.
+const NODES_PER_BYTE_MAX: usize = 8;
 
 /// Parses a text.
-pub(crate) fn judge(text: &str, catalog: &Catalog) -> Verdict {
+pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verdict {
     // The binding panics at a node that PostgreSQL's walker does not know.
     let judged = std::panic::catch_unwind(|| {
         let tree = pg_raw_parse::parse(text).ok()?;
@@ -33,18 +24,43 @@ pub(crate) fn judge(text: &str, catalog: &Catalog) -> Verdict {
             has_parameters: false,
             literals_matter: false,
         };
-        let mut judge = Judge { catalog, verdict };
+        let mut judge = Judge {
+            catalog,
+            freshness,
+            verdict,
+            code: Leaves::NOTHING,
+            nodes_left: NODES_PER_BYTE_MAX * (text.len() + 1),
+        };
         let effect = tree.stmts().map(|node| judge.statement(node)).reduce(followed_by);
         judge.verdict.effect = effect.unwrap_or(Effect::Local);
+        judge.verdict.traces.extend(catalog.traces(judge.code));
         judge.verdict.traces.dedup();
         // Other statements of the string may write.
         judge
             .verdict
             .traces
             .retain(|trace| *trace != Trace::Maintenance || tree.len() == 1);
-        Some(judge.verdict)
+        (judge.nodes_left > 0).then_some(judge.verdict)
     });
-    judged.ok().flatten().unwrap_or_else(Verdict::unparsed)
+    judged
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| unparsed(text.as_bytes(), catalog))
+}
+
+/// The verdict on a text that may do anything.
+pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
+    let mut traces = catalog.traces(Leaves::OPAQUE | Leaves::UNKNOWN);
+    let first_word = text.trim_ascii_start().get(..5).map(<[u8]>::to_ascii_lowercase);
+    traces.push(Trace::Unparsed);
+    traces.extend(matches!(first_word.as_deref(), Some(b"begin" | b"start")).then_some(Trace::Begins));
+    traces.extend((Code::skim(text).pins() || catalog.pins(text)).then_some(Trace::Lasting));
+    Verdict {
+        effect: Effect::Unknown,
+        traces,
+        has_parameters: false,
+        literals_matter: true,
+    }
 }
 
 /// The effect of two statements in one string.
@@ -57,9 +73,13 @@ fn followed_by(first: Effect, second: Effect) -> Effect {
     }
 }
 
-struct Judge<'a> {
-    catalog: &'a Catalog,
-    verdict: Verdict,
+pub(crate) struct Judge<'a> {
+    pub(crate) catalog: &'a Catalog,
+    pub(crate) freshness: Freshness,
+    pub(crate) verdict: Verdict,
+    /// What the code behind the names so far may leave.
+    pub(crate) code: Leaves,
+    pub(crate) nodes_left: usize,
 }
 
 #[expect(
@@ -67,7 +87,7 @@ struct Judge<'a> {
     reason = "PostgreSQL has hundreds of kinds of nodes"
 )]
 impl Judge<'_> {
-    fn leaves(&mut self, traces: impl IntoIterator<Item = Trace>, effect: Effect) -> Effect {
+    pub(crate) fn leaves(&mut self, traces: impl IntoIterator<Item = Trace>, effect: Effect) -> Effect {
         self.verdict.traces.extend(traces);
         effect
     }
@@ -79,7 +99,10 @@ impl Judge<'_> {
             | Node::UpdateStmt(_)
             | Node::DeleteStmt(_)
             | Node::MergeStmt(_) => self.query(node),
-            Node::TransactionStmt(statement) => transaction(statement),
+            Node::TransactionStmt(statement) => {
+                let effect = transaction(statement);
+                self.leaves((effect == Effect::Begin).then_some(Trace::Begins), effect)
+            }
             Node::VariableSetStmt(statement) => self.leaves(set(statement), Effect::Local),
             Node::VariableShowStmt(_) | Node::LockStmt(_) => Effect::Local,
             Node::ListenStmt(_) => self.leaves([Trace::Takes], Effect::Local),
@@ -107,6 +130,32 @@ impl Judge<'_> {
             Node::CallStmt(call) => self.around(call.funccall().map_or(Node::None, Node::FuncCall)),
             Node::CopyStmt(copy) => self.copy(copy),
             Node::ExplainStmt(explain) => self.statement(explain.query()).max(Effect::Local),
+            Node::ExecuteStmt(execute) => {
+                self.code |= Leaves::UNEXAMINED | Leaves::DRAWS;
+                self.around(Node::NodeList(execute.params()))
+            }
+            Node::NotifyStmt(_) => Effect::Write,
+            // The statements before these have named the code that they run.
+            Node::FetchStmt(_) | Node::ConstraintsSetStmt(_) => Effect::Utility,
+            _ => self.utility(node),
+        }
+    }
+
+    /// Any of these can run code: an event trigger, a default, an index expression, the triggers of a cascade.
+    fn utility(&mut self, node: Node<'_>) -> Effect {
+        self.code |= Leaves::UNEXAMINED;
+        match node {
+            Node::TruncateStmt(truncate) => {
+                for table in truncate.relations().iter() {
+                    if let Node::RangeVar(table) = table {
+                        self.uses(Use::Write, table.relname().unwrap_or_default());
+                    }
+                }
+                Effect::Utility
+            }
+            Node::CreateTrigStmt(_) | Node::CreatePolicyStmt(_) | Node::AlterPolicyStmt(_) | Node::RuleStmt(_) => {
+                self.leaves([Trace::DefinesCode], Effect::Utility)
+            }
             Node::CreateStmt(table) => self.creates(table.relation()),
             Node::CreateSeqStmt(sequence) => self.creates(sequence.sequence()),
             Node::CreateTableAsStmt(table) => {
@@ -114,22 +163,25 @@ impl Judge<'_> {
                 self.creates(table.into().and_then(|into| into.rel()))
             }
             // Each of these can be in `pg_temp`.
-            Node::ViewStmt(_)
-            | Node::CreateFunctionStmt(_)
-            | Node::CompositeTypeStmt(_)
-            | Node::CreateEnumStmt(_)
-            | Node::CreateDomainStmt(_) => self.leaves([Trace::Takes], Effect::Utility),
+            Node::ViewStmt(_) | Node::CreateFunctionStmt(_) => {
+                self.leaves([Trace::Takes, Trace::DefinesCode], Effect::Utility)
+            }
+            Node::CompositeTypeStmt(_) | Node::CreateEnumStmt(_) | Node::CreateDomainStmt(_) => {
+                self.leaves([Trace::Takes], Effect::Utility)
+            }
             Node::DropStmt(_) => self.leaves([Trace::Gives], Effect::Utility),
             Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => {
                 self.leaves([Trace::Maintenance], Effect::Utility)
             }
-            Node::NotifyStmt(_) => Effect::Write,
             _ => Effect::Utility,
         }
     }
 
     fn copy(&mut self, copy: &CopyStmt) -> Effect {
-        self.runs(copy.relation().and_then(RangeVar::relname).unwrap_or_default());
+        if let Some(table) = copy.relation().and_then(RangeVar::relname) {
+            self.uses(if copy.is_from { Use::Write } else { Use::Read }, table);
+        }
+        self.query(copy.where_clause());
         let is_export = !copy.is_from && copy.filename().is_none();
         match self.query(copy.query()) {
             Effect::Read | Effect::Local if is_export => Effect::Local,
@@ -155,19 +207,33 @@ impl Judge<'_> {
     fn block(&mut self, block: &DoStmt) -> Effect {
         self.verdict.literals_matter = true;
         for source in block.args().iter().filter_map(|part| part.arg().as_str()) {
+            let code = Code::scan(source);
+            let named = code
+                .uses
+                .iter()
+                .filter_map(|(how, name)| self.catalog.leaves(*how, name));
+            self.code = named.fold(self.code | code.own | Leaves::UNKNOWN, |all, one| all | one);
             self.verdict
                 .traces
-                .extend(Code::scan(source).leaves(&self.catalog.leaves).traces());
+                .push(Trace::Inspect(Suspicion::Unproven, Arc::new(code.settings)));
         }
         self.leaves([Trace::Takes], Effect::Utility)
     }
 
-    /// Notes what the code behind a name leaves.
-    fn runs(&mut self, name: &str) -> Effect {
-        self.catalog
-            .leaves
-            .get(&name.to_lowercase())
-            .map_or(Effect::Read, |leaves| self.leaves(leaves.traces(), Effect::Local))
+    /// Notes the code behind a name that has to exist.
+    pub(crate) fn uses(&mut self, how: Use, name: &str) {
+        let known = self.catalog.leaves(how, name);
+        self.code |= known.unwrap_or_default();
+        if known.is_none() || self.freshness == Freshness::Outdated {
+            self.code |= match how {
+                Use::Call if known.is_none_or(|it| it.has(Leaves::USER_CODE)) => {
+                    self.verdict.traces.push(Trace::CallsNew(name.to_owned()));
+                    Leaves::UNKNOWN | Leaves::OPAQUE
+                }
+                Use::Write => Leaves::UNKNOWN | Leaves::DRAWS,
+                Use::Call | Use::Read | Use::Implicit | Use::Login => Leaves::UNKNOWN,
+            };
+        }
     }
 
     /// A utility statement around a query.
@@ -175,121 +241,13 @@ impl Judge<'_> {
         self.query(query).max(Effect::Utility)
     }
 
-    fn creates(&mut self, relation: Option<&RangeVar>) -> Effect {
+    pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) -> Effect {
         let is_temporary =
             |it: &RangeVar| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp");
         self.leaves(
             relation.is_some_and(is_temporary).then_some(Trace::Takes),
             Effect::Utility,
         )
-    }
-
-    /// Walks without recursion: `1+1+…` is as deep as it is long.
-    fn query(&mut self, root: Node<'_>) -> Effect {
-        let (mut effect, mut open, mut relations) = (Effect::Read, vec![root], Vec::new());
-        let mut lookup = Lookup::default();
-        while let Some(node) = open.pop() {
-            lookup.see(node);
-            effect = effect.max(match node {
-                Node::None | Node::ReturningOption(_) => continue,
-                Node::UpdateStmt(update) if update.relation().and_then(RangeVar::relname) == Some("pg_settings") => {
-                    self.leaves([Trace::Lasting], Effect::Write)
-                }
-                Node::InsertStmt(_)
-                | Node::UpdateStmt(_)
-                | Node::DeleteStmt(_)
-                | Node::MergeStmt(_)
-                | Node::LockingClause(_) => Effect::Write,
-                Node::IntoClause(into) => self.creates(into.rel()),
-                Node::RangeVar(relation) => {
-                    relations.extend(relation.relname());
-                    self.relation(relation)
-                }
-                Node::FuncCall(call) => self.call(call),
-                Node::ColumnRef(column) => {
-                    let name = column.fields().iter().next_back().and_then(Node::as_str);
-                    if name.is_some_and(|name| SYSTEM_COLUMNS.contains(&name)) {
-                        Effect::Local
-                    } else {
-                        Effect::Read
-                    }
-                }
-                Node::ParamRef(_) => {
-                    self.verdict.has_parameters = true;
-                    continue;
-                }
-                _ => Effect::Read,
-            });
-            walk_manual::<()>(node, |child| {
-                open.push(child);
-                Recurse::no()
-            });
-        }
-        if let traces @ [_, ..] = &lookup.traces()[..] {
-            effect = self.leaves(traces.to_vec(), effect.max(Effect::Local));
-        }
-        // A read fires no trigger, and a view that leaves something counts as a write.
-        relations
-            .into_iter()
-            .filter(|_| effect >= Effect::Write)
-            .map(|name| self.runs(name))
-            .fold(effect, Effect::max)
-    }
-
-    fn relation(&self, relation: &RangeVar) -> Effect {
-        let name = relation.relname().unwrap_or_default();
-        let of_node =
-            name.starts_with("pg_") || matches!(relation.schemaname(), Some("information_schema" | "synapse"));
-        let known = self.catalog.relations.get(name).copied();
-        known.unwrap_or(if of_node { Effect::Local } else { Effect::Read })
-    }
-
-    fn call(&mut self, call: &FuncCall) -> Effect {
-        let name = call
-            .funcname()
-            .iter()
-            .next_back()
-            .and_then(Node::as_str)
-            .unwrap_or_default();
-        let is_advisory = name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_");
-        let of_node = ["pg_", "txid_", "to_reg"].iter().any(|start| name.starts_with(start));
-        let of_node = self.runs(name) == Effect::Local || of_node;
-        match (name, self.catalog.functions.get(name)) {
-            ("set_config", _) => self.set_config(call),
-            ("setseed", _) => self.leaves([Trace::Lasting], Effect::Local),
-            ("currval" | "lastval", _) => self.leaves([Trace::LastValue], Effect::Local),
-            _ if is_advisory && name.contains("_xact_") => Effect::Local,
-            _ if is_advisory && name.contains("_unlock") => self.leaves([Trace::Gives], Effect::Local),
-            _ if is_advisory => self.leaves([Trace::Takes], Effect::Local),
-            (_, Some(Function::Local)) => Effect::Local,
-            (_, Some(Function::Stable)) if of_node => Effect::Local,
-            (_, Some(Function::Stable)) => Effect::Read,
-            (_, Some(Function::BuiltIn)) if HARMLESS.contains(&name) => Effect::Read,
-            // No rollback undoes `pg_terminate_backend`.
-            (_, Some(Function::BuiltIn)) if of_node && name != "pg_notify" => Effect::Utility,
-            (_, Some(Function::BuiltIn)) => Effect::Write,
-            (_, None) => self.leaves([Trace::Taint], Effect::Write),
-        }
-    }
-
-    fn set_config(&mut self, call: &FuncCall) -> Effect {
-        let argument = |at| match call.args().get(at) {
-            Some(Node::TypeCast(cast)) => Some(cast.arg()),
-            other => other,
-        };
-        if matches!(argument(2), Some(Node::A_Const(local)) if local.val().and_then(|it| it.bool_value()) == Some(true))
-        {
-            return Effect::Local;
-        }
-        self.verdict.literals_matter = true;
-        let trace = match argument(0) {
-            Some(Node::A_Const(name)) => name
-                .val()
-                .and_then(|it| Some(Trace::Set(it.string_value()?.to_lowercase()))),
-            Some(Node::ParamRef(name)) => usize::try_from(name.number - 1).ok().map(Trace::SetByParameter),
-            _ => None,
-        };
-        self.leaves([trace.unwrap_or(Trace::Lasting)], Effect::Local)
     }
 }
 

@@ -6,9 +6,10 @@
 //! *The picture.* `text -> fold -> cache -> (on a miss) grammar + catalogue -> verdict`. Floor 1.
 //!
 //! *The laws.* Only the grammar and the [`Catalog`] may call a text a read. A text that cannot be parsed may do anything. Two texts
-//! share a verdict only if they differ in literals and comments.
+//! share a verdict only if they differ in literals and comments. A query leaves its connection clean only if the catalogue knows each
+//! of its names, and none leads to the application's code.
 //!
-//! *What it is not.* It refuses nothing: the server says what is wrong. It does not see operators, casts, defaults or policies.
+//! *What it is not.* It refuses nothing: the server says what is wrong. It does not see a write behind an operator or a cast.
 //!
 //! *Where to start.* [`Verdict`], then `judge`.
 
@@ -17,13 +18,19 @@ mod catalog;
 mod code;
 mod fold;
 mod judge;
+mod leaves;
 mod lookup;
+mod query;
+mod reach;
+mod released;
 mod verdict;
 
-pub use cache::{Cache, Lexing, Statement};
-pub use catalog::{Catalog, Function};
-pub use code::{Code, Leaves};
-pub use verdict::{Effect, Trace, Verdict};
+pub use cache::{Cache, Lexing, LongText, Statement};
+pub use catalog::{Catalog, Freshness, Function};
+pub use code::Code;
+pub use leaves::Leaves;
+pub use reach::{Reach, Use};
+pub use verdict::{Effect, Suspicion, Trace, Verdict};
 
 #[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Recognises the queries by which drivers look up types.
 
+use std::collections::HashSet;
+
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{A_Expr, RangeVar};
 
@@ -81,14 +83,14 @@ impl<'a> Lookup<'a> {
             return Vec::new();
         }
         // The name of a subquery is that of no relation.
-        let is_of_another = |alias: &str| {
-            let alias_of = |it: &'a RangeVar| it.alias().map_or(it.relname(), |it| it.aliasname());
-            let mut named = self.relations.iter().filter(|it| alias_of(it) == Some(alias));
-            named.any(|it| it.relname() != Some("pg_type"))
-        };
+        let others = self.relations.iter().filter(|it| it.relname() != Some("pg_type"));
+        let others: HashSet<&str> = others
+            .filter_map(|it| it.alias().map_or(it.relname(), |it| it.aliasname()))
+            .collect();
+        let reads_types = reads("pg_type");
         let holds_a_type = |name: &[&str]| match name {
-            [.., alias, "oid"] => reads("pg_type") && !is_of_another(alias),
-            ["oid"] => reads("pg_type"),
+            [.., alias, "oid"] => reads_types && !others.contains(alias),
+            ["oid"] => reads_types,
             [.., column] => COLUMNS.contains(column),
             [] => false,
         };

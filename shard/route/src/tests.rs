@@ -4,8 +4,11 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::Effect::*;
-use crate::judge::judge;
-use crate::{Cache, Catalog, Code, Function, Lexing, Trace};
+use crate::{Cache, Catalog, Code, Freshness, Function, Leaves, Lexing, Reach, Trace, Use, Verdict};
+
+fn judge(text: &str, catalog: &Catalog) -> Verdict {
+    crate::judge::judge(text, catalog, Freshness::Current)
+}
 
 fn catalog() -> Catalog {
     let functions = [
@@ -13,11 +16,10 @@ fn catalog() -> Catalog {
         ("nextval", Function::BuiltIn),
         ("random", Function::BuiltIn),
     ];
-    Catalog {
-        functions: functions.map(|(name, kind)| (name.to_owned(), kind)).into(),
-        relations: [("audited".to_owned(), Write)].into(),
-        ..Catalog::default()
-    }
+    let mut catalog = Catalog::default();
+    catalog.functions = functions.map(|(name, kind)| (name.to_owned(), kind)).into();
+    catalog.relations = [("audited".to_owned(), Write)].into();
+    catalog
 }
 
 #[test]
@@ -75,12 +77,15 @@ fn what_outlives_the_transaction_leaves_a_trace() {
         ),
         ("SELECT pg_try_advisory_lock(1)", Some(Trace::Takes)),
         ("SELECT 1 INTO TEMP t", Some(Trace::Takes)),
-        ("CREATE TABLE pg_temp.t AS SELECT", Some(Trace::Takes)),
         ("DECLARE c CURSOR WITH HOLD FOR SELECT", Some(Trace::Takes)),
         ("COPY (SELECT mine()) TO STDOUT", Some(Trace::Taint)),
     ] {
         assert_eq!(judge(text, &catalog()).traces, Vec::from_iter(trace), "{text}");
     }
+    assert_eq!(
+        judge("CREATE TABLE pg_temp.t AS SELECT", &catalog()).traces[0],
+        Trace::Takes
+    );
 }
 
 #[test]
@@ -109,43 +114,106 @@ fn a_look_at_types_is_known_with_the_parameters_that_name_one() {
     assert_eq!(judge("SELECT oid FROM pg_class WHERE oid = $1", &catalog()).traces, []);
 }
 
-#[test]
-fn state_is_seen_through_functions_blocks_and_triggers() {
-    let sources = [
-        (
+/// `t` has a trigger that sets `app.t` two calls deep, `stamped` one that sets nothing, and `plain` a serial column.
+fn with_code() -> Catalog {
+    let source = |name, text| (Use::Call, name, Code::scan(text).with(Leaves::USER_CODE));
+    let all = [
+        source(
             "inner",
-            "PERFORM pg_catalog.set_config('App.T', f(x), false), \"Outer\"()",
+            "PERFORM pg_catalog.set_config('App.T', f(x), false), \"An Outer\"()",
         ),
-        ("Outer", "SELECT s.inner()"),
-        ("t", "Outer"),
-        (
-            "lower",
-            "UPDATE u SET role = 1; SET LOCAL a.b = 1; SELECT set_config('a.b', f(x), true)",
+        source("An Outer", "SELECT s.inner()"),
+        source(
+            "stamp",
+            "UPDATE u SET role = 1; SET LOCAL a.b = 1; SELECT set_config('a.b', f(x), true) -- set it",
         ),
+        (Use::Write, "t", Code::using(Use::Call, "An Outer")),
+        (Use::Write, "view", Code::using(Use::Write, "t")),
+        (Use::Write, "stamped", Code::using(Use::Call, "stamp")),
+        (Use::Write, "plain", Code::using(Use::Call, "nextval")),
+        (Use::Read, "domain", Code::using(Use::Call, "inner")),
+        (Use::Call, "lower", Code::default()),
     ];
-    let catalog = Catalog {
-        leaves: Code::resolve(&sources.map(|(name, source)| (name.to_owned(), Code::scan(source)))),
-        ..catalog()
-    };
-    for text in [
-        "SELECT \"Outer\"()",
-        "DELETE FROM t",
-        "DO 'BEGIN DELETE FROM t; END'",
-        "DO $$ BEGIN SET app.t = 1; END $$",
+    let tables = ["t", "view", "stamped", "plain"].map(|name| (Use::Read, name, Code::default()));
+    let all = all
+        .into_iter()
+        .chain(tables)
+        .map(|(how, name, code)| (how, name.to_owned(), code));
+    let mut catalog = catalog();
+    catalog.set_reach(Reach::of(&Vec::from_iter(all)));
+    catalog
+}
+
+#[test]
+fn only_known_names_without_code_leave_a_connection_clean() {
+    let catalog = with_code();
+    for (text, traces) in [
+        ("SELECT lower(a) FROM t x FOR UPDATE OF x", &[][..]),
+        ("WITH w AS (TABLE view) UPDATE plain SET a = $1 FROM w", &[]),
+        ("INSERT INTO plain TABLE t", &[Trace::Draws, Trace::LastValue]),
+        ("DELETE FROM stamped", &[Trace::Taint]),
     ] {
-        assert_eq!(
-            judge(text, &catalog).traces[0],
-            Trace::Set("app.t".to_owned()),
-            "{text}"
-        );
+        assert_eq!(judge(text, &catalog).traces, traces, "{text}");
+        let outdated = crate::judge::judge(text, &catalog, Freshness::Outdated);
+        assert!(outdated.traces.contains(&Trace::NewCode), "{text}");
     }
+    for text in [
+        "SELECT \"An Outer\"()",
+        "SELECT t.inner FROM t",
+        "SELECT 1::domain",
+        "DELETE FROM view",
+        "COPY t FROM STDIN",
+        "TRUNCATE plain CASCADE",
+        "EXECUTE p(s.inner())",
+        "DO 'BEGIN DELETE FROM t; END'",
+        "TABLE unknown",
+        "SELECT unknown()",
+        "ALTER TABLE plain ADD b int",
+        "SELEKT",
+    ] {
+        let traces = judge(text, &catalog).traces;
+        let asks = |trace: &Trace| matches!(trace, Trace::Inspect(_, names) if names.contains("app.t"));
+        assert!(traces.contains(&Trace::Taint) && traces.iter().any(asks), "{text}");
+    }
+}
+
+#[test]
+fn a_source_shows_its_state_behind_comments_and_in_dynamic_sql() {
+    for (source, sets, pins) in [
+        ("-- update the role\nSET ROLE a", true, false),
+        ("x := $$--$$; SET SCHEMA 'a'", true, false),
+        ("IF tg_op = 'UPDATE' THEN RESET ALL; END IF", true, false),
+        ("/* set a */ UPDATE t SET a = '--'", false, false),
+        ("EXECUTE format('SET app.%I = %L', k, v)", true, true),
+        ("EXECUTE 'SET ' || k || ' = 1'", true, true),
+        ("EXECUTE 'SELECT set_config(''a.b'', $1, false)'", true, false),
+        ("q := 'UPDATE t'; EXECUTE q || ' SET ' || k", true, false),
+        ("EXECUTE q; RAISE 'cannot set %', k", true, false),
+    ] {
+        let code = Code::scan(source);
+        assert_eq!((code.own.has(Leaves::SETS), code.pins()), (sets, pins), "{source}");
+    }
+    let skimmed = Code::skim(b"\x95\x5c we set out. SET SESSION a.b = 1; SELECT Set_Config('c.d', '', false)");
+    assert_eq!(Vec::from_iter(&skimmed.settings), ["a.b", "c.d"]);
+    assert!(!skimmed.pins() && Code::skim(b"SELECT set_config(a, b, false)").pins());
+}
+
+#[test]
+fn a_source_that_targets_share_is_walked_once() {
+    let nest = |inner, _| format!("WITH w AS (UPDATE t SET (a, b) = ({inner})) SELECT 1, 1");
+    let verdict = judge(&(0..200).fold("SELECT 1, mine()".to_owned(), nest), &catalog());
+    assert_eq!((verdict.effect, verdict.traces), (Write, vec![Trace::Taint]));
+}
+
+#[test]
+fn a_setting_that_a_statement_hides_pins() {
+    let catalog = catalog();
     for text in [
         "UPDATE pg_settings SET setting = 1",
         "PREPARE p AS SELECT set_config('a.b', $1, false)",
     ] {
         assert_eq!(judge(text, &catalog).traces[0], Trace::Lasting, "{text}");
     }
-    assert_eq!(judge("SELECT lower(a) FROM t", &catalog).traces, []);
 }
 
 #[test]
@@ -244,7 +312,7 @@ fn a_prepared_statement_follows_the_catalogue() {
     let mut cache = Cache::default();
     let mut statement = cache.statement(b"TABLE audited\0\0\0", Lexing::default());
     assert_eq!(statement.verdict.effect, Read);
-    cache.follow(1, || Arc::new(catalog()));
+    cache.follow(1, || (Arc::new(catalog()), Freshness::Current));
     cache.refresh(&mut statement, Lexing::default());
     assert_eq!(statement.verdict.effect, Write);
 }
@@ -272,6 +340,13 @@ const PIECES: [&str; 17] = [
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 20_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn no_noise_before_a_statement_hides_its_setting_from_a_skim(noise in "(set|_config|session| |\\.|'|--|/\\*|\\(|é|%){0,8}") {
+        let text = format!("{noise}; SET a.b = 1");
+        prop_assert!(Code::skim(text.as_bytes()).settings.contains("a.b"));
+        prop_assert!(Code::scan(&text).settings.contains("a.b") || noise.contains(['-', '/']));
+    }
 
     /// `@` becomes harmless code, then code that is not. The cache may take both for one only within a literal or a comment.
     #[test]

@@ -1,5 +1,8 @@
 //! What is known of a text.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 /// What a text does to data and to its transaction. The first four are ordered: each needs more care than the one before.
@@ -42,7 +45,11 @@ pub enum Trace {
     Deallocate(String),
     /// It drops all prepared statements.
     DeallocateAll,
-    /// It reads `currval` or `lastval`.
+    /// It opens a transaction block.
+    Begins,
+    /// It may draw from a sequence.
+    Draws,
+    /// `currval` and `lastval` must have no value of another client when it runs.
     LastValue,
     /// It may tell the client the numbers of types.
     LooksUpTypes,
@@ -50,12 +57,33 @@ pub enum Trace {
     TypeByParameter(usize),
     /// `VACUUM`, `CLUSTER` or `REINDEX`: it changes no rows, and may lock the catalogue.
     Maintenance,
-    /// It runs code that nobody has read. The connection is cleaned before another client gets it.
+    /// It may run the application's code. The connection is cleaned before another client gets it.
     Taint,
+    /// A cached plan may keep a value of this session.
+    TaintsPlans,
+    /// The server is asked for the session's state afterwards, and for these custom settings.
+    Inspect(Suspicion, Arc<BTreeSet<String>>),
+    /// It may run code that the catalogue lacks. The newest sources say which custom settings to ask for.
+    NewCode,
+    /// It calls this function, which may be such code.
+    CallsNew(String),
+    /// It changes which code other statements run, so the catalogue is outdated when it commits.
+    DefinesCode,
     /// It leaves what can be neither read nor cleaned.
     Lasting,
     /// It was not parsed. Only the server's command tags tell what it did.
     Unparsed,
+}
+
+/// Why a session's state is inspected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Suspicion {
+    /// Nothing hints at state, and nothing rules it out.
+    Unproven,
+    /// A source changes settings.
+    Sets,
+    /// Code runs that may do anything, also with the statement's literals and parameters.
+    Opaque,
 }
 
 /// What is known of a text.
@@ -69,15 +97,4 @@ pub struct Verdict {
     pub has_parameters: bool,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,
-}
-
-impl Verdict {
-    pub(crate) fn unparsed() -> Self {
-        Verdict {
-            effect: Effect::Unknown,
-            traces: vec![Trace::Unparsed, Trace::Taint, Trace::Takes],
-            has_parameters: false,
-            literals_matter: true,
-        }
-    }
 }

@@ -9,12 +9,15 @@
 //! shelf -> reserve -> buffer -> remove -> shelf
 //! ```
 //!
-//! *The laws.* An emptied buffer keeps at most 256 bytes. The shelves of a thread hold at most 4 MB.
+//! *The laws.* An emptied buffer keeps at most 256 bytes. The shelves of a thread hold at most 4 MB. The shares of a [`Budget`]
+//! never add up to more than its limit.
 //!
 //! *What it is not.* It is no allocator: the buffers are plain vectors, and may be dropped anywhere.
 //!
 //! *Where to start.* [`append`] and [`remove`].
 
+mod budget;
 mod shelves;
 
+pub use budget::{Budget, Exhausted, Share};
 pub use shelves::{append, remove, reserve};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 use synapse_engine_transport::ClusterName;
 
-use super::{ConfigError, NodeSection, ReplicationSection, TlsSection, duration, parsed};
+use super::{Bytes, ConfigError, NodeSection, ReplicationSection, TlsSection, duration, parsed};
 
 /// `[endpoint]`: the address for applications.
 #[derive(Clone, Debug, Deserialize)]
@@ -24,6 +24,8 @@ pub struct EndpointSection {
     pub pool_size: NonZeroU16,
     /// Clients of both ports together.
     pub max_clients: NonZeroU32,
+    /// The memory for the messages, settings and prepared statements of all clients together.
+    pub client_memory: Bytes,
     /// How long a client waits for a server connection, and for the outcome of a commit.
     #[serde(deserialize_with = "duration")]
     pub wait_timeout: Duration,
@@ -130,6 +132,7 @@ impl Default for EndpointSection {
             pool: Pool::Transaction,
             pool_size: NonZeroU16::new(20).expect("it is not 0"),
             max_clients: NonZeroU32::new(10_000).expect("it is not 0"),
+            client_memory: Bytes(320 << 20),
             wait_timeout: Duration::from_secs(30),
             threads: NonZeroU8::MIN,
             writes: Writes::One,
@@ -164,6 +167,9 @@ impl EndpointSection {
         }
         if self.certificate.is_some() != self.key.is_some() || self.require_tls && self.key.is_none() {
             return Err("[endpoint] TLS needs both certificate and key".to_owned());
+        }
+        if self.client_memory < Bytes(32 << 20) {
+            return Err("[endpoint] client-memory: expected at least \"32MB\"".to_owned());
         }
         for (key, time) in [
             ("failover-after", self.failover_after),

@@ -1,6 +1,7 @@
 //! The tables of `SHOW`. Columns have PgBouncer's names where it has the same thing.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_shard_relay::wire::put;
@@ -9,9 +10,15 @@ use super::{Console, HELP};
 use crate::clients::Activity;
 use crate::door::Access;
 use crate::lock;
+use crate::metrics::Port;
 
 /// The names of the columns, with `#` before those that are numbers, and the rows.
 type Table = (&'static str, Vec<Vec<String>>);
+
+/// The endpoint times transactions, and not single queries. `requests` is an old name for queries.
+const STATS: &str = "database endpoint #total_xact_count #total_query_count #total_received #total_sent #total_xact_time \
+    #total_wait_time #total_query_time #total_requests";
+const TOTALS: &str = "database endpoint #xact_count #query_count #bytes_received #bytes_sent #xact_time #wait_time #query_time #requests";
 
 macro_rules! row {
     ($($value:expr),* $(,)?) => { vec![$($value.to_string()),*] };
@@ -33,7 +40,10 @@ impl Console<'_> {
             "POOLS" => self.pools(),
             "CLIENTS" => self.clients(),
             "SERVERS" => self.servers(),
-            "STATS" => self.stats(),
+            "STATS" => self.stats(&[&[Access::Write], &[Access::Read]]),
+            "STATS_TOTALS" => (TOTALS, self.stats(&[&[Access::Write, Access::Read]]).1),
+            "DATABASES" => self.databases(),
+            "LISTS" => self.lists(),
             "NODES" => self.nodes(),
             "CONFIG" => self.config(),
             "VERSION" => ("version", vec![row![concat!("SynapseDB ", env!("CARGO_PKG_VERSION"))]]),
@@ -67,7 +77,7 @@ impl Console<'_> {
         Some(())
     }
 
-    fn pools(&self) -> Table {
+    fn uses(&self) -> BTreeMap<(Access, Arc<str>), Use> {
         let mut pools = BTreeMap::<_, Use>::new();
         for (name, pool) in lock(&self.endpoint.directory)
             .doors()
@@ -87,8 +97,12 @@ impl Console<'_> {
                 }
             }
         }
+        pools
+    }
+
+    fn pools(&self) -> Table {
         let mode = word(self.endpoint.config.pool);
-        let rows = pools.into_iter().map(|((port, role), it)| {
+        let rows = self.uses().into_iter().map(|((port, role), it)| {
             row![
                 self.database,
                 role,
@@ -165,24 +179,70 @@ impl Console<'_> {
         )
     }
 
-    fn stats(&self) -> Table {
-        let rows = [Access::Write, Access::Read].map(|port| {
-            let it = self.endpoint.metrics.port(port);
+    /// One row for each group of ports.
+    fn stats(&self, groups: &[&[Access]]) -> Table {
+        let rows = groups.iter().map(|ports| {
+            let sum = |of: fn(&Port) -> u64| {
+                ports
+                    .iter()
+                    .map(|port| of(self.endpoint.metrics.port(*port)))
+                    .sum::<u64>()
+            };
+            let (queries, time) = (sum(|it| it.queries.get()), sum(|it| it.transactions.micros.get()));
+            let name = if let [port] = ports { port.name() } else { "both" };
             row![
                 self.database,
-                port.name(),
-                it.transactions.count(),
-                it.queries.get(),
-                it.received.get(),
-                it.sent.get(),
-                it.transactions.micros.get(),
-                it.waits.micros.get()
+                name,
+                sum(|it| it.transactions.count()),
+                queries,
+                sum(|it| it.received.get()),
+                sum(|it| it.sent.get()),
+                time,
+                sum(|it| it.waits.micros.get()),
+                time,
+                queries
             ]
         });
+        (STATS, rows.collect())
+    }
+
+    fn databases(&self) -> Table {
+        let (config, paused) = (&self.endpoint.config, lock(&self.endpoint.directory).paused);
+        let connections: usize = self.uses().values().map(|it| it.active + it.idle).sum();
         (
-            "database endpoint #total_xact_count #total_query_count #total_received #total_sent #total_xact_time #total_wait_time",
-            rows.into(),
+            "name host #port database force_user #pool_size #reserve_pool pool_mode #max_connections #current_connections #paused #disabled",
+            vec![row![
+                self.database,
+                "",
+                0,
+                self.database,
+                "",
+                config.pool_size,
+                0,
+                word(config.pool),
+                0,
+                connections,
+                u8::from(paused),
+                0
+            ]],
         )
+    }
+
+    fn lists(&self) -> Table {
+        let pools = self.uses();
+        let sum = |of: fn(&Use) -> usize| pools.values().map(of).sum::<usize>();
+        let mut rows = vec![
+            row!["databases", 1],
+            row!["users", lock(&self.endpoint.users).len()],
+            row!["pools", pools.len()],
+            row!["used_clients", sum(|it| it.clients)],
+            row!["used_servers", sum(|it| it.active + it.idle)],
+            row!["client_memory_bytes", self.endpoint.memory.used()],
+        ];
+        // Exporters need these rows. The endpoint keeps no such lists.
+        let absent = "free_clients login_clients free_servers dns_names dns_zones dns_queries dns_pending";
+        rows.extend(absent.split(' ').map(|list| row![list, 0]));
+        ("list #items", rows)
     }
 
     fn nodes(&self) -> Table {
@@ -228,6 +288,8 @@ impl Console<'_> {
             row!["balance", word(it.balance)],
             row!["max-lag", word(it.max_lag)],
             row!["read-your-writes", it.read_your_writes],
+            row!["client-memory", it.client_memory.0],
+            row!["catalogue", word(self.endpoint.catalog.freshness())],
         ];
         ("key value", rows)
     }

@@ -43,6 +43,8 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         durable: VersionVector::new(),
         inherited: VersionVector::new(),
         catalog: 0,
+        code: synapse_shard_gate::Appended(0),
+        passes_signals: synapse_shard_gate::Appended(true),
         prepared: synapse_shard_gate::Appended(None),
         removed: synapse_shard_gate::Appended(Vec::new()),
     };

@@ -26,7 +26,8 @@ proptest! {
     /// In session pooling the settings go into a startup message again.
     #[test]
     fn no_setting_can_end_a_startup_message_or_ask_for_replication(body in "(options\0|-c|--|=|\\\\| |\0|é|Replication|_pq_\\.){0,12}") {
-        for (name, value) in Startup::parse(0x3_0000, body.as_bytes()).unwrap_or_default().settings.iter() {
+        let startup = Startup::parse(0x3_0000, body.as_bytes()).unwrap_or_default();
+        for (name, value) in startup.settings.iter().chain(startup.at_start.iter()) {
             prop_assert!(!name.is_empty() && name != "replication" && !name.contains('\0') && !value.contains(&0));
         }
     }

@@ -1,0 +1,72 @@
+-- Which code each name can run. A row says: using `name` in the way `how` leads to `what`, which is a `kind`.
+--   how:  call, read, write, implicit, login
+--   kind: call, read or write of another name; source, immutable or opaque for a function's text; setting; known for nothing
+WITH own AS (
+    SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
+                           WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')) AS extension
+      FROM pg_proc p JOIN pg_language l ON l.oid = prolang
+     WHERE p.oid >= 16384 AND pronamespace <> 'synapse'::regnamespace),
+-- The server records no dependency on its own functions, so its stored expressions are searched.
+-- They are printed only for the arguments of set_config (2078), because printing locks their tables.
+expressions (how, relation, tree) AS (
+    SELECT 'write', adrelid, adbin FROM pg_attrdef
+    UNION ALL SELECT 'write', conrelid, conbin FROM pg_constraint WHERE oid >= 16384
+    UNION ALL SELECT 'write', indrelid, indexprs FROM pg_index
+    UNION ALL SELECT 'write', indrelid, indpred FROM pg_index
+    UNION ALL SELECT 'write', partrelid, partexprs FROM pg_partitioned_table
+    UNION ALL SELECT 'write', polrelid, polwithcheck FROM pg_policy
+    UNION ALL SELECT 'read', polrelid, polqual FROM pg_policy),
+trees (how, name, tree, printed) AS (
+    SELECT how, relname, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, relation) END
+      FROM expressions JOIN pg_class c ON c.oid = relation WHERE tree IS NOT NULL
+    UNION ALL SELECT CASE ev_type WHEN '1' THEN 'read' ELSE 'write' END, relname, t,
+                     CASE WHEN t LIKE '%:funcid 2078 %' THEN substr(pg_get_ruledef(r.oid), length('CREATE ')) END
+      FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class, concat(ev_action, ev_qual) t
+     WHERE r.oid >= 16384 AND relkind <> 'm' AND relnamespace <> 'synapse'::regnamespace
+    UNION ALL SELECT 'write', relname, tgqual::text, CASE WHEN tgqual::text LIKE '%:funcid 2078 %' THEN pg_get_triggerdef(g.oid) END
+      FROM pg_trigger g JOIN pg_class c ON c.oid = tgrelid WHERE tgqual IS NOT NULL
+    UNION ALL SELECT 'call', proname, t, CASE WHEN t LIKE '%:funcid 2078 %' THEN concat(pg_get_function_arguments(oid), ';', pg_get_function_sqlbody(oid)) END
+      FROM own, concat(prosqlbody, proargdefaults) t WHERE t <> ''
+    UNION ALL SELECT 'read', typname, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, 0) END
+      FROM pg_type t, LATERAL (SELECT typdefaultbin UNION ALL SELECT conbin FROM pg_constraint WHERE contypid = t.oid) e (tree)
+     WHERE t.oid >= 16384 AND typtype = 'd' AND tree IS NOT NULL),
+mentions AS (
+    SELECT DISTINCT how, name, m[1] AS field, m[2]::oid AS id
+      FROM trees, regexp_matches(tree, ':(funcid|aggfnoid|winfnoid|relid|resulttype) (\d+)', 'g') m),
+calls (how, name, function) AS (
+    SELECT how, name, id FROM mentions WHERE field IN ('funcid', 'aggfnoid', 'winfnoid')
+    UNION ALL SELECT 'write', relname, tgfoid FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid WHERE NOT tgisinternal
+    UNION ALL SELECT 'write', relname, 'nextval'::regproc::oid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attidentity <> ''
+    UNION ALL SELECT 'login', '', evtfoid FROM pg_event_trigger WHERE evtevent = 'login'
+    UNION ALL SELECT 'implicit', '', oid FROM own
+               WHERE extension IS NULL AND oid IN (SELECT oprcode::oid FROM pg_operator UNION ALL SELECT castfunc FROM pg_cast)
+    UNION ALL SELECT 'call', proname, refobjid FROM own JOIN pg_depend ON (classid, objid, refclassid) = ('pg_proc'::regclass, own.oid, classid)),
+values_of (how, name, type) AS (
+    SELECT how, name, id FROM mentions WHERE field = 'resulttype'
+    UNION ALL SELECT CASE relkind WHEN 'c' THEN 'read' ELSE 'write' END, relname, atttypid
+                FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE atttypid >= 16384
+    UNION ALL SELECT 'read', typname, greatest(typbasetype, typelem) FROM pg_type t
+               WHERE oid >= 16384 AND NOT EXISTS (SELECT FROM pg_class WHERE reltype = t.typelem AND relkind = 'r')
+    UNION ALL SELECT 'call', proname, unnest(proargtypes::oid[] || prorettype) FROM own),
+-- A write of the first relation writes the second.
+writes (source, target) AS (
+    SELECT inhparent, inhrelid FROM pg_inherits
+    UNION ALL SELECT confrelid, conrelid FROM pg_constraint WHERE confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')
+    UNION ALL SELECT ev_class, refobjid FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
+               WHERE r.oid >= 16384)
+
+SELECT 'read' AS how, relname::text AS name, 'known' AS kind, '' COLLATE "C" AS what
+  FROM pg_class WHERE relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't'
+UNION SELECT 'call', proname, 'known', '' FROM pg_proc WHERE pronamespace <> 'synapse'::regnamespace
+UNION SELECT 'call', proname, CASE WHEN lanname IN ('sql', 'plpgsql') THEN 'source' ELSE 'opaque' END, prosrc FROM own
+       -- C code is believed if it says that it changes nothing, and that of these extensions is known.
+       WHERE lanname NOT IN ('c', 'internal') OR provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto', 'moddatetime')
+UNION SELECT 'call', proname, 'immutable', '' FROM own WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
+UNION SELECT how, name, 'source', printed FROM trees WHERE printed IS NOT NULL
+-- The bytes of a constant that current_setting is called with, behind its header.
+UNION SELECT how, name, 'setting', m[1] FROM trees,
+             regexp_matches(tree, ':funcid (?:2077|3294) [^{]*\{CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\]', 'g') m
+UNION SELECT how, name, 'call', proname FROM calls JOIN pg_proc p ON p.oid = function
+UNION SELECT how, name, 'read', typname FROM values_of JOIN pg_type t ON t.oid = type WHERE type >= 16384
+UNION SELECT how, name, CASE how WHEN 'call' THEN 'write' ELSE 'read' END, relname FROM mentions JOIN pg_class c ON c.oid = id WHERE field = 'relid'
+UNION SELECT 'write', s.relname, 'write', t.relname FROM writes JOIN pg_class s ON s.oid = source JOIN pg_class t ON t.oid = target

@@ -1,0 +1,69 @@
+//! Reads which code each name of the database can run.
+
+use std::collections::BTreeSet;
+
+use synapse_engine_local::error::Error;
+use synapse_shard_route::{Code, Leaves, Reach, Use};
+use tokio_postgres::error::SqlState;
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, Row};
+
+const REACH: &str = include_str!("../sql/reach.sql");
+const HAS_CACHED_SEQUENCE: &str = "SELECT EXISTS (SELECT FROM pg_sequence WHERE seqcache > 1)";
+const IS_CUSTOM: &str =
+    "SELECT current_setting($1, true) IS NULL OR NOT EXISTS (SELECT FROM pg_settings WHERE lower(name) = $1)";
+
+pub(crate) async fn read(session: &Client) -> Result<Reach, Error> {
+    let rows = session.query(REACH, &[]).await?;
+    let mut all = off_thread(move || rows.iter().map(code).collect::<Result<Vec<_>, _>>()).await??;
+    for name in BTreeSet::from_iter(all.iter().flat_map(|(.., code)| code.settings.clone())) {
+        if !is_custom(session, &name).await? {
+            for (.., code) in &mut all {
+                code.settings.remove(&name);
+            }
+        }
+    }
+    let mut reach = off_thread(move || Reach::of(&all)).await?;
+    reach.has_cached_sequence = session.query_one(HAS_CACHED_SEQUENCE, &[]).await?.try_get(0)?;
+    Ok(reach)
+}
+
+/// Megabytes of sources must not hold up the renewal of the lease.
+async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| Error::TryAgain(error.to_string()))
+}
+
+/// The server lists an extension's settings itself, and a client may have no right to read one.
+async fn is_custom(session: &Client, setting: &str) -> Result<bool, Error> {
+    match session.query_typed_one(IS_CUSTOM, &[(&setting, Type::TEXT)]).await {
+        Err(error) if error.code() == Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Ok(false),
+        row => Ok(row?.try_get(0)?),
+    }
+}
+
+fn code(row: &Row) -> Result<(Use, String, Code), Error> {
+    let way = |word| match word {
+        "call" => Use::Call,
+        "read" => Use::Read,
+        "write" => Use::Write,
+        "login" => Use::Login,
+        _ => Use::Implicit,
+    };
+    let code = match (row.try_get("kind")?, row.try_get("what")) {
+        // A database in SQL_ASCII may hold bytes that are no UTF-8.
+        (_, Err(_)) => Code::default().with(Leaves::OPAQUE),
+        ("known", _) => Code::default(),
+        ("immutable", _) => Code::default().with(Leaves::IMMUTABLE),
+        ("source", Ok(source)) => Code::scan(source).with(Leaves::USER_CODE),
+        ("opaque", Ok(source)) => Code::scan(source).with(Leaves::OPAQUE),
+        ("setting", Ok(numbers)) => {
+            let bytes = numbers.split(' ').filter_map(|number| number.parse::<i16>().ok());
+            let name = Vec::from_iter(bytes.map(|byte| byte.to_le_bytes()[0]));
+            Code::scan(&format!("SHOW {}", String::from_utf8_lossy(&name)))
+        }
+        (how, Ok(name)) => Code::using(way(how), name),
+    };
+    Ok((way(row.try_get("how")?), row.try_get("name")?, code))
+}

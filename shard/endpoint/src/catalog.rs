@@ -1,0 +1,138 @@
+//! The endpoint's copy of the catalogue, and each thread's verdicts by it.
+
+use std::cell::RefCell;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synapse_engine_identity::Origin;
+use synapse_shard_gate::{Answer, Question, Report};
+use synapse_shard_route::{Cache, Catalog, Freshness};
+use tokio::time::{Instant, sleep};
+
+use crate::session::{Over, Session};
+use crate::{Endpoint, lock};
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+thread_local! {
+    static CACHE: RefCell<Cache> = RefCell::default();
+}
+
+pub(crate) struct CatalogCopy {
+    state: Mutex<State>,
+    /// Changes when the threads have to forget their verdicts.
+    version: AtomicU64,
+    /// One long text is parsed at a time. That bounds the memory of the trees.
+    parser: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct State {
+    catalog: Arc<Catalog>,
+    /// How many changes of code are known.
+    changes: u64,
+    /// That number and the node's version of the catalogue, from just before the copy was made.
+    fetched: Option<(u64, u64)>,
+    /// The last version of the code that was reported. Each node has its own.
+    code: Option<(Origin, u64)>,
+}
+
+impl State {
+    fn freshness(&self) -> Freshness {
+        match self.fetched {
+            Some((changes, _)) if changes == self.changes => Freshness::Current,
+            Some(_) | None => Freshness::Outdated,
+        }
+    }
+}
+
+impl CatalogCopy {
+    pub(crate) fn new() -> Self {
+        CatalogCopy {
+            state: Mutex::default(),
+            version: AtomicU64::new(1),
+            parser: tokio::sync::Mutex::default(),
+        }
+    }
+
+    pub(crate) fn freshness(&self) -> Freshness {
+        lock(&self.state).freshness()
+    }
+
+    /// Code has changed. No statement counts as clean until there is a new copy.
+    pub(crate) fn outdate(&self) {
+        let mut state = lock(&self.state);
+        if state.freshness() == Freshness::Current {
+            self.version.fetch_add(1, Ordering::Release);
+        }
+        state.changes += 1;
+    }
+
+    pub(crate) fn hear(&self, report: &Report) {
+        let before = lock(&self.state).code.replace((report.origin, report.code.0));
+        if before.is_some_and(|(origin, code)| origin == report.origin && code != report.code.0) {
+            self.outdate();
+        }
+    }
+}
+
+impl Endpoint {
+    pub(crate) fn with_cache<T>(&self, work: impl FnOnce(&mut Cache) -> T) -> T {
+        CACHE.with_borrow_mut(|cache| {
+            cache.follow(self.catalog.version.load(Ordering::Acquire), || {
+                let state = lock(&self.catalog.state);
+                (Arc::clone(&state.catalog), state.freshness())
+            });
+            let done = work(cache);
+            if let parsed @ 1.. = cache.take_parsed() {
+                self.metrics.parsed.add(parsed);
+            }
+            done
+        })
+    }
+}
+
+impl Session {
+    pub(crate) async fn parse_long_text(&mut self) -> Result<(), Over> {
+        let endpoint = &self.endpoint;
+        let _alone = endpoint.catalog.parser.lock().await;
+        if let Some(long) = endpoint.with_cache(|cache| self.relay.long_text(cache)) {
+            // It fails only when the endpoint stops.
+            let (verdict, long) = tokio::task::spawn_blocking(|| (long.judge(), long))
+                .await
+                .map_err(|_| Over)?;
+            endpoint.with_cache(|cache| cache.learn(&long, verdict));
+        }
+        Ok(())
+    }
+}
+
+/// Fetches the catalogue whenever it has changed.
+pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
+    let (copy, mut changed) = (&endpoint.catalog, endpoint.changed.subscribe());
+    while changed.changed().await.is_ok() {
+        let Some((contact, report)) = lock(&endpoint.directory).informant() else {
+            continue;
+        };
+        let (wanted, began) = (Some((lock(&copy.state).changes, report.catalog)), Instant::now());
+        if report.catalog == 0 || lock(&copy.state).fetched == wanted {
+            continue;
+        }
+        let answer = contact.ask(Question::Catalog).await;
+        let pause = if let Ok(Answer::Catalog(catalog)) = answer {
+            let mut state = lock(&copy.state);
+            (state.catalog, state.fetched) = (Arc::from(catalog), wanted);
+            copy.version.fetch_add(1, Ordering::Release);
+            // A migration must not keep the node busy with copies.
+            RETRY_DELAY.min(5 * began.elapsed())
+        } else {
+            tracing::warn!(
+                why = answer.err(),
+                "the endpoint cannot read which functions write; retrying"
+            );
+            RETRY_DELAY
+        };
+        sleep(pause).await;
+    }
+}

@@ -1,0 +1,101 @@
+//! Opens a server connection for a session, and decides what a refusal means.
+
+use std::time::Duration;
+
+use synapse_shard_gate::Signal;
+use synapse_shard_pool::{Error, Server};
+use synapse_shard_relay::{Problem, Settings};
+use tokio::time::{Instant, sleep};
+
+use crate::balance::Breaker;
+use crate::borrow::{AGAIN, FULL};
+use crate::door::{Access, Door};
+use crate::lock;
+use crate::prepared::OtherNodes;
+use crate::session::Session;
+
+/// A new password reaches the other nodes within this time.
+const PASSWORD_MAX: Duration = Duration::from_secs(3);
+/// Within this time the endpoints have closed an idle connection of a full server, if they have one.
+const EVICTION_TIMEOUT: Duration = Duration::from_millis(300);
+
+impl Session {
+    /// The inner error is worth another attempt.
+    pub(crate) async fn open(
+        &mut self,
+        door: &Door,
+        access: Access,
+        opening: Settings,
+        asked: Instant,
+    ) -> Result<Result<Box<Server>, String>, Problem> {
+        let (key, node) = (lock(&self.user.key).clone(), door.origin.node);
+        let signed_in = async { Server::sign_in(door.contact.enter(Some(door.gate.id)).await?, opening, key).await };
+        let Some(opened) = door.gone.run_until_cancelled(signed_in).await else {
+            return Ok(Err(format!("{node} has gone")));
+        };
+        // What is wrong with one role says nothing about the node.
+        let of_node = |problem: &Problem| problem.code.starts_with("57") || problem.code.starts_with("53");
+        let why = match opened {
+            Ok(mut server) => {
+                server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node));
+                if access == Access::Read {
+                    // For `target_session_attrs=standby`.
+                    server.backend.reported.set("in_hot_standby", b"on");
+                }
+                lock(&self.endpoint.directory)
+                    .nodes
+                    .entry(node)
+                    .and_modify(|known| known.breaker = Breaker::default());
+                return Ok(Ok(server));
+            }
+            Err(Error::Refused(problem)) if problem.code == "28P01" && asked.elapsed() < PASSWORD_MAX => {
+                problem.message
+            }
+            Err(Error::Refused(problem)) if problem.code.starts_with("28") => {
+                if let Some(change) = self.change_of_role().await {
+                    return Err(change);
+                }
+                let what = format!(
+                    "the server of {node} has refused the endpoint: {}; hint: see its pg_hba.conf",
+                    problem.message
+                );
+                self.endpoint.note_refusal(what);
+                return Err(problem.hint(&format!("The server of {node} has refused the endpoint. It needs this role with the same stored password, and a line of pg_hba.conf that allows it scram-sha-256 from where the daemon connects.")));
+            }
+            Err(Error::Refused(problem)) if !of_node(&problem) => return Err(problem),
+            Err(Error::Refused(problem)) if problem.code == "53300" => {
+                self.server_is_full(door, &problem, asked);
+                problem.message
+            }
+            Err(error) => {
+                self.node_has_failed(door);
+                error.to_string()
+            }
+        };
+        sleep(AGAIN).await;
+        Ok(Err(format!("{node}: {why}")))
+    }
+
+    fn server_is_full(&self, door: &Door, problem: &Problem, asked: Instant) {
+        let (node, is_of_role) = (door.origin.node, problem.routine() == b"InitializeSessionUserId");
+        door.contact
+            .signal(Signal::Full(is_of_role.then(|| self.client.who.role.to_string())));
+        if asked.elapsed() > EVICTION_TIMEOUT {
+            let what = format!(
+                "the server of {node} has refused the endpoint: {}; hint: {FULL}",
+                problem.message
+            );
+            self.endpoint.note_refusal(what);
+            if !is_of_role {
+                self.node_has_failed(door);
+            }
+        }
+    }
+
+    fn node_has_failed(&self, door: &Door) {
+        self.endpoint.update(|directory| {
+            let known = directory.nodes.entry(door.origin.node);
+            known.and_modify(|known| known.breaker.failed(Instant::now()));
+        });
+    }
+}

@@ -1,0 +1,75 @@
+//! What endpoints do for each other: cancel a query, and close an idle connection of a full server.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synapse_shard_gate::{Question, Signal};
+use tokio::time::timeout;
+
+use crate::contact::Contact;
+use crate::{Endpoint, lock};
+
+/// How long a cancel request waits for another endpoint. None answers for a client that has left.
+const CANCEL_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Endpoint {
+    /// Behind a load balancer a cancel request reaches any endpoint. It returns when it is done, so that it hits no later query.
+    pub(crate) async fn cancel(&self, pid: u32, secret: u32) {
+        if let Some(client) = self.clients.find(pid, secret) {
+            return client.cancel().await;
+        }
+        let Some((contact, _)) = lock(&self.directory).informant() else {
+            return;
+        };
+        let mut cancelled = self.cancelled.subscribe();
+        contact.signal(Signal::Cancel(pid, secret));
+        if timeout(CANCEL_TIMEOUT, async { while cancelled.recv().await != Ok(pid) {} })
+            .await
+            .is_err()
+        {
+            tracing::info!(
+                pid,
+                "no endpoint has answered for a cancel request; its client may have left"
+            );
+        }
+    }
+
+    pub(crate) fn hear_signal(&self, from: &Arc<Contact>, signal: Signal) {
+        let doors = lock(&self.directory).doors();
+        // A node that is reached at two addresses sends each signal twice.
+        let mut doors = doors
+            .iter()
+            .filter(|door| door.contact.number == from.number)
+            .peekable();
+        match signal {
+            _ if doors.peek().is_none() => {}
+            Signal::Cancel(pid, secret) => {
+                if let (Some(client), from) = (self.clients.find(pid, secret), Arc::clone(from)) {
+                    tokio::spawn(async move {
+                        client.cancel().await;
+                        from.signal(Signal::Cancelled(pid));
+                    });
+                }
+            }
+            // Mostly nobody here waits for it.
+            Signal::Cancelled(pid) => drop(self.cancelled.send(pid)),
+            Signal::Full(role) => {
+                let pools = doors.flat_map(|door| door.pools());
+                let pools = pools.filter(|((_, of), _)| role.as_deref().is_none_or(|role| role == &**of));
+                let idle = pools.filter_map(|(_, pool)| Some((pool.idle_since()?, pool)));
+                if let Some((_, pool)) = idle.min_by_key(|(since, _)| *since) {
+                    pool.close_oldest();
+                }
+            }
+        }
+    }
+}
+
+impl Contact {
+    /// Tells all endpoints of this node, this one too.
+    pub(crate) fn signal(&self, signal: Signal) {
+        if self.is_subscribed() {
+            self.tell(Question::Signal(signal));
+        }
+    }
+}

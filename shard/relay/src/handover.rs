@@ -1,0 +1,101 @@
+//! A server connection passes from one client to the next.
+
+use synapse_shard_route::{Cache, Effect};
+
+use crate::backend::{Answer, Errand, Pin, Taint};
+use crate::relay::{Phase, Status};
+use crate::requests::{Sent, Stalled};
+use crate::settings::WITHOUT_WAITING;
+use crate::wire::Message;
+use crate::{Problem, Settings, Step, Turn};
+
+const RESET: &str = "RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; ";
+/// With [`RESET`] this is `DISCARD ALL`, but for prepared statements, plans and sequences.
+const CLEAN: &str = "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; ";
+/// The server's log shows the text in the error.
+const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that the endpoint has failed'::pg_catalog.int4";
+
+impl Turn<'_> {
+    /// Begins the turn: the connection gets the client's state.
+    pub fn begin(&mut self) {
+        if !self.take_over() {
+            let Turn { relay, backend } = self;
+            let [clean, plans] = match std::mem::take(&mut backend.taint) {
+                Taint::None => ["", ""],
+                Taint::State => [CLEAN, ""],
+                Taint::Plans => [CLEAN, "DISCARD PLANS; "],
+            };
+            let calls = relay.setters.calls(&relay.settings);
+            backend.errand(Errand::Apply, &[WITHOUT_WAITING, RESET, clean, plans, &calls].concat());
+        }
+        if self.relay.status == Status::Failed {
+            self.backend.errand(Errand::Abort, ABORT);
+        }
+        self.finish_if_settled();
+    }
+
+    /// Begins a client's first turn on a connection that was opened with its parameters. What the `login` event triggers have
+    /// left there becomes the client's state.
+    pub fn begin_after_login(&mut self, cache: &Cache) {
+        self.take_over();
+        self.leaves(&cache.of_login());
+        self.inspect();
+    }
+
+    /// Returns whether the connection needs no preparation.
+    fn take_over(&mut self) -> bool {
+        assert!(!self.backend.is_busy() && !self.backend.is_pinned(), "clean release");
+        let Turn { relay, backend } = self;
+        let fits = relay.fits(backend);
+        (relay.step, backend.has_unnamed, backend.inspection) = (None, false, None);
+        if backend.baseline != backend.reported {
+            backend.baseline = backend.reported.clone();
+        }
+        (backend.was_used, backend.has_run_opaque_code) = (backend.last_client != 0, false);
+        backend.last_client = relay.id;
+        fits
+    }
+
+    /// The client has left. Returns whether the connection can serve another one; if so, after the next [`Step::Idle`].
+    pub fn leave(&mut self) -> bool {
+        let Turn { relay, backend } = self;
+        if !relay.is_idle() || backend.is_busy() || backend.pin == Pin::Lasting {
+            return false;
+        }
+        (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
+        (backend.pin, backend.taint) = (Pin::Free, Taint::None);
+        backend.prepared.clear();
+        backend.errand(Errand::Apply, "DISCARD ALL");
+        true
+    }
+
+    /// The connection has not taken the client's settings. A new one may: `temp_buffers` is fixed by the first temporary table.
+    pub(crate) fn not_applied(&mut self, errand: Errand, error: Message<'_>) {
+        let has_other_way = error.field(b'C') == b"42501" && self.relay.setters.begin_to_use();
+        if errand == Errand::Apply && !self.is_bound() && (has_other_way || self.backend.was_used) {
+            self.relay.step = Some(Step::Unfit);
+        } else {
+            let hint = "The endpoint could not give this session's settings to a server connection.";
+            self.relay.end(&Problem::of(error).hint(hint));
+            self.relay.step = Some(Step::End);
+        }
+    }
+
+    /// Makes sure that `currval` and `lastval` have only this client's latest values. An error is better than another number.
+    pub(crate) fn own_sequences(&mut self, effect: Effect) -> Sent {
+        let (own, exchange) = ((self.relay.id, self.relay.draws), &self.relay.exchange);
+        if self.backend.last_draw.is_none_or(|last| last == own) || exchange.block == Status::Failed {
+            return Ok(());
+        }
+        // A statement that commits by itself must be the first of its transaction.
+        if effect >= Effect::Utility && exchange.block == Status::Idle && exchange.last.is_none() {
+            self.drain()?;
+            self.backend.errand(Errand::Restore, "DISCARD SEQUENCES");
+            self.backend.last_draw = None;
+            return Err(Stalled);
+        }
+        self.insert("DISCARD SEQUENCES", Answer::Discarded);
+        self.backend.last_draw = None;
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! Asks the server what code has left in a session.
+//!
+//! `pg_settings` lists PostgreSQL's own settings. Nothing lists custom ones like `app.tenant`, so they are asked for by each name
+//! that the database's code, the client or the statement has.
+
+use std::collections::BTreeSet;
+
+use synapse_shard_route::{Code, Suspicion, Trace};
+
+use crate::Turn;
+use crate::backend::{Errand, Pin};
+use crate::settings::{WITHOUT_WAITING, from_hex, hex, literal};
+use crate::settle::{Change, NOT_KEPT};
+use crate::wire::Message;
+
+/// A session that would need more names keeps its connection instead.
+const NAMES_MAX: usize = 4096;
+/// The functions that the catalogue may lack. It follows a change within seconds.
+const NEW_FUNCTIONS: &str = "pg_catalog.pg_proc WHERE oid >= 16384 AND pronamespace <> 'synapse'::pg_catalog.regnamespace \
+    AND CASE WHEN pg_catalog.pg_xact_commit_timestamp(xmin) > pg_catalog.now() - interval '30 s' \
+             THEN prosrc COLLATE \"C\" ILIKE '%set%' OR prosqlbody::pg_catalog.text LIKE '%:funcid 2078 %' END \
+    ORDER BY pg_catalog.age(xmin) LIMIT 100";
+const SOURCE: &str = "coalesce(pg_catalog.pg_get_function_sqlbody(oid), prosrc)";
+
+/// What has to be asked before a connection is given back.
+#[derive(Debug)]
+pub(crate) struct Inspection {
+    suspicion: Suspicion,
+    settings: BTreeSet<String>,
+    /// Whether the sources do not say if it holds locks, cursors or the like.
+    may_hold: bool,
+    pub(crate) may_have_new_code: bool,
+    /// The functions that it has called, and that may be new.
+    pub(crate) called: BTreeSet<String>,
+}
+
+impl Turn<'_> {
+    pub(crate) fn inspection(&mut self) -> &mut Inspection {
+        self.backend.inspection.get_or_insert_with(|| {
+            Box::new(Inspection {
+                suspicion: Suspicion::Unproven,
+                settings: BTreeSet::new(),
+                may_hold: false,
+                may_have_new_code: false,
+                called: BTreeSet::new(),
+            })
+        })
+    }
+
+    pub(crate) fn suspect(&mut self, suspicion: Suspicion, settings: &BTreeSet<String>) {
+        self.backend.has_run_opaque_code |= suspicion == Suspicion::Opaque;
+        let inspection = self.inspection();
+        inspection.suspicion = inspection.suspicion.max(suspicion);
+        inspection.may_hold |= suspicion != Suspicion::Sets;
+        if inspection.settings.len() > NAMES_MAX {
+            self.backend.pin = Pin::Lasting;
+        } else {
+            inspection.settings.extend(settings.iter().cloned());
+        }
+    }
+
+    /// Dynamic SQL may run a statement's literals and parameters.
+    pub(crate) fn skim(&mut self, traces: &[Trace], bytes: &[u8]) {
+        if traces
+            .iter()
+            .any(|trace| matches!(trace, Trace::Inspect(Suspicion::Opaque, _)))
+        {
+            self.suspect(Suspicion::Opaque, &Code::skim(bytes).settings);
+        }
+    }
+
+    /// The transaction is over. A pinned session is inspected only when it may have become free.
+    pub(crate) fn inspect(&mut self) {
+        let Turn { relay, backend } = self;
+        let stays = backend.pin == Pin::Lasting || backend.pin == Pin::Held && !relay.transaction.pin_in_doubt;
+        let Some(inspection) = backend.inspection.as_mut().filter(|_| !stays) else {
+            return self.read_back();
+        };
+        if std::mem::take(&mut inspection.may_have_new_code) {
+            let sql = format!(
+                "{WITHOUT_WAITING}SELECT {}, {} FROM {NEW_FUNCTIONS}",
+                hex("proname"),
+                hex(SOURCE)
+            );
+            return backend.errand(Errand::NewCode, &sql);
+        }
+        let known = backend.settings.iter().map(|(name, _)| name);
+        let named = inspection.settings.iter().chain(relay.transaction.changes.keys());
+        let sql = settings_query(&named.map(String::as_str).chain(known).chain(["role"]).collect());
+        let may_hold = inspection.may_hold;
+        backend.errand(Errand::Inspect, &sql);
+        self.ask_for_state(may_hold);
+    }
+
+    /// What cannot be read stays where it is. But a role without the right to read the catalogue is not pinned on a mere doubt:
+    /// all of its clients would be, at each migration.
+    pub(crate) fn not_read(&mut self, errand: Errand, error: Message<'_>) {
+        let is_mere_doubt = errand == Errand::NewCode || !self.has_changed_state();
+        if error.field(b'C') != b"42501" || !is_mere_doubt {
+            self.backend.pin = Pin::Lasting;
+        }
+    }
+
+    /// Whether a statement or a source of this transaction shows a change of the session's state.
+    pub(crate) fn has_changed_state(&self) -> bool {
+        let (transaction, inspection) = (&self.relay.transaction, self.backend.inspection.as_ref());
+        inspection.is_some_and(|it| it.suspicion > Suspicion::Unproven)
+            || !transaction.changes.is_empty()
+            || !self.relay.exchange.traces.is_empty()
+            || transaction.pin_in_doubt
+    }
+
+    pub(crate) fn take_new_source(&mut self, row: Message<'_>) {
+        let [name, source] = decoded(row);
+        let code = Code::scan(&String::from_utf8_lossy(&source));
+        self.suspect(Suspicion::Unproven, &code.settings);
+        if code.pins() && self.inspection().called.contains(&*String::from_utf8_lossy(&name)) {
+            self.backend.pin = Pin::Lasting;
+        }
+    }
+
+    pub(crate) fn take_setting(&mut self, row: Message<'_>) {
+        let Turn { relay, backend } = self;
+        let [name, value] = decoded(row);
+        let (name, kind) = (&*String::from_utf8_lossy(&name), row.values().nth(2).flatten());
+        let (before, change) = (backend.settings.get(name), relay.transaction.changes.get_mut(name));
+        match (kind, change) {
+            _ if NOT_KEPT.contains(&name) => {}
+            (Some("set" | "privileged"), Some(change)) => *change = Change::Set,
+            _ if before == Some(&value) => {}
+            // A `SECURITY DEFINER` function may have set it. The client could not set it on another connection.
+            (Some("privileged"), None) if backend.reported.get("is_superuser") != Some(b"on") && before.is_none() => {
+                backend.pin = Pin::Lasting;
+            }
+            (Some("set" | "privileged"), None) => backend.settings.set(name, &value),
+            // It was emptied or reset. Going back to the value of the startup message could bring a tenant back.
+            (Some("custom"), _) if before.is_some() && name != "role" => backend.settings.set(name, &value),
+            _ => drop(backend.settings.take(name)),
+        }
+    }
+}
+
+/// The first two columns, which come in hex.
+fn decoded(row: Message<'_>) -> [Vec<u8>; 2] {
+    [0, 1].map(|at| row.values().nth(at).flatten().and_then(from_hex).unwrap_or_default())
+}
+
+/// Name, value and kind of each setting that the session has set, and of these. A local reset returns a custom setting's default.
+fn settings_query(names: &BTreeSet<&str>) -> String {
+    let names = Vec::from_iter(names.iter().map(|name| literal(name.as_bytes()))).join(", ");
+    let (name, value) = (hex("n"), hex("v"));
+    format!(
+        "{WITHOUT_WAITING}WITH asked (n) AS (SELECT pg_catalog.unnest(ARRAY[{names}])), \
+         listed (n, source, context) AS (SELECT pg_catalog.lower(name COLLATE \"C\"), source, context FROM pg_catalog.pg_settings) \
+         SELECT {name}, {value}, CASE WHEN source <> 'session' THEN 'default' WHEN context = 'user' THEN 'set' ELSE 'privileged' END \
+           FROM listed, pg_catalog.current_setting(n) v WHERE source = 'session' OR n IN (TABLE asked) \
+         UNION ALL SELECT {name}, {value}, CASE WHEN v = pg_catalog.set_config(n, NULL, true) THEN 'custom' ELSE 'set' END \
+           FROM asked, pg_catalog.current_setting(n, true) v \
+          WHERE v IS NOT NULL AND (n LIKE '%.%' OR n = 'role') AND n NOT IN (SELECT n FROM listed)"
+    )
+}

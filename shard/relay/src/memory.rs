@@ -1,0 +1,54 @@
+//! What a session takes of the memory that all clients share.
+
+use std::sync::Arc;
+
+use synapse_shard_route::Statement;
+use synapse_shard_spare::Exhausted;
+
+use crate::{Problem, Relay};
+
+/// Each client has this much outside of the budget. So usual statements cost no accounting, and run when it is exhausted.
+const OWN_BYTES: usize = 16 << 10;
+/// What a client's name for a statement takes, with the statement's description.
+const NAME_BYTES: usize = 128;
+
+impl Relay {
+    /// What it needs beyond its own memory, with so many bytes of messages.
+    fn needed(&self, input: usize) -> usize {
+        let kept = self.names.count() * NAME_BYTES + self.settings.bytes;
+        (input.max(self.names.unnamed_bytes()) + kept).saturating_sub(OWN_BYTES)
+    }
+
+    /// Makes room for the message at the cursor, of which only the header may have come.
+    pub(crate) fn reserve(&mut self, size: usize) -> Result<(), Exhausted> {
+        self.memory.grow_to(self.needed(self.cursor + size))
+    }
+
+    /// An exchange is over, and the server has taken its messages.
+    pub(crate) fn release_memory(&mut self) {
+        self.memory.shrink_to(self.needed(self.input.len()));
+    }
+
+    /// A statement counts once, however many clients have prepared it.
+    pub(crate) fn reserve_for(&self, statement: &Statement) -> Result<(), Exhausted> {
+        if statement.memory.get().is_none() {
+            let mut share = self.memory.another();
+            share.grow_to(statement.definition.len() + NAME_BYTES)?;
+            statement.memory.get_or_init(|| Arc::new(share));
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn out_of_memory(Exhausted { wanted, free }: Exhausted) -> Problem {
+    Problem::new(
+        "53200",
+        "the endpoint is out of memory for its clients' messages and prepared statements",
+    )
+    .detail(&format!(
+        "This session needs {} kB, and {} kB are free.",
+        wanted.div_ceil(1024),
+        free / 1024
+    ))
+    .hint("Try again, send large data with COPY, or raise [endpoint] client-memory.")
+}

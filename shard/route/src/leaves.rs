@@ -1,0 +1,78 @@
+//! What code may leave in its session, or need from it.
+
+use std::ops::{BitOr, BitOrAssign};
+
+use serde::{Deserialize, Serialize};
+
+/// A set of things that code may do to its session. The empty set means that only PostgreSQL's own code runs, and leaves nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Leaves(u16);
+
+impl Leaves {
+    /// The empty set.
+    pub const NOTHING: Self = Leaves(0);
+    /// It is the application's code. Its connection is cleaned, whatever its source says.
+    pub const USER_CODE: Self = Leaves(1);
+    /// It may change a setting.
+    pub(crate) const SETS: Self = Leaves(1 << 1);
+    /// It may take or release what only its connection can hold.
+    pub(crate) const HOLDS: Self = Leaves(1 << 2);
+    /// It leaves state that the server cannot list.
+    pub(crate) const PINS: Self = Leaves(1 << 3);
+    /// It may draw from a sequence.
+    pub(crate) const DRAWS: Self = Leaves(1 << 4);
+    /// It may read `currval` or `lastval`.
+    pub(crate) const READS_LAST_VALUE: Self = Leaves(1 << 5);
+    /// Its result may depend on a setting or on the role.
+    pub(crate) const READS_SESSION: Self = Leaves(1 << 6);
+    /// It is marked `IMMUTABLE`, so a plan may keep its result.
+    pub const IMMUTABLE: Self = Leaves(1 << 7);
+    /// No source shows what it does: dynamic SQL, or another language.
+    pub const OPAQUE: Self =
+        Leaves(1 << 8 | Self::USER_CODE.0 | Self::SETS.0 | Self::HOLDS.0 | Self::DRAWS.0 | Self::READS_SESSION.0);
+    /// The statement is of a kind whose code is not looked up, as DDL is.
+    pub(crate) const UNEXAMINED: Self = Leaves(1 << 9 | Self::USER_CODE.0);
+    /// It may be newer than the catalogue.
+    pub(crate) const UNKNOWN: Self = Leaves(1 << 10 | Self::UNEXAMINED.0 | Self::IMMUTABLE.0 | Self::READS_SESSION.0);
+
+    /// Whether it has all of these.
+    pub(crate) fn has(self, these: Self) -> bool {
+        self.0 & these.0 == these.0
+    }
+
+    pub(crate) fn without(self, these: Self) -> Self {
+        Leaves(self.0 & !these.0)
+    }
+
+    /// Whether its source shows that it belongs to its session, and so to its node.
+    pub(crate) fn is_stateful(self) -> bool {
+        self != self.without(Self::SETS | Self::HOLDS | Self::PINS | Self::READS_LAST_VALUE)
+    }
+
+    /// What a function of PostgreSQL, of its `contrib` or of SynapseDB does. `set_config` depends on its arguments.
+    pub(crate) fn of_built_in(name: &str) -> Self {
+        match name {
+            "nextval" | "setval" => Self::DRAWS,
+            "currval" | "lastval" => Self::READS_LAST_VALUE,
+            "current_setting" => Self::READS_SESSION,
+            "setseed" | "dblink_connect" | "dblink_connect_u" => Self::PINS,
+            "execute_with_quorum" | "query_to_xml" | "query_to_xml_and_xmlschema" | "ts_stat" => Self::OPAQUE,
+            _ if name.starts_with("pg_") && name.contains("_advisory_") && !name.contains("_xact_") => Self::HOLDS,
+            _ => Self::NOTHING,
+        }
+    }
+}
+
+impl BitOr for Leaves {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Leaves(self.0 | other.0)
+    }
+}
+
+impl BitOrAssign for Leaves {
+    fn bitor_assign(&mut self, other: Self) {
+        self.0 |= other.0;
+    }
+}

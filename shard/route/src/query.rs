@@ -1,0 +1,192 @@
+//! The walk over one query or expression.
+
+use std::collections::HashSet;
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{FuncCall, RangeVar};
+use pg_raw_parse::walk::{Recurse, walk_manual};
+
+use crate::catalog::SYSTEM_COLUMNS;
+use crate::judge::Judge;
+use crate::lookup::Lookup;
+use crate::{Effect, Function, Leaves, Trace, Use};
+
+/// Volatile functions of PostgreSQL that change nothing.
+const HARMLESS: [&str; 7] = [
+    "random",
+    "clock_timestamp",
+    "timeofday",
+    "gen_random_uuid",
+    "uuidv4",
+    "uuidv7",
+    "pg_sleep",
+];
+
+/// The relations that a query names.
+#[derive(Default)]
+struct Named<'a> {
+    read: HashSet<&'a str>,
+    written: Vec<&'a RangeVar>,
+    /// The names of its `WITH` queries.
+    own: HashSet<&'a str>,
+    uses_defaults: bool,
+}
+
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "PostgreSQL has hundreds of kinds of nodes"
+)]
+impl Judge<'_> {
+    /// Walks without recursion: `1+1+…` is as deep as it is long.
+    pub(crate) fn query(&mut self, root: Node<'_>) -> Effect {
+        let (mut effect, mut open) = (Effect::Read, vec![root]);
+        let (mut lookup, mut named) = (Lookup::default(), Named::default());
+        while let Some(node) = open.pop().filter(|_| self.nodes_left > 0) {
+            match node {
+                Node::None | Node::ReturningOption(_) => continue,
+                // All targets of `SET (a, b) = …` share one source.
+                Node::MultiAssignRef(target) if target.colno > 1 => continue,
+                // The relations of `FOR UPDATE OF` are aliases.
+                Node::LockingClause(_) => {
+                    effect = effect.max(Effect::Write);
+                    continue;
+                }
+                _ => self.nodes_left -= 1,
+            }
+            lookup.see(node);
+            effect = effect.max(self.node(node, &mut named));
+            walk_manual::<()>(node, |child| {
+                open.push(child);
+                Recurse::no()
+            });
+        }
+        if let traces @ [_, ..] = &lookup.traces()[..] {
+            effect = self.leaves(traces.to_vec(), effect.max(Effect::Local));
+        }
+        self.relations(&named);
+        self.may_use(Use::Implicit, "");
+        effect.max(if self.code.is_stateful() {
+            Effect::Local
+        } else {
+            Effect::Read
+        })
+    }
+
+    fn node<'a>(&mut self, node: Node<'a>, named: &mut Named<'a>) -> Effect {
+        named.uses_defaults |= matches!(node, Node::InsertStmt(_) | Node::MergeStmt(_) | Node::SetToDefault(_));
+        let mut writes = |target| {
+            named.written.extend::<Option<&RangeVar>>(target);
+            Effect::Write
+        };
+        match node {
+            Node::UpdateStmt(update) if update.relation().and_then(RangeVar::relname) == Some("pg_settings") => {
+                return self.leaves([Trace::Lasting], Effect::Write);
+            }
+            Node::InsertStmt(statement) => return writes(statement.relation()),
+            Node::UpdateStmt(statement) => return writes(statement.relation()),
+            Node::DeleteStmt(statement) => return writes(statement.relation()),
+            Node::MergeStmt(statement) => return writes(statement.relation()),
+            Node::IntoClause(into) => return self.creates(into.rel()),
+            Node::FuncCall(call) => return self.call(call),
+            Node::RangeVar(relation) => {
+                named.read.extend(relation.relname());
+                return self.relation(relation);
+            }
+            Node::ColumnRef(column) => match column.fields().iter().next_back().and_then(Node::as_str) {
+                Some(name) if SYSTEM_COLUMNS.contains(&name) => return Effect::Local,
+                // `t.f` can mean `f(t)`.
+                Some(name) if column.fields().len() > 1 => self.may_use(Use::Call, name),
+                Some(_) | None => {}
+            },
+            Node::TypeName(of) => self.may_use(
+                Use::Read,
+                of.names()
+                    .iter()
+                    .next_back()
+                    .and_then(|it| it.sval())
+                    .unwrap_or_default(),
+            ),
+            Node::CommonTableExpr(with) => named.own.extend(with.ctename()),
+            Node::ParamRef(_) => self.verdict.has_parameters = true,
+            _ => {}
+        }
+        Effect::Read
+    }
+
+    fn relations(&mut self, named: &Named<'_>) {
+        for name in &named.read {
+            if !named.own.contains(name) || self.catalog.leaves(Use::Read, name).is_some() {
+                self.uses(Use::Read, name);
+            }
+        }
+        for name in named.written.iter().filter_map(|target| target.relname()) {
+            // An `UPDATE` of a table with a serial column draws nothing.
+            if named.uses_defaults || self.catalog.leaves(Use::Write, name) != Some(Leaves::DRAWS) {
+                self.uses(Use::Write, name);
+            }
+        }
+    }
+
+    /// Notes code that the query most likely does not run. That is no reason to pin it for good.
+    fn may_use(&mut self, how: Use, name: &str) {
+        self.code |= self.catalog.leaves(how, name).unwrap_or_default().without(Leaves::PINS);
+    }
+
+    fn relation(&self, relation: &RangeVar) -> Effect {
+        let name = relation.relname().unwrap_or_default();
+        let of_node =
+            name.starts_with("pg_") || matches!(relation.schemaname(), Some("information_schema" | "synapse"));
+        let known = self.catalog.relations.get(name).copied();
+        known.unwrap_or(if of_node { Effect::Local } else { Effect::Read })
+    }
+
+    fn call(&mut self, call: &FuncCall) -> Effect {
+        let name = call
+            .funcname()
+            .iter()
+            .next_back()
+            .and_then(Node::as_str)
+            .unwrap_or_default();
+        let is_advisory = name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_");
+        let of_node = ["pg_", "txid_", "to_reg"].iter().any(|start| name.starts_with(start));
+        self.uses(Use::Call, name);
+        if !is_advisory {
+            self.code |= Leaves::of_built_in(name);
+        }
+        match (name, self.catalog.functions.get(name)) {
+            ("set_config", _) => self.set_config(call),
+            ("setseed" | "currval" | "lastval", _) => Effect::Local,
+            _ if is_advisory && name.contains("_xact_") => Effect::Local,
+            _ if is_advisory && name.contains("_unlock") => self.leaves([Trace::Gives], Effect::Local),
+            _ if is_advisory => self.leaves([Trace::Takes], Effect::Local),
+            (_, Some(Function::Local)) => Effect::Local,
+            (_, Some(Function::Stable)) if of_node => Effect::Local,
+            (_, Some(Function::Stable)) => Effect::Read,
+            (_, Some(Function::BuiltIn)) if HARMLESS.contains(&name) => Effect::Read,
+            // No rollback undoes `pg_terminate_backend`.
+            (_, Some(Function::BuiltIn)) if of_node && name != "pg_notify" => Effect::Utility,
+            (_, Some(Function::BuiltIn)) => Effect::Write,
+            (_, None) => self.leaves([Trace::Taint], Effect::Write),
+        }
+    }
+
+    fn set_config(&mut self, call: &FuncCall) -> Effect {
+        let argument = |at| match call.args().get(at) {
+            Some(Node::TypeCast(cast)) => Some(cast.arg()),
+            other => other,
+        };
+        if matches!(argument(2), Some(Node::A_Const(local)) if local.val().and_then(|it| it.bool_value()) == Some(true))
+        {
+            return Effect::Local;
+        }
+        self.verdict.literals_matter = true;
+        let trace = match argument(0) {
+            Some(Node::A_Const(name)) => name
+                .val()
+                .and_then(|it| Some(Trace::Set(it.string_value()?.to_lowercase()))),
+            Some(Node::ParamRef(name)) => usize::try_from(name.number - 1).ok().map(Trace::SetByParameter),
+            _ => None,
+        };
+        self.leaves([trace.unwrap_or(Trace::Lasting)], Effect::Local)
+    }
+}
