@@ -12,7 +12,7 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
         let mut seen = VersionVector::new();
         for entry in logged(world, node) {
             let marker = match entry {
-                Logged::Other => continue,
+                Logged::Undo(_) | Logged::Other => continue,
                 Logged::Local(commit) => {
                     seen.advance(me, commit.end);
                     continue;

@@ -1,6 +1,6 @@
 //! A local value is never overwritten, not even briefly, by a value whose write neither saw it nor outranks it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_identity::{Origin, TxnId};
 use synapse_engine_replication::Deletes;
@@ -11,8 +11,11 @@ use crate::world::World;
 
 pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
     for (node, _) in world.present() {
-        let me = world.nodes[node].origin;
+        let (me, mut early) = (world.nodes[node].origin, BTreeSet::new());
         for entry in logged(world, node) {
+            if let Logged::Undo(undo) = entry {
+                early.extend(moved_in(truth, undo));
+            }
             let Logged::Ours(commit, marker) = entry else { continue };
             let (origin, lsn) = (marker.origin, marker.last);
             // Resent values replace only those that no write has sent. Convergence shows if they replace more.
@@ -23,7 +26,10 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
             {
                 continue;
             }
-            for (place, (was, is)) in changed(commit) {
+            for (place, (mut was, is)) in changed(commit) {
+                for value in &mut was[1..] {
+                    value.take_if(|value| early.contains(&(place, *value)));
+                }
                 let ok = match &is {
                     Some(new) => (1..was.len()).all(|at| may_stand(truth, me, place, at, (was[at], new[at]))),
                     None => may_go(truth, me, place, &was),
@@ -41,6 +47,30 @@ pub(super) fn check(world: &World, truth: &Truth) -> Result<(), String> {
         }
     }
     Ok(())
+}
+
+/// The values that an undo has fetched under another key than they were written to. The peer was ahead by a key change, so
+/// the writes before that change pass over the row again. The local value is still under its old key meanwhile.
+fn moved_in(truth: &Truth, undo: &Commit) -> Vec<(Place, u64)> {
+    let mut moved = Vec::new();
+    for item in &undo.items {
+        if let Item::Change {
+            table,
+            effect: Effect::Insert { new } | Effect::Update { new, .. },
+            ..
+        } = item
+            && table.keyed()
+        {
+            let at = place(*table, new);
+            let writer = |value| truth.locals.get(truth.writers.get(&value)?);
+            let values = new[1..]
+                .iter()
+                .flatten()
+                .filter(|value| writer(**value).is_some_and(|it| !it.writes.contains_key(&at)));
+            moved.extend(values.map(|value| (at, *value)));
+        }
+    }
+    moved
 }
 
 /// The rows that existed before the transaction, each before and after it.

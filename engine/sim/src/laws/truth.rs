@@ -52,6 +52,8 @@ pub(crate) struct Local {
 
 /// One transaction of a log.
 pub(crate) enum Logged<'a> {
+    /// The undo of void commits.
+    Undo(&'a Commit),
     Local(&'a Commit),
     Ours(&'a Commit, Marker),
     Other,
@@ -76,7 +78,9 @@ pub(crate) fn logged(world: &World, node: usize) -> impl Iterator<Item = Logged<
     world.nodes[node].server.wal.commits().iter().map(|commit| {
         match commit.first_message().and_then(|text| text.parse().ok()) {
             // An undo is checked by the rows that it leaves.
-            Some(Message::Marker(marker)) if marker.kind == (MarkerKind::Recheck { of: Lsn::ZERO }) => Logged::Other,
+            Some(Message::Marker(marker)) if marker.kind == (MarkerKind::Recheck { of: Lsn::ZERO }) => {
+                Logged::Undo(commit)
+            }
             Some(Message::Marker(marker)) => Logged::Ours(commit, marker),
             Some(Message::Barrier(_)) => Logged::Other,
             None if commit.publishes() => Logged::Local(commit),
@@ -99,7 +103,7 @@ impl Truth {
             let mut context = VersionVector::new();
             for entry in logged(world, node) {
                 match entry {
-                    Logged::Other => {}
+                    Logged::Undo(_) | Logged::Other => {}
                     Logged::Ours(_, marker) => match marker.kind {
                         MarkerKind::Batch => {
                             context.advance(marker.origin, marker.last);
