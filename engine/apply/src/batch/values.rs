@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_change::{Block, Change, Tuple, Value};
-use synapse_engine_identity::{ColumnId, Origin, RowId, Stamp, TxnId};
+use synapse_engine_identity::{ColumnId, Origin, RowId, Stamp, TxnId, VersionVector};
 use synapse_engine_local::damage;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
@@ -173,11 +173,12 @@ fn borrowed(row: &OwnedRow) -> Row<'_> {
 
 /// Columns of a row that does not exist here, with the values that the winning transactions wrote. This is for a peer
 /// whose journal has forgotten them. `None` when one of the values is not known, or when a column is a counter: no
-/// single write has a counter's value.
+/// single write has a counter's value. A write that the peer has not `seen` may be of a later row under the same key.
 pub fn as_written<'a>(
     shared: &'a Shared,
     row: RowId,
     columns: &'a [ColumnId],
+    seen: &'a VersionVector,
 ) -> BoxFuture<'a, Result<Option<Texts>, Failure>> {
     Box::pin(async move {
         let Some(kernel) = shared.stream.kernel() else {
@@ -197,7 +198,8 @@ pub fn as_written<'a>(
         let mut texts = Texts::new();
         for column in columns {
             let winner = winners.iter().find(|(_, carried)| carried.contains(*column));
-            let Some((txn, _)) = winner.filter(|_| !rules.counters.contains(*column)) else {
+            let Some((txn, _)) = winner.filter(|(txn, _)| seen.covers(*txn) && !rules.counters.contains(*column))
+            else {
                 return Ok(None);
             };
             journals.want(shared, *txn, row).await?;

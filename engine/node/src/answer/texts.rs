@@ -239,7 +239,7 @@ async fn known_columns(
     match texts {
         Some(texts) => Ok(Some(texts)),
         None => {
-            let written = batch::as_written(shared, row, wanted).await;
+            let written = batch::as_written(shared, row, wanted, &seen).await;
             written.map_err(|failure| Error::TryAgain(failure.to_string()))
         }
     }

@@ -37,6 +37,15 @@ fn every_law_holds_in_the_joined_world() {
     }
 }
 
+/// Two undos that fetch a moved row, a schema change that its own node does not show yet, and a question for the values of
+/// a row whose key another row has taken.
+#[test]
+fn rare_schedules_break_no_law() {
+    for seed in [668_688, 770_064, 695_100, 771_502] {
+        run(seed, &options(None)).unwrap_or_else(|violation| panic!("{violation}"));
+    }
+}
+
 #[test]
 fn a_seed_determines_a_joined_run() {
     assert_eq!(run(7, &options(None)), run(7, &options(None)));

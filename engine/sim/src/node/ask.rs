@@ -9,7 +9,7 @@ use super::job::{Job, Stage, text};
 use super::tell::{self, Stand};
 use crate::catalog::{datum, row_id, table_of};
 use crate::network::Message;
-use crate::postgres::{Row, Table};
+use crate::postgres::Row;
 use crate::world::{Event, World};
 
 /// A row that a node was asked for.
@@ -172,8 +172,8 @@ impl World {
 
     /// The values of a row that does not exist here, from the writes that won it. They are for a peer whose journal has
     /// forgotten these writes. Counters are missing, because no single write contains their value.
-    pub(super) fn as_written(&mut self, node: usize, table: Table, key: u64, columns: &[ColumnId]) -> Option<Row> {
-        let row = row_id(table, key);
+    pub(super) fn as_written(&mut self, node: usize, of: &tell::Question) -> Option<Row> {
+        let (table, columns, row) = (of.table, &of.columns, row_id(of.table, of.key));
         let registers = self.daemon(node)?.kernel.registers_mut();
         if !registers.may_return(row) {
             return None;
@@ -182,7 +182,8 @@ impl World {
         let mut found = vec![None; table.columns().len()];
         for column in columns.iter().filter(|column| !rules.counters.contains(**column)) {
             let at = usize::from(column.0);
-            let (txn, _) = winners.iter().find(|(_, carried)| carried.contains(*column))?;
+            let winner = winners.iter().find(|(_, carried)| carried.contains(*column));
+            let (txn, _) = winner.filter(|(txn, _)| of.seen.covers(*txn))?;
             let value: Value<'_> = self.written(node, *txn, row).value(at)?;
             found[at] = datum(value)?;
         }

@@ -131,7 +131,7 @@ impl World {
     fn present_row(&mut self, node: usize, of: &Question, row: Option<Row>, applied: &VersionVector) -> Option<Row> {
         let (table, key) = (of.table, of.key);
         let row = row.filter(|_| !self.is_another(node, (table, key), Removal::Any, applied, &of.seen));
-        let row = row.or_else(|| self.as_written(node, table, key, &of.columns));
+        let row = row.or_else(|| self.as_written(node, of));
         let is_early = matches!(of.about, search::Question::RowAfter(moved) if !applied.covers(moved));
         row.filter(|_| !is_early && !self.is_in_doubt(node, row_id(table, key), &of.columns))
     }
