@@ -31,10 +31,12 @@ pub(super) async fn row(shared: &Shared, wanted: &RowBefore) -> Result<Option<Te
     client.batch_execute(LOCK_TIMEOUT).await?;
     see_names(&client, table, Until::Disconnect).await?;
     until_visible(shared, &client).await?;
-    let Some(texts) = own_or_displaced(&client, table, &key, &columns).await? else {
+    let texts = own_or_displaced(&client, table, &key, &columns).await?;
+    // Also without a row: the update may have just moved it. The asker's next question counts only once capture knows that.
+    let kernel = all_captured(shared, &client).await?;
+    let Some(texts) = texts else {
         return Ok(None);
     };
-    let kernel = all_captured(shared, &client).await?;
     let row = row_with_key(table, |column| key[usize::from(column.0)]);
     let is_replaced = is_replaced(shared, &kernel, (row, &columns), &wanted.seen).await?;
     Ok((!is_replaced).then_some(texts))
