@@ -64,10 +64,17 @@ pub(crate) fn of_server(data_dir: &Path) -> anyhow::Result<Duration> {
     let entries = fs::read_dir("/proc").context("cannot list /proc")?;
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let pids = names.filter(|name| name.bytes().all(|byte| byte.is_ascii_digit()));
-    let inside = pids.filter(|pid| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == data_dir));
+    let is_inside = |pid: &str| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == data_dir);
+    // A process that is ending has no directory, and is not in its parent's sum yet.
+    let inside = pids.filter(|pid| is_inside(pid) || parent(pid).is_some_and(|parent| is_inside(&parent)));
     let times: Vec<Ticks> = inside.filter_map(|pid| read(&pid)).collect();
     anyhow::ensure!(!times.is_empty(), "no server runs in {}", data_dir.display());
     Ok(duration(times.iter().map(|ticks| ticks.own + ticks.children).sum()))
+}
+
+fn parent(pid: &str) -> Option<String> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    Some(stat.rsplit_once(')')?.1.split_ascii_whitespace().nth(1)?.to_owned())
 }
 
 fn duration(ticks: u64) -> Duration {

@@ -1,6 +1,9 @@
 //! A key change does not send out-of-line values. Its row is kept all the same when the writer fails.
 
+use rustix::process::Signal;
+
 use crate::cluster::{Cluster, What};
+use crate::rounds::signal;
 use crate::void::{KEYS, lose_at_once};
 use crate::{THREE, start_with};
 
@@ -96,6 +99,66 @@ async fn a_void_delete_takes_no_row_whose_key_change_stands() {
     let log = std::fs::read_to_string(&cluster.node(a).log).unwrap();
     let warning = log.lines().find(|line| line.contains("so the row is gone"));
     assert!(warning.is_some_and(|line| line.contains("14")), "{warning:?}");
+}
+
+/// The only node with the values has committed the key change, and its capture has not read that yet.
+#[tokio::test]
+async fn a_row_is_not_missed_between_its_old_key_and_its_new_one() {
+    const PAUSE: &str = "CREATE FUNCTION pause() RETURNS trigger LANGUAGE plpgsql SET lock_timeout = 0
+            AS 'BEGIN PERFORM pg_advisory_xact_lock(1); RETURN NULL; END';
+        CREATE TRIGGER pause AFTER INSERT OR UPDATE ON docs FOR EACH ROW EXECUTE FUNCTION pause();
+        ALTER TABLE docs ENABLE REPLICA TRIGGER pause";
+    let mut cluster = start(KEYS).await;
+    cluster.ddl(&format!("SET ROLE app; {PAUSE}")).await;
+    let nodes @ [writer, a, b] = &cluster.by_role().await;
+    let (locker, pause) = (locked(&cluster, a).await, cluster.session(b).await);
+    pause.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap();
+    cluster.hold(a, writer).await;
+    cluster.hold(a, b).await;
+    cluster
+        .client(a)
+        .await
+        .value("UPDATE docs SET id = 13 WHERE id = 3")
+        .await;
+    cluster
+        .until_value(
+            b,
+            "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'advisory'",
+            "1",
+        )
+        .await;
+    let _void = lose_at_once(
+        &mut cluster,
+        nodes,
+        &["BEGIN; DELETE FROM docs RETURNING random(); COMMIT"],
+    )
+    .await;
+    let next = cluster.until_holder(&[a, b]).await;
+    cluster
+        .until_problem(&next, "has not applied all that the others hold")
+        .await;
+    cluster.start_again(writer, What::Both).await;
+    cluster.until_problem(writer, "no node gives their rows").await;
+    let sender = cluster.number(b, "SELECT pid FROM pg_stat_replication").await;
+    signal(sender, Signal::STOP);
+    drop(pause);
+    cluster.until_value(b, ROWS, "13 c").await;
+    locker
+        .batch_execute("DELETE FROM docs WHERE id = 3; COMMIT")
+        .await
+        .unwrap();
+    let has_asked = async || {
+        let (log, status) = (
+            std::fs::read_to_string(&cluster.node(a).log).unwrap(),
+            cluster.status(a).await,
+        );
+        (log.contains("so the row is gone") || format!("{log}{status}").contains("its capture is behind")).then_some(())
+    };
+    cluster
+        .until("the node without the row has asked for it", has_asked)
+        .await;
+    signal(sender, Signal::CONT);
+    cluster.until_value(a, ROWS, "13 c").await;
 }
 
 /// A commit is invisible until peers have applied it, and they need values of its rows for that.

@@ -5,12 +5,14 @@
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
 mod cluster;
 mod crowded;
+mod dumps;
 mod key_changes;
 mod login;
 mod moves;
 #[path = "../faults_on_postgres/network.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod network;
+mod one_node;
 mod overlaps;
 mod prepared;
 mod protocol;
@@ -22,6 +24,7 @@ mod raw;
 mod read_laws;
 mod readers;
 mod rounds;
+mod sequences;
 mod sessions;
 mod state;
 mod twin;

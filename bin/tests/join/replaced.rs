@@ -7,6 +7,12 @@ use crate::certificates::{adopt, until_shown};
 use crate::cluster::{Cluster, Server, What};
 use crate::members::until_members;
 
+/// No index begins with the ids of `payment`, and the rows of `job` are deleted.
+const SCHEMA: &str = "CREATE TABLE t (id int PRIMARY KEY); CREATE TABLE job (id serial PRIMARY KEY);
+    CREATE TABLE payment (at timestamptz DEFAULT now(), id serial, PRIMARY KEY (at, id))";
+const PAY: &str = "INSERT INTO payment DEFAULT VALUES RETURNING id";
+const WORK: &str = "INSERT INTO job DEFAULT VALUES RETURNING id";
+
 /// Makes the server of `other` a new node, which gets its certificate with this token.
 async fn join_with(other: &mut Cluster, token: &str) {
     other.stop("n1", What::Engine).await;
@@ -43,7 +49,7 @@ async fn join_with(other: &mut Cluster, token: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_machine_is_replaced_under_its_name_and_refuses_writes_when_it_comes_back() {
     let mut cluster = Cluster::start(&[Server::Own, Server::Own, Server::Own]).await;
-    cluster.ddl("CREATE TABLE t (id int PRIMARY KEY)").await;
+    cluster.ddl(SCHEMA).await;
     cluster.sql("n1", "INSERT INTO t SELECT generate_series(1, 100)").await;
     cluster.settle().await;
     until_shown(&cluster).await;
@@ -53,6 +59,21 @@ async fn a_lost_machine_is_replaced_under_its_name_and_refuses_writes_when_it_co
         (all["authorities"].as_array()?.len() == 1).then_some(())
     };
     cluster.until("n2 has the key of the authority", all_know).await;
+    let worked = cluster.number("n1", WORK).await;
+    cluster.sql("n1", "DELETE FROM job").await;
+    for node in ["n2", "n3"] {
+        cluster
+            .until_value(node, "SELECT count(*) FROM synapse.drawn", "4")
+            .await;
+    }
+    cluster
+        .sql(
+            "n1",
+            "SELECT max(nextval('payment_id_seq')) FROM generate_series(1, 50000)",
+        )
+        .await;
+    let paid = cluster.number("n1", PAY).await;
+    cluster.settle().await;
     cluster.kill("n1", What::Both).await;
 
     let adding = async || {
@@ -63,7 +84,7 @@ async fn a_lost_machine_is_replaced_under_its_name_and_refuses_writes_when_it_co
         .until("n1 is seen to be dead, and may be replaced", adding)
         .await;
     let mut other = Cluster::start(&[Server::Own]).await;
-    other.sql("n1", "CREATE TABLE t (id int PRIMARY KEY)").await;
+    other.sql("n1", SCHEMA).await;
     join_with(&mut other, token.trim()).await;
     other.until_value("n1", "SELECT count(*) FROM t", "100").await;
     until_members(&other, "n1", &["n1", "n2", "n3"]).await;
@@ -71,6 +92,7 @@ async fn a_lost_machine_is_replaced_under_its_name_and_refuses_writes_when_it_co
     // The node that it was copied from has never written anything. The third must not wait for a transaction of that one.
     other.sql("n1", "INSERT INTO t VALUES (101)").await;
     cluster.until_value("n3", "SELECT count(*) FROM t", "101").await;
+    assert!(other.number("n1", WORK).await > worked && other.number("n1", PAY).await > paid);
 
     cluster.start_again("n1", What::Both).await;
     let stopped = async || (cluster.status("n1").await["state"] == "stopped").then_some(());

@@ -45,6 +45,8 @@ pub enum Error {
     Undoing,
     #[error("it has not applied all that the others hold")]
     NotApplied,
+    #[error("too few nodes have stored how far its sequences may count")]
+    NotReserved,
 
     #[error("{0} does not write at the moment; `synapsectl writer show` says why")]
     NotWriting(NodeId),

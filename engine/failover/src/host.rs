@@ -12,6 +12,7 @@ use synapse_engine_replication::{Members, Monotonic};
 use synapse_wal_types::Lsn;
 
 use crate::quorum::Reached;
+use crate::sequences::Reservation;
 use crate::{Answer, Error, Memory, Request};
 
 /// The longest pause between two renewals, two reports, or two looks at the server.
@@ -94,6 +95,10 @@ pub trait Journal {
     fn applied(&self) -> VersionVector;
     /// Ends when these transactions are applied, or are lost with removed nodes.
     fn until_applied(&self, wanted: &VersionVector) -> impl Future<Output = ()>;
+    /// The latest reservation that this node has stored.
+    fn reservation(&self) -> impl Future<Output = Result<Arc<Reservation>, Error>>;
+    /// Stores a reservation durably, unless a later one is stored.
+    fn keep_reservation(&self, reservation: Arc<Reservation>) -> impl Future<Output = Result<(), Error>>;
     /// This node's last term, until its void commits are undone. It outlives a restart.
     fn own_term(&self) -> Option<OwnTerm>;
     /// Ends when there is none.
@@ -131,6 +136,10 @@ pub trait Server {
     fn unfinished(&self) -> impl Future<Output = Result<Unfinished, Error>>;
     /// Takes over from these nodes what is no transaction, as far as they answer: their passwords.
     fn take_over(&self, from: Vec<Origin>) -> impl Future<Output = ()>;
+    /// Has the server's sequences go on above the stored reservation.
+    fn take_sequences(&self, epoch: u64) -> impl Future<Output = Result<(), Error>>;
+    /// Discards what only this server has, and what is outdated since another node has been the writer: unlogged rows.
+    fn discard_outdated(&self) -> impl Future<Output = Result<(), Error>>;
 }
 
 /// The way of the writer's clients to its server.

@@ -43,6 +43,14 @@ pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVecto
         host.fetch(*node, &sealed.seal.holds).await?;
     }
     wanted.join(&host.holds());
+    // Before the term begins: after a crash in between, the last writer would be this node.
+    if agreed
+        .terms()
+        .last()
+        .is_some_and(|last| last.writer.node != host.me().node)
+    {
+        host.discard_outdated().await?;
+    }
     // A member of the first release knows no terms.
     let has_terms = agreed.commands() >= Command::TERMS || agreed.terms().last().is_some();
     if has_terms {
@@ -50,6 +58,9 @@ pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVecto
     }
     let applied = timeout(host, DISK_TIMEOUT, host.until_applied(&wanted)).await;
     applied.ok_or(Error::NotApplied)?;
+    let latest = seals.into_values().map(|it| it.reservation).max_by_key(|it| it.version);
+    host.keep_reservation(latest.unwrap_or_default()).await?;
+    host.take_sequences(epoch).await?;
     if has_terms {
         host.mark_commits(epoch).await?;
     }

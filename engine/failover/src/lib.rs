@@ -19,6 +19,7 @@
 //! - **Writes resume.** When a majority runs and is linked, a node writes without an operator.
 //! - **No read is stale.** Only a writer whose lease is running tells readers how far they must have applied.
 //! - **No read is void.** A node ends its readers' sessions before a void commit can become visible.
+//! - **Ids only grow.** See [`sequences`].
 //!
 //! *What it is not.* It has no runtime, clock or randomness of its own. It does not know rows: the applier undoes void commits,
 //! in the steps of [`OwnTerm::next`](synapse_engine_cluster::terms::OwnTerm::next).
@@ -33,6 +34,7 @@ pub mod lease;
 mod memory;
 mod messages;
 pub mod quorum;
+pub mod sequences;
 mod time;
 pub mod witness;
 

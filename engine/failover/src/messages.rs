@@ -1,6 +1,7 @@
 //! What nodes ask each other. The host gives these their form on the wire.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -11,6 +12,7 @@ use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
 use synapse_engine_replication::Members;
 use synapse_wal_types::Lsn;
 
+use crate::sequences::Reservation;
 use crate::{Error, Host, witness};
 
 /// A request to a member.
@@ -35,6 +37,8 @@ pub enum Request {
     Keep(TxnId),
     /// Apply these transactions. The asker has them.
     CatchUp(VersionVector),
+    /// Store this, unless a later one is stored.
+    Reserve(Arc<Reservation>),
 }
 
 /// A reply, with the latest epoch that its sender knew after making it.
@@ -74,6 +78,8 @@ pub struct Sealed {
     pub seal: Seal,
     /// Its last term, if it may have void commits to undo.
     pub own_term: Option<OwnTerm>,
+    /// The latest that it has stored.
+    pub reservation: Arc<Reservation>,
 }
 
 impl Reply {

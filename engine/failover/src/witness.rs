@@ -87,6 +87,10 @@ pub async fn answer(host: &impl Host, from: Origin, request: Request) -> Result<
             keep(host, from, txn).await?;
             Reply::Done
         }
+        Request::Reserve(reservation) => {
+            host.keep_reservation(reservation).await?;
+            Reply::Done
+        }
         Request::CatchUp(wanted) => {
             host.fetch(from.node, &wanted).await?;
             let applied = timeout(host, DISK_TIMEOUT, host.until_applied(&wanted)).await;
@@ -128,10 +132,15 @@ async fn seal(host: &impl Host, epoch: u64) -> Result<Sealed, Error> {
     };
     timeout(host, POLL_TIMEOUT, logged).await.ok_or(Error::LogBehind)?;
     host.remember().await?;
+    let reservation = host.reservation().await?;
     // In this order: a term without marks has all its provisional commits in the journal.
     let (own_term, holds) = (host.own_term(), host.holds());
     let seal = host.memory().lock().witness.seal(holds, host.now());
-    Ok(Sealed { seal, own_term })
+    Ok(Sealed {
+        seal,
+        own_term,
+        reservation,
+    })
 }
 
 async fn keep(host: &impl Host, from: Origin, TxnId { origin, lsn }: TxnId) -> Result<(), Error> {

@@ -1,5 +1,5 @@
 //! Watches sequences. Each one draws its values from windows that belong to this node alone
-//! (`engine/setup/sql/sequence.sql`). `setval`, TRUNCATE … RESTART IDENTITY and rows with explicit ids can move it out
+//! (`engine/setup/sql/sequence`). `setval`, TRUNCATE … RESTART IDENTITY and rows with explicit ids can move it out
 //! of them. The watch notices that and moves it back (`docs/internals/decisions/0017-sequences.md`).
 
 mod place;
@@ -15,7 +15,7 @@ use synapse_engine_local::check::wanted;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
-use synapse_engine_setup::{bring_back, install, shared_sequences, stray_sequences, stray_sequences_of};
+use synapse_engine_setup::{bring_back, guard_tables, install, shared_sequences, stray_sequences, stray_sequences_of};
 use tokio_postgres::Client;
 
 use place::{Claim, Place, decide};
@@ -31,6 +31,8 @@ const REST_MAX: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The pause between two attempts to reach the server.
 const AGAIN_EVERY: Duration = Duration::from_secs(1);
+/// How often tables are given the triggers that they could not get at once.
+const GUARDS_INTERVAL: Duration = Duration::from_secs(15);
 /// How many tables with new rows one check covers.
 const TABLES_MAX: usize = 16;
 /// How long to wait for a peer that has the same place and should take another. Version 0.1.0 never does.
@@ -53,6 +55,8 @@ struct SequenceStatus {
     unplaced: Option<String>,
     /// Sequences that have no values for this node alone.
     shared: Vec<String>,
+    /// Tables that lack their triggers, because they were locked.
+    unguarded: Vec<String>,
     /// Why some sequences could not be checked or moved back.
     trouble: Option<String>,
 }
@@ -62,6 +66,7 @@ impl Default for SequenceStatus {
         SequenceStatus {
             unplaced: Some(UNHEARD.to_owned()),
             shared: Vec::new(),
+            unguarded: Vec::new(),
             trouble: None,
         }
     }
@@ -88,6 +93,12 @@ impl Sequences {
         if let Some(trouble) = &status.trouble {
             return Some(format!(
                 "some sequences cannot be checked, and may draw values of another node: {trouble}"
+            ));
+        }
+        if !status.unguarded.is_empty() {
+            return Some(format!(
+                "inserts into these tables may draw values of another node, until no transaction writes to them for a moment: {}",
+                status.unguarded.join(", ")
             ));
         }
         let names = status.shared.join(", ");
@@ -136,7 +147,7 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
     let windows = "SELECT to_regclass('synapse.reserved') IS NOT NULL";
     let windows: bool = client.query_one(windows, &[]).await?.try_get(0)?;
     let mut round = Round::default();
-    let (mut disputed, mut due) = (None, Instant::now());
+    let (mut disputed, mut due, mut guards_due) = (None, Instant::now(), Instant::now() + GUARDS_INTERVAL);
     loop {
         resolve_place(sequences, &mut disputed)?;
         while *placed != shared.state().ordinal {
@@ -157,6 +168,11 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
             round.look(sequences, &client).await?;
         }
         let rest = (began.elapsed() * REST).clamp(REST_MIN, REST_MAX);
+        if began >= guards_due {
+            let unguarded = guard_tables(&client).await?;
+            sequences.status.lock().expect(UNPOISONED).unguarded = unguarded;
+            guards_due = began + GUARDS_INTERVAL;
+        }
         due = Instant::now() + rest;
         tokio::select! {
             () = sequences.heard.numbered.more() => {}

@@ -12,6 +12,8 @@ use crate::owner::Guise;
 use crate::transaction::Transaction;
 
 const REPLAY: &str = "SELECT synapse.replay($1, $2, $3, convert_from($4, pg_client_encoding())::jsonb)";
+const REPLAY_ROLES: &str = "SELECT synapse.replay_roles($1, convert_from($2, pg_client_encoding())::jsonb, $3)";
+const REPLAYS_ROLES: &str = "SELECT WHERE to_regproc('synapse.replay_roles') IS NOT NULL";
 /// The settings that the session has made after connecting, as the statements that make them again.
 const OWN_SETTINGS: &str = "SELECT string_agg(format('SET %s = %L;', name, current_setting(name, true)), '') \
      FROM unnest('{lock_timeout, transaction_timeout, client_encoding, deadlock_timeout}'::text[]) AS name \
@@ -82,6 +84,25 @@ impl Transaction<'_> {
         client.batch_execute(&tidy).await.map_err(doing)?;
         self.leave();
         Ok(())
+    }
+
+    /// Makes a peer's changes of roles and of the database. Returns those that this server cannot take, each with the reason.
+    pub async fn replay_roles(&mut self, key: &[u8], changes: &Replayed, with_passwords: bool) -> Result<Vec<String>> {
+        let doing = Error::doing("replay changes of roles");
+        let client = self.enter_plainly().await?;
+        let parameters: [(&(dyn ToSql + Sync), Type); 3] = [
+            (&key, Type::BYTEA),
+            (&changes.body, Type::BYTEA),
+            (&with_passwords, Type::BOOL),
+        ];
+        let left_out = if client.query_typed(REPLAYS_ROLES, &[]).await.map_err(doing)?.is_empty() {
+            vec!["the script of `synapsed --admin-script` has not run here since the upgrade".to_owned()]
+        } else {
+            let rows = client.query_typed(REPLAY_ROLES, &parameters).await.map_err(doing)?;
+            rows.iter().map(|row| row.get(0)).collect()
+        };
+        self.leave();
+        Ok(left_out)
     }
 
     /// The session, for reading the catalogue as this transaction sees it. After an error the transaction must be dropped.

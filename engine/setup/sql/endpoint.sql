@@ -94,9 +94,7 @@ DECLARE
     v_role oid := (SELECT oid FROM pg_roles WHERE rolname = p_role);
 BEGIN
     PERFORM synapse.require_key(p_key);
-    IF v_role IS NULL OR EXISTS (
-        SELECT FROM pg_roles r WHERE pg_has_role(v_role, r.oid, 'MEMBER')
-           AND (r.rolsuper OR r.rolreplication OR r.rolcreaterole OR r.rolname LIKE 'pg\_%\_server\_%')) THEN
+    IF v_role IS NULL OR synapse.is_privileged(p_role::name) THEN
         RETURN false;
     END IF;
     EXECUTE format('ALTER ROLE %I %s PASSWORD %L', p_role, CASE WHEN p_login THEN 'LOGIN' ELSE 'NOLOGIN' END, p_secret)

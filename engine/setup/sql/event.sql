@@ -19,6 +19,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock
 AS $$
 DECLARE
     v_object oid;
+    v_touched oid[] := '{}';
     v_column text;
     v_travels boolean;
     v_moved boolean := false;
@@ -44,7 +45,9 @@ BEGIN
                 PERFORM synapse.adopt_table(v_object);
                 v_moved := synapse.adopt_sequence(v_object) IS NOT DISTINCT FROM 'disjoint' OR v_moved;
                 PERFORM synapse.grant_functions(v_object);
+                v_touched := v_touched || v_object;
             END LOOP;
+            PERFORM synapse.guard_table(oid) FROM pg_class WHERE oid = ANY (v_touched) AND relkind IN ('r', 'p');
             IF v_moved AND tg_tag LIKE 'ALTER %' AND current_query() ~* '\mrestart\s+(with\s+)?-?\d' THEN
                 RAISE WARNING 'synapse: the number after RESTART does not hold, because each node counts in windows of its own'
                     USING HINT = 'To keep all nodes at N or beyond: ALTER SEQUENCE name START WITH N RESTART.';

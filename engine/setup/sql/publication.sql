@@ -16,6 +16,7 @@ BEGIN
           OR coalesce(v_now ->> 'pubgencols', 's') <> 's' THEN
         EXECUTE format('ALTER PUBLICATION synapse SET (%s)', v_with);
     END IF;
+    PERFORM synapse.hide_from_dumps();
 END $$;
 
 REVOKE ALL ON FUNCTION synapse.publish() FROM PUBLIC;

@@ -110,6 +110,30 @@ CREATE TABLE IF NOT EXISTS synapse.reserved (
     floor    bigint
 );
 
+-- `counts`: 'alone' in a cluster without a single writer, else for the 'cluster' on the writer, and for the 'node' on the others.
+-- `home`: where it stood before it counted for the cluster. `bounds`: the positions whose next number is in its window.
+-- `writer_place`: the place whose windows a writer takes beyond its first one. Null until the cluster has a single writer.
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'counts') THEN
+        ALTER TABLE synapse.reserved ADD counts text NOT NULL DEFAULT 'alone', ADD home bigint, ADD bounds numrange;
+        ALTER TABLE synapse.node ADD IF NOT EXISTS writer_place integer;
+    END IF;
+END $$;
+
+-- How far a sequence was drawn by the nodes of each place, and by the writers, whose place is -1.
+CREATE TABLE IF NOT EXISTS synapse.drawn (sequence regclass, place integer, upto bigint NOT NULL, PRIMARY KEY (sequence, place));
+
+-- On the writer: the positions from low to high are reserved with a quorum, and those in `wanted` are about to be.
+CREATE TABLE IF NOT EXISTS synapse.spans (
+    sequence regclass    PRIMARY KEY,
+    name     text        NOT NULL,
+    low      bigint,
+    high     bigint,
+    wanted   bigint[],
+    ahead    numeric     NOT NULL,
+    planned  timestamptz NOT NULL
+);
+
 -- Origins are shared by all databases of a server: only those noted here are ours to drop.
 CREATE TABLE IF NOT EXISTS synapse.origins (name text PRIMARY KEY);
 

@@ -13,13 +13,14 @@ BEGIN
     DELETE FROM synapse.identities t WHERE NOT EXISTS (SELECT FROM pg_class c WHERE c.oid = t.relation AND c.relkind = 'r');
     DELETE FROM synapse.sequences t WHERE NOT EXISTS (SELECT FROM pg_sequence s WHERE s.seqrelid = t.sequence);
     DELETE FROM synapse.reserved t WHERE NOT EXISTS (SELECT FROM pg_sequence s WHERE s.seqrelid = t.sequence);
+    DELETE FROM synapse.drawn t WHERE NOT EXISTS (SELECT FROM pg_sequence s WHERE s.seqrelid = t.sequence);
     FOR v_item IN
         SELECT t.oid, 'table' AS kind FROM synapse.tables_to_adopt() AS t(oid) WHERE NOT p_release
         UNION ALL SELECT s.seqrelid, 'sequence'
           FROM pg_sequence s JOIN pg_class c ON c.oid = s.seqrelid JOIN pg_namespace n ON n.oid = c.relnamespace
           JOIN synapse.node v ON true LEFT JOIN synapse.reserved r ON r.sequence = s.seqrelid
          WHERE NOT p_release AND c.relpersistence = 'p' AND NOT synapse.is_local_schema(n.nspname)
-           AND r.ordinal IS DISTINCT FROM v.ordinal
+           AND r.ordinal IS DISTINCT FROM v.ordinal AND r.counts IS DISTINCT FROM 'cluster'
         UNION ALL SELECT i.relation, 'table' FROM synapse.identities i WHERE p_release
         UNION ALL SELECT q.sequence, 'sequence' FROM synapse.reserved q WHERE p_release
         UNION SELECT q.sequence, 'sequence' FROM synapse.sequences q WHERE p_release

@@ -48,6 +48,8 @@ pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Insta
             changes.push(change);
         }
     }
+    // The daemon tries again for those that are locked.
+    crate::guard_tables(client).await?;
     tracing::info!(
         changes = changes.len(),
         publication_created = !found.publication,
@@ -56,7 +58,7 @@ pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Insta
     Ok(Installed {
         changes,
         publication_created: !found.publication,
-        outdated: !(found.superuser || found.drops && found.reserved && found.members),
+        outdated: !(found.superuser || found.drops && found.reserved && found.newest),
     })
 }
 
@@ -102,8 +104,8 @@ struct InstalledSchema {
     /// Whether the table and event trigger exist that note dropped tables. A database of version 0.1.0 lacks them, and
     /// works without them.
     drops: bool,
-    /// Whether what is seen of the cluster in SQL exists. A database of version 0.1.0 lacks it, and works without it.
-    members: bool,
+    /// Whether the newest table exists. A database of version 0.1.0 lacks it, and works without it.
+    newest: bool,
 }
 
 impl InstalledSchema {
@@ -125,7 +127,7 @@ impl InstalledSchema {
                         to_regclass('synapse.dropped') IS NOT NULL \
                         AND EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse_drop'), \
                         to_regclass('synapse.reserved') IS NOT NULL, \
-                        to_regclass('synapse.members') IS NOT NULL",
+                        to_regclass('synapse.spans') IS NOT NULL",
                 &[],
             )
             .await
@@ -144,7 +146,7 @@ impl InstalledSchema {
             publication: row.get(9),
             drops: row.get(10),
             reserved: row.get(11),
-            members: row.get(12),
+            newest: row.get(12),
         })
     }
 

@@ -9,7 +9,7 @@
 //!
 //! *The laws.* Each step can be repeated, and can be interrupted anywhere. After `detach` the schema of the database is
 //! what it was before `install`. Sequences stay as their owner defined them, and each node draws from windows of its
-//! own (`sql/sequence.sql`). Our event trigger never makes the application's statement fail.
+//! own (`sql/sequence`). Our event trigger never makes the application's statement fail.
 //!
 //! *What it is not.* No replication connection and no slot creation (`wal/client`), no rows (`engine/session`).
 //!
@@ -55,8 +55,8 @@ pub use origin::{drop_origin, ensure_origin, origin_name, origins};
 pub use pattern::{InvalidPattern, Pattern, excluded};
 pub use role::{backup_script, role_script};
 pub use sequences::{
-    Drawn, Looked, align_sequences, bring_back, drawn_sequences, pass_sequences, shared_sequences, stray_sequences,
-    stray_sequences_of,
+    Drawn, Looked, align_sequences, bring_back, drawn_sequences, guard_tables, has_writer_sequences, pass_sequences,
+    shared_sequences, stray_sequences, stray_sequences_of,
 };
 pub use slot::{SlotState, WalStatus, drop_slot, slot_state};
 pub use sql::{WAITS_FOR_ALL_STANDBYS, all_facts};

@@ -3,9 +3,11 @@ use tokio_postgres::Client;
 use crate::sweep::{Change, Outcome, Pass, parse, sweep};
 use crate::{Error, Result};
 
-/// The functions of `sql/sequence.sql` that a node's role calls.
+/// The functions of `sql/sequence` that a node's role calls.
 pub(crate) const FUNCTIONS: &str = "synapse.stray_sequences(oid, integer), synapse.stray_sequences_of(oid), \
-     synapse.bring_back(oid), synapse.drawn_sequences(), synapse.pass_sequence(text, text, bigint, boolean)";
+     synapse.bring_back(oid), synapse.drawn_sequences(), synapse.pass_sequence(text, text, bigint, boolean), \
+     synapse.guard_table, synapse.await_draws, synapse.plan_reservation, synapse.confirm_reservation, synapse.begin_writing, \
+     synapse.take_sequences, synapse.known_drawn, synapse.own_drawn, synapse.note_drawn";
 
 /// How many sequences one query checks. Each of them takes a place in the server's lock table until the query ends.
 const LOOK_MAX: i32 = 250;
@@ -134,13 +136,75 @@ pub async fn pass_sequences(client: &mut Client, drawn: &[Drawn]) -> Result<Vec<
         let sql = "UPDATE synapse.node SET strided = true WHERE NOT strided";
         client.execute(sql, &[]).await.map_err(doing())?;
     }
+    if has_writer_sequences(client).await? {
+        note_places(client, drawn).await.map_err(doing())?;
+    }
     let mut changes = align_sequences(client).await?;
     let sql = "SELECT format('%I.%I', $1::text, $2::text), synapse.pass_sequence($1, $2, $3, $4)";
-    for Drawn { schema, name, last } in drawn {
+    for Drawn { schema, name, last } in drawn.iter().filter(|of| of.schema != crate::SCHEMA) {
         let row = client.query_one(sql, &[schema, name, last, &windows.is_none()]).await;
         changes.extend(change(&row.map_err(doing())?)?);
     }
     Ok(changes)
+}
+
+/// Takes over what the other node knows of the writers, and of the nodes of each place.
+async fn note_places(client: &Client, drawn: &[Drawn]) -> std::result::Result<(), tokio_postgres::Error> {
+    let own = drawn.iter().filter(|of| of.schema == crate::SCHEMA);
+    if let Some(place) = own.clone().find(|of| of.name == "writer") {
+        client
+            .execute("UPDATE synapse.node SET writer_place = $1::int8", &[&place.last])
+            .await?;
+    }
+    let (names, places, ends): (Vec<&str>, Vec<i32>, Vec<i64>) = own
+        .filter_map(|of| {
+            let (place, name) = of.name.split_once(' ')?;
+            Some((name, place.parse::<i32>().ok()?, of.last))
+        })
+        .collect();
+    client
+        .execute(
+            "SELECT synapse.note_drawn($1, $2, $3, false)",
+            &[&names, &places, &ends],
+        )
+        .await
+        .map(drop)
+}
+
+/// Whether the database has what lets sequences follow the writer. One that version 0.1.0 has set up lacks it.
+///
+/// # Errors
+/// PostgreSQL's own.
+pub async fn has_writer_sequences(client: &Client) -> Result<bool> {
+    let row = client
+        .query_typed_one("SELECT to_regclass('synapse.spans') IS NOT NULL", &[])
+        .await;
+    Ok(row.map_err(Error::doing("look at the database"))?.get(0))
+}
+
+/// Gives the tables that a sequence numbers their triggers. Returns the names of those that were locked.
+///
+/// # Errors
+/// PostgreSQL's own.
+pub async fn guard_tables(client: &Client) -> Result<Vec<String>> {
+    if !has_writer_sequences(client).await? {
+        return Ok(Vec::new());
+    }
+    let doing = || Error::doing("put triggers on the tables of sequences");
+    let lacking = "SELECT DISTINCT relation, relation::regclass::text FROM synapse.unguarded";
+    let tables = client.query(lacking, &[]).await.map_err(doing())?;
+    if tables.is_empty() {
+        return Ok(Vec::new());
+    }
+    for table in tables {
+        let table: u32 = table.get(0);
+        client
+            .execute("SELECT synapse.guard_table($1)", &[&table])
+            .await
+            .map_err(doing())?;
+    }
+    let left = client.query(lacking, &[]).await.map_err(doing())?;
+    Ok(left.iter().map(|row| row.get(1)).collect())
 }
 
 fn change(row: &tokio_postgres::Row) -> Result<Option<Change>> {

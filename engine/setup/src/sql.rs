@@ -1,5 +1,7 @@
 //! The statements of `sql/`, in the order in which they run.
 
+use std::collections::BTreeSet;
+
 /// The daemon's role.
 pub(crate) const ROLE: &str = include_str!("../sql/role.sql");
 /// The rights for base backups.
@@ -8,8 +10,16 @@ pub(crate) const BACKUP: &str = include_str!("../sql/backup.sql");
 pub(crate) const SCHEMA: &str = include_str!("../sql/schema.sql");
 /// Functions that give tables a replica identity.
 pub(crate) const IDENTITY: &str = include_str!("../sql/identity.sql");
-/// Functions that make sequences disjoint.
-pub(crate) const SEQUENCE: &str = include_str!("../sql/sequence.sql");
+/// The windows of sequences.
+const WINDOWS: &str = include_str!("../sql/sequence/windows.sql");
+/// Functions that move sequences there.
+const PLACE: &str = include_str!("../sql/sequence/place.sql");
+/// The sequences of nodes that join or leave.
+const MEMBERS: &str = include_str!("../sql/sequence/members.sql");
+/// The sequences of the writer.
+const WRITER: &str = include_str!("../sql/sequence/writer.sql");
+/// The triggers on tables that a sequence numbers.
+const GUARD: &str = include_str!("../sql/sequence/guard.sql");
 /// One pass over all tables and sequences.
 pub(crate) const SWEEP: &str = include_str!("../sql/sweep.sql");
 /// Functions that are run when rows are written.
@@ -33,6 +43,10 @@ const ENDPOINT: &str = include_str!("../sql/endpoint.sql");
 /// An expression: whether `synchronous_standby_names` waits for each of its names. Otherwise another standby can release a
 /// commit in the place of capture.
 pub const WAITS_FOR_ALL_STANDBYS: &str = include_str!("../sql/standbys.sql");
+/// What a new writer does to unlogged tables.
+const UNLOGGED: &str = include_str!("../sql/unlogged.sql");
+/// Keeps all of this out of `pg_dump`.
+const DUMP: &str = include_str!("../sql/dump.sql");
 /// The publication.
 pub(crate) const PUBLICATION: &str = include_str!("../sql/publication.sql");
 /// Reads all tables and what is known about them, one JSON text in each row. `{version}` stands for [`VERSION`].
@@ -45,7 +59,7 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 /// What the catalogue says of objects and roles. Its braces are filled in below.
 const FACTS: &str = include_str!("../sql/facts.sql");
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 13] = [
+const DDL: [&str; 15] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
@@ -59,14 +73,16 @@ const DDL: [&str; 13] = [
     include_str!("../sql/ddl/capture.sql"),
     include_str!("../sql/ddl/fence.sql"),
     include_str!("../sql/ddl/versions.sql"),
+    include_str!("../sql/ddl/roles.sql"),
+    include_str!("../sql/ddl/role_replay.sql"),
 ];
 /// Their event triggers, and what everybody may call.
 const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
-/// What the daemon calls of them, and for passwords.
+/// What the daemon calls of them, and for the writer.
 pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
     synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
-    synapse.free_capture";
+    synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {
@@ -79,13 +95,18 @@ pub(crate) fn objects() -> String {
         .replace("{with roles}", "false");
     let ddl = DDL.join("\n").replace("{facts}", &facts);
     // EVENT takes the functions before it from PUBLIC.
-    [
+    let all = [
         SCHEMA,
         IDENTITY,
-        SEQUENCE,
+        WINDOWS,
+        PLACE,
+        MEMBERS,
+        WRITER,
         SWEEP,
         FUNCTIONS,
         &ddl,
+        GUARD,
+        UNLOGGED,
         EVENT,
         DROP,
         RENAME,
@@ -95,8 +116,13 @@ pub(crate) fn objects() -> String {
         CLUSTER,
         &ENDPOINT.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS),
         DDL_TRIGGERS,
+        DUMP,
     ]
-    .join("\n")
+    .join("\n");
+    let behind_schema = all.split("synapse.").chain(PUBLICATION.split("synapse."));
+    let names = behind_schema.filter_map(|rest| rest.split(|it: char| it != '_' && !it.is_ascii_alphanumeric()).next());
+    let names = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
+    all.replace("{names}", &Vec::from_iter(names).join(","))
 }
 
 /// The query for the facts of all objects and roles. It needs nothing to be installed.

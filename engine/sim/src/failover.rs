@@ -8,6 +8,7 @@ mod clients;
 mod daemon;
 mod faults;
 mod host;
+mod sequence;
 mod world;
 
 pub use crate::history::Law;
@@ -40,6 +41,14 @@ pub enum Mutant {
     PositionWithoutLease,
     /// Readers stay on a node whose term has ended.
     ReadersStay,
+    /// A seal does not tell how far sequences are reserved.
+    SealWithoutReservation,
+    /// The answer to a reservation does not name its sender's epoch.
+    ReservedWithoutEpoch,
+    /// A reservation that comes late replaces a newer one.
+    OlderReservationKept,
+    /// A server gives numbers that are not reserved yet.
+    DrawsBeyondReservation,
     /// A start takes any later write for a conflict with a key change, and resends the row as an ordinary write.
     ResentAsWrite,
     /// An undo takes the row that has a key now for the one that had it.

@@ -31,6 +31,9 @@ pub enum Law {
     /// When a majority runs and is linked, a commit is acknowledged without an operator.
     #[error("writes resume")]
     WritesResume,
+    /// A number of a sequence is above all that earlier writers have given.
+    #[error("ids only grow")]
+    IdsOnlyGrow,
 }
 
 #[derive(Default)]

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::Error;
+use synapse_shard_gate::Appended;
 use tokio::time::{sleep, timeout};
 
 use crate::Writer;
@@ -16,6 +17,7 @@ use crate::roles::digest;
 use crate::status::NAMED_MAX;
 
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+const HAS_RIGHTS: &str = "SELECT WHERE to_regproc('synapse.role_digests') IS NOT NULL";
 
 /// What a node with `[endpoint]` compares.
 #[derive(Debug, Hash, Serialize, Deserialize)]
@@ -24,6 +26,8 @@ pub(crate) struct Profile {
     keys: BTreeMap<String, String>,
     /// Those that may sign in.
     roles: BTreeSet<String>,
+    /// A digest of each role's memberships, settings and grants. The database has the empty name.
+    rights: Appended<BTreeMap<String, Vec<u8>>>,
 }
 
 impl Writer {
@@ -41,7 +45,17 @@ impl Writer {
         Ok(Profile {
             keys: keys.into(),
             roles: roles.map(|(role, _)| role).collect(),
+            rights: Appended(self.rights().await?),
         })
+    }
+
+    async fn rights(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+        let session = self.session().await?;
+        if session.query_typed(HAS_RIGHTS, &[]).await?.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let rows = session.query_typed("SELECT * FROM synapse.role_digests()", &[]).await?;
+        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
     }
 
     pub(crate) async fn profile_unless(&self, known: u64) -> Result<Option<Profile>, Error> {
@@ -83,6 +97,16 @@ impl Profile {
                 named.join(", ")
             )
         });
-        keys.chain(roles).collect()
+        let differs =
+            |(role, own): &(&String, &Vec<u8>)| other.rights.0.get(*role).is_some_and(|theirs| theirs != *own);
+        let unlike = self.rights.0.iter().filter(differs);
+        let unlike = Vec::from_iter(unlike.map(|(role, _)| if role.is_empty() { "the database" } else { role }));
+        let rights = unlike.chunks(NAMED_MAX).next().map(|named| {
+            format!(
+                "these have other rights or settings on {node} than here: {}; hint: synapsectl schema diff",
+                named.join(", ")
+            )
+        });
+        keys.chain(roles).chain(rights).collect()
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{Command, State};
 use synapse_engine_failover::quorum::Reached;
+use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, Request, Server, Settings, Unfinished,
 };
@@ -148,6 +149,14 @@ impl Journal for Writer {
         self.until_applier(has_applied).await;
     }
 
+    async fn reservation(&self) -> Result<Arc<Reservation>, Error> {
+        self.reservation.latest(Arc::default()).await
+    }
+
+    async fn keep_reservation(&self, reservation: Arc<Reservation>) -> Result<(), Error> {
+        self.reservation.latest(reservation).await.map(drop)
+    }
+
     fn own_term(&self) -> Option<OwnTerm> {
         self.shared.state().term
     }
@@ -236,6 +245,16 @@ impl Server for Writer {
 
     async fn unfinished(&self) -> Result<Unfinished, Error> {
         self.read_unfinished().await.map_err(failed)
+    }
+
+    async fn take_sequences(&self, epoch: u64) -> Result<(), Error> {
+        let taken = self.take_over_sequences(epoch).await;
+        taken.map_err(|error| failed(format_args!("it cannot take over the sequences: {error}")))
+    }
+
+    async fn discard_outdated(&self) -> Result<(), Error> {
+        let emptied = self.empty_unlogged().await;
+        emptied.map_err(|error| failed(format_args!("it cannot empty its unlogged tables: {error}")))
     }
 
     async fn take_over(&self, from: Vec<Origin>) {

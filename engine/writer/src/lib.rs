@@ -19,6 +19,7 @@
 mod alike;
 mod catalog;
 mod deadlock;
+mod drawn;
 mod exposed;
 mod failing;
 mod fence;
@@ -27,16 +28,20 @@ mod health;
 mod host;
 mod logins;
 mod messages;
+mod migration;
 mod outcome;
 mod positions;
 mod quorum;
 mod reach;
 mod read_only;
+mod reservation;
 mod roles;
+mod sequences;
 mod serve;
 mod stall;
 mod status;
 mod term;
+mod unlogged;
 mod witness;
 mod writer;
 

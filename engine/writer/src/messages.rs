@@ -1,12 +1,14 @@
 //! What nodes ask each other about the writer. Later versions only append.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::terms::Certain;
+use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
 use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
 use synapse_engine_local::messages::{decode, encode};
@@ -25,7 +27,7 @@ pub(crate) enum Question {
     Renew { epoch: u64, valid: Duration },
     /// `()`. The asker has shut its gate.
     Resign,
-    /// `(Seal, Appended<Option<OwnTerm>>)`.
+    /// `(Seal, Appended<Option<OwnTerm>>, Appended<Reservation>)`.
     Seal { epoch: u64 },
     /// `Lsn`: how far the asker's stream is durable, once that is `until`. All of that was read in this run of the server or before.
     Hold { server_run: u64, until: Lsn },
@@ -45,6 +47,12 @@ pub(crate) enum Question {
     DatedPasswords,
     /// `Option<Profile>`, unless it has this digest.
     Profile(u64),
+    /// `()`, once it is stored.
+    Reserve(Reservation),
+    /// `Option<Drawn>` of the node's own windows, unless it has this digest.
+    Drawn(u64),
+    /// `Drawn`, once the node draws none of the writers' numbers.
+    LeaveSequences,
 }
 
 /// What a node says of itself.
@@ -77,6 +85,7 @@ impl Writer {
                 until,
             },
             Request::Keep(txn) => Question::Keep(txn),
+            Request::Reserve(reservation) => Question::Reserve(Arc::unwrap_or_clone(reservation)),
             Request::CatchUp(wanted) => Question::CatchUp(wanted),
         };
         let bytes = self.exchange(to, &question, limit).await?;
@@ -91,11 +100,17 @@ impl Writer {
                 })
             }
             Request::Seal(_) => {
-                let (_, (seal, Appended(own_term))) = read(to, &bytes)?;
-                Reply::Sealed(Sealed { seal, own_term })
+                let (_, (seal, Appended(own_term), Appended(reservation))) = read(to, &bytes)?;
+                Reply::Sealed(Sealed {
+                    seal,
+                    own_term,
+                    reservation: Arc::new(reservation),
+                })
             }
             Request::Hold(_) => Reply::Held(read(to, &bytes)?.1),
-            Request::Renew { .. } | Request::Resign | Request::Keep(_) | Request::CatchUp(_) => Reply::Done,
+            Request::Renew { .. } | Request::Resign | Request::Keep(_) | Request::CatchUp(_) | Request::Reserve(_) => {
+                Reply::Done
+            }
         };
         Ok(Answer { epoch, reply })
     }

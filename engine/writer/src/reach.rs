@@ -63,6 +63,10 @@ fn code(row: &Row) -> Result<(Use, String, Code), Error> {
             let name = Vec::from_iter(bytes.map(|byte| byte.to_le_bytes()[0]));
             Code::scan(&format!("SHOW {}", String::from_utf8_lossy(&name)))
         }
+        // A column's default has the triggers of its table.
+        ("call", Ok(name @ ("nextval" | "setval"))) if row.try_get::<_, &str>("how")? != "write" => {
+            Code::using(Use::Call, name).with(Leaves::MOVES_SEQUENCE)
+        }
         (how, Ok(name)) => Code::using(way(how), name),
     };
     Ok((way(row.try_get("how")?), row.try_get("name")?, code))

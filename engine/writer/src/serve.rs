@@ -176,6 +176,7 @@ impl Writer {
             catalog: state.catalog,
             code: Appended(state.code),
             passes_signals: Appended(true),
+            reserves: Appended(state.reserves),
             applied,
             durable,
             prepared: Appended(

@@ -167,7 +167,14 @@ impl Writer {
                 named.join(", ")
             )
         });
+        let sequences = state.keep_sequences.first().map(|node| {
+            format!(
+                "ids can go back when the writer changes, because sequences do not follow it yet; hint: {node} must be up, have this \
+                 version, and have run the script of `synapsed --admin-script`"
+            )
+        });
         odd.into_iter()
+            .chain(sequences)
             .chain(prepared)
             .chain(state.differences.iter().cloned())
             .collect()

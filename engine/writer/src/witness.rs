@@ -46,6 +46,9 @@ impl Writer {
                     self.take_passwords(from).await.ok();
                     Request::CatchUp(wanted)
                 }
+                Question::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
+                Question::Drawn(known) => return Ok(self.with_epoch(self.drawn_unless(known).await.map_err(failed)?)),
+                Question::LeaveSequences => return Ok(self.with_epoch(self.leave_sequences().await.map_err(failed)?)),
                 Question::Certain(writer) => return Ok(self.with_epoch(self.certain(writer))),
                 Question::Applied(until, certain) => {
                     self.shared.hear_certain(from, certain);
@@ -53,7 +56,10 @@ impl Writer {
                         .await;
                     return Ok(self.with_epoch(self.applied().get(from)));
                 }
-                Question::Move(wanted) => return Ok(self.with_epoch(hand_over(self, wanted).await?)),
+                Question::Move(wanted) => {
+                    let wanted = self.await_migrations(wanted).await;
+                    return Ok(self.with_epoch(hand_over(self, wanted).await?));
+                }
                 Question::DatedPasswords if self.is_silent() || self.shared.config.endpoint.is_none() => {
                     return Err(failed("it has no passwords to give"));
                 }
@@ -68,7 +74,7 @@ impl Writer {
             let Answer { epoch, reply } = witness::answer(self, from, request).await?;
             let encoded = match reply {
                 Reply::Candidate(it) => encode(&(epoch, self.standing(it))),
-                Reply::Sealed(it) => encode(&(epoch, (it.seal, Appended(it.own_term)))),
+                Reply::Sealed(it) => encode(&(epoch, (it.seal, Appended(it.own_term), Appended(&*it.reservation)))),
                 Reply::Held(until) => encode(&(epoch, until)),
                 Reply::Done => encode(&(epoch, ())),
             };

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_failover::{Host, Memory, Server, handover, lease};
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
@@ -22,6 +22,8 @@ use tokio_postgres::Client;
 
 use crate::fence::WriteFence;
 use crate::health::Health;
+use crate::reservation::ReservationFile;
+use crate::sequences::Reserver;
 
 /// An endpoint that is further behind misses signals.
 const SIGNALS_MAX: usize = 256;
@@ -51,6 +53,8 @@ pub struct Writer {
     pub(crate) exposed: watch::Sender<usize>,
     /// How often commits were let go without `remote_apply`, to end a deadlock between nodes.
     pub(crate) deadlocks: AtomicU64,
+    pub(crate) reservation: Arc<ReservationFile>,
+    pub(crate) reserver: tokio::sync::Mutex<Option<Reserver>>,
     session: tokio::sync::Mutex<Option<Arc<Client>>>,
 }
 
@@ -79,6 +83,10 @@ pub(crate) struct State {
     pub(crate) prepared: Option<Vec<String>>,
     /// Roles that can sign in on the writer, and not in the same way here.
     pub(crate) odd_roles: Vec<String>,
+    /// Whether it has reserved numbers of sequences as a writer.
+    pub(crate) reserves: bool,
+    /// The members because of which sequences do not follow the writer yet.
+    pub(crate) keep_sequences: Vec<NodeId>,
     /// Warnings of what other nodes do not have as this one.
     pub(crate) differences: Vec<String>,
 }
@@ -104,6 +112,8 @@ impl Writer {
             lacks_standby: None,
             prepared: None,
             odd_roles: Vec::new(),
+            reserves: false,
+            keep_sequences: Vec::new(),
             differences: Vec::new(),
         };
         let writer = Arc::new(Writer {
@@ -118,6 +128,8 @@ impl Writer {
             held: watch::Sender::default(),
             exposed: watch::Sender::default(),
             deadlocks: AtomicU64::new(0),
+            reservation: ReservationFile::new(&shared.config.node.data_dir, shared.me.incarnation),
+            reserver: tokio::sync::Mutex::default(),
             session: tokio::sync::Mutex::default(),
             shared,
             membership,
@@ -151,6 +163,8 @@ impl Writer {
                 () = self.free_capture(), if serves => {}
                 () = self.watch_vacancy(), if serves => {}
                 () = self.watch_catalog(), if serves => {}
+                () = self.reserve_sequences(), if serves => {}
+                () = self.follow_drawn() => {}
                 () = self.follow_passwords(), if serves => {}
                 () = self.compare_profiles(), if serves => {}
             }

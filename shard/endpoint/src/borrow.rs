@@ -158,6 +158,11 @@ impl Session {
             let route = while_connected(&mut self.socket, &mut self.relay, received, writer).await?;
             return Ok(self.route.insert(route).clone());
         }
+        let of_writer = |directory: &mut Directory| directory.writing()?.general().map(route);
+        // Only the writer has the positions of the sequences.
+        if self.relay.reads_on_writer() || &*who.application == "pg_dump" {
+            return Ok(endpoint.until(of_writer).await);
+        }
         let floor = if endpoint.config.read_your_writes {
             endpoint.floor(asked).await
         } else {
@@ -180,9 +185,7 @@ impl Session {
         if is_current || matches!(asked.await, Ok(Ok(Answer::Whether(true)))) {
             return Ok(chosen.clone());
         }
-        Ok(endpoint
-            .until(|directory| directory.writing()?.general().map(route))
-            .await)
+        Ok(endpoint.until(of_writer).await)
     }
 
     /// A session that keeps its connection to a reader waits before each transaction until that node is current.

@@ -235,8 +235,14 @@ impl Directory {
         let due = self.history.front().filter(|(at, _)| now - *at >= max_lag);
         for known in self.nodes.values_mut() {
             if let Some(door) = &known.writer {
+                door.reserves
+                    .store(known.report.reserves.0, std::sync::atomic::Ordering::Relaxed);
                 door.provisional
                     .store(known.report.provisional, std::sync::atomic::Ordering::Relaxed);
+            }
+            for door in known.writer.iter().chain(&known.general) {
+                door.has_peers
+                    .store(known.report.has_peers(), std::sync::atomic::Ordering::Relaxed);
             }
             let reasons = [
                 (known.general().is_none(), "closed"),

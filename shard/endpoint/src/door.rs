@@ -41,6 +41,10 @@ pub(crate) struct Door {
     pub(crate) types: Arc<NodeTypes>,
     /// Whether commits behind it are to be provisional.
     pub(crate) provisional: AtomicBool,
+    /// Whether its node is one of several.
+    pub(crate) has_peers: AtomicBool,
+    /// Whether the numbers of sequences have to be reserved there.
+    pub(crate) reserves: AtomicBool,
     closing: AtomicBool,
     shut: AtomicBool,
     /// For tasks that wait. Sessions read the flag.
@@ -57,6 +61,8 @@ impl Door {
             contact,
             types,
             provisional: AtomicBool::new(false),
+            has_peers: AtomicBool::new(report.has_peers()),
+            reserves: AtomicBool::new(false),
             closing: AtomicBool::new(gate.closing),
             shut: AtomicBool::new(false),
             gone: CancellationToken::new(),

@@ -174,6 +174,8 @@ impl Session {
     pub(crate) fn poll_turn(&mut self, lent: &mut Lent, began: &mut Instant, context: &mut Context<'_>) -> Poll<Event> {
         let step = |step| Poll::Ready(Event::Step(step));
         lent.server.backend.provisional = lent.door.provisional.load(Ordering::Relaxed);
+        lent.server.backend.reserves = lent.door.reserves.load(Ordering::Relaxed);
+        lent.server.backend.has_peers = lent.door.has_peers.load(Ordering::Relaxed);
         loop {
             let server = &mut *lent.server;
             let mut turn = Turn {
@@ -184,7 +186,9 @@ impl Session {
                 return step(next);
             }
             let is_kept = turn.relay.is_idle() && !turn.backend.is_busy();
-            let must_move = is_kept && (lent.door.is_closing() || lent.place.pool.is_closed() && !turn.is_bound());
+            let must_move = is_kept
+                && (lent.door.is_closing() && !turn.backend.is_migrating()
+                    || lent.place.pool.is_closed() && !turn.is_bound());
             if lent.door.is_shut() || must_move {
                 return step(Step::Lost(None));
             }

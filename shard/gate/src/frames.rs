@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 const FRAME_BYTES_MAX: u32 = 16 << 20;
 
 /// One of the last fields of a message, which version 0.1.0 does not have. That version ignores it, and its own messages get the default.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Hash, Serialize)]
 pub struct Appended<T>(pub T);
 
 impl<'de, T: Deserialize<'de> + Default> Deserialize<'de> for Appended<T> {

@@ -91,6 +91,16 @@ pub struct Report {
     pub code: Appended<u64>,
     /// Whether it passes [`Signal`]s on. A node that does not would close the connection.
     pub passes_signals: Appended<bool>,
+    /// Whether its sequences count for the cluster while it is the writer.
+    pub reserves: Appended<bool>,
+}
+
+impl Report {
+    /// Whether the node is one of several.
+    #[must_use]
+    pub fn has_peers(&self) -> bool {
+        self.peers.iter().any(|(node, _)| *node != self.origin.node)
+    }
 }
 
 /// A gate that is not shut.

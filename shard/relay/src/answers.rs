@@ -130,13 +130,9 @@ impl Turn<'_> {
 
     /// Whether `SET temp_buffers` has failed because of an earlier temporary table, and can run again on a new connection.
     fn needs_new_connection(&self, error: Message<'_>) -> bool {
-        let transaction = &self.relay.transaction;
-        let can_repeat = transaction.repeats == 0
-            && !transaction.commit.may_have_happened()
-            && self.relay.output.unrecorded.is_none();
         let is_refused =
             error.field(b'C') == b"22023" && String::from_utf8_lossy(error.field(b'D')).contains("temp_buffers");
-        is_refused && can_repeat && self.backend.was_used && !self.is_bound()
+        is_refused && self.relay.transaction.repeats == 0 && self.backend.was_used && self.can_start_over()
     }
 
     /// The description of the rows of a `Query`.

@@ -23,6 +23,10 @@ pub struct Backend {
     pub reported: Settings,
     /// Whether its commits ask to be provisional.
     pub provisional: bool,
+    /// Whether its node is one of several.
+    pub has_peers: bool,
+    /// Whether its node reserves the numbers of sequences.
+    pub reserves: bool,
     /// Where else a prepared transaction may be.
     pub other_nodes: Option<Box<dyn FindPrepared>>,
     /// What it had reported when `settings` was last known to be complete.
@@ -53,6 +57,16 @@ pub struct Backend {
     /// Whether this turn may have left what no inspection finds.
     pub(crate) has_run_opaque_code: bool,
     pub(crate) pin: Pin,
+    pub(crate) migration: Migration,
+}
+
+/// Migration tools take an advisory lock, and then change the schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Migration {
+    #[default]
+    None,
+    Locked,
+    Running,
 }
 
 #[derive(Debug)]
@@ -133,6 +147,10 @@ pub(crate) enum Errand {
     ReadBack,
     /// Waits for the quorum that a commit has not waited for.
     Confirm,
+    /// Notes the roles before a statement that may change them.
+    WatchRoles,
+    /// Tells the other nodes what a transaction has done to roles or sequences.
+    Tell,
     /// Opens a failed transaction in place of one that was lost.
     Abort,
 }
@@ -151,6 +169,16 @@ impl Backend {
     #[must_use]
     pub fn is_pinned(&self) -> bool {
         self.pin != Pin::Free
+    }
+
+    /// Whether its client is in the middle of a migration. A switchover waits for that as for a transaction.
+    #[must_use]
+    pub fn is_migrating(&self) -> bool {
+        self.is_pinned() && self.migration == Migration::Running
+    }
+
+    pub(crate) fn is_reader(&self) -> bool {
+        self.reported.get("in_hot_standby") == Some(b"on")
     }
 
     /// Whether the server owes an answer.

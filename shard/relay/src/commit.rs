@@ -106,6 +106,7 @@ impl Turn<'_> {
                     (true, false) => ", synapse.provisional(false)",
                     (true, true) => ", synapse.provisional(true)",
                 };
+                self.tell_with_commit();
                 self.insert(&[TICKET, mark, WARNED].concat(), Answer::Ticket);
                 self.relay.transaction.commit = Commit::Asked;
                 self.drain()

@@ -2,7 +2,7 @@
 
 use synapse_shard_route::{Cache, Effect};
 
-use crate::backend::{Answer, Errand, Pin, Taint};
+use crate::backend::{Answer, Errand, Migration, Pin, Taint};
 use crate::relay::{Phase, Status};
 use crate::requests::{Sent, Stalled};
 use crate::settings::WITHOUT_WAITING;
@@ -52,7 +52,7 @@ impl Turn<'_> {
             backend.baseline = backend.reported.clone();
         }
         (backend.was_used, backend.has_run_opaque_code) = (backend.last_client != 0, false);
-        backend.last_client = relay.id;
+        (backend.last_client, backend.migration) = (relay.id, Migration::None);
         fits
     }
 

@@ -32,6 +32,7 @@ mod inspect;
 mod loss;
 mod memory;
 mod names;
+mod one_node;
 mod output;
 mod relay;
 mod requests;

@@ -180,6 +180,7 @@ impl Relay {
         self.transaction = Transaction {
             from,
             repeats: repeats + 1,
+            reads_on_writer: self.transaction.reads_on_writer,
             ..Transaction::default()
         };
     }

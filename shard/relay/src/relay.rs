@@ -12,6 +12,7 @@ use crate::commit::Commit;
 use crate::loss::Interrupted;
 use crate::memory::out_of_memory;
 use crate::names::{Named, Names, Shape};
+use crate::one_node::RoleWatch;
 use crate::output::{HELD_BYTES_MAX, Output};
 use crate::settings::Setters;
 use crate::settle::Change;
@@ -92,6 +93,11 @@ pub(crate) struct Transaction {
     pub(crate) commit: Commit,
     /// Whether it runs on a node that only reads, although the client has asked for the writer.
     pub(crate) split: bool,
+    /// Whether it has to run on the writer's node, although the client has asked for a reader.
+    pub(crate) reads_on_writer: bool,
+    pub(crate) roles: RoleWatch,
+    /// Whether it may have moved a sequence otherwise than by a column's default.
+    pub(crate) moves_sequences: bool,
     /// Whether a part of it was rolled back.
     pub(crate) undone: bool,
     pub(crate) changes: BTreeMap<String, Change>,
@@ -403,6 +409,12 @@ impl Relay {
         }
         self.transaction.split = whole && executes && self.is_idle() && self.transaction.repeats == 0;
         self.transaction.split
+    }
+
+    /// Whether the next turn of a reader has to be on the writer's node.
+    #[must_use]
+    pub fn reads_on_writer(&self) -> bool {
+        self.transaction.reads_on_writer
     }
 
     /// Tells the client the settings that have changed.

@@ -145,14 +145,18 @@ impl Turn<'_> {
     }
 
     fn function_call(&mut self, call: &[u8], cache: &Cache) -> Sent {
-        let traces = cache.of_function_call();
+        let function = call.first_chunk().copied().map_or(0, u32::from_be_bytes);
+        let traces = cache.of_function_call(function);
+        if traces.contains(&Trace::WritesLargeObject) {
+            self.refuse_large_object()?;
+        }
         if traces.contains(&Trace::LastValue) {
             self.own_sequences(Effect::Utility)?;
         }
         self.drain()?;
         self.runs(Effect::Utility)?;
         self.leaves(&traces);
-        if SETTERS.iter().any(|oid| call.starts_with(&oid.to_be_bytes())) {
+        if SETTERS.contains(&function) {
             self.backend.pin = Pin::Lasting;
         }
         self.close_exchange(b'F', &[call]);

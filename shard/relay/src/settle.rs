@@ -5,8 +5,9 @@
 
 use synapse_shard_route::{Suspicion, Trace};
 
-use crate::backend::{Errand, Pin, Taint};
+use crate::backend::{Errand, Migration, Pin, Taint};
 use crate::commit::Commit;
+use crate::one_node::RoleWatch;
 use crate::relay::{Exchange, Phase, Status};
 use crate::requests::{Sent, Stalled};
 use crate::settings::{ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
@@ -22,6 +23,8 @@ const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
 /// A commit that writes WAL, and waits. A quorum that has it has all before it.
 const CONFIRM: &str = "SELECT pg_catalog.pg_logical_emit_message(true, 'synapse-quorum', ''), pg_catalog.set_config('synchronous_commit', \
     CASE pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN 'remote_apply' ELSE 'remote_write' END, true)";
+/// How the command tags of schema changes begin.
+const DDL: [&[u8]; 3] = [b"CREATE", b"ALTER", b"DROP"];
 /// These cannot be set for a session.
 pub(crate) const NOT_KEPT: [&str; 5] = [
     "is_superuser",
@@ -60,7 +63,16 @@ impl Turn<'_> {
                 Trace::Lasting | Trace::SetByParameter(_) => self.backend.pin = Pin::Lasting,
                 Trace::Set(name) if name == "seed" => self.backend.pin = Pin::Lasting,
                 Trace::LooksUpTypes => self.relay.numbers.are_known = true,
-                Trace::TypeByParameter(_) | Trace::LastValue | Trace::Maintenance | Trace::Begins => {}
+                Trace::MovesSequence => self.relay.transaction.moves_sequences = true,
+                Trace::Locks => self.backend.migration = self.backend.migration.max(Migration::Locked),
+                Trace::Unlocks => self.backend.migration = Migration::None,
+                Trace::TypeByParameter(_)
+                | Trace::LastValue
+                | Trace::Maintenance
+                | Trace::Begins
+                | Trace::ChangesRoles
+                | Trace::WritesLargeObject
+                | Trace::SharesSnapshot => {}
                 Trace::Set(_)
                 | Trace::Reset(_)
                 | Trace::ResetAll
@@ -79,7 +91,7 @@ impl Turn<'_> {
         let traces = &mut relay.exchange.traces;
         match tag {
             b"COMMIT" | b"SAVEPOINT" => relay.exchange.keeps_a_part = true,
-            b"LISTEN" if backend.reported.get("in_hot_standby") == Some(b"on") => {
+            b"LISTEN" if backend.is_reader() => {
                 let problem = Problem::new("01000", "notifications of the writer do not reach the reader port");
                 relay
                     .output
@@ -99,6 +111,9 @@ impl Turn<'_> {
                     relay.names.set(name.as_bytes(), None);
                     backend.prepared.remove(name.as_bytes());
                 }
+            }
+            _ if backend.migration == Migration::Locked && DDL.iter().any(|verb| tag.starts_with(verb)) => {
+                backend.migration = Migration::Running;
             }
             _ => {}
         }
@@ -238,6 +253,12 @@ impl Turn<'_> {
                 | Trace::SetByParameter(_)
                 | Trace::Takes
                 | Trace::Gives
+                | Trace::MovesSequence
+                | Trace::Locks
+                | Trace::Unlocks
+                | Trace::ChangesRoles
+                | Trace::WritesLargeObject
+                | Trace::SharesSnapshot
                 | Trace::Deallocate(_)
                 | Trace::DeallocateAll
                 | Trace::LooksUpTypes
@@ -259,6 +280,7 @@ impl Turn<'_> {
     }
 
     fn settle(&mut self) {
+        self.tell_after_commit();
         let Turn { relay, backend } = self;
         relay.exchange.phase = Phase::Settling;
         let transaction = &mut relay.transaction;
@@ -313,7 +335,15 @@ impl Turn<'_> {
             (b'E', Errand::Apply | Errand::Restore) => self.not_applied(errand, message),
             (b'E', Errand::Confirm) => self.release(),
             (b'N', Errand::Confirm) if message.field(b'R') == b"SyncRepWaitForLSN" => self.release(),
-            (b'Z', Errand::Restore | Errand::Confirm) => {
+            (b'E', Errand::WatchRoles) => {
+                self.relay.transaction.roles = RoleWatch::Failed(Box::new(Problem::of(message)))
+            }
+            (b'E', Errand::Tell) => self.not_told(message),
+            (b'N', Errand::Tell) if message.field(b'R') == b"SyncRepWaitForLSN" => {
+                self.relay.step = Some(Step::Lost(None))
+            }
+            (b'N', Errand::Tell) => self.relay.output.push(message.tag, message.body),
+            (b'Z', Errand::Restore | Errand::Confirm | Errand::WatchRoles | Errand::Tell) => {
                 self.backend.expected.pop_front();
                 self.finish_if_settled();
             }
@@ -329,7 +359,13 @@ impl Turn<'_> {
                         &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
                     ),
                     Errand::NewCode => return self.inspect(),
-                    Errand::Inspect | Errand::ReadBack | Errand::Restore | Errand::Confirm | Errand::Abort => {}
+                    Errand::Inspect
+                    | Errand::ReadBack
+                    | Errand::Restore
+                    | Errand::Confirm
+                    | Errand::WatchRoles
+                    | Errand::Tell
+                    | Errand::Abort => {}
                 }
                 self.finish_if_settled();
             }

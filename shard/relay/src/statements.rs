@@ -225,6 +225,13 @@ impl Turn<'_> {
             return self.begin_maintenance();
         }
         for trace in &verdict.traces {
+            if *trace == Trace::WritesLargeObject {
+                self.refuse_large_object()?;
+            } else if *trace == Trace::ChangesRoles {
+                self.watch_roles()?;
+            } else if *trace == Trace::SharesSnapshot {
+                self.read_on_writer()?;
+            }
             if let Trace::Deallocate(name) = trace
                 && self.relay.names.get(name.as_bytes()).is_some()
             {
@@ -279,7 +286,7 @@ impl Turn<'_> {
     }
 
     /// Has the server fail at this point, so that the transaction and the rest of the exchange end as after any error.
-    fn refuse(&mut self, problem: Problem) {
+    pub(crate) fn refuse(&mut self, problem: Problem) {
         self.send(b'D', &[b"S", NOTHING, b"\0"], Answer::Refusal(Box::new(problem)));
     }
 }

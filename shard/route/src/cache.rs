@@ -7,6 +7,7 @@ use synapse_shard_spare::Share;
 
 use crate::fold::fold;
 use crate::judge::{judge, unparsed};
+use crate::leaves::LARGE_OBJECT_WRITERS;
 use crate::{Catalog, Freshness, Leaves, Trace, Use, Verdict};
 
 /// Longer texts are not parsed: a tree takes up to two hundred times the memory of its text.
@@ -143,8 +144,10 @@ impl Cache {
 
     /// What a function call of the protocol may leave. It names its function by a number.
     #[must_use]
-    pub fn of_function_call(&self) -> Vec<Trace> {
-        self.catalog.traces(Leaves::UNKNOWN | Leaves::DRAWS)
+    pub fn of_function_call(&self, function: u32) -> Vec<Trace> {
+        let known = LARGE_OBJECT_WRITERS.iter().find(|(_, oid)| *oid == function);
+        let own = known.map_or(Leaves::NOTHING, |(name, _)| Leaves::of_built_in(name));
+        self.catalog.traces(own | Leaves::UNKNOWN | Leaves::DRAWS)
     }
 
     /// What the `login` event triggers may have left.

@@ -85,6 +85,9 @@ impl Catalog {
             (Leaves::SETS, Trace::Inspect(Suspicion::Sets, settings())),
             (Leaves::OPAQUE, Trace::Inspect(Suspicion::Opaque, settings())),
             (Leaves::UNKNOWN, Trace::NewCode),
+            (Leaves::WRITES_LARGE_OBJECT, Trace::WritesLargeObject),
+            (Leaves::CHANGES_ROLES, Trace::ChangesRoles),
+            (Leaves::MOVES_SEQUENCE, Trace::MovesSequence),
             (Leaves::DRAWS, Trace::Draws),
             (Leaves::READS_LAST_VALUE, Trace::LastValue),
         ];

@@ -5,6 +5,9 @@
 
 use std::collections::BTreeSet;
 
+use memchr::memmem;
+
+use crate::leaves::LARGE_OBJECT_WRITERS;
 use crate::reach::key;
 use crate::{Leaves, Use};
 
@@ -112,6 +115,9 @@ impl Code {
                 _ if word.starts_with("pg_temp") => self.own |= Leaves::HOLDS,
                 _ => self.word(name, rest),
             }
+            if changes_roles(&words[at..]) {
+                self.own |= Leaves::CHANGES_ROLES;
+            }
             self.names(if writes { Use::Write } else { Use::Read }, name);
             if rest.first() == Some(&"(") {
                 self.names(Use::Call, name);
@@ -130,6 +136,7 @@ impl Code {
                 self.mentions(setting, Leaves::READS_SESSION);
             }
             ("current_user" | "current_role" | "user" | "current_schema", _) => self.own |= Leaves::READS_SESSION,
+            ("nextval" | "setval" | "restart", _) => self.own |= Leaves::MOVES_SEQUENCE,
             ("execute", _) => self.own |= Leaves::OPAQUE,
             ("create" | "listen" | "unlisten" | "prepare" | "discard", _)
             | ("into", ["temp" | "temporary", ..])
@@ -137,6 +144,40 @@ impl Code {
             _ => {}
         }
     }
+}
+
+/// Whether these words may begin a statement about roles or the database.
+fn changes_roles(words: &[&str]) -> bool {
+    matches!(
+        words,
+        ["grant" | "revoke" | "reassign", ..]
+            | ["drop", "owned", ..]
+            | ["create" | "alter" | "drop", "role" | "user" | "group" | "database", ..]
+            | ["comment", "on", "role" | "database", ..]
+    )
+}
+
+/// What a text that is not parsed may do that no replication sees. Its key words are found in lower or in upper case.
+pub(crate) fn unreplicated(text: &[u8]) -> Leaves {
+    let has = |word: &str| {
+        [word, &word.to_uppercase()]
+            .iter()
+            .any(|it| memmem::find(text, it.as_bytes()).is_some())
+    };
+    let mut found = Leaves::NOTHING;
+    if has("lo_") && LARGE_OBJECT_WRITERS.iter().any(|(name, _)| has(&format!("{name}("))) || has("lowrite(") {
+        found |= Leaves::WRITES_LARGE_OBJECT;
+    }
+    if ["grant ", "revoke ", " role ", " user ", " owned ", " database "]
+        .into_iter()
+        .any(has)
+    {
+        found |= Leaves::CHANGES_ROLES;
+    }
+    if ["nextval", "setval", "restart"].into_iter().any(has) {
+        found |= Leaves::MOVES_SEQUENCE;
+    }
+    found
 }
 
 /// Whether these bytes begin with `set_config`, `setseed`, or `set` and a name with a dot.

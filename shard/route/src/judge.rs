@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableSetStmt};
-use pg_raw_parse::raw::{DiscardMode, TransactionStmtKind as Kind, VariableSetKind};
+use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
 
+use crate::code::unreplicated;
 use crate::{Catalog, Code, Effect, Freshness, Leaves, Suspicion, Trace, Use, Verdict};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -33,6 +34,13 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
         };
         let effect = tree.stmts().map(|node| judge.statement(node)).reduce(followed_by);
         judge.verdict.effect = effect.unwrap_or(Effect::Local);
+        // `ALTER SEQUENCE`, `ALTER TABLE` and `TRUNCATE` have this word.
+        if judge.code.has(Leaves::UNEXAMINED)
+            && text.to_ascii_lowercase().contains("restart")
+            && effect >= Some(Effect::Utility)
+        {
+            judge.code |= Leaves::MOVES_SEQUENCE;
+        }
         judge.verdict.traces.extend(catalog.traces(judge.code));
         judge.verdict.traces.dedup();
         // Other statements of the string may write.
@@ -50,7 +58,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
 
 /// The verdict on a text that may do anything.
 pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
-    let mut traces = catalog.traces(Leaves::OPAQUE | Leaves::UNKNOWN);
+    let mut traces = catalog.traces(Leaves::OPAQUE | Leaves::UNKNOWN | unreplicated(text));
     let first_word = text.trim_ascii_start().get(..5).map(<[u8]>::to_ascii_lowercase);
     traces.push(Trace::Unparsed);
     traces.extend(matches!(first_word.as_deref(), Some(b"begin" | b"start")).then_some(Trace::Begins));
@@ -137,6 +145,10 @@ impl Judge<'_> {
             Node::NotifyStmt(_) => Effect::Write,
             // The statements before these have named the code that they run.
             Node::FetchStmt(_) | Node::ConstraintsSetStmt(_) => Effect::Utility,
+            _ if is_about_roles(node) => {
+                self.code |= Leaves::CHANGES_ROLES;
+                Effect::Write
+            }
             _ => self.utility(node),
         }
     }
@@ -168,6 +180,11 @@ impl Judge<'_> {
             }
             Node::CompositeTypeStmt(_) | Node::CreateEnumStmt(_) | Node::CreateDomainStmt(_) => {
                 self.leaves([Trace::Takes], Effect::Utility)
+            }
+            // The first has events, and the second may refuse a transaction block.
+            Node::DropOwnedStmt(_) | Node::AlterDatabaseStmt(_) => {
+                self.code |= Leaves::CHANGES_ROLES;
+                Effect::Utility
             }
             Node::DropStmt(_) => self.leaves([Trace::Gives], Effect::Utility),
             Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => {
@@ -251,6 +268,32 @@ impl Judge<'_> {
     }
 }
 
+/// Whether a statement changes only roles or a database. It fires no event trigger, and runs no code.
+#[expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "PostgreSQL has hundreds of kinds of nodes"
+)]
+fn is_about_roles(node: Node<'_>) -> bool {
+    let object = match node {
+        Node::CreateRoleStmt(_)
+        | Node::AlterRoleStmt(_)
+        | Node::AlterRoleSetStmt(_)
+        | Node::DropRoleStmt(_)
+        | Node::GrantRoleStmt(_)
+        | Node::ReassignOwnedStmt(_)
+        | Node::AlterDatabaseSetStmt(_) => return true,
+        Node::GrantStmt(statement) => statement.objtype,
+        Node::CommentStmt(statement) => statement.objtype,
+        Node::RenameStmt(statement) => statement.rename_type,
+        Node::AlterOwnerStmt(statement) => statement.object_type,
+        _ => return false,
+    };
+    matches!(
+        object,
+        ObjectType::OBJECT_ROLE | ObjectType::OBJECT_DATABASE | ObjectType::OBJECT_PARAMETER_ACL
+    )
+}
+
 fn transaction(statement: &TransactionStmt) -> Effect {
     match statement.kind {
         Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START => Effect::Begin,
@@ -271,6 +314,7 @@ fn set(statement: &VariableSetStmt) -> Vec<Trace> {
             let default = |what| Trace::Set(format!("default_transaction_{what}"));
             ["isolation", "read_only", "deferrable"].map(default).into()
         }
+        VariableSetKind::VAR_SET_MULTI if name == "transaction snapshot" => vec![Trace::SharesSnapshot],
         VariableSetKind::VAR_SET_MULTI => Vec::new(),
         _ => vec![Trace::Set(name)],
     }

@@ -4,6 +4,20 @@ use std::ops::{BitOr, BitOrAssign};
 
 use serde::{Deserialize, Serialize};
 
+/// The functions that write large objects. Their OIDs are the same in all versions.
+pub(crate) const LARGE_OBJECT_WRITERS: [(&str, u32); 10] = [
+    ("lo_creat", 957),
+    ("lo_create", 715),
+    ("lo_from_bytea", 3457),
+    ("lo_import", 764),
+    ("lo_import", 767),
+    ("lo_put", 3460),
+    ("lo_truncate", 1004),
+    ("lo_truncate64", 3172),
+    ("lo_unlink", 964),
+    ("lowrite", 955),
+];
+
 /// A set of things that code may do to its session. The empty set means that only PostgreSQL's own code runs, and leaves nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leaves(u16);
@@ -34,6 +48,12 @@ impl Leaves {
     pub(crate) const UNEXAMINED: Self = Leaves(1 << 9 | Self::USER_CODE.0);
     /// It may be newer than the catalogue.
     pub(crate) const UNKNOWN: Self = Leaves(1 << 10 | Self::UNEXAMINED.0 | Self::IMMUTABLE.0 | Self::READS_SESSION.0);
+    /// It may change roles, or the settings and grants of the database.
+    pub(crate) const CHANGES_ROLES: Self = Leaves(1 << 11);
+    /// It may write a large object.
+    pub(crate) const WRITES_LARGE_OBJECT: Self = Leaves(1 << 12);
+    /// It may move a sequence otherwise than by a column's default.
+    pub const MOVES_SEQUENCE: Self = Leaves(1 << 13);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {
@@ -58,6 +78,7 @@ impl Leaves {
             "setseed" | "dblink_connect" | "dblink_connect_u" => Self::PINS,
             "execute_with_quorum" | "query_to_xml" | "query_to_xml_and_xmlschema" | "ts_stat" => Self::OPAQUE,
             _ if name.starts_with("pg_") && name.contains("_advisory_") && !name.contains("_xact_") => Self::HOLDS,
+            _ if LARGE_OBJECT_WRITERS.iter().any(|(it, _)| *it == name) => Self::WRITES_LARGE_OBJECT,
             _ => Self::NOTHING,
         }
     }

@@ -127,9 +127,10 @@ impl Judge<'_> {
         }
     }
 
-    /// Notes code that the query most likely does not run. That is no reason to pin it for good.
+    /// Notes code that the query most likely does not run. That is no reason to pin it for good, or to refuse it.
     fn may_use(&mut self, how: Use, name: &str) {
-        self.code |= self.catalog.leaves(how, name).unwrap_or_default().without(Leaves::PINS);
+        let leaves = self.catalog.leaves(how, name).unwrap_or_default();
+        self.code |= leaves.without(Leaves::PINS | Leaves::WRITES_LARGE_OBJECT | Leaves::CHANGES_ROLES);
     }
 
     fn relation(&self, relation: &RangeVar) -> Effect {
@@ -150,15 +151,23 @@ impl Judge<'_> {
         let is_advisory = name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_");
         let of_node = ["pg_", "txid_", "to_reg"].iter().any(|start| name.starts_with(start));
         self.uses(Use::Call, name);
+        // A migration may have created it a moment ago.
+        let is_ours = call.funcname().iter().next().and_then(Node::as_str) == Some("synapse");
+        if self.catalog.leaves(Use::Call, name).is_none() && !is_ours {
+            self.code |= Leaves::CHANGES_ROLES | Leaves::MOVES_SEQUENCE;
+        } else if matches!(name, "nextval" | "setval") {
+            self.code |= Leaves::MOVES_SEQUENCE;
+        }
         if !is_advisory {
             self.code |= Leaves::of_built_in(name);
         }
         match (name, self.catalog.functions.get(name)) {
             ("set_config", _) => self.set_config(call),
+            ("pg_export_snapshot", _) => self.leaves([Trace::SharesSnapshot], Effect::Local),
             ("setseed" | "currval" | "lastval", _) => Effect::Local,
             _ if is_advisory && name.contains("_xact_") => Effect::Local,
-            _ if is_advisory && name.contains("_unlock") => self.leaves([Trace::Gives], Effect::Local),
-            _ if is_advisory => self.leaves([Trace::Takes], Effect::Local),
+            _ if is_advisory && name.contains("_unlock") => self.leaves([Trace::Gives, Trace::Unlocks], Effect::Local),
+            _ if is_advisory => self.leaves([Trace::Takes, Trace::Locks], Effect::Local),
             (_, Some(Function::Local)) => Effect::Local,
             (_, Some(Function::Stable)) if of_node => Effect::Local,
             (_, Some(Function::Stable)) => Effect::Read,

@@ -75,13 +75,18 @@ fn what_outlives_the_transaction_leaves_a_trace() {
             "SET LOCAL a.b = 1; SET TRANSACTION READ ONLY; DECLARE c CURSOR FOR SELECT",
             None,
         ),
-        ("SELECT pg_try_advisory_lock(1)", Some(Trace::Takes)),
+        ("SET TRANSACTION SNAPSHOT 'a'", Some(Trace::SharesSnapshot)),
+        ("GRANT CONNECT ON DATABASE d TO r", Some(Trace::ChangesRoles)),
         ("SELECT 1 INTO TEMP t", Some(Trace::Takes)),
         ("DECLARE c CURSOR WITH HOLD FOR SELECT", Some(Trace::Takes)),
         ("COPY (SELECT mine()) TO STDOUT", Some(Trace::Taint)),
     ] {
         assert_eq!(judge(text, &catalog()).traces, Vec::from_iter(trace), "{text}");
     }
+    assert_eq!(
+        judge("SELECT pg_try_advisory_lock(1)", &catalog()).traces,
+        [Trace::Takes, Trace::Locks]
+    );
     assert_eq!(
         judge("CREATE TABLE pg_temp.t AS SELECT", &catalog()).traces[0],
         Trace::Takes

@@ -41,6 +41,18 @@ pub enum Trace {
     Takes,
     /// It may give up such a thing.
     Gives,
+    /// It takes an advisory lock for the session.
+    Locks,
+    /// It releases one.
+    Unlocks,
+    /// It may change roles, or the settings and grants of the database.
+    ChangesRoles,
+    /// It may move a sequence otherwise than by a column's default.
+    MovesSequence,
+    /// It may write a large object.
+    WritesLargeObject,
+    /// It exports or imports a snapshot. Both have to happen on one node.
+    SharesSnapshot,
     /// `DEALLOCATE` of this statement.
     Deallocate(String),
     /// It drops all prepared statements.

@@ -59,6 +59,12 @@ async fn a_sequence_that_is_set_alike_on_every_node_is_brought_back() {
     let cluster = Cluster::start(&MIXED).await;
     cluster.ddl(TABLE).await;
     number(&cluster).await;
+    cluster
+        .sql_all("SELECT setval('t_id_seq', 100); INSERT INTO t (a) VALUES ('at once')")
+        .await;
+    cluster.settle().await;
+    let kept = cluster.value("n1", "SELECT count(*) FROM t WHERE a = 'at once'").await;
+    assert_eq!(kept, Some(cluster.names().len().to_string()));
     cluster.sql_all("SELECT setval('t_id_seq', 200)").await;
     let apart = async || {
         let mut windows = BTreeSet::new();

@@ -116,6 +116,7 @@ impl Applier {
         let ahead = attempt.ahead.as_mut();
         let statement = match piece {
             Piece::Rows(rows) => return self.rows(transaction, attempt, &rows).await,
+            Piece::Roles(changes) => return self.roles(transaction, &changes).await,
             Piece::Refresh(refresh) if ahead.as_ref().is_some_and(|ahead| ahead.has_statements) => Some(refresh),
             Piece::Job(job) | Piece::Refresh(job) => {
                 attempt.jobs = 1;
@@ -151,6 +152,19 @@ impl Applier {
             .send_modify(|work| work.replaying = Some(statement.summary.clone()));
         *schema.uncommitted.write().expect(UNPOISONED) = None;
         Ok(transaction.replay(&schema.key, statement).await?)
+    }
+
+    async fn roles(&self, transaction: &mut Transaction<'_>, changes: &Replayed) -> Result<(), Failure> {
+        let (key, endpoint) = (&self.shared.schema.key, self.shared.config.endpoint.as_ref());
+        let with_passwords = endpoint.is_none_or(|it| it.follow_passwords);
+        for why in transaction.replay_roles(key, changes, with_passwords).await? {
+            tracing::warn!(
+                why,
+                hint = "synapsectl schema diff",
+                "this node has not taken a peer's change of roles"
+            );
+        }
+        Ok(())
     }
 
     async fn rows(

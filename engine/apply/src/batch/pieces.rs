@@ -21,6 +21,8 @@ pub(super) enum Piece {
     Settle(TableId),
     /// A statement.
     Statement(Replayed),
+    /// Changes of roles. They need neither the DDL lock nor fences.
+    Roles(Replayed),
     /// A statement that runs beside the link.
     Job(Replayed),
     /// A statement if its transaction has others, which may depend on it. Else a job.
@@ -96,6 +98,7 @@ impl Cutter {
             ("refill", _) => (Cutter::Refill, Some(Piece::Statement(change))),
             ("later", _) => (Cutter::Plain, Some(Piece::Job(change))),
             ("refresh", _) => (Cutter::Plain, Some(Piece::Refresh(change))),
+            ("end", _) if !change.body.is_empty() => (*self, Some(Piece::Roles(change))),
             ("end", ahead) => (Cutter::Plain, ahead.then_some(Piece::Behind(None))),
             (_, true) => (Cutter::Plain, Some(Piece::Behind(Some(change)))),
             // The server refuses a kind that it does not know.

@@ -15,7 +15,14 @@ fn allows(members: usize, answers: &[(&str, Option<OwnTerm>)]) -> Result<(), Err
     let seal = Witness::new(3, Monotonic(0)).seal(VersionVector::new(), Monotonic(0));
     let sealed = |&(node, own_term): &(&str, _)| {
         let seal = seal.clone();
-        (node.parse().unwrap(), Sealed { seal, own_term })
+        (
+            node.parse().unwrap(),
+            Sealed {
+                seal,
+                own_term,
+                reservation: std::sync::Arc::default(),
+            },
+        )
     };
     let open = Term {
         epoch: 2,

@@ -83,6 +83,8 @@ BEGIN
     END IF;
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     s := synapse.present_ddl(tg_tag, v_context, false);
+    -- The statement may need roles that this transaction has changed.
+    PERFORM synapse.follow_roles(true) FROM synapse.roles_before WHERE pid = pg_backend_pid() AND started = synapse.session_start();
     PERFORM synapse.note('dropped', NULL), synapse.note('seen', changes::text) FROM synapse.ddl_count;
     IF tg_tag = 'CREATE INDEX' AND s.shape ~ '^create[a-z ]* if not exists ' THEN
         PERFORM synapse.refuse_invalid(ARRAY(

@@ -35,6 +35,8 @@ SET plan_cache_mode = auto SET lc_numeric = 'C' SET lc_time = 'C' SET timezone_a
 SET quote_all_identifiers = off
 AS $$
 BEGIN
+    -- Its owner must not be able to drop plpgsql with it (dump.sql).
+    DELETE FROM pg_depend WHERE (classid, objid, deptype) = ('pg_proc'::regclass, to_regprocedure('synapse.running()'), 'e');
     EXECUTE format('CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS %L; '
                    'REVOKE ALL ON FUNCTION synapse.running() FROM PUBLIC; ALTER FUNCTION synapse.running() OWNER TO %I',
                    format('BEGIN PERFORM synapse.take_settings(%L); EXECUTE %L; END', p_settings, p_text), p_role);
@@ -52,6 +54,10 @@ BEGIN
     IF (SELECT proacl = ARRAY[makeaclitem(proowner, proowner, 'EXECUTE', false)] FROM pg_proc WHERE oid = to_regprocedure('synapse.running()')) THEN
         CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
         ALTER FUNCTION synapse.running() OWNER TO CURRENT_USER;
+        INSERT INTO pg_depend SELECT 'pg_proc'::regclass, to_regprocedure('synapse.running()'), 0, tableoid, oid, 0, 'e'
+          FROM pg_extension WHERE extname = 'plpgsql';
+        PERFORM synapse.hide_from_dumps() FROM pg_proc p WHERE oid = to_regprocedure('synapse.running()')
+            AND proacl IS DISTINCT FROM (SELECT initprivs FROM pg_init_privs WHERE (objoid, classoid) = (p.oid, p.tableoid));
     ELSE
         DROP FUNCTION IF EXISTS synapse.running();
     END IF;
@@ -83,7 +89,7 @@ BEGIN
 END $$;
 
 -- This node may count in a window that a sequence's new bounds leave out, and the server would refuse them. The sequence restarts then,
--- and the statement's own event finds it another window (sequence.sql).
+-- and the statement's own event finds it another window (sequence/place.sql).
 CREATE OR REPLACE FUNCTION synapse.fit_sequences(p_sequences jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
 AS $$

@@ -2,7 +2,8 @@
 --
 -- Small functions in LANGUAGE sql set no search path, so that they are inlined. Only functions that set one call them.
 --
--- Advisory locks of class 1400456200: 1 is held while the daemon serves requests, 2 by all sessions that may pass a gate.
+-- Advisory locks of class 1400456200: 1 is held while the daemon serves requests, 2 by all sessions that may pass a gate,
+-- 3 by a transaction that sends changes of roles, 4 by the writer (sequence/writer.sql).
 -- The classes above it spell a request (turn.sql).
 
 -- The daemon writes this. `fresh`: no earlier version has set up this database. `claim`: the local transaction that had the turn
@@ -41,6 +42,9 @@ CREATE TABLE IF NOT EXISTS synapse.ddl_outbox (
     table_name  text
 );
 
+-- What each session that may be changing roles has seen last (roles.sql).
+CREATE UNLOGGED TABLE IF NOT EXISTS synapse.roles_before (pid integer NOT NULL, started timestamptz NOT NULL, facts jsonb NOT NULL);
+
 -- Statements of peers that run beside the link, outside of a transaction.
 CREATE TABLE IF NOT EXISTS synapse.ddl_jobs (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, summary text NOT NULL, body jsonb NOT NULL);
 
@@ -64,7 +68,7 @@ DO $$
 DECLARE
     v_table regclass;
 BEGIN
-    FOREACH v_table IN ARRAY '{synapse.ddl_places, synapse.ddl_outbox, synapse.ddl_jobs, synapse.ddl_key}'::regclass[] LOOP
+    FOREACH v_table IN ARRAY '{synapse.ddl_places, synapse.ddl_outbox, synapse.ddl_jobs, synapse.ddl_key, synapse.roles_before}'::regclass[] LOOP
         CONTINUE WHEN EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = v_table::oid AND tgenabled = 'A');
         EXECUTE pg_catalog.format('CREATE OR REPLACE TRIGGER owners_only BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %1$s '
                                   'EXECUTE FUNCTION synapse.owners_only(); ALTER TABLE %1$s ENABLE ALWAYS TRIGGER owners_only', v_table);

@@ -52,7 +52,7 @@ async fn a_detach_that_was_cut_off_is_finished_by_the_next() {
         let before = server.dump("app").await;
         install(&mut client, &wanted()).await.unwrap();
         client
-            .batch_execute("DROP PUBLICATION synapse; DROP EVENT TRIGGER synapse; SELECT synapse.release_sequence('keyed_id_seq'::regclass)")
+            .batch_execute("DROP PUBLICATION synapse; SELECT synapse.show_in_dumps(); DROP EVENT TRIGGER synapse; SELECT synapse.release_sequence('keyed_id_seq'::regclass)")
             .await
             .unwrap();
         detach(&mut client, &PLAIN).await.unwrap();

@@ -85,11 +85,18 @@ impl Server {
         if !self.bin.join("pg_dump").exists() {
             return value(&self.connect(database).await, SNAPSHOT).await;
         }
+        let client = self.connect(database).await;
+        let call = async |name| {
+            let sql = format!("DO $$ BEGIN IF to_regproc('{name}') IS NOT NULL THEN PERFORM {name}(); END IF; END $$");
+            client.batch_execute(&sql).await.unwrap();
+        };
+        call("synapse.show_in_dumps").await;
         let text = run(self
             .program("pg_dump")
             .args(["-s", "-U", "postgres", "-h"])
             .arg(&self.dir)
             .arg(database));
+        call("synapse.hide_from_dumps").await;
         text.lines()
             .filter(|line| !line.contains("restrict "))
             .map(|line| format!("{line}\n"))

@@ -21,6 +21,7 @@ pub(super) async fn run(world: Rc<World>) {
     let mut sessions = vec![None; world.nodes.len()];
     loop {
         world.tasks.sleep(Duration::from_millis(1) + world.up_to_ms(40)).await;
+        super::sequence::draw(&world);
         let mut writers = 0;
         for daemon in (0..world.nodes.len()).filter_map(|at| world.daemon(at)) {
             let fence = daemon.memory.lock().fence().cloned();

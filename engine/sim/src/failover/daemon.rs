@@ -58,6 +58,7 @@ impl Daemon {
         tasks.spawn(owner, async move { lease::follow(&*one).await });
         tasks.spawn(owner, async move { handover::give_way(&*two).await });
         tasks.spawn(owner, async move { three.replicate().await });
+        tasks.spawn(owner, super::sequence::reserve_ahead(Rc::clone(&daemon)));
         for peer in world.nodes.iter().map(|it| it.origin).filter(|it| *it != daemon.me()) {
             let daemon = Rc::clone(&daemon);
             tasks.spawn(owner, async move { daemon.ask_for_quorum(peer).await });

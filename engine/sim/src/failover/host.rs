@@ -8,6 +8,7 @@ use std::time::Duration;
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{self as cluster, Command, State};
 use synapse_engine_failover::quorum::Reached;
+use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, POLL_TIMEOUT, Reply, Request, Server, Settings,
     Unfinished, witness,
@@ -68,14 +69,18 @@ async fn carry(from: usize, to: Rc<Daemon>, mut request: Request) -> Option<Resu
         | Request::Seal(_)
         | Request::Hold(_)
         | Request::Keep(_)
+        | Request::Reserve(_)
         | Request::CatchUp(_) => {}
     }
+    let reserves = matches!(request, Request::Reserve(_));
     let mut answer = witness::answer(&*to, world.nodes[from].origin, request).await;
     if let Ok(Answer { epoch, reply }) = &mut answer {
         match reply {
             Reply::Held(_) if world.has(Mutant::AcknowledgementWithoutEpoch) => *epoch = 0,
             Reply::Sealed(it) if world.has(Mutant::SealWithoutPositions) => it.seal.holds = VersionVector::new(),
             Reply::Sealed(it) if world.has(Mutant::SealWithoutOwnTerm) => it.own_term = None,
+            Reply::Sealed(it) if world.has(Mutant::SealWithoutReservation) => it.reservation = Arc::default(),
+            Reply::Done if reserves && world.has(Mutant::ReservedWithoutEpoch) => *epoch = 0,
             Reply::Candidate(_) | Reply::Sealed(_) | Reply::Held(_) | Reply::Done => {}
         }
     }
@@ -198,6 +203,18 @@ impl Journal for Daemon {
         self.waiting.until(is_applied).await;
     }
 
+    async fn reservation(&self) -> Result<Arc<Reservation>, Error> {
+        Ok(Arc::clone(&self.node().disk.borrow().reservation))
+    }
+
+    async fn keep_reservation(&self, reservation: Arc<Reservation>) -> Result<(), Error> {
+        let stored = &mut self.node().disk.borrow_mut().reservation;
+        if reservation.version > stored.version || self.world.has(Mutant::OlderReservationKept) {
+            *stored = reservation;
+        }
+        Ok(())
+    }
+
     fn own_term(&self) -> Option<OwnTerm> {
         self.node().disk.borrow().own_term
     }
@@ -296,6 +313,16 @@ impl Server for Daemon {
             prepared: Vec::new(),
             is_committing: server.committing > 0 || server.visible < server.commits,
         })
+    }
+
+    async fn take_sequences(&self, epoch: u64) -> Result<(), Error> {
+        super::sequence::take(self, epoch);
+        Ok(())
+    }
+
+    /// The model has no unlogged tables.
+    async fn discard_outdated(&self) -> Result<(), Error> {
+        Ok(())
     }
 
     async fn take_over(&self, _: Vec<Origin>) {

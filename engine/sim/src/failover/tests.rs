@@ -32,6 +32,10 @@ fn each_rule_of_the_writer_protocol_is_needed() {
         (Mutant::SealWithoutOwnTerm, Law::WritesResume),
         (Mutant::NoEarlyClose, Law::WritesResume),
         (Mutant::PositionWithoutLease, Law::NoReadIsStale),
+        (Mutant::SealWithoutReservation, Law::IdsOnlyGrow),
+        (Mutant::ReservedWithoutEpoch, Law::IdsOnlyGrow),
+        (Mutant::OlderReservationKept, Law::IdsOnlyGrow),
+        (Mutant::DrawsBeyondReservation, Law::IdsOnlyGrow),
         (Mutant::ReadersStay, Law::NoReadIsVoid),
     ] {
         assert!(

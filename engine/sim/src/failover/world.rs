@@ -9,11 +9,13 @@ use std::time::Duration;
 use synapse_engine_cluster::succession::majority;
 use synapse_engine_cluster::terms::OwnTerm;
 use synapse_engine_cluster::{Command, Founding, Profile, Reply, State};
+use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_identity::{Incarnation, Origin, TxnId, VersionVector};
 use synapse_wal_types::Lsn;
 
 use super::Mutant;
 use super::daemon::Daemon;
+use super::sequence::Sequence;
 use crate::history::History;
 use crate::rng::Rng;
 use crate::tasks::{Owner, Tasks};
@@ -30,6 +32,8 @@ pub(super) struct World {
     pub(super) log: RefCell<Vec<Arc<State>>>,
     /// The directions that are not healthy, by sender and receiver.
     pub(super) links: RefCell<BTreeMap<(usize, usize), Link>>,
+    /// The epoch in which each number of the sequence was drawn.
+    pub(super) drawn: RefCell<BTreeMap<i64, u64>>,
     pub(super) history: RefCell<History>,
 }
 
@@ -47,6 +51,7 @@ pub(super) struct Node {
     pub(super) disk: RefCell<Disk>,
     /// The number of the readers' gate. Their sessions end when it changes.
     pub(super) readers: Cell<u64>,
+    pub(super) sequence: Cell<Sequence>,
 }
 
 /// A server. The position of a commit is its number, from 1.
@@ -76,6 +81,7 @@ pub(super) struct Disk {
     pub(super) captured: Vec<Option<u64>>,
     pub(super) holds: VersionVector,
     pub(super) own_term: Option<OwnTerm>,
+    pub(super) reservation: Arc<Reservation>,
     /// The index of its durable state of the metadata log.
     pub(super) remembered: usize,
 }
@@ -91,6 +97,7 @@ impl World {
             server: RefCell::default(),
             disk: RefCell::default(),
             readers: Cell::new(0),
+            sequence: Cell::default(),
         };
         let mut rng = Rng::new(seed);
         let nodes: Vec<Node> = (0..[2, 3, 3, 3, 4, 5, 5][rng.index(7)]).map(node).collect();
@@ -115,6 +122,7 @@ impl World {
             nodes,
             log: RefCell::new(vec![Arc::new(state)]),
             links: RefCell::default(),
+            drawn: RefCell::default(),
             history: RefCell::default(),
         })
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{self as cluster, Command, State};
 use synapse_engine_failover::quorum::Reached;
+use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, POLL_TIMEOUT, Reply, Request, Server, Settings,
     Unfinished, witness,
@@ -255,6 +256,15 @@ impl Journal for Daemon {
         self.waiting.until(has_applied).await;
     }
 
+    /// The world of `failover` has the sequences.
+    async fn reservation(&self) -> Result<Arc<Reservation>, Error> {
+        Ok(Arc::default())
+    }
+
+    async fn keep_reservation(&self, _: Arc<Reservation>) -> Result<(), Error> {
+        Ok(())
+    }
+
     fn own_term(&self) -> Option<OwnTerm> {
         self.node().terms.own
     }
@@ -348,6 +358,15 @@ impl Server for Daemon {
             prepared: Vec::new(),
             is_committing: self.node().server.is_committing(),
         })
+    }
+
+    async fn take_sequences(&self, _: u64) -> Result<(), Error> {
+        Ok(())
+    }
+
+    /// The model has no unlogged tables.
+    async fn discard_outdated(&self) -> Result<(), Error> {
+        Ok(())
     }
 
     async fn take_over(&self, _: Vec<Origin>) {

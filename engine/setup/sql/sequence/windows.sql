@@ -3,6 +3,7 @@
 
 -- Of version 0.1.0.
 DROP FUNCTION IF EXISTS synapse.stride(bigint, bigint, bigint, bigint, boolean, bigint, boolean, integer, integer);
+DROP FUNCTION IF EXISTS synapse.taken(synapse.counting, numeric, numeric);
 
 -- Which columns take their numbers from which sequence: its owner, and those that have it as their default. An index that
 -- begins with the column makes it cheap to ask which numbers stand there. A column may be named twice.
@@ -30,6 +31,27 @@ CREATE OR REPLACE VIEW synapse.numbered AS
       JOIN pg_catalog.pg_attribute a ON a.attrelid = u.relation AND a.attnum = u.attnum
       JOIN pg_catalog.pg_type t ON t.oid = a.atttypid;
 
+-- Whether this node's daemon is the writer, and reserves numbers. Its session holds the lock, so a crash ends that.
+CREATE OR REPLACE FUNCTION synapse.is_writer() RETURNS boolean
+LANGUAGE sql
+AS $$
+    SELECT CASE WHEN pg_catalog.pg_try_advisory_lock_shared(1400456200, 4)
+                THEN pg_catalog.pg_advisory_unlock_shared(1400456200, 4) AND coalesce(pg_catalog.current_setting('synapse.writing', true) = 'on', false)
+                ELSE true END
+$$;
+
+-- Where the first window of the writers ends, which no node draws from for itself. It has three quarters of an integer, half of
+-- a smaller range, and 10^12 numbers at most. A range that is too small to divide is all theirs.
+CREATE OR REPLACE FUNCTION synapse.writers_end(p_start numeric, p_step numeric, p_fit numeric, p_high numeric, p_nodes integer) RETURNS numeric
+LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_room numeric := CASE WHEN p_start <= p_fit THEN least(p_fit, p_high) ELSE p_high END - p_start + 1;
+    v_size numeric := least(trunc(v_room * CASE WHEN v_room < 2000000000 THEN 0.5 ELSE 0.75 END), 1000000000000);
+BEGIN
+    RETURN p_start - 1 + CASE WHEN v_room < 100 * p_step * p_nodes THEN v_room ELSE trunc(v_size, 2 - length(v_size::text)) END;
+END $$;
+
 -- How each sequence counts on this node. All of it grows: a descending sequence is its mirror image, in numeric, so that
 -- nothing overflows. Up to fit a number can be stored wherever it may go: what no column names may go into an integer.
 CREATE OR REPLACE VIEW synapse.counting AS
@@ -37,11 +59,16 @@ CREATE OR REPLACE VIEW synapse.counting AS
            CASE WHEN d.sign > 0 THEN s.seqmin ELSE -s.seqmax::numeric END AS low,
            least(CASE WHEN d.sign > 0 THEN s.seqmax ELSE -s.seqmin::numeric END, u.fit) AS high,
            coalesce(u.fit, 2147483647) AS fit, u.fit IS NOT NULL AS used, s.seqcycle AS cycle,
-           v.ordinal, v.max_nodes AS nodes, v.strided
+           CASE WHEN w.writes THEN v.writer_place ELSE v.ordinal END AS ordinal, v.max_nodes AS nodes, v.strided, w.writes,
+           CASE WHEN coalesce(k.counts <> 'alone', v.writer_place IS NOT NULL) THEN synapse.writers_end(
+               d.sign * s.seqstart::numeric, abs(s.seqincrement::numeric), coalesce(u.fit, 2147483647),
+               least(CASE WHEN d.sign > 0 THEN s.seqmax ELSE -s.seqmin::numeric END, u.fit), v.max_nodes) END AS writers_end
       FROM pg_catalog.pg_sequence s
       JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid
       JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
      CROSS JOIN synapse.node v
+      LEFT JOIN synapse.reserved k ON k.sequence = s.seqrelid
+     CROSS JOIN LATERAL (SELECT coalesce(k.counts = 'cluster', v.writer_place IS NOT NULL) AND synapse.is_writer() AS writes) w
      CROSS JOIN LATERAL (SELECT sign(s.seqincrement)::integer AS sign) d
      CROSS JOIN LATERAL (SELECT min(coalesce(r.most, 2147483647))::numeric AS fit FROM synapse.numbered r
                           WHERE r.sequence = s.seqrelid) u
@@ -63,6 +90,12 @@ DECLARE
     v_count numeric;
     v_index numeric;
 BEGIN
+    IF p_of.writes AND p_from <= p_of.writers_end THEN
+        low := p_of.low;
+        high := p_of.writers_end;
+        RETURN;
+    END IF;
+    p_from := greatest(p_from, p_of.writers_end + 1);
     FOREACH v_end IN ARRAY ARRAY[least(p_of.fit, p_of.high), p_of.high] LOOP
         LOOP
             v_room := v_end - v_start + 1;
@@ -78,6 +111,7 @@ BEGIN
             IF v_index < v_count THEN
                 low := v_start + v_index * v_size;
                 high := low + v_size - 1;
+                low := greatest(low, p_of.writers_end + 1);
                 RETURN;
             END IF;
             v_start := v_start + v_count * v_size;
@@ -92,7 +126,8 @@ LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$ SELECT least(10000 * p_of.step, div(p_size, 10)) $$;
 
 -- The greatest number from p_from to p_to that stands in a column of the sequence; null when there is none.
-CREATE OR REPLACE FUNCTION synapse.taken(p_of synapse.counting, p_from numeric, p_to numeric) RETURNS numeric
+-- With p_scan also in one without an index.
+CREATE OR REPLACE FUNCTION synapse.taken(p_of synapse.counting, p_from numeric, p_to numeric, p_scan boolean) RETURNS numeric
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -101,7 +136,8 @@ DECLARE
     v_taken  numeric;
 BEGIN
     FOR v_column IN SELECT DISTINCT relation::regclass, name, least(p_to, most) AS upto FROM synapse.numbered
-                     WHERE sequence = p_of.sequence AND indexed AND NOT partition AND most >= p_from LOOP
+                     WHERE sequence = p_of.sequence AND (indexed OR p_scan AND (SELECT relkind IN ('r', 'p') FROM pg_class WHERE oid = relation))
+                       AND NOT partition AND most >= p_from LOOP
         EXECUTE format(CASE WHEN p_of.sign > 0 THEN 'SELECT max(%1$I) FROM %2$s WHERE %1$I BETWEEN %3$s AND %4$s'
                             ELSE 'SELECT -min(%1$I)::numeric FROM %2$s WHERE %1$I BETWEEN %4$s AND %3$s' END,
                        v_column.name, v_column.relation, p_of.sign * p_from, p_of.sign * v_column.upto) INTO v_found;
@@ -121,7 +157,12 @@ DECLARE
     v_window record;
     v_ahead  numeric := 0;
     v_taken  numeric;
+    -- What an earlier node of this place has drawn.
+    v_before numeric := p_of.sign * (SELECT upto::numeric FROM synapse.drawn WHERE (sequence, place) = (p_of.sequence, p_of.ordinal));
 BEGIN
+    IF v_from <= v_before AND NOT (p_of.writes AND v_from <= p_of.writers_end) AND NOT p_of.cycle AND v_before < p_of.high THEN
+        v_from := v_from + p_of.step * (div(v_before - v_from, p_of.step) + 1);
+    END IF;
     LOOP
         v_window := synapse.own_window(p_of, v_from);
         IF v_window.low IS NULL THEN
@@ -137,7 +178,7 @@ BEGIN
             v_from := v_window.high + 1;
             CONTINUE;
         END IF;
-        v_taken := synapse.taken(p_of, v_from, CASE WHEN v_whole THEN v_window.high ELSE v_from + 2 * v_ahead END);
+        v_taken := synapse.taken(p_of, v_from, CASE WHEN v_whole THEN v_window.high ELSE v_from + 2 * v_ahead END, false);
         IF v_taken IS NULL THEN
             RETURN v_from;
         END IF;
@@ -166,7 +207,7 @@ BEGIN
     END IF;
     v_first := synapse.own_window(p_of, p_of.start);
     -- Where nodes have counted in steps, nobody takes the window of START.
-    IF p_of.strided AND v_first.low <= p_of.start AND next <= v_first.high THEN
+    IF p_of.strided AND p_of.writers_end IS NULL AND v_first.low <= p_of.start AND next <= v_first.high THEN
         own := false;
         from_there := v_first.high + 1;
     ELSE
@@ -185,6 +226,7 @@ BEGIN
     from_there := greatest(from_there, CASE
         WHEN v_restart THEN p_of.start
         WHEN p_noted.sequence IS NULL THEN next
+        WHEN p_of.writes THEN greatest(v_reached + p_of.step, next)
         -- A number that was set may be any node's, as the greatest of a column is; what no column names is believed.
         WHEN p_of.used THEN greatest(coalesce(v_reached + p_of.step, p_of.start), p_of.sign * p_noted.floor::numeric)
         ELSE greatest(v_reached + p_of.step, p_of.sign * p_noted.floor::numeric, next) END);
@@ -204,9 +246,13 @@ DECLARE
     v_low     numeric := p_at;
     v_high    numeric;
     v_free    numeric;
+    v_counts  text := CASE WHEN p_of.writes THEN 'cluster' WHEN p_of.writers_end IS NULL THEN 'alone' ELSE 'node' END;
+    v_bounds  numrange;
 BEGIN
     IF p_state IN ('own', 'cached') THEN
-        IF p_state = p_noted.state AND p_noted.ordinal = p_of.ordinal
+        v_bounds := CASE WHEN p_of.sign > 0 THEN numrange(v_window.low - p_of.step, v_window.high - p_of.step, '[]')
+                         ELSE numrange(p_of.step - v_window.high, p_of.step - v_window.low, '[]') END;
+        IF (p_state, p_of.ordinal, v_counts, v_bounds) = (p_noted.state, p_noted.ordinal, p_noted.counts, p_noted.bounds)
            AND p_of.sign * p_at BETWEEN p_noted.low AND p_noted.high THEN
             RETURN;
         END IF;
@@ -224,12 +270,13 @@ BEGIN
         v_high := p_of.high;
         v_free := p_at;
     END IF;
-    INSERT INTO synapse.reserved AS r (sequence, ordinal, low, high, free, state, floor)
+    INSERT INTO synapse.reserved AS r (sequence, ordinal, low, high, free, state, floor, counts, bounds)
     VALUES (p_of.sequence, p_of.ordinal,
             greatest(least(p_of.sign * v_low, p_of.sign * v_high), -9223372036854775808),
-            least(greatest(p_of.sign * v_low, p_of.sign * v_high), 9223372036854775807), p_of.sign * v_free, p_state, p_floor)
+            least(greatest(p_of.sign * v_low, p_of.sign * v_high), 9223372036854775807), p_of.sign * v_free, p_state, p_floor,
+            v_counts, v_bounds)
     ON CONFLICT (sequence) DO UPDATE SET ordinal = excluded.ordinal, low = excluded.low, high = excluded.high,
-                                         free = excluded.free, state = excluded.state;
+                                         free = excluded.free, state = excluded.state, counts = v_counts, bounds = v_bounds;
 END $$;
 
 -- The first number of this node that lies well beyond p_at, where nodes may still count in steps; null when there is none.
@@ -282,229 +329,4 @@ BEGIN
             coalesce(v_of.sign * (synapse.beyond_strides(v_of, v_of.sign * v_last::numeric) - 1), v_last))
     ON CONFLICT (sequence) DO UPDATE SET low = excluded.low, high = excluded.high, free = excluded.free,
                                          state = excluded.state, floor = excluded.floor;
-END $$;
-
--- Has a sequence go on at p_next, and notes it.
-CREATE OR REPLACE FUNCTION synapse.move_sequence(p_of synapse.counting, p_next numeric, p_state text, p_floor bigint) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-BEGIN
-    -- As handed out: one that was never called looks as if it had been restarted.
-    IF p_next - p_of.step >= p_of.low THEN
-        PERFORM setval(p_of.sequence::regclass, (p_of.sign * (p_next - p_of.step))::bigint, true);
-    ELSE
-        PERFORM setval(p_of.sequence::regclass, (p_of.sign * p_next)::bigint, false);
-    END IF;
-    PERFORM synapse.note_position(p_of, NULL, p_next - p_of.step, p_state, p_floor);
-END $$;
-
--- Puts a sequence into a window of this node, beyond all that was handed out there. Its definition stays. Answers 'disjoint' when
--- it was moved, 'exhausted' when no number is left that is this node's alone, 'too_narrow' when there never was one, else null.
---
--- With p_lock it is moved under the lock that nextval waits for, and sessions forget what they hold in their caches. Without, it is
--- moved only out of other nodes' windows: what it hands out there meanwhile counts for nothing here.
-CREATE OR REPLACE FUNCTION synapse.place_sequence(p_sequence oid, p_lock boolean) RETURNS text
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    v_of     synapse.counting;
-    v_noted  synapse.reserved;
-    v_last   bigint;
-    v_called boolean;
-    v_begin  record;
-    v_next   numeric;
-    v_state  text;
-BEGIN
-    PERFORM synapse.end_stride(p_sequence);
-    SELECT * INTO v_of FROM synapse.counting WHERE sequence = p_sequence;
-    IF NOT FOUND THEN
-        RETURN NULL;
-    END IF;
-    FOR v_round IN 1..2 LOOP
-        SELECT * INTO v_noted FROM synapse.reserved WHERE sequence = p_sequence;
-        EXECUTE format('SELECT last_value, is_called FROM %s', p_sequence::regclass) INTO v_last, v_called;
-        v_begin := synapse.resume_at(v_of, v_noted, v_last, v_called);
-        v_next := synapse.next_free(v_of, v_begin.from_there, v_begin.whole);
-        IF v_next IS NULL AND v_of.cycle THEN
-            v_next := synapse.next_free(v_of, v_of.low, true);
-        END IF;
-        IF v_begin.own AND v_next <> v_begin.next THEN
-            -- Up to here numbers are its own: rows came meanwhile.
-            EXECUTE format('SELECT last_value FROM %s', p_sequence::regclass) INTO v_last;
-            IF v_next - v_of.step <= v_of.sign * v_last::numeric THEN
-                v_next := v_begin.next;
-            END IF;
-        END IF;
-        IF v_next IS NULL THEN
-            v_state := CASE WHEN (synapse.own_window(v_of, v_of.low)).low IS NULL THEN 'too_narrow' ELSE 'exhausted' END;
-            PERFORM synapse.note_position(v_of, v_noted, v_of.sign * v_last::numeric, v_state, NULL);
-            RETURN v_state;
-        END IF;
-        IF v_next = v_begin.next AND (v_round = 2 OR v_noted.state IS DISTINCT FROM 'cached') THEN
-            PERFORM synapse.note_position(v_of, v_noted, v_next - v_of.step, 'own', CASE WHEN v_called THEN v_last END);
-            RETURN NULL;
-        END IF;
-        EXIT WHEN v_round = 2 OR NOT p_lock;
-        EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', p_sequence::regclass, v_of.sign * v_of.step);
-    END LOOP;
-    IF v_begin.own AND NOT p_lock THEN
-        RETURN NULL;
-    END IF;
-
-    PERFORM synapse.move_sequence(v_of, v_next,
-        CASE WHEN p_lock OR (SELECT seqcache = 1 FROM pg_sequence WHERE seqrelid = p_sequence) THEN 'own' ELSE 'cached' END,
-        CASE WHEN v_called THEN v_last END);
-    RETURN 'disjoint';
-END $$;
-
-CREATE OR REPLACE FUNCTION synapse.adopt_sequence(p_sequence oid) RETURNS text
-LANGUAGE sql SET search_path = pg_catalog, pg_temp
-AS $$ SELECT synapse.place_sequence(p_sequence, true) $$;
-
--- Which of the next p_count sequences after p_after have to be placed. The last row has the last that was looked at.
-CREATE OR REPLACE FUNCTION synapse.stray_sequences(p_after oid, p_count integer) RETURNS TABLE (looked oid, strays boolean)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_hashjoin = off SET enable_mergejoin = off
-AS $$
-DECLARE
-    v_row record;
-BEGIN
-    FOR v_row IN
-        SELECT s.seqrelid, CASE
-                   WHEN c.relpersistence <> 'p' OR c.relnamespace = 'synapse'::regnamespace THEN false
-                   WHEN r.state IS NULL OR r.state = 'cached' THEN true
-                   ELSE coalesce(pg_sequence_last_value(s.seqrelid), s.seqstart) NOT BETWEEN r.low AND r.high END AS strays
-          FROM (SELECT * FROM pg_sequence WHERE seqrelid > p_after ORDER BY seqrelid LIMIT p_count) s
-          JOIN pg_class c ON c.oid = s.seqrelid LEFT JOIN synapse.reserved r ON r.sequence = s.seqrelid
-         ORDER BY s.seqrelid
-    LOOP
-        looked := v_row.seqrelid;
-        strays := v_row.strays;
-        IF strays THEN
-            RETURN NEXT;
-        END IF;
-    END LOOP;
-    IF NOT strays THEN
-        RETURN NEXT;
-    END IF;
-END $$;
-
--- Which sequences that number the rows of a table have to be placed: they stand in another node's window, or numbers that others
--- brought stand before them.
-CREATE OR REPLACE FUNCTION synapse.stray_sequences_of(p_table oid) RETURNS SETOF oid
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    v_root  oid := coalesce(pg_partition_root(p_table), p_table);
-    v_row   record;
-    v_taken bigint;
-    v_last  numeric;
-BEGIN
-    FOR v_row IN
-        SELECT DISTINCT n.sequence, n.name, n.most, n.indexed, r.low, r.high, r.free, s.seqincrement > 0 AS grows,
-                        s.seqstart::numeric - s.seqincrement AS before_start
-          FROM synapse.numbered n JOIN synapse.reserved r ON r.sequence = n.sequence AND r.state = 'own'
-          JOIN pg_sequence s ON s.seqrelid = n.sequence
-         WHERE n.relation = v_root
-    LOOP
-        v_taken := NULL;
-        IF v_row.indexed THEN
-            EXECUTE format('SELECT %1$s(%2$I) FROM %3$s WHERE %2$I BETWEEN %4$s AND %5$s',
-                           CASE WHEN v_row.grows THEN 'max' ELSE 'min' END, v_row.name, p_table::regclass,
-                           least(v_row.low, v_row.free), least(greatest(v_row.high, v_row.free), v_row.most)) INTO v_taken;
-        END IF;
-        -- Read after the rows: those that this node numbered lie behind it.
-        v_last := coalesce(pg_sequence_last_value(v_row.sequence), v_row.before_start);
-        IF v_last NOT BETWEEN v_row.low AND v_row.high
-           OR v_taken > v_last AND v_row.grows OR v_taken < v_last AND NOT v_row.grows THEN
-            RETURN NEXT v_row.sequence;
-        END IF;
-    END LOOP;
-END $$;
-
--- Places one that strays, without waiting long for sessions that use it.
-CREATE OR REPLACE FUNCTION synapse.bring_back(p_sequence oid) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
-AS $$
-BEGIN
-    RETURN synapse.place_sequence(p_sequence, true);
-EXCEPTION WHEN lock_not_available OR deadlock_detected THEN
-    RETURN synapse.place_sequence(p_sequence, false);
-END $$;
-
--- What a node that is filled from this one has to know of its sequences: up to where numbers are of before there were windows, and
--- how far those have come that no column names. The first row says whether nodes have counted in steps.
-CREATE OR REPLACE FUNCTION synapse.drawn_sequences() RETURNS TABLE (schema_name text, sequence_name text, last bigint)
-LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$
-    SELECT 'synapse', 'strided', strided::integer FROM synapse.node
-    UNION ALL SELECT n.nspname, c.relname,
-                     coalesce(CASE WHEN s.used THEN r.floor ELSE pg_sequence_last_value(s.sequence) END, (s.sign * s.start)::bigint)
-      FROM synapse.counting s JOIN pg_class c ON c.oid = s.sequence JOIN pg_namespace n ON n.oid = c.relnamespace
-      LEFT JOIN synapse.reserved r ON r.sequence = s.sequence
-$$;
-
--- Takes a sequence beyond what another node says of it, and beyond what stands in its window now: a node of this place may have
--- been there before. Where no column tells, all of that window is left out.
-CREATE OR REPLACE FUNCTION synapse.pass_sequence(p_schema text, p_name text, p_last bigint, p_strided boolean) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
-AS $$
-DECLARE
-    v_of     synapse.counting;
-    v_noted  synapse.reserved;
-    v_last   bigint;
-    v_called boolean;
-    v_at     numeric;
-    v_next   numeric;
-BEGIN
-    SELECT s.* INTO v_of FROM synapse.counting s JOIN pg_class c ON c.oid = s.sequence JOIN pg_namespace n ON n.oid = c.relnamespace
-     WHERE n.nspname = p_schema::name AND c.relname = p_name::name;
-    SELECT * INTO v_noted FROM synapse.reserved WHERE sequence = v_of.sequence;
-    IF NOT FOUND OR v_noted.state NOT IN ('own', 'cached') THEN
-        RETURN NULL;
-    END IF;
-    EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', v_of.sequence::regclass, v_of.sign * v_of.step);
-    EXECUTE format('SELECT last_value, is_called FROM %s', v_of.sequence::regclass) INTO v_last, v_called;
-    v_next := v_of.sign * v_last::numeric + CASE WHEN v_called THEN v_of.step ELSE 0 END;
-    v_at := v_of.sign * p_last::numeric;
-    IF p_strided THEN
-        v_at := coalesce(synapse.beyond_strides(v_of, v_at) - 1, v_at);
-    ELSIF NOT v_of.used AND v_last IN (v_noted.low, v_noted.high) THEN
-        v_at := greatest(v_at, (synapse.own_window(v_of, v_at)).high);
-    END IF;
-    v_next := synapse.next_free(v_of, greatest(v_next, v_at + v_of.step), true);
-    IF v_next IS NULL THEN
-        RETURN NULL;
-    END IF;
-    PERFORM synapse.move_sequence(v_of, v_next, 'own', NULL);
-    UPDATE synapse.reserved SET floor = v_of.sign * v_at WHERE sequence = v_of.sequence;
-    RETURN 'disjoint';
-END $$;
-
--- Gives a sequence up. It stands where it was before us if nothing was drawn since, else where it is, and in any case past the
--- greatest value of a column that it fills: that may be another node's.
-CREATE OR REPLACE FUNCTION synapse.release_sequence(p_sequence oid) RETURNS text
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$
-DECLARE
-    v_of     synapse.counting;
-    v_noted  synapse.reserved;
-    v_last   bigint;
-    v_called boolean;
-    v_taken  numeric;
-BEGIN
-    PERFORM synapse.end_stride(p_sequence);
-    SELECT * INTO v_of FROM synapse.counting WHERE sequence = p_sequence;
-    IF FOUND THEN
-        DELETE FROM synapse.reserved WHERE sequence = p_sequence RETURNING * INTO v_noted;
-        EXECUTE format('SELECT last_value, is_called FROM %s', p_sequence::regclass) INTO v_last, v_called;
-        IF v_noted.state = 'own' AND v_last = (CASE WHEN v_of.sign > 0 THEN v_noted.low ELSE v_noted.high END) THEN
-            v_called := v_noted.floor IS NOT NULL;
-            v_last := coalesce(v_noted.floor, (v_of.sign * v_of.start)::bigint);
-        END IF;
-        IF NOT v_of.cycle THEN
-            v_taken := synapse.taken(v_of, greatest(v_of.sign * v_last::numeric, v_of.low), v_of.high);
-        END IF;
-        PERFORM setval(p_sequence::regclass, coalesce((v_of.sign * v_taken)::bigint, v_last), v_called OR v_taken IS NOT NULL);
-    END IF;
-    RETURN 'released';
 END $$;

@@ -1,0 +1,197 @@
+//! What PostgreSQL keeps on one server follows the writer, is reset, or is refused.
+
+use synapse_shard_relay::wire::put;
+
+use crate::cluster::{Cluster, Server, What};
+use crate::raw::Raw;
+use crate::{THREE, has, start};
+
+/// Read from the catalogues, and not by the code that sends it.
+const RIGHTS: &str = r"SELECT string_agg(line, E'\n' ORDER BY line) FROM (
+    SELECT concat_ws(' ', to_jsonb(r) - 'oid' - 'rolvaliduntil', extract(epoch FROM rolvaliduntil), shobj_description(oid, 'pg_authid'))
+      FROM pg_authid r WHERE rolname !~ '^(pg_|synapse)'
+    UNION ALL SELECT (to_jsonb(m) - 'oid' || jsonb_build_object('roleid', roleid::regrole, 'member', member::regrole, 'grantor', grantor::regrole))::text
+      FROM pg_auth_members m
+    UNION ALL SELECT concat_ws(' ', setrole::regrole, setdatabase = 0, unnest(setconfig)) FROM pg_db_role_setting
+    UNION ALL SELECT concat_ws(' ', datconnlimit, unnest(datacl)) FROM pg_database WHERE datname = 'app'
+    UNION ALL SELECT concat_ws(' ', tablename, tableowner) FROM pg_tables WHERE schemaname = 'of_a') AS all_lines (line)";
+pub(crate) const OWNER: &str = "ALTER ROLE app CREATEROLE; ALTER DATABASE app OWNER TO app";
+
+impl Cluster {
+    pub(crate) async fn move_to(&self, node: &str) {
+        has(&self.ctl("n1", &["writer", "move", "--to", node]).await, "exit 0");
+    }
+}
+
+#[tokio::test]
+async fn all_nodes_have_the_roles_of_the_server_that_ran_the_statements() {
+    let cluster = start(&[Server::Eighteen; 2], "").await;
+    cluster.sql_all(OWNER).await;
+    let nodes: [String; 2] = cluster.by_role().await;
+    for (case, writer) in include_str!("one_node/roles.sql")
+        .split("\n\n")
+        .zip(nodes.iter().cycle())
+    {
+        cluster.move_to(writer).await;
+        let (before, mut client) = (cluster.value(writer, RIGHTS).await, cluster.client("n1").await);
+        for statement in case.lines().filter(|line| !line.starts_with("--")) {
+            client.value(statement).await;
+        }
+        cluster.settle().await;
+        let rights = cluster.value("n1", RIGHTS).await;
+        assert_ne!(rights, before, "{case}");
+        assert_eq!(rights, cluster.value("n2", RIGHTS).await, "{case}");
+    }
+    for node in &nodes {
+        assert_eq!(
+            cluster.number(node, "SELECT count(*) FROM synapse.roles_before").await,
+            0
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_holds_for_readers_and_for_a_node_that_was_down() {
+    let mut cluster = start(&THREE, "quorum = 'durable'").await;
+    cluster.sql_all(OWNER).await;
+    cluster.by_role::<3>().await;
+    cluster.move_to("n2").await;
+    let mut owner = cluster.client("n1").await;
+    owner
+        .value("CREATE ROLE finance; CREATE USER ann IN ROLE finance; GRANT SELECT ON t TO finance")
+        .await;
+    cluster.settle().await;
+    let [writer_port, reader_port] = cluster.node("n1").endpoint_ports();
+    let mut reader = Raw::connect(reader_port, &[("user", "ann")]).await;
+    reader.value("TABLE t").await;
+    cluster.stop("n3", What::Both).await;
+    assert_eq!(owner.run("P REVOKE finance FROM ann|B|E|S").await, "1 2 REVOKE ROLE ZI");
+    assert_eq!(reader.query("TABLE t").await, "E42501 ZI");
+    // Only version 18 has this setting.
+    owner.value("ALTER ROLE ann SET transaction_timeout = '1h'").await;
+    owner.value("ALTER DATABASE app SET timezone = 'Asia/Tokyo'").await;
+    cluster.start_again("n3", What::Both).await;
+    cluster.by_role::<3>().await;
+    cluster.move_to("n3").await;
+    let mut ann = Raw::connect(writer_port, &[("user", "ann")]).await;
+    assert_eq!(ann.query("TABLE t").await, "E42501 ZI");
+    assert_eq!(
+        ann.value("SELECT '2030-01-01 20:00+00'::timestamptz::date").await,
+        "2030-01-02"
+    );
+    let is_named = async || {
+        let warnings = cluster.get("n3", "/v1/status").await.ok()?.json()["warnings"].to_string();
+        warnings
+            .contains("other rights or settings on n2 than here: ann;")
+            .then_some(())
+    };
+    cluster
+        .until("status names the role whose setting was refused", is_named)
+        .await;
+}
+
+#[tokio::test]
+async fn no_large_object_is_written_and_old_ones_can_be_converted() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [writer, other] = &cluster.by_role().await;
+    let old = "SET ROLE app; CREATE TABLE doc (id int PRIMARY KEY, body oid); INSERT INTO doc VALUES (1, lo_from_bytea(0, 'contract'))";
+    cluster.sql(writer, old).await;
+    let mut client = cluster.client("n1").await;
+    for script in [
+        "Q INSERT INTO doc VALUES (2, lo_from_bytea(0, 'lost'))",
+        "P SELECT lo_put(body, 0, 'x') FROM doc|B|E|S",
+        "Q DO $$ BEGIN EXECUTE 'SELECT lo_unlink(body) FROM doc'; END $$",
+        &format!("Q SELECT lo_from_bytea(0, '{}')", "x".repeat(600_000)),
+    ] {
+        has(&client.run(script).await, "E0A000 ZI");
+    }
+    // JDBC and libpq call `lo_creat(-1)` by its number.
+    let mut call = Vec::new();
+    put(
+        &mut call,
+        b'F',
+        &[&957_u32.to_be_bytes(), b"\0\0\0\x01\0\0\0\x02-1\0\0"],
+    );
+    client.value("BEGIN").await;
+    client.send_bytes(&call).await;
+    assert_eq!(client.read("Z").await, "E0A000 ZE");
+    has(&client.error, "TYPE bytea USING lo_get");
+    client.value("ROLLBACK").await;
+    assert_eq!(client.value("SELECT count(*) FROM pg_largeobject_metadata").await, "1");
+    client
+        .value("ALTER TABLE doc ALTER body TYPE bytea USING lo_get(body)")
+        .await;
+    cluster.move_to(other).await;
+    assert_eq!(client.value("SELECT encode(body, 'escape') FROM doc").await, "contract");
+}
+
+#[tokio::test]
+async fn no_row_of_an_unlogged_table_returns() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [first, second] = &cluster.by_role().await;
+    let mut client = cluster.client("n1").await;
+    client.value("CREATE UNLOGGED TABLE session (token text PRIMARY KEY); CREATE UNLOGGED TABLE cart (token text REFERENCES session)").await;
+    for (in_the_way, goes_on) in [
+        ("SELECT", true),
+        ("TABLE session", true),
+        ("INSERT INTO session VALUES ('late')", false),
+    ] {
+        client.value("INSERT INTO session VALUES ('revoked')").await;
+        cluster.move_to(second).await;
+        let direct = cluster.session(first).await;
+        direct.batch_execute(&format!("BEGIN; {in_the_way}")).await.unwrap();
+        cluster.move_to(first).await;
+        assert_eq!(direct.batch_execute("COMMIT").await.is_ok(), goes_on);
+        assert_eq!(client.value("SELECT count(*) FROM session").await, "0", "{in_the_way}");
+    }
+}
+
+#[tokio::test]
+async fn a_single_node_keeps_its_unlogged_rows_and_takes_large_objects() {
+    let mut cluster = crate::start_with(&[Server::Own], "failover-after = '3s'").await;
+    let kept = "CREATE UNLOGGED TABLE kept AS SELECT lo_from_bytea(0, 'a') AS body";
+    cluster.client("n1").await.value(kept).await;
+    cluster.stop("n1", What::Engine).await;
+    cluster.start_again("n1", What::Engine).await;
+    cluster.by_role::<1>().await;
+    assert_eq!(
+        cluster
+            .client("n1")
+            .await
+            .value("SELECT length(lo_get(body)) FROM kept")
+            .await,
+        "1"
+    );
+}
+
+#[tokio::test]
+async fn a_switchover_waits_for_a_migration() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [first, second] = &cluster.by_role().await;
+    let (mut tool, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    // As Rails: one connection, and a transaction for each file.
+    tool.value("SELECT pg_advisory_lock(7)").await;
+    tool.value("ALTER TABLE t ADD a int").await;
+    let refused = cluster.ctl("n1", &["writer", "move", "--timeout", "1s"]).await;
+    has(&refused, "--force");
+    tool.value("ALTER TABLE t ADD b int").await;
+    assert_eq!(tool.value("SELECT pg_advisory_unlock(7)").await, "t");
+    cluster.move_to(second).await;
+    // As Flyway: the lock has a connection of its own.
+    tool.value("SELECT pg_advisory_lock(7)").await;
+    other.value("BEGIN; ALTER TABLE t ADD c int").await;
+    tokio::join!(cluster.move_to(first), async {
+        let log = &cluster.node(second).log;
+        let waits = async || {
+            std::fs::read_to_string(log)
+                .unwrap()
+                .contains("the switchover waits")
+                .then_some(())
+        };
+        cluster.until("the switchover waits", waits).await;
+        other.value("COMMIT").await;
+        other.value("ALTER TABLE t ADD d int").await;
+        assert_eq!(tool.value("SELECT pg_advisory_unlock(7)").await, "t");
+    });
+    tool.value("SELECT a, b, c, d FROM t").await;
+}

@@ -1,0 +1,110 @@
+-- Triggers that keep an INSERT to this node's numbers, also right after setval and while no daemon runs (decision 26).
+-- They are internal ones, as those of foreign keys are, so pg_dump and the tools that compare schemas leave them out.
+
+-- A restored copy of the database has no slot. Its sequences are its own.
+CREATE OR REPLACE FUNCTION synapse.is_node() RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND starts_with(slot_name, 'synapse_')); END $$;
+
+CREATE OR REPLACE FUNCTION synapse.before_insert() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_sequence oid := tg_argv[0];
+    v_noted    record;
+    v_at       bigint;
+BEGIN
+    SELECT counts, bounds INTO v_noted FROM synapse.reserved WHERE sequence = v_sequence;
+    -- The first test finds a sequence that was dropped.
+    IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
+        RETURN NULL;
+    ELSIF v_noted.counts = 'cluster' AND NOT synapse.is_writer() THEN
+        PERFORM synapse.bring_back(v_sequence) WHERE synapse.is_node();
+        RETURN NULL;
+    END IF;
+    v_at := coalesce(pg_sequence_last_value(v_sequence), (synapse.position_of(v_sequence)).at);
+    IF NOT v_at::numeric <@ v_noted.bounds AND synapse.is_node() THEN
+        PERFORM synapse.place_sequence(v_sequence, false);
+    END IF;
+    RETURN NULL;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.after_insert() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_sequence oid := tg_argv[0];
+    v_at       bigint := CASE WHEN pg_table_is_visible(v_sequence) IS NOT NULL THEN pg_sequence_last_value(v_sequence) END;
+BEGIN
+    PERFORM FROM synapse.spans WHERE sequence = v_sequence AND v_at BETWEEN low AND high;
+    IF NOT FOUND THEN
+        PERFORM synapse.await_reserved(v_sequence, v_at);
+    END IF;
+    RETURN NULL;
+END $$;
+
+-- The triggers that tables lack. Only a cluster with one writer needs the second.
+CREATE OR REPLACE VIEW synapse.unguarded AS
+    SELECT n.relation, n.sequence, moment, trigger FROM synapse.numbered n
+      JOIN pg_catalog.pg_class c ON c.oid = n.relation AND relkind IN ('r', 'p') AND relpersistence = 'p'
+     CROSS JOIN (VALUES ('before'), ('after')) AS m (moment)
+     CROSS JOIN LATERAL (SELECT ('synapse_' || moment || '_' || n.sequence)::name) AS t (trigger)
+     WHERE (moment = 'before' OR (SELECT writer_place IS NOT NULL FROM synapse.node))
+       AND (SELECT true FROM synapse.reserved r WHERE r.sequence = n.sequence)
+       AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = n.relation AND tgname = trigger);
+
+CREATE OR REPLACE FUNCTION synapse.guard_table(p_table oid) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET session_replication_role = replica
+SET lock_timeout = '50ms' SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_hashjoin = off
+SET enable_mergejoin = off SET jit = off
+AS $$
+DECLARE
+    t record;
+BEGIN
+    FOR t IN SELECT DISTINCT * FROM synapse.unguarded WHERE relation = p_table LOOP
+        BEGIN
+            EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s EXECUTE FUNCTION synapse.%2$s_insert(%4$L)', t.trigger, t.moment, p_table::regclass, t.sequence);
+            UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (p_table, t.trigger);
+        EXCEPTION WHEN lock_not_available OR deadlock_detected OR duplicate_object THEN
+            -- The daemon tries again, and names the table in status meanwhile.
+            RETURN;
+        END;
+    END LOOP;
+END $$;
+
+-- Only a superuser may disable an internal trigger. So for DISABLE TRIGGER ALL these are ordinary ones, and are enabled again.
+CREATE OR REPLACE FUNCTION synapse.on_all_triggers() RETURNS event_trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_text text;
+BEGIN
+    IF tg_event = 'ddl_command_end' THEN
+        UPDATE pg_trigger SET tgisinternal = true, tgenabled = 'O' WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])
+           AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc);
+        PERFORM synapse.note('guards', NULL);
+        RETURN;
+    END IF;
+    GET DIAGNOSTICS v_text = PG_CONTEXT;
+    v_text := lower(concat(v_text, current_query()) COLLATE "C");
+    IF strpos(v_text, 'trigger') > 0 AND v_text ~ 'trigger\s+all' THEN
+        WITH shown AS (
+            UPDATE pg_trigger t SET tgisinternal = false FROM pg_class c
+             WHERE c.oid = tgrelid AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc)
+               AND strpos(v_text, lower(relname)) > 0 RETURNING t.oid)
+        SELECT synapse.note('guards', array_agg(oid)::text) INTO v_text FROM shown;
+    END IF;
+END $$;
+
+DO $$
+DECLARE
+    t record;
+BEGIN
+    -- The names put them between the statement and the triggers of ddl/triggers.sql.
+    FOR t IN SELECT * FROM (VALUES ('zz_synapse_5', 'ddl_command_start'), ('_synapse_0', 'ddl_command_end')) AS v(name, event)
+              WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = name)
+    LOOP
+        EXECUTE pg_catalog.format('CREATE EVENT TRIGGER %1$s ON %2$s WHEN TAG IN (''ALTER TABLE'') EXECUTE FUNCTION synapse.on_all_triggers(); '
+                                  'ALTER EVENT TRIGGER %1$s ENABLE ALWAYS', t.name, t.event);
+    END LOOP;
+END $$;

@@ -1,0 +1,239 @@
+-- The writer's sequences count for the cluster. Their numbers are reserved with the other members before they are used,
+-- so the next writer knows where to go on (decision 26). engine/writer/src/sequences.rs calls these functions.
+--
+-- A session asks for a reservation with an advisory lock of class 1400456210 on the sequence, and with a position of the WAL
+-- in synapse.ids_asked. It has its answer when synapse.ids_answered has reached that position.
+
+CREATE SEQUENCE IF NOT EXISTS synapse.ids_asked MINVALUE 0 START 0;
+CREATE SEQUENCE IF NOT EXISTS synapse.ids_answered MINVALUE 0 START 0;
+
+-- As position_of(), but it neither waits for a lock nor keeps one. Nulls if the sequence is being truncated or dropped.
+CREATE OR REPLACE FUNCTION synapse.peek_at(p_sequence oid, OUT at bigint, OUT called boolean)
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '1ms'
+AS $$
+BEGIN
+    SELECT * INTO at, called FROM synapse.position_of(p_sequence);
+    RAISE SQLSTATE 'SY000';
+EXCEPTION WHEN SQLSTATE 'SY000' OR lock_not_available OR syntax_error_or_access_rule_violation OR invalid_schema_name THEN
+    RETURN;
+END $$;
+
+-- How many numbers are reserved ahead: 32 steps as in PostgreSQL's own WAL, or p_wanted, but little of a small range.
+CREATE OR REPLACE FUNCTION synapse.ahead(s pg_sequence, p_wanted numeric) RETURNS numeric
+LANGUAGE sql IMMUTABLE
+AS $$
+    SELECT abs(s.seqincrement::numeric) * least(greatest(32 * s.seqcache::numeric, div(p_wanted, abs(s.seqincrement::numeric))), 1000000,
+                                                div(s.seqmax::numeric - s.seqmin, 1000 * abs(s.seqincrement::numeric)))
+$$;
+
+-- Returns when a quorum knows that the sequence has come to p_at.
+CREATE OR REPLACE FUNCTION synapse.await_reserved(p_sequence oid, p_at bigint) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    -- An old snapshot does not see a new reservation, so the transaction notes what it has waited for.
+    v_known  jsonb := synapse.noted('reserved', '{}');
+    v_limit  timestamptz := clock_timestamp() + interval '60 s';
+    v_span   numrange := '(,)';
+    v_ticket bigint;
+BEGIN
+    IF p_at IS NULL OR p_at::numeric <@ (v_known ->> p_sequence::text)::numrange
+       OR EXISTS (SELECT FROM synapse.spans WHERE sequence = p_sequence AND p_at BETWEEN low AND high)
+       OR NOT EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster') OR NOT synapse.is_node() THEN
+        RETURN;
+    END IF;
+    -- The daemon sees a sequence that this transaction has created or altered only after the commit.
+    IF NOT EXISTS (SELECT FROM pg_locks WHERE relation = p_sequence AND pid = pg_backend_pid()
+                                          AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock')) THEN
+        BEGIN
+            PERFORM pg_advisory_xact_lock_shared(1400456210, p_sequence::integer);
+            v_ticket := pg_current_wal_insert_lsn() - '0/0' + 1;
+            WHILE coalesce(pg_sequence_last_value('synapse.ids_answered'), 0) < v_ticket LOOP
+                IF NOT synapse.is_writer() OR clock_timestamp() > v_limit THEN
+                    RAISE serialization_failure USING
+                        MESSAGE = format('the next writer may give the same numbers of sequence %s', p_sequence::regclass),
+                        DETAIL = 'This node was the writer, and could not reserve them with the other nodes.',
+                        HINT = 'Retry the transaction. If this lasts, synapsectl status says why.';
+                END IF;
+                PERFORM setval('synapse.ids_asked', v_ticket) WHERE coalesce(pg_sequence_last_value('synapse.ids_asked'), 0) < v_ticket;
+                PERFORM pg_sleep(0.002);
+            END LOOP;
+            RAISE SQLSTATE 'SY000';
+        EXCEPTION WHEN SQLSTATE 'SY000' THEN
+            -- The rollback has released the lock.
+        END;
+        SELECT numrange(least(p_at, upto), greatest(p_at, upto), '[]') INTO v_span
+          FROM pg_sequence s, LATERAL (SELECT p_at + sign(seqincrement::numeric) * div(synapse.ahead(s, 0), 2)) AS u (upto)
+         WHERE seqrelid = p_sequence AND pg_sequence_last_value(p_sequence) IS NOT NULL;
+    END IF;
+    PERFORM synapse.note('reserved', (v_known || jsonb_build_object(p_sequence, v_span))::text);
+END $$;
+
+-- An endpoint calls it for a transaction that has called nextval or setval itself: before the commit for the sequences that
+-- the transaction has locked, or after the commit for all.
+CREATE OR REPLACE FUNCTION synapse.reserve_drawn(p_all boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
+AS $$
+BEGIN
+    IF p_all THEN
+        PERFORM synapse.await_reserved(sequence, (synapse.peek_at(sequence)).at) FROM synapse.reserved WHERE counts = 'cluster';
+    ELSE
+        PERFORM synapse.await_reserved(seqrelid, coalesce(pg_sequence_last_value(seqrelid), (synapse.position_of(seqrelid)).at))
+           FROM pg_sequence WHERE seqrelid = ANY (ARRAY(SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'RowExclusiveLock'));
+    END IF;
+END $$;
+
+-- Returns whether a session asks, after a quarter of a second at most.
+CREATE OR REPLACE FUNCTION synapse.await_draws() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    FOR v_round IN 1 .. 50 LOOP
+        IF pg_sequence_last_value('synapse.ids_asked') > coalesce(pg_sequence_last_value('synapse.ids_answered'), 0) THEN
+            RETURN true;
+        END IF;
+        PERFORM pg_sleep(0.005);
+    END LOOP;
+    RETURN false;
+END $$;
+
+-- Decides what to reserve of the sequences that are asked for, or of all. Returns whether the members have to be told.
+CREATE OR REPLACE FUNCTION synapse.plan_reservation(p_all boolean) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+DECLARE
+    v_asked oid[] := ARRAY(SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND classid = 1400456210);
+    v_ahead numeric;
+    v_upto  bigint;
+    v_now   record;
+    q       record;
+BEGIN
+    FOR q IN SELECT s, seqrelid, sign(seqincrement::numeric) AS sign, CASE WHEN seqincrement > 0 THEN p.high ELSE p.low END AS upto, p.*
+               FROM synapse.reserved r JOIN pg_sequence s ON seqrelid = r.sequence LEFT JOIN synapse.spans p ON p.sequence = r.sequence
+              WHERE counts = 'cluster' AND (p_all OR seqrelid = ANY (v_asked))
+    LOOP
+        v_now := synapse.peek_at(q.seqrelid);
+        CONTINUE WHEN v_now.at IS NULL OR q.name = q.seqrelid::regclass::text AND v_now.at BETWEEN q.low AND q.high
+                      AND (2 * abs(q.upto::numeric - v_now.at) >= q.ahead OR q.upto IN ((q.s).seqmin, (q.s).seqmax))
+                      AND (q.ahead > 0 OR q.seqrelid <> ALL (v_asked));
+        -- A sequence that nobody draws from gets no gap. A fast one gets enough for a second or more.
+        v_ahead := CASE WHEN NOT v_now.called OR q.sequence IS NULL AND q.seqrelid <> ALL (v_asked) THEN 0
+                        WHEN q.sign * (q.upto::numeric - v_now.at) > q.ahead / 2 THEN synapse.ahead(q.s, 0)
+                        WHEN q.planned > clock_timestamp() - interval '1 s' THEN synapse.ahead(q.s, 2 * q.ahead)
+                        WHEN q.planned > clock_timestamp() - interval '4 s' THEN synapse.ahead(q.s, q.ahead)
+                        ELSE synapse.ahead(q.s, 0) END;
+        v_upto := CASE v_ahead WHEN 0 THEN v_now.at ELSE greatest(least(v_now.at + q.sign * v_ahead, (q.s).seqmax), (q.s).seqmin) END;
+        -- Sessions rely on what is reserved. It shrinks only after the application has set the sequence back.
+        IF v_now.at BETWEEN q.low AND q.high THEN
+            v_upto := q.sign * greatest(q.sign * v_upto, q.sign * q.upto);
+        END IF;
+        INSERT INTO synapse.spans AS p (sequence, name, wanted, ahead, planned)
+        VALUES (q.seqrelid, q.seqrelid::regclass::text, ARRAY[least(v_now.at, v_upto), greatest(v_now.at, v_upto)], v_ahead, clock_timestamp())
+        ON CONFLICT (sequence) DO UPDATE SET (name, wanted, ahead, planned) = (excluded.name, excluded.wanted, excluded.ahead, excluded.planned),
+            low = CASE WHEN v_now.at BETWEEN p.low AND p.high THEN p.low END;
+        INSERT INTO synapse.drawn VALUES (q.seqrelid, -1, v_upto) ON CONFLICT (sequence, place) DO UPDATE SET upto = v_upto;
+    END LOOP;
+    RETURN EXISTS (SELECT FROM synapse.spans WHERE wanted IS NOT NULL);
+END $$;
+
+-- A quorum has what was planned after the WAL had come to p_ticket.
+CREATE OR REPLACE FUNCTION synapse.confirm_reservation(p_ticket bigint) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    UPDATE synapse.spans SET (low, high, wanted) = (wanted[1], wanted[2], NULL) WHERE wanted IS NOT NULL;
+    SELECT setval('synapse.ids_answered', p_ticket)
+     WHERE pg_sequence_last_value('synapse.ids_asked') > coalesce(pg_sequence_last_value('synapse.ids_answered'), 0);
+$$;
+
+-- From now on this session stands for the writer, which has the windows of p_place.
+CREATE OR REPLACE FUNCTION synapse.begin_writing(p_place integer) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT pg_terminate_backend(pid, 1000) FROM pg_locks JOIN pg_database d ON d.oid = database AND datname = current_database()
+     WHERE (locktype, classid, objid, mode) = ('advisory', 1400456200, 4, 'ExclusiveLock') AND pid <> pg_backend_pid();
+    SELECT pg_advisory_lock(1400456200, 4), set_config('synapse.writing', 'on', false);
+    UPDATE synapse.node SET writer_place = p_place;
+    DELETE FROM synapse.spans WHERE NOT EXISTS (SELECT FROM pg_sequence WHERE seqrelid = sequence);
+$$;
+
+-- Has a sequence go on where the writers have stopped. p_scan: a node that has left may have drawn more than is known.
+CREATE OR REPLACE FUNCTION synapse.take_sequence(p_of synapse.counting, p_scan boolean) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_noted synapse.reserved := (SELECT r FROM synapse.reserved r WHERE sequence = p_of.sequence FOR UPDATE);
+    v_at    bigint := (synapse.position_of(p_of.sequence)).at;
+    v_known numeric := p_of.sign * (SELECT upto::numeric FROM synapse.drawn WHERE (sequence, place) = (p_of.sequence, -1));
+    v_as    synapse.counting := p_of;
+    v_span  bigint[];
+    v_last  numeric;
+    v_next  numeric;
+BEGIN
+    v_as.writes := true;
+    v_as.ordinal := (SELECT writer_place FROM synapse.node);
+    v_as.writers_end := synapse.writers_end(p_of.start, p_of.step, p_of.fit, p_of.high, p_of.nodes);
+    DELETE FROM synapse.spans WHERE sequence = p_of.sequence
+    RETURNING CASE WHEN p_of.sign > 0 THEN ARRAY[high, coalesce(wanted[2], high)] ELSE ARRAY[low, coalesce(wanted[1], low)] END INTO v_span;
+    v_last := greatest(coalesce(v_known, p_of.start - p_of.step), CASE
+        WHEN v_noted.counts = 'alone' THEN synapse.drawn_alone(p_of, v_noted, v_at)
+        -- No other writer has moved it since this node did, and a statement may have drawn more here.
+        WHEN v_noted.counts = 'cluster' AND (p_of.sign * v_known = ANY (v_span)) IS NOT FALSE THEN p_of.sign * v_at::numeric END);
+    IF (p_scan OR v_known IS NULL) AND NOT p_of.cycle THEN
+        v_last := greatest(v_last, synapse.taken(p_of, v_last, CASE WHEN p_scan THEN p_of.high ELSE v_as.writers_end END, false));
+    END IF;
+    v_next := coalesce(synapse.next_free(v_as, greatest(v_last + p_of.step, p_of.low), false), least(v_last, p_of.high) + p_of.step);
+    UPDATE synapse.reserved SET home = synapse.drawn_at_most(p_of, v_noted, v_at) WHERE sequence = p_of.sequence AND counts <> 'cluster';
+    -- A session may be drawing from it.
+    IF v_next - p_of.step <> p_of.sign * v_at::numeric THEN
+        PERFORM synapse.set_position(p_of, v_next);
+    END IF;
+    PERFORM synapse.note_position(v_as, NULL, v_next - p_of.step,
+                                  CASE WHEN (synapse.own_window(v_as, v_next)).low IS NULL THEN 'exhausted' ELSE 'own' END, NULL);
+END $$;
+
+-- Takes the next 250 sequences after p_after, and returns the last. Unless p_all, only those that count for this node.
+CREATE OR REPLACE FUNCTION synapse.take_sequences(p_after oid, p_all boolean, p_scan boolean) RETURNS oid
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '1s' SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    v_sequence oid;
+BEGIN
+    FOR v_sequence IN SELECT sequence FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence
+                       WHERE sequence > p_after AND (p_all OR counts <> 'cluster') ORDER BY sequence LIMIT 250 LOOP
+        PERFORM synapse.take_sequence(c, p_scan) FROM synapse.counting c WHERE sequence = v_sequence;
+    END LOOP;
+    RETURN v_sequence;
+EXCEPTION WHEN lock_not_available THEN
+    -- No session of this server's own port may hold up a failover. The caller tries again.
+    PERFORM pg_terminate_backend(pid) FROM pg_stat_activity a
+      WHERE p_all AND datname = current_database() AND NOT (usename = session_user AND application_name LIKE 'synapsed %')
+        AND pid IN (SELECT pid FROM pg_locks WHERE granted AND relation IN (v_sequence, 'synapse.reserved'::regclass) AND mode <> 'AccessShareLock'
+                     GROUP BY pid HAVING count(DISTINCT relation) = 2 OR bool_or(relation = v_sequence AND mode <> 'RowExclusiveLock'));
+    RAISE;
+END $$;
+
+-- How far the writers (place -1) and the nodes have drawn, as far as this node knows.
+CREATE OR REPLACE FUNCTION synapse.known_drawn() RETURNS TABLE (name text, place integer, upto bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT sequence::text, place, upto FROM synapse.drawn JOIN pg_sequence ON seqrelid = sequence
+$$;
+
+-- How far this node may have drawn in its own windows.
+CREATE OR REPLACE FUNCTION synapse.own_drawn() RETURNS TABLE (name text, place integer, upto bigint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT sequence::text, ordinal, CASE WHEN seqincrement > 0 THEN high ELSE low END
+      FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence WHERE counts <> 'cluster' AND state IN ('own', 'cached') AND NOT seqcycle
+$$;
+
+-- Notes what another node says. Unless p_exact, the further of two positions stays.
+CREATE OR REPLACE FUNCTION synapse.note_drawn(p_names text[], p_places integer[], p_uptos bigint[], p_exact boolean) RETURNS void
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    INSERT INTO synapse.drawn
+    SELECT seqrelid, n.place, n.upto FROM unnest(p_names, p_places, p_uptos) AS n (name, place, upto)
+      JOIN pg_sequence ON seqrelid = to_regclass(name) LEFT JOIN synapse.drawn d ON (d.sequence, d.place) = (seqrelid, n.place)
+     WHERE d.upto IS DISTINCT FROM n.upto AND (p_exact OR d.upto IS NULL OR (n.upto > d.upto) = (seqincrement > 0))
+    ON CONFLICT (sequence, place) DO UPDATE SET upto = excluded.upto
+$$;
