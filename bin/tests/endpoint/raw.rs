@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synapse_shard_relay::wire::{Message, put, text};
+use synapse_shard_relay::wire::{Field, Response, put, text};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -106,13 +106,13 @@ impl Raw {
             let mut body = vec![0; self.socket.read_u32().await.unwrap() as usize - 4];
             self.socket.read_exact(&mut body).await.unwrap();
             until = until.strip_prefix(&[tag]).unwrap_or(until);
-            words.extend(self.word(Message { tag, body: &body }));
+            words.extend(self.word(tag, &body));
         }
         words.join(" ")
     }
 
-    fn word(&mut self, message: Message<'_>) -> Option<String> {
-        let (Message { tag, body }, (first, rest)) = (message, text(message.body));
+    fn word(&mut self, tag: u8, body: &[u8]) -> Option<String> {
+        let (message, (first, rest)) = (Response { tag: tag.into(), body }, text(body));
         match tag {
             b'S' => return self.reported.insert(lossy(first), lossy(text(rest).0)).and(None),
             b'K' => self.key = body.to_vec(),
@@ -120,7 +120,7 @@ impl Raw {
             _ => {}
         }
         Some(match tag {
-            b'E' | b'N' => format!("{}{}", char::from(tag), lossy(message.field(b'C'))),
+            b'E' | b'N' => format!("{}{}", char::from(tag), lossy(message.field(Field::Code))),
             b'C' => lossy(first),
             b'Z' => format!("Z{}", lossy(body)),
             b'D' => {

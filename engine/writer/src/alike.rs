@@ -12,11 +12,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::Writer;
 use crate::failing::Failing;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 use crate::roles::digest;
 use crate::status::NAMED_MAX;
 
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HAS_RIGHTS: &str = "SELECT WHERE to_regproc('synapse.role_digests') IS NOT NULL";
 
 /// What a node with `[endpoint]` compares.
@@ -71,10 +71,10 @@ impl Writer {
     pub(crate) async fn compare_profiles(&self) {
         let mut failing = Failing::default();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             if let Some(own) = failing.note("compare roles and settings with the other nodes", self.profile().await) {
                 let others: BTreeMap<NodeId, Option<Profile>> =
-                    self.ask_all(&Question::Profile(digest(&own)), DISK_TIMEOUT).await;
+                    self.ask_all(&WriterRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
                 let differing = others.iter().filter_map(|(node, it)| Some((*node, it.as_ref()?)));
                 self.state().differences = differing.flat_map(|(node, it)| own.warnings(node, it)).collect();
             }

@@ -8,8 +8,8 @@ use synapse_engine_failover::Server;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
-use synapse_shard_route::{Catalog, Code, Effect, Function, Use};
-use synapse_shard_types::{Form, Type, Types};
+use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
+use synapse_shard_oids::{Form, Type, Types};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Writer;
@@ -17,7 +17,7 @@ use crate::failing::Failing;
 use crate::roles::digest;
 
 /// How soon any change is noticed. Changed code is noticed at once if its transaction had the DDL lock on this node.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Changes with the functions, and with what calls them.
 const CODE_VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
@@ -91,7 +91,7 @@ impl Writer {
         loop {
             let looked = async {
                 if Instant::now() >= due {
-                    due = Instant::now() + LOOK_EVERY;
+                    due = Instant::now() + POLL_INTERVAL;
                     rest = self.version_of_rest().await?;
                 }
                 self.version(CODE_VERSION).await

@@ -13,20 +13,20 @@ use tokio::time::sleep;
 use crate::Writer;
 
 /// All commits that wait for a quorum may stall for so long.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Writer {
     pub(crate) async fn free_capture(&self) {
         let mut said = String::new();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             if self.is_synchronous() {
                 let Err(error) = self.watch_capture().await;
                 self.state().stall = None;
                 if std::mem::replace(&mut said, error.to_string()) != said {
                     tracing::warn!(%error, "cannot look for commits that block capture; retrying");
                 }
-                sleep(10 * LOOK_EVERY).await;
+                sleep(10 * POLL_INTERVAL).await;
             }
         }
     }
@@ -43,7 +43,7 @@ impl Writer {
                 );
             }
             self.look_for_stall(&session).await?;
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

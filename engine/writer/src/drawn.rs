@@ -14,7 +14,7 @@ use tokio_postgres::Client;
 
 use crate::Writer;
 use crate::failing::Failing;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 use crate::roles::digest;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -109,7 +109,7 @@ impl Writer {
             );
             // A peer that is down, or has version 0.1.0, is no failure of this node.
             if let Ok(Some(mut drawn)) = self
-                .ask::<Option<Drawn>>(peer, &Question::Drawn(*known), POLL_INTERVAL)
+                .ask::<Option<Drawn>>(peer, &WriterRequest::Drawn(*known), POLL_INTERVAL)
                 .await
             {
                 let now = digest(&drawn);
@@ -155,7 +155,7 @@ impl Writer {
     pub(crate) async fn all_leave_sequences(&self, patience: Duration) -> Result<bool, Error> {
         let (members, able) = (
             self.shared.members(),
-            self.ask_all::<Option<Drawn>>(&Question::Drawn(0), patience).await,
+            self.ask_all::<Option<Drawn>>(&WriterRequest::Drawn(0), patience).await,
         );
         let mut missing = Vec::from_iter(
             members
@@ -167,7 +167,7 @@ impl Writer {
             .origins()
             .filter(|it| *it != self.shared.me && missing.is_empty());
         for peer in Vec::from_iter(peers) {
-            match self.ask(peer, &Question::LeaveSequences, DISK_TIMEOUT).await {
+            match self.ask(peer, &WriterRequest::LeaveSequences, DISK_TIMEOUT).await {
                 Ok(drawn) => note(&*self.session().await?, drawn, false).await?,
                 Err(error) => {
                     tracing::debug!(%peer, %error, "a node has not left its sequences to the writer yet");

@@ -10,7 +10,7 @@ use synapse_shard_gate::Gate;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Writer;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 
 const PREPARED: &str =
     "SELECT ARRAY(SELECT gid FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared)";
@@ -45,7 +45,7 @@ impl Writer {
                 return Err(NotMoved::Silent(holder.node));
             }
             let limit = wanted.patience + 12 * DISK_TIMEOUT;
-            Ok(self.ask(holder, &Question::Move(wanted), limit).await?)
+            Ok(self.ask(holder, &WriterRequest::Move(wanted), limit).await?)
         })
     }
 

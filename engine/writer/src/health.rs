@@ -37,7 +37,7 @@ pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits c
 
 pub(crate) const LACKS_STANDBY: &str = "its commits wait for a standby that is not connected; hint: compare pg_stat_replication with synchronous_standby_names on its server, and start that standby or remove its name";
 /// A standby that restarts is back within this time.
-const STANDBY_PATIENCE: Duration = Duration::from_secs(10);
+const STANDBY_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Health {
@@ -215,7 +215,7 @@ impl Writer {
             (
                 state
                     .lacks_standby
-                    .is_some_and(|since| since.elapsed() > limit.max(STANDBY_PATIENCE)),
+                    .is_some_and(|since| since.elapsed() > limit.max(STANDBY_TIMEOUT)),
                 LACKS_STANDBY,
             ),
             (is_stalled, "its commits wait for capture, which does not move"),

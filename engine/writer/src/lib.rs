@@ -46,7 +46,7 @@ mod witness;
 mod writer;
 
 pub use handover::NotMoved;
-pub use messages::Standing;
+pub use messages::NodeStatus;
 pub use status::{Overview, WriterStatus};
 pub use synapse_engine_failover::handover::Move;
 pub use writer::Writer;

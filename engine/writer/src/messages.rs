@@ -20,9 +20,9 @@ use crate::{Move, Writer};
 
 /// Each names the type of its answer. An answer begins with the latest epoch that its sender knows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Question {
-    /// [`Standing`].
-    Standing,
+pub(crate) enum WriterRequest {
+    /// [`NodeStatus`].
+    NodeStatus,
     /// `()`. The asker holds the lease, and needs it for longer.
     Renew { epoch: u64, valid: Duration },
     /// `()`. The asker has shut its gate.
@@ -57,7 +57,8 @@ pub(crate) enum Question {
 
 /// What a node says of itself.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
-pub struct Standing {
+#[schemars(rename = "Standing")]
+pub struct NodeStatus {
     /// Whether it is the writer, and takes transactions.
     pub writes: bool,
     /// Why it cannot become the writer; null if it can.
@@ -76,23 +77,23 @@ impl Writer {
     /// Sends a request of the protocol.
     pub(crate) async fn request(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         let question = match request.clone() {
-            Request::Candidate => Question::Standing,
-            Request::Renew { epoch, valid } => Question::Renew { epoch, valid },
-            Request::Resign => Question::Resign,
-            Request::Seal(epoch) => Question::Seal { epoch },
-            Request::Hold(until) => Question::Hold {
+            Request::Candidate => WriterRequest::NodeStatus,
+            Request::Renew { epoch, valid } => WriterRequest::Renew { epoch, valid },
+            Request::Resign => WriterRequest::Resign,
+            Request::Seal(epoch) => WriterRequest::Seal { epoch },
+            Request::Hold(until) => WriterRequest::Hold {
                 server_run: self.server_run(),
                 until,
             },
-            Request::Keep(txn) => Question::Keep(txn),
-            Request::Reserve(reservation) => Question::Reserve(Arc::unwrap_or_clone(reservation)),
-            Request::CatchUp(wanted) => Question::CatchUp(wanted),
+            Request::Keep(txn) => WriterRequest::Keep(txn),
+            Request::Reserve(reservation) => WriterRequest::Reserve(Arc::unwrap_or_clone(reservation)),
+            Request::CatchUp(wanted) => WriterRequest::CatchUp(wanted),
         };
         let bytes = self.exchange(to, &question, limit).await?;
         let (epoch, ()) = read(to, &bytes)?;
         let reply = match request {
             Request::Candidate => {
-                let (_, it): (_, Standing) = read(to, &bytes)?;
+                let (_, it): (_, NodeStatus) = read(to, &bytes)?;
                 Reply::Candidate(Candidate {
                     writes: it.writes,
                     unfit: it.unfit,
@@ -119,7 +120,7 @@ impl Writer {
     pub(crate) async fn ask<T: DeserializeOwned>(
         &self,
         to: Origin,
-        question: &Question,
+        question: &WriterRequest,
         limit: Duration,
     ) -> Result<T, Error> {
         let (epoch, answer) = read(to, &self.exchange(to, question, limit).await?)?;
@@ -130,13 +131,13 @@ impl Writer {
     /// Asks all members at once. Returns the answers that have come in time.
     pub(crate) async fn ask_all<T: DeserializeOwned>(
         &self,
-        question: &Question,
+        question: &WriterRequest,
         limit: Duration,
     ) -> BTreeMap<NodeId, T> {
         gather(&self.shared.members(), |to| self.ask(to, question, limit), |_| false).await
     }
 
-    async fn exchange(&self, to: Origin, question: &Question, limit: Duration) -> Result<Vec<u8>, Error> {
+    async fn exchange(&self, to: Origin, question: &WriterRequest, limit: Duration) -> Result<Vec<u8>, Error> {
         if to == self.shared.me {
             let answer = timeout(limit, self.witness(to, question.clone())).await;
             return answer.map_err(|_| Error::NoAnswer(to.node))?;

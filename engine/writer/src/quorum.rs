@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::Writer;
 use crate::failing::Failing;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 
 /// Questions that are open to one peer. A commit need not wait for the answer about an earlier one.
 const OPEN_MAX: usize = 8;
@@ -97,7 +97,7 @@ impl Writer {
             if is_provisional && held.wait_for(|held| *held > applied).await.is_err() {
                 return;
             }
-            let question = Question::Applied(Lsn(applied.0 + 1), self.certain(self.shared.me));
+            let question = WriterRequest::Applied(Lsn(applied.0 + 1), self.certain(self.shared.me));
             let answer = self.ask(peer, &question, DISK_TIMEOUT).await;
             applied = applied.max(answer.clone().unwrap_or_default());
             count(&*self, |count| count.applied(peer, applied));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use synapse_engine_local::error::Error;
-use synapse_shard_route::{Code, Leaves, Reach, Use};
+use synapse_shard_classify::{Code, Leaves, Reach, Use};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};

@@ -14,10 +14,10 @@ use tokio_postgres::types::Type;
 
 use crate::Writer;
 use crate::failing::Failing;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 
 /// `ALTER ROLE` fires no event.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A reload counts for the revision, because `pg_hba.conf` may have changed.
 const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN rolpassword END, \
@@ -100,7 +100,7 @@ impl Writer {
                     self.take_passwords(writer).await,
                 );
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -117,7 +117,7 @@ impl Writer {
         }
         let (own, _) = self.passwords().await?;
         let theirs: Option<Passwords> = self
-            .ask(writer, &Question::Passwords(digest(&own)), DISK_TIMEOUT)
+            .ask(writer, &WriterRequest::Passwords(digest(&own)), DISK_TIMEOUT)
             .await
             .map_err(|error| Error::TryAgain(error.to_string()))?;
         self.set_passwords(&own, theirs.unwrap_or_default(), writer).await
@@ -127,7 +127,7 @@ impl Writer {
     pub(crate) async fn inherit_passwords(&self, from: Origin) -> Result<(), Error> {
         let asked = self.ask(
             from,
-            &Question::DatedPasswords,
+            &WriterRequest::DatedPasswords,
             self.config.failover_after.min(DISK_TIMEOUT),
         );
         let (mut theirs, their_times): (Passwords, Changed) =

@@ -13,9 +13,9 @@ use synapse_engine_local::config::endpoint::Writes;
 
 use crate::health::{FROZEN, LACKS_STANDBY, NOT_SYNCHRONOUS};
 use crate::logins::NO_LOGINS;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 use crate::read_only::READ_ONLY;
-use crate::{Standing, Writer};
+use crate::{NodeStatus, Writer};
 
 /// A shorter wait is no problem, and a node answers within this time.
 const USUAL: Duration = Duration::from_secs(2);
@@ -45,7 +45,7 @@ pub struct Overview {
     /// Null in a cluster without `[endpoint]`.
     pub writer: Option<WriterStatus>,
     /// What each member says; null if it does not answer.
-    pub nodes: BTreeMap<NodeId, Option<Standing>>,
+    pub nodes: BTreeMap<NodeId, Option<NodeStatus>>,
 }
 
 impl Writer {
@@ -89,7 +89,7 @@ impl Writer {
     /// Asks all members.
     pub fn overview(&self) -> BoxFuture<'_, Overview> {
         Box::pin(async move {
-            let mut answers = self.ask_all(&Question::Standing, USUAL).await;
+            let mut answers = self.ask_all(&WriterRequest::NodeStatus, USUAL).await;
             Overview {
                 writer: self.status(),
                 nodes: self

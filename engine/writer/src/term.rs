@@ -11,9 +11,9 @@ use synapse_wal_types::Lsn;
 use tokio::time::sleep;
 
 use crate::Writer;
-use crate::messages::Question;
+use crate::messages::WriterRequest;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// With fewer members a successor needs the old writer's seal, so there is no failover without it.
 const MEMBERS_MIN: usize = 3;
 const INSTALLED: &str =
@@ -30,7 +30,7 @@ impl Writer {
             }
             tokio::select! {
                 () = changed => {}
-                () = sleep(LOOK_EVERY) => {}
+                () = sleep(POLL_INTERVAL) => {}
             }
         }
     }
@@ -39,12 +39,12 @@ impl Writer {
     pub(crate) async fn ask_for_certainty(&self) {
         loop {
             let (holds, term) = (self.holds(), self.shared.fates.borrow().agreed.terms().last().copied());
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             if let Some(writer) = term
                 .map(|term| term.writer)
                 .filter(|writer| self.applied().get(*writer) < holds.get(*writer))
             {
-                let words = self.ask_all(&Question::Certain(writer), LOOK_EVERY * 4).await;
+                let words = self.ask_all(&WriterRequest::Certain(writer), POLL_INTERVAL * 4).await;
                 words
                     .into_values()
                     .for_each(|certain| self.shared.hear_certain(writer, certain));

@@ -14,8 +14,8 @@ use synapse_shard_gate::Appended;
 use synapse_wal_types::Lsn;
 
 use crate::host::failed;
-use crate::messages::Question;
-use crate::{Standing, Writer};
+use crate::messages::WriterRequest;
+use crate::{NodeStatus, Writer};
 
 impl WriterAnswers for Writer {
     fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
@@ -28,46 +28,50 @@ impl WriterAnswers for Writer {
 
 impl Writer {
     /// The future is boxed because some answers ask other nodes.
-    pub(crate) fn witness(&self, from: Origin, question: Question) -> BoxFuture<'_, Result<Vec<u8>, Error>> {
+    pub(crate) fn witness(&self, from: Origin, question: WriterRequest) -> BoxFuture<'_, Result<Vec<u8>, Error>> {
         Box::pin(async move {
             witness::admit(self, from)?;
             let request = match question {
-                Question::Standing => Request::Candidate,
-                Question::Renew { epoch, valid } => Request::Renew { epoch, valid },
-                Question::Resign => Request::Resign,
-                Question::Seal { epoch } => Request::Seal(epoch),
-                Question::Keep(txn) => Request::Keep(txn),
-                Question::Hold { server_run, until } => {
+                WriterRequest::NodeStatus => Request::Candidate,
+                WriterRequest::Renew { epoch, valid } => Request::Renew { epoch, valid },
+                WriterRequest::Resign => Request::Resign,
+                WriterRequest::Seal { epoch } => Request::Seal(epoch),
+                WriterRequest::Keep(txn) => Request::Keep(txn),
+                WriterRequest::Hold { server_run, until } => {
                     self.vouch(from, server_run, until);
                     Request::Hold(until)
                 }
-                Question::CatchUp(wanted) => {
+                WriterRequest::CatchUp(wanted) => {
                     // A failure shows in the next regular comparison.
                     self.take_passwords(from).await.ok();
                     Request::CatchUp(wanted)
                 }
-                Question::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
-                Question::Drawn(known) => return Ok(self.with_epoch(self.drawn_unless(known).await.map_err(failed)?)),
-                Question::LeaveSequences => return Ok(self.with_epoch(self.leave_sequences().await.map_err(failed)?)),
-                Question::Certain(writer) => return Ok(self.with_epoch(self.certain(writer))),
-                Question::Applied(until, certain) => {
+                WriterRequest::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
+                WriterRequest::Drawn(known) => {
+                    return Ok(self.with_epoch(self.drawn_unless(known).await.map_err(failed)?));
+                }
+                WriterRequest::LeaveSequences => {
+                    return Ok(self.with_epoch(self.leave_sequences().await.map_err(failed)?));
+                }
+                WriterRequest::Certain(writer) => return Ok(self.with_epoch(self.certain(writer))),
+                WriterRequest::Applied(until, certain) => {
                     self.shared.hear_certain(from, certain);
                     self.has_applied(&VersionVector::from_iter([(from, until)]), POLL_TIMEOUT)
                         .await;
                     return Ok(self.with_epoch(self.applied().get(from)));
                 }
-                Question::Move(wanted) => {
+                WriterRequest::Move(wanted) => {
                     let wanted = self.await_migrations(wanted).await;
                     return Ok(self.with_epoch(hand_over(self, wanted).await?));
                 }
-                Question::DatedPasswords if self.is_silent() || self.shared.config.endpoint.is_none() => {
+                WriterRequest::DatedPasswords if self.is_silent() || self.shared.config.endpoint.is_none() => {
                     return Err(failed("it has no passwords to give"));
                 }
-                Question::DatedPasswords => return Ok(self.with_epoch(self.passwords().await.map_err(failed)?)),
-                Question::Profile(known) => {
+                WriterRequest::DatedPasswords => return Ok(self.with_epoch(self.passwords().await.map_err(failed)?)),
+                WriterRequest::Profile(known) => {
                     return Ok(self.with_epoch(self.profile_unless(known).await.map_err(failed)?));
                 }
-                Question::Passwords(known) => {
+                WriterRequest::Passwords(known) => {
                     return Ok(self.with_epoch(self.passwords_unless(known).await.map_err(failed)?));
                 }
             };
@@ -86,8 +90,8 @@ impl Writer {
         encode(&(self.memory.lock().epoch(), answer)).into()
     }
 
-    fn standing(&self, candidate: Candidate) -> Standing {
-        Standing {
+    fn standing(&self, candidate: Candidate) -> NodeStatus {
+        NodeStatus {
             writes: candidate.writes,
             unfit: candidate.unfit,
             misses_writer: candidate.misses_writer,

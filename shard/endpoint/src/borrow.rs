@@ -9,60 +9,55 @@ use std::time::Duration;
 
 use synapse_engine_identity::VersionVector;
 use synapse_shard_gate::{Answer, Question};
-use synapse_shard_pool::{Place, Pool, Server};
+use synapse_shard_pool::{Permit, Pool, Server};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::clients::Activity;
 use crate::directory::Directory;
-use crate::door::{Access, Door};
+use crate::node_pools::{Access, NodePools};
+use crate::plan::Plan;
 use crate::pump::while_connected;
-use crate::session::{Connection, Lent, Over, Session, read_only};
+use crate::session::{Checkout, Connection, Over, Session, read_only};
 use crate::{Endpoint, lock};
 
 /// The pause after a server has not let the endpoint in.
-pub(crate) const AGAIN: Duration = Duration::from_millis(100);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How many holders of a full pool an error names.
 const HOLDERS_MAX: usize = 3;
 /// What helps when a server has too many connections.
 pub(crate) const FULL: &str =
     "end other sessions there, raise max_connections or the role's limit, or lower [endpoint] pool-size";
 
-type Route = (Arc<Door>, Arc<Pool>);
+type Route = (Arc<NodePools>, Arc<Pool>);
 
 impl Session {
     /// The usual case, without a timer: the way is known, and a connection is idle.
-    pub(crate) fn borrow_at_once(&mut self) -> Option<Lent> {
-        let (door, pool) = self.route.as_ref().filter(|_| !self.endpoint.config.split)?;
-        let place = pool.free_place()?;
-        let server = self.idle_server(&place, &self.opening)?;
-        Some(Lent {
+    pub(crate) fn borrow_at_once(&mut self) -> Option<Checkout> {
+        let (node_pools, pool) = self.route.as_ref().filter(|_| !self.endpoint.config.split)?;
+        let permit = pool.free_permit()?;
+        let server = self.idle_server(&permit, &self.opening)?;
+        Some(Checkout {
             server,
-            place,
-            door: Arc::clone(door),
+            permit,
+            node_pools: Arc::clone(node_pools),
             access: Access::Write,
         })
     }
 
-    fn idle_server(&self, place: &Place, opening: &Settings) -> Option<Box<Server>> {
+    fn idle_server(&self, permit: &Permit, opening: &Settings) -> Option<Box<Server>> {
         match self.next {
-            Connection::Any => place.take(opening, |server| self.relay.fits(&server.backend)),
+            Connection::Any => permit.take(opening, |server| self.relay.fits(&server.backend)),
             Connection::New | Connection::Own => None,
         }
     }
 
     /// `None` if the client has cancelled its statement meanwhile.
-    pub(crate) async fn borrow(&mut self, asked: Instant) -> Result<Option<Lent>, Over> {
-        let config = &self.endpoint.config;
-        let may_split = config.split && self.pooling != Pooling::Session && self.client.who.port == Access::Write;
-        let access = if may_split && self.endpoint.with_cache(|cache| self.relay.split(cache)) {
-            Access::Read
-        } else {
-            self.client.who.port
-        };
+    pub(crate) async fn borrow(&mut self, asked: Instant) -> Result<Option<Checkout>, Over> {
+        let (plan, config) = (self.plan(), &self.endpoint.config);
         let (client, deadline, mut failure) = (Arc::clone(&self.client), asked + config.wait_timeout, None);
         let borrowed = {
-            let mut borrowing = pin!(timeout_at(deadline, self.wait(access, asked, &mut failure)));
+            let mut borrowing = pin!(timeout_at(deadline, self.wait(plan, asked, &mut failure)));
             let is_over = || client.wants_cancel() || client.killed.load(Ordering::Relaxed);
             poll_fn(|context| {
                 if is_over() {
@@ -74,7 +69,7 @@ impl Session {
             .await
         };
         match borrowed {
-            Some(Ok(Ok(lent))) => Ok(Some(lent)),
+            Some(Ok(Ok(checkout))) => Ok(Some(checkout)),
             Some(Ok(Err(refusal))) => Err(self.end(&refusal)),
             // The session ends: a client that went on after a failed BEGIN would commit each statement by itself.
             Some(Err(_)) => Err(self.end(&self.timed_out(failure))),
@@ -86,34 +81,35 @@ impl Session {
         }
     }
 
-    async fn wait(&mut self, access: Access, asked: Instant, failure: &mut Option<String>) -> Result<Lent, Problem> {
+    async fn wait(&mut self, plan: Plan, asked: Instant, failure: &mut Option<String>) -> Result<Checkout, Problem> {
+        let access = plan.access();
         let split = (access != self.client.who.port).then(|| read_only(self.opening.clone()));
         loop {
-            let (door, pool) = match self
+            let (node_pools, pool) = match self
                 .route
                 .as_ref()
                 .filter(|(_, pool)| access == Access::Write && !pool.is_closed())
             {
                 Some(route) => route.clone(),
-                None => Box::pin(self.find(access, asked)).await?,
+                None => Box::pin(self.find(plan, asked)).await?,
             };
-            self.is(Activity::Waiting(Some((door.origin.node, access))), asked);
-            if self.lacks_types(&door) {
-                (self.route, *failure) = (None, Some(format!("{} has not told its types", door.origin.node)));
-                sleep(AGAIN).await;
+            self.is(Activity::Waiting(Some((node_pools.origin.node, access))), asked);
+            if self.lacks_types(&node_pools) {
+                (self.route, *failure) = (None, Some(format!("{} has not told its types", node_pools.origin.node)));
+                sleep(RETRY_DELAY).await;
                 continue;
             }
             // Such a first turn only greets the client, and cannot pin it.
-            let place = if self.ungreeted.is_some() && self.pooling != Pooling::Session && self.next != Connection::Own
+            let permit = if self.ungreeted.is_some() && self.pooling != Pooling::Session && self.next != Connection::Own
             {
-                Box::pin(pool.place_for_login()).await
+                Box::pin(pool.permit_for_login()).await
             } else {
                 let received = &self.endpoint.metrics.port(self.client.who.port).received;
-                while_connected(&mut self.socket, &mut self.relay, received, pool.place()).await?
+                while_connected(&mut self.socket, &mut self.relay, received, pool.permit()).await?
             };
-            let Some(place) = place else { continue };
+            let Some(permit) = permit else { continue };
             let opening = split.as_ref().unwrap_or(&self.opening);
-            let server = match self.idle_server(&place, opening) {
+            let server = match self.idle_server(&permit, opening) {
                 Some(server) => Ok(server),
                 None => {
                     let own = self
@@ -122,16 +118,16 @@ impl Session {
                         .filter(|_| self.next == Connection::Own)
                         .flat_map(Settings::iter);
                     let opening = own.chain(opening.iter()).collect();
-                    place.make_room();
-                    Box::pin(self.open(&door, access, opening, asked)).await?
+                    permit.make_room();
+                    Box::pin(self.open(&node_pools, access, opening, asked)).await?
                 }
             };
             match server {
                 Ok(server) => {
-                    return Ok(Lent {
+                    return Ok(Checkout {
                         server,
-                        place,
-                        door,
+                        permit,
+                        node_pools,
                         access,
                     });
                 }
@@ -140,16 +136,17 @@ impl Session {
         }
     }
 
-    async fn find(&mut self, access: Access, asked: Instant) -> Result<Route, Problem> {
+    async fn find(&mut self, plan: Plan, asked: Instant) -> Result<Route, Problem> {
+        let access = plan.access();
         self.is(Activity::Waiting(None), asked);
         let (endpoint, who, seat) = (&*self.endpoint, &self.client.who, &mut self.seat);
-        let route = |door: &Arc<Door>| {
+        let route = |node_pools: &Arc<NodePools>| {
             (
-                Arc::clone(door),
-                door.pool((access, Arc::clone(&who.role)), endpoint.config.pool_size.get().into()),
+                Arc::clone(node_pools),
+                node_pools.pool((access, Arc::clone(&who.role)), endpoint.config.pool_size.get().into()),
             )
         };
-        if access == Access::Write {
+        if plan == Plan::Write {
             let writer = async {
                 let _first = endpoint.line.lock().await;
                 endpoint.until(|directory| directory.writer.as_ref().map(route)).await
@@ -159,8 +156,7 @@ impl Session {
             return Ok(self.route.insert(route).clone());
         }
         let of_writer = |directory: &mut Directory| directory.writing()?.general().map(route);
-        // Only the writer has the positions of the sequences.
-        if self.relay.reads_on_writer() || &*who.application == "pg_dump" {
+        if plan == Plan::ReadOnWriter {
             return Ok(endpoint.until(of_writer).await);
         }
         let floor = if endpoint.config.read_your_writes {
@@ -189,23 +185,29 @@ impl Session {
     }
 
     /// A session that keeps its connection to a reader waits before each transaction until that node is current.
-    pub(crate) async fn catch_up(&mut self, door: &Door) -> Result<(), Over> {
+    pub(crate) async fn catch_up(&mut self, node_pools: &NodePools) -> Result<(), Over> {
         let endpoint = Arc::clone(&self.endpoint);
         let is_current = async {
             let floor = endpoint.floor(Instant::now()).await;
             loop {
-                match door.contact.ask(Question::Applied((*floor).clone())).await {
+                match node_pools.contact.ask(Question::Applied((*floor).clone())).await {
                     Ok(Answer::Whether(true)) => return,
                     Ok(_) => {}
-                    Err(_) => sleep(AGAIN).await,
+                    Err(_) => sleep(RETRY_DELAY).await,
                 }
             }
         };
         let limit = endpoint.config.wait_timeout;
-        if timeout(limit, door.gone.run_until_cancelled(is_current)).await.is_ok() {
+        if timeout(limit, node_pools.gone.run_until_cancelled(is_current))
+            .await
+            .is_ok()
+        {
             return Ok(());
         }
-        let what = format!("{} has not caught up with a writer within {limit:?}", door.origin.node);
+        let what = format!(
+            "{} has not caught up with a writer within {limit:?}",
+            node_pools.origin.node
+        );
         let problem = Problem::new("57P03", what)
             .detail("The session keeps its server connection, so it cannot read on another node.")
             .hint("Connect again. `synapsectl status` says more.");
@@ -288,17 +290,17 @@ impl Endpoint {
             if let Some((_, position)) = floor.as_ref().filter(|(asked, _)| *asked >= since) {
                 return Arc::clone(position);
             }
-            let (door, asked) = (self.until(|directory| directory.writer.clone()).await, Instant::now());
-            if let Some(Ok(Answer::Position(position))) = door
+            let (node_pools, asked) = (self.until(|directory| directory.writer.clone()).await, Instant::now());
+            if let Some(Ok(Answer::Position(position))) = node_pools
                 .gone
-                .run_until_cancelled(door.contact.ask(Question::Position))
+                .run_until_cancelled(node_pools.contact.ask(Question::Position))
                 .await
                 // A node that has lost the lease reports that before it answers.
-                && !door.is_shut()
+                && !node_pools.is_shut()
             {
                 *floor = Some((asked, Arc::new(position)));
             } else {
-                sleep(AGAIN).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_identity::Origin;
+use synapse_shard_classify::{Cache, Catalog, Freshness};
 use synapse_shard_gate::{Answer, Question, Report};
-use synapse_shard_route::{Cache, Catalog, Freshness};
 use tokio::time::{Instant, sleep};
 
 use crate::session::{Over, Session};

@@ -11,8 +11,8 @@ use synapse_engine_identity::NodeId;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use crate::door::Access;
 use crate::lock;
+use crate::node_pools::Access;
 
 /// Above every process id of Linux: `pg_terminate_backend` with a client's number hits nobody.
 const PIDS: std::ops::Range<u32> = 1 << 23..1 << 31;

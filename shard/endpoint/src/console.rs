@@ -7,7 +7,7 @@ use std::time::Duration;
 use synapse_shard_gate::Role;
 use synapse_shard_pool::{Error, read_message, write_all};
 use synapse_shard_relay::Problem;
-use synapse_shard_relay::wire::{put, text};
+use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
 use synapse_wal_client::Duplex;
 use tokio::time::{Instant, sleep};
 
@@ -72,17 +72,21 @@ pub(crate) async fn run(
         database,
         out: Vec::new(),
     };
-    PARAMETERS
-        .iter()
-        .for_each(|parameter| put(&mut console.out, b'S', &[parameter.as_bytes(), b"\0"]));
-    put(&mut console.out, b'K', &[&[0; 8]]);
+    PARAMETERS.iter().for_each(|parameter| {
+        put(
+            &mut console.out,
+            FromServer::ParameterStatus,
+            &[parameter.as_bytes(), b"\0"],
+        )
+    });
+    put(&mut console.out, FromServer::BackendKeyData, &[&[0; 8]]);
     loop {
-        put(&mut console.out, b'Z', &[b"I"]);
+        put(&mut console.out, FromServer::ReadyForQuery, &[b"I"]);
         write_all(socket, &std::mem::take(&mut console.out)).await?;
         let command = match read_message(socket).await? {
-            (b'Q', body) => String::from_utf8_lossy(text(&body).0).to_uppercase(),
-            (b'X', _) => return Ok(()),
-            (b'S', _) => continue,
+            (FromClient::Query, body) => String::from_utf8_lossy(text(&body).0).to_uppercase(),
+            (FromClient::Terminate, _) => return Ok(()),
+            (FromClient::Sync, _) => continue,
             _ => {
                 refuse_until_sync(socket).await?;
                 continue;
@@ -100,9 +104,9 @@ pub(crate) async fn run(
                 .inspect(|()| tracing::info!(role = name, command, "a command of the console was carried out")),
         };
         match (done, words.first()) {
-            (Ok(()), Some(word)) => put(&mut console.out, b'C', &[word.as_bytes(), b"\0"]),
-            (Ok(()), None) => put(&mut console.out, b'I', &[]),
-            (Err(problem), _) => put(&mut console.out, b'E', &[&problem.body("ERROR")]),
+            (Ok(()), Some(word)) => put(&mut console.out, FromServer::CommandComplete, &[word.as_bytes(), b"\0"]),
+            (Ok(()), None) => put(&mut console.out, FromServer::EmptyQuery, &[]),
+            (Err(problem), _) => put(&mut console.out, FromServer::Error, &[&problem.body("ERROR")]),
         }
     }
 }
@@ -112,13 +116,13 @@ async fn refuse_until_sync(socket: &mut Box<dyn Duplex>) -> std::io::Result<()> 
     let mut error = Vec::new();
     put(
         &mut error,
-        b'E',
+        FromServer::Error,
         &[&problem
             .hint("Use psql, or the driver's simple query mode.")
             .body("ERROR")],
     );
     write_all(socket, &error).await?;
-    while read_message(socket).await?.0 != b'S' {}
+    while read_message::<FromClient>(socket).await?.0 != FromClient::Sync {}
     Ok(())
 }
 

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::balance::{Breaker, Candidate, choose};
 use crate::contact::Contact;
-use crate::door::{Access, Door, PoolName};
+use crate::node_pools::{Access, NodePools, PoolName};
 use crate::types::NodeTypes;
 
 /// How many positions are kept over `max-lag`.
@@ -27,8 +27,8 @@ pub(crate) struct Known {
     heard: Instant,
     /// When it first answered at another address after that.
     elsewhere: Option<Instant>,
-    writer: Option<Arc<Door>>,
-    general: Option<Arc<Door>>,
+    writer: Option<Arc<NodePools>>,
+    general: Option<Arc<NodePools>>,
     pub(crate) breaker: Breaker,
     seat: Seat,
     /// Why it gets no readers.
@@ -40,8 +40,8 @@ impl Known {
         Arc::strong_count(&self.seat) - 1
     }
 
-    pub(crate) fn general(&self) -> Option<&Arc<Door>> {
-        self.general.as_ref().filter(|door| !door.is_closing())
+    pub(crate) fn general(&self) -> Option<&Arc<NodePools>> {
+        self.general.as_ref().filter(|node_pools| !node_pools.is_closing())
     }
 
     /// Notes an answer at another address. Returns whether the way is silent, and not the node: one that was frozen
@@ -59,11 +59,11 @@ pub(crate) struct Directory {
     /// Why there is no contact, by address.
     pub(crate) unreachable: BTreeMap<String, String>,
     /// Where writes go now.
-    pub(crate) writer: Option<Arc<Door>>,
+    pub(crate) writer: Option<Arc<NodePools>>,
     /// What any node had applied, at moments back to `max-lag` ago.
     history: VecDeque<(Instant, VersionVector)>,
     choices: usize,
-    /// Whether clients have to look at their doors and pools.
+    /// Whether clients have to look at their pools.
     stirred: bool,
     pub(crate) paused: bool,
     pub(crate) stopping: bool,
@@ -135,7 +135,7 @@ impl Directory {
                 .writer
                 .iter()
                 .chain(&known.general)
-                .for_each(|door| self.stirred |= door.follow(None));
+                .for_each(|node_pools| self.stirred |= node_pools.follow(None));
         }
     }
 
@@ -189,7 +189,7 @@ impl Directory {
             .collect()
     }
 
-    /// Opens and shuts doors by the reports. Returns whether the clients have to be woken.
+    /// Opens and shuts the pools of nodes by the reports. Returns whether the clients have to be woken.
     pub(crate) fn review(&mut self) -> bool {
         let removed = self.removed();
         let reports = self.nodes.values().map(|known| &known.report);
@@ -202,16 +202,19 @@ impl Directory {
             // A frozen writer does not say that it has lost the lease. The others do.
             let term = report.writer.filter(|_| is_member && Some(report.epoch) == epoch);
             let general = report.general.filter(|_| is_member);
-            for (door, gate) in [(&mut known.writer, term), (&mut known.general, general)] {
-                self.stirred |= door.as_ref().is_some_and(|door| door.follow(gate));
-                *door = door.take().filter(|door| !door.is_shut()).or_else(|| {
-                    Some(Door::new(
-                        report,
-                        gate?,
-                        Arc::clone(&known.contact),
-                        Arc::clone(&known.types),
-                    ))
-                });
+            for (node_pools, gate) in [(&mut known.writer, term), (&mut known.general, general)] {
+                self.stirred |= node_pools.as_ref().is_some_and(|node_pools| node_pools.follow(gate));
+                *node_pools = node_pools
+                    .take()
+                    .filter(|node_pools| !node_pools.is_shut())
+                    .or_else(|| {
+                        Some(NodePools::new(
+                            report,
+                            gate?,
+                            Arc::clone(&known.contact),
+                            Arc::clone(&known.types),
+                        ))
+                    });
             }
         }
         self.review_readers();
@@ -234,14 +237,17 @@ impl Directory {
         }
         let due = self.history.front().filter(|(at, _)| now - *at >= max_lag);
         for known in self.nodes.values_mut() {
-            if let Some(door) = &known.writer {
-                door.reserves
+            if let Some(node_pools) = &known.writer {
+                node_pools
+                    .reserves
                     .store(known.report.reserves.0, std::sync::atomic::Ordering::Relaxed);
-                door.provisional
+                node_pools
+                    .provisional
                     .store(known.report.provisional, std::sync::atomic::Ordering::Relaxed);
             }
-            for door in known.writer.iter().chain(&known.general) {
-                door.has_peers
+            for node_pools in known.writer.iter().chain(&known.general) {
+                node_pools
+                    .has_peers
                     .store(known.report.has_peers(), std::sync::atomic::Ordering::Relaxed);
             }
             let reasons = [
@@ -267,21 +273,22 @@ impl Directory {
         let fits = |known: &Known| known.excluded.is_none() || known.excluded == Some("lagging") && self.writes(known);
         let nearest =
             able().find(|known| self.config.writes == Writes::Nearest && known.contact.nearest && fits(known));
-        let door = nearest
+        let node_pools = nearest
             .and_then(Known::general)
             .or_else(|| able().find_map(|known| known.writer.as_ref()));
-        let door = door.filter(|door| !door.is_closing()).cloned();
-        if door.as_ref().map(Arc::as_ptr) != self.writer.as_ref().map(Arc::as_ptr) {
+        let node_pools = node_pools.filter(|node_pools| !node_pools.is_closing()).cloned();
+        if node_pools.as_ref().map(Arc::as_ptr) != self.writer.as_ref().map(Arc::as_ptr) {
             self.close_pools(|(access, _)| *access == Access::Write);
-            self.writer =
-                door.inspect(|door| tracing::info!(node = %door.origin.node, "the endpoint sends writes to this node"));
+            self.writer = node_pools.inspect(
+                |node_pools| tracing::info!(node = %node_pools.origin.node, "the endpoint sends writes to this node"),
+            );
         }
     }
 
     pub(crate) fn writes(&self, known: &Known) -> bool {
         self.writer
             .as_ref()
-            .is_some_and(|door| door.origin == known.report.origin)
+            .is_some_and(|node_pools| node_pools.origin == known.report.origin)
     }
 
     pub(crate) fn writing(&self) -> Option<&Known> {
@@ -345,7 +352,7 @@ impl Directory {
         others.map(|(other, _)| (*other, names(other))).collect()
     }
 
-    pub(crate) fn doors(&self) -> Vec<Arc<Door>> {
+    pub(crate) fn all_pools(&self) -> Vec<Arc<NodePools>> {
         self.nodes
             .values()
             .flat_map(|known| known.writer.iter().chain(&known.general))
@@ -354,7 +361,9 @@ impl Directory {
     }
 
     pub(crate) fn close_pools(&mut self, which: impl Fn(&PoolName) -> bool) {
-        self.doors().iter().for_each(|door| door.close_pools(&which));
+        self.all_pools()
+            .iter()
+            .for_each(|node_pools| node_pools.close_pools(&which));
         self.stirred = true;
     }
 

@@ -10,8 +10,8 @@ use synapse_engine_identity::VersionVector;
 use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
+use synapse_shard_buffers::Budget;
 use synapse_shard_gate::Node;
-use synapse_shard_spare::Budget;
 use tokio::runtime::Builder;
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
@@ -20,8 +20,8 @@ use tokio_util::sync::CancellationToken;
 use crate::catalog::{self, CatalogCopy};
 use crate::clients::Clients;
 use crate::directory::Directory;
-use crate::door::Access;
 use crate::metrics::Metrics;
+use crate::node_pools::Access;
 use crate::tls::Tls;
 use crate::user::User;
 use crate::{contact, listen, lock};
@@ -159,10 +159,10 @@ impl Endpoint {
         loop {
             sleep(TIDY_EVERY).await;
             self.clients.doubt_holders();
-            let doors = lock(&self.directory).doors();
-            doors
+            let all_pools = lock(&self.directory).all_pools();
+            all_pools
                 .iter()
-                .flat_map(|door| door.pools())
+                .flat_map(|node_pools| node_pools.pools())
                 .for_each(|(_, pool)| pool.expire());
             // The files are read without the lock, which `status` takes.
             let mut tls = lock(&self.tls).clone();

@@ -7,7 +7,7 @@
 //! ```text
 //! listen -> startup -> login -> session -> borrow -> turn -> (recover)        console
 //!                                            ^
-//!             nodes -> contact -> directory -+-> door -> pool
+//!             nodes -> contact -> directory -+-> a node's pools
 //! ```
 //!
 //! *The laws.* A client is told of a commit only what a node has proven. A connection goes to no other client while a cancel
@@ -24,12 +24,13 @@ mod clients;
 mod console;
 mod contact;
 mod directory;
-mod door;
 mod endpoint;
 mod listen;
 mod login;
 mod metrics;
+mod node_pools;
 mod open;
+mod plan;
 mod prepared;
 mod pump;
 mod recover;

@@ -12,8 +12,8 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::Semaphore;
 
 use crate::Endpoint;
-use crate::door::Access;
 use crate::login::admit;
+use crate::node_pools::Access;
 
 /// File descriptors that clients never get. The journal must not run out of them.
 const FILES_RESERVED: u64 = 1024;
@@ -82,7 +82,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 async fn accept(endpoint: Arc<Endpoint>, listener: TcpListener, port: Access, room: Arc<Semaphore>, max: usize) {
-    while let Ok(place) = Arc::clone(&room).acquire_owned().await {
+    while let Ok(permit) = Arc::clone(&room).acquire_owned().await {
         match listener.accept().await {
             Ok((socket, address)) => {
                 // The login's state is large, and an idle client should not keep its memory.
@@ -94,7 +94,7 @@ async fn accept(endpoint: Arc<Endpoint>, listener: TcpListener, port: Access, ro
                         Ok(None) => {}
                         Err(error) => tracing::debug!(%address, %error, "a client has left before it signed in"),
                     }
-                    drop(place);
+                    drop(permit);
                 });
             }
             Err(error) => {

@@ -11,13 +11,13 @@ use synapse_shard_gate::{Answer, Question, Report, Role};
 use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
 use synapse_shard_pool::{Error, read_message, write_all};
 use synapse_shard_relay::Problem;
-use synapse_shard_relay::wire::{put, text};
+use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
 use synapse_wal_client::Duplex;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::clients::Who;
-use crate::door::Access;
+use crate::node_pools::Access;
 use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
 use crate::tls::Tls;
@@ -28,7 +28,7 @@ use crate::{Endpoint, console, lock};
 const LOGIN_MAX: Duration = Duration::from_secs(15);
 /// A failover is over within so many times `failover-after`. After that a new client had better try its next host.
 const FAILOVER: u32 = 5;
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 struct Login<'a> {
     endpoint: &'a Arc<Endpoint>,
@@ -79,7 +79,7 @@ pub(crate) async fn admit(
             let mut key = Vec::new();
             put(
                 &mut key,
-                b'K',
+                FromServer::BackendKeyData,
                 &[&client.pid.to_be_bytes(), &client.secret.to_be_bytes()],
             );
             let mut session = Session::new(Arc::clone(&endpoint), login.socket, client, user, startup);
@@ -89,13 +89,16 @@ pub(crate) async fn admit(
         Err(Error::Refused(problem)) => {
             tracing::info!(%address, why = problem.message, "the endpoint has refused a client");
             endpoint.metrics.refused.add(1);
-            login.say(b'E', &[&problem.body("FATAL")]).await.map(|()| None)
+            login
+                .say(FromServer::Error, &[&problem.body("FATAL")])
+                .await
+                .map(|()| None)
         }
     }
 }
 
 impl Login<'_> {
-    async fn say(&mut self, tag: u8, parts: &[&[u8]]) -> io::Result<()> {
+    async fn say(&mut self, tag: FromServer, parts: &[&[u8]]) -> io::Result<()> {
         let mut message = Vec::new();
         put(&mut message, tag, parts);
         write_all(&mut self.socket, &message).await
@@ -141,7 +144,7 @@ impl Login<'_> {
                     .into(),
             );
         }
-        self.say(b'R', &[&[0; 4]]).await?;
+        self.say(FromServer::Authentication, &[&[0; 4]]).await?;
         if is_console {
             return console::run(endpoint, &mut self.socket, name, &role, database)
                 .await
@@ -180,16 +183,21 @@ impl Login<'_> {
             format!("{MECHANISM}\0\0")
         };
         let failed = || Problem::new("28P01", format!("password authentication failed for user \"{name}\""));
-        self.say(b'R', &[&[0, 0, 0, 10], offer.as_bytes()]).await?;
-        let (_, first) = read_message(&mut self.socket).await?;
+        self.say(FromServer::Authentication, &[&[0, 0, 0, 10], offer.as_bytes()])
+            .await?;
+        let (_, first) = read_message::<FromClient>(&mut self.socket).await?;
         let (mechanism, first) = text(&first);
         let [mechanism, first] = [mechanism, first.get(4..).unwrap_or_default()].map(String::from_utf8_lossy);
         let verifying = Verifying::new(secret, &mechanism, &first, end_point.as_deref()).ok_or_else(failed)?;
-        self.say(b'R', &[&[0, 0, 0, 11], verifying.challenge.as_bytes()])
-            .await?;
-        let (_, last) = read_message(&mut self.socket).await?;
+        self.say(
+            FromServer::Authentication,
+            &[&[0, 0, 0, 11], verifying.challenge.as_bytes()],
+        )
+        .await?;
+        let (_, last) = read_message::<FromClient>(&mut self.socket).await?;
         let (key, proof) = verifying.verify(&String::from_utf8_lossy(&last)).ok_or_else(failed)?;
-        self.say(b'R', &[&[0, 0, 0, 12], proof.as_bytes()]).await?;
+        self.say(FromServer::Authentication, &[&[0, 0, 0, 12], proof.as_bytes()])
+            .await?;
         Ok(key)
     }
 }
@@ -231,6 +239,6 @@ async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (Arc<
         {
             return (report, role);
         }
-        sleep(ASK_AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }

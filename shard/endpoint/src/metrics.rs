@@ -5,7 +5,7 @@ use std::time::Duration;
 use synapse_engine_local::telemetry::{self as names, Counter};
 
 use crate::clients::Activity;
-use crate::door::Access;
+use crate::node_pools::Access;
 use crate::{Endpoint, lock};
 
 /// The upper ends of the buckets, in microseconds.
@@ -108,7 +108,7 @@ impl Endpoint {
     }
 
     fn of_ports(&self) -> [Family; 6] {
-        let (clients, doors) = (self.clients.all(), lock(&self.directory).doors());
+        let (clients, all_pools) = (self.clients.all(), lock(&self.directory).all_pools());
         let each = |samples: &dyn Fn(Access, &Port, &str) -> Vec<String>| {
             [Access::Write, Access::Read]
                 .map(|port| samples(port, self.metrics.port(port), &format!("port=\"{}\"", port.name())))
@@ -126,9 +126,9 @@ impl Endpoint {
                 .into()
         });
         let servers = each(&|port, _, label| {
-            let pools = doors
+            let pools = all_pools
                 .iter()
-                .flat_map(|door| door.pools())
+                .flat_map(|node_pools| node_pools.pools())
                 .filter(|(name, _)| name.0 == port);
             vec![format!(
                 "{{{label}}} {}",

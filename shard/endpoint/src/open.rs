@@ -8,9 +8,9 @@ use synapse_shard_relay::{Problem, Settings};
 use tokio::time::{Instant, sleep};
 
 use crate::balance::Breaker;
-use crate::borrow::{AGAIN, FULL};
-use crate::door::{Access, Door};
+use crate::borrow::{FULL, RETRY_DELAY};
 use crate::lock;
+use crate::node_pools::{Access, NodePools};
 use crate::prepared::OtherNodes;
 use crate::session::Session;
 
@@ -23,14 +23,15 @@ impl Session {
     /// The inner error is worth another attempt.
     pub(crate) async fn open(
         &mut self,
-        door: &Door,
+        node_pools: &NodePools,
         access: Access,
         opening: Settings,
         asked: Instant,
     ) -> Result<Result<Box<Server>, String>, Problem> {
-        let (key, node) = (lock(&self.user.key).clone(), door.origin.node);
-        let signed_in = async { Server::sign_in(door.contact.enter(Some(door.gate.id)).await?, opening, key).await };
-        let Some(opened) = door.gone.run_until_cancelled(signed_in).await else {
+        let (key, node) = (lock(&self.user.key).clone(), node_pools.origin.node);
+        let signed_in =
+            async { Server::sign_in(node_pools.contact.enter(Some(node_pools.gate.id)).await?, opening, key).await };
+        let Some(opened) = node_pools.gone.run_until_cancelled(signed_in).await else {
             return Ok(Err(format!("{node} has gone")));
         };
         // What is wrong with one role says nothing about the node.
@@ -64,21 +65,22 @@ impl Session {
             }
             Err(Error::Refused(problem)) if !of_node(&problem) => return Err(problem),
             Err(Error::Refused(problem)) if problem.code == "53300" => {
-                self.server_is_full(door, &problem, asked);
+                self.server_is_full(node_pools, &problem, asked);
                 problem.message
             }
             Err(error) => {
-                self.node_has_failed(door);
+                self.node_has_failed(node_pools);
                 error.to_string()
             }
         };
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
         Ok(Err(format!("{node}: {why}")))
     }
 
-    fn server_is_full(&self, door: &Door, problem: &Problem, asked: Instant) {
-        let (node, is_of_role) = (door.origin.node, problem.routine() == b"InitializeSessionUserId");
-        door.contact
+    fn server_is_full(&self, node_pools: &NodePools, problem: &Problem, asked: Instant) {
+        let (node, is_of_role) = (node_pools.origin.node, problem.routine() == b"InitializeSessionUserId");
+        node_pools
+            .contact
             .signal(Signal::Full(is_of_role.then(|| self.client.who.role.to_string())));
         if asked.elapsed() > EVICTION_TIMEOUT {
             let what = format!(
@@ -87,14 +89,14 @@ impl Session {
             );
             self.endpoint.note_refusal(what);
             if !is_of_role {
-                self.node_has_failed(door);
+                self.node_has_failed(node_pools);
             }
         }
     }
 
-    fn node_has_failed(&self, door: &Door) {
+    fn node_has_failed(&self, node_pools: &NodePools) {
         self.endpoint.update(|directory| {
-            let known = directory.nodes.entry(door.origin.node);
+            let known = directory.nodes.entry(node_pools.origin.node);
             known.and_modify(|known| known.breaker.failed(Instant::now()));
         });
     }

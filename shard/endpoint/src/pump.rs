@@ -8,14 +8,14 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use synapse_engine_local::telemetry::Counter;
-use synapse_shard_relay::{Need, Problem, Relay, Step, Turn};
-use synapse_shard_spare::remove;
+use synapse_shard_buffers::remove;
+use synapse_shard_relay::{Binding, Need, Problem, Relay, Step};
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
-use crate::door::Access;
-use crate::session::{Lent, Over, Session};
+use crate::node_pools::Access;
+use crate::session::{Checkout, Over, Session};
 
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -105,9 +105,9 @@ impl Session {
     }
 
     /// Whether the client has left a query that is of no use without it.
-    fn has_gone(&mut self, lent: &mut Lent, context: &mut Context<'_>) -> bool {
+    fn has_gone(&mut self, checkout: &mut Checkout, context: &mut Context<'_>) -> bool {
         self.client.is_doubted.store(false, Ordering::Relaxed);
-        while self.turn(lent).needs_its_client() {
+        while self.binding(checkout).needs_its_client() {
             match read(&mut self.socket, context, |bytes| self.relay.receive(bytes)) {
                 Err(_) => return true,
                 Ok(0) => break,
@@ -171,42 +171,47 @@ impl Session {
     }
 
     /// Relays until something happens to the turn. `began` follows the start of the transaction.
-    pub(crate) fn poll_turn(&mut self, lent: &mut Lent, began: &mut Instant, context: &mut Context<'_>) -> Poll<Event> {
+    pub(crate) fn poll_turn(
+        &mut self,
+        checkout: &mut Checkout,
+        began: &mut Instant,
+        context: &mut Context<'_>,
+    ) -> Poll<Event> {
         let step = |step| Poll::Ready(Event::Step(step));
-        lent.server.backend.provisional = lent.door.provisional.load(Ordering::Relaxed);
-        lent.server.backend.reserves = lent.door.reserves.load(Ordering::Relaxed);
-        lent.server.backend.has_peers = lent.door.has_peers.load(Ordering::Relaxed);
+        checkout.server.backend.provisional = checkout.node_pools.provisional.load(Ordering::Relaxed);
+        checkout.server.backend.reserves = checkout.node_pools.reserves.load(Ordering::Relaxed);
+        checkout.server.backend.has_peers = checkout.node_pools.has_peers.load(Ordering::Relaxed);
         loop {
-            let server = &mut *lent.server;
-            let mut turn = Turn {
+            let server = &mut *checkout.server;
+            let mut binding = Binding {
                 relay: &mut self.relay,
                 backend: &mut server.backend,
             };
-            if let Some(next) = self.endpoint.with_cache(|cache| turn.advance(cache)) {
+            if let Some(next) = self.endpoint.with_cache(|cache| binding.advance(cache)) {
                 return step(next);
             }
-            let is_kept = turn.relay.is_idle() && !turn.backend.is_busy();
+            let is_kept = binding.relay.is_idle() && !binding.backend.is_busy();
             let must_move = is_kept
-                && (lent.door.is_closing() && !turn.backend.is_migrating()
-                    || lent.place.pool.is_closed() && !turn.is_bound());
-            if lent.door.is_shut() || must_move {
+                && (checkout.node_pools.is_closing() && !binding.backend.is_migrating()
+                    || checkout.permit.pool.is_closed() && !binding.is_bound());
+            if checkout.node_pools.is_shut() || must_move {
                 return step(Step::Lost(None));
             }
             let (queued, sent) = (
-                turn.backend.outgoing.len(),
-                write(&mut server.socket, context, &turn.backend.outgoing),
+                binding.backend.outgoing.len(),
+                write(&mut server.socket, context, &binding.backend.outgoing),
             );
             // After a failed write the server's last words may still be there.
-            remove(&mut turn.backend.outgoing, *sent.as_ref().unwrap_or(&queued));
-            let heard = if turn.relay.has_room() {
-                read(&mut server.socket, context, |bytes| turn.hear(bytes))
+            remove(&mut binding.backend.outgoing, *sent.as_ref().unwrap_or(&queued));
+            let heard = if binding.relay.has_room() {
+                read(&mut server.socket, context, |bytes| binding.hear(bytes))
             } else {
                 Ok(0)
             };
             let drained = match (sent, heard) {
                 (Ok(_), Ok(1..)) => continue,
-                (Ok(sent), Ok(0)) => sent > 0 && !turn.relay.wants_input() && turn.relay.takes_messages(),
-                (Err(_), _) | (_, Err(_)) => return step(turn.last_words()),
+                (Ok(sent), Ok(0)) => sent > 0 && !binding.relay.wants_input() && binding.relay.takes_messages(),
+                (Err(_), _) | (_, Err(_)) => return step(binding.last_words()),
             };
             if let Some(problem) = self.dismissal() {
                 self.end(&problem);
@@ -216,15 +221,15 @@ impl Session {
                 Err(_) => return step(Step::End),
                 Ok(true) if is_kept => {
                     *began = Instant::now();
-                    if lent.access == Access::Read && self.endpoint.config.read_your_writes {
+                    if checkout.access == Access::Read && self.endpoint.config.read_your_writes {
                         return Poll::Ready(Event::Read);
                     }
                 }
                 Ok(moved) if moved || drained => {}
-                Ok(_) if self.client.wants_cancel() && !self.turn(lent).is_preparing() => {
+                Ok(_) if self.client.wants_cancel() && !self.binding(checkout).is_preparing() => {
                     return Poll::Ready(Event::Cancel);
                 }
-                Ok(_) if self.client.is_doubted.load(Ordering::Relaxed) && self.has_gone(lent, context) => {
+                Ok(_) if self.client.is_doubted.load(Ordering::Relaxed) && self.has_gone(checkout, context) => {
                     return step(Step::End);
                 }
                 Ok(_) => return Poll::Pending,

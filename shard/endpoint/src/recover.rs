@@ -8,19 +8,19 @@ use futures_util::stream::FuturesUnordered;
 use synapse_engine_identity::TxnId;
 use synapse_shard_gate::{Answer, Doubt, Outcome, Question};
 use synapse_shard_pool::write_all;
-use synapse_shard_relay::{Loss, Problem, Ticket};
+use synapse_shard_relay::{CommitId, Loss, Problem};
 use synapse_wal_types::Lsn;
 use tokio::io::{AsyncReadExt, empty};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::clients::{Activity, CANCEL_MAX};
 use crate::directory::Directory;
-use crate::door::Door;
-use crate::session::{Lent, Over, Session};
+use crate::node_pools::NodePools;
+use crate::session::{Checkout, Over, Session};
 use crate::{Endpoint, lock};
 
 /// The pause between two questions about a commit.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const OUTCOME_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const LOOK_UP: &str = "Look whether its changes are there before you run it again. They can still arrive when all nodes are together again.";
 
 enum Resolved {
@@ -32,45 +32,49 @@ enum Resolved {
 
 impl Session {
     /// The server closes the request's connection after it has signalled its process.
-    pub(crate) async fn cancel(&mut self, lent: &mut Lent) {
-        if self.turn(lent).may_become_void() {
+    pub(crate) async fn cancel(&mut self, checkout: &mut Checkout) {
+        if self.binding(checkout).may_become_void() {
             // The server would show its rows to everybody, without a quorum. So it waits on, and the commit is in doubt.
-            if !self.turn(lent).is_bound() {
-                lent.server.socket = Box::new(empty());
+            if !self.binding(checkout).is_bound() {
+                checkout.server.socket = Box::new(empty());
                 self.relay.forbid_repeat();
             }
-        } else if self.turn(lent).is_running() {
+        } else if self.binding(checkout).is_running() {
             self.relay.cancels();
-            let (request, door) = (lent.server.cancel_request(), &lent.door);
+            let (request, node_pools) = (checkout.server.cancel_request(), &checkout.node_pools);
             let cancelled = async {
-                let mut socket = door.contact.enter(None).await?;
+                let mut socket = node_pools.contact.enter(None).await?;
                 write_all(&mut socket, &request).await?;
                 socket.read(&mut [0]).await
             };
             if !matches!(
-                timeout(CANCEL_MAX, door.gone.run_until_cancelled(cancelled)).await,
+                timeout(CANCEL_MAX, node_pools.gone.run_until_cancelled(cancelled)).await,
                 Ok(Some(Ok(_)))
             ) {
                 // It may still arrive, so nobody else must get this connection.
-                lent.server.socket = Box::new(empty());
+                checkout.server.socket = Box::new(empty());
                 self.relay.forbid_repeat();
             }
         }
         self.client.cancel_done();
     }
 
-    pub(crate) async fn recover(&mut self, mut lent: Lent, last_words: Option<Box<Problem>>) -> Result<(), Over> {
-        let (loss, door, endpoint) = (
-            self.turn(&mut lent).lose(),
-            Arc::clone(&lent.door),
+    pub(crate) async fn recover(
+        &mut self,
+        mut checkout: Checkout,
+        last_words: Option<Box<Problem>>,
+    ) -> Result<(), Over> {
+        let (loss, node_pools, endpoint) = (
+            self.binding(&mut checkout).lose(),
+            Arc::clone(&checkout.node_pools),
             Arc::clone(&self.endpoint),
         );
-        drop(lent);
+        drop(checkout);
         self.is(Activity::Waiting(None), Instant::now());
         if loss == Loss::Torn {
             return Err(Over);
         }
-        let lives = !(door.is_closing() && self.relay.is_idle()) && endpoint.lives(&door).await;
+        let lives = !(node_pools.is_closing() && self.relay.is_idle()) && endpoint.lives(&node_pools).await;
         if let Some(problem) =
             last_words.filter(|_| lives && !matches!(loss, Loss::InDoubt(_) | Loss::InDoubtWithState(_)))
         {
@@ -80,23 +84,23 @@ impl Session {
         match loss {
             Loss::Nothing | Loss::Torn => {}
             Loss::RolledBack => self.repeat(),
-            Loss::InDoubt(ticket) | Loss::InDoubtWithState(ticket) => {
-                if !self.answer_in_doubt(&door, ticket).await {
+            Loss::InDoubt(commit_id) | Loss::InDoubtWithState(commit_id) => {
+                if !self.answer_in_doubt(&node_pools, commit_id).await {
                     self.repeat();
-                } else if loss == Loss::InDoubtWithState(ticket) {
+                } else if loss == Loss::InDoubtWithState(commit_id) {
                     return Err(self.state_is_lost(
-                        &door,
+                        &node_pools,
                         "The last transaction has changed the session's state, which was not read back in time.",
                     ));
                 }
             }
             Loss::Unknown => self.unknown(
-                &door,
+                &node_pools,
                 "A statement of this kind commits by itself, so the endpoint has no id to ask for.",
             ),
             Loss::State => {
                 return Err(self.state_is_lost(
-                    &door,
+                    &node_pools,
                     "The session had state that cannot move, such as LISTEN, an advisory lock or a temporary table.",
                 ));
             }
@@ -104,10 +108,10 @@ impl Session {
         Ok(())
     }
 
-    fn state_is_lost(&mut self, door: &Door, detail: &str) -> Over {
+    fn state_is_lost(&mut self, node_pools: &NodePools, detail: &str) -> Over {
         let why = format!(
             "terminating connection because its server connection to {} is gone",
-            door.origin.node
+            node_pools.origin.node
         );
         self.end(&Problem::new("08006", why).detail(detail).hint("Connect again."))
     }
@@ -122,8 +126,8 @@ impl Session {
         .add(1);
     }
 
-    fn unknown(&mut self, door: &Door, detail: &str) {
-        let node = door.origin.node;
+    fn unknown(&mut self, node_pools: &NodePools, detail: &str) {
+        let node = node_pools.origin.node;
         tracing::warn!(%node, client = %self.client.who.address, detail, "the outcome of a transaction is unknown");
         self.endpoint.metrics.unknown.add(1);
         self.relay.fail(
@@ -137,17 +141,17 @@ impl Session {
     }
 
     /// Returns whether the client has its answer. It has none if the commit has failed, or is void.
-    async fn answer_in_doubt(&mut self, door: &Door, Ticket { xid, lsn, provisional }: Ticket) -> bool {
-        let (endpoint, node) = (Arc::clone(&self.endpoint), door.origin.node);
+    async fn answer_in_doubt(&mut self, node_pools: &NodePools, CommitId { xid, lsn, provisional }: CommitId) -> bool {
+        let (endpoint, node) = (Arc::clone(&self.endpoint), node_pools.origin.node);
         let doubt = Doubt {
-            origin: door.origin,
-            server_run: door.gate.server_run,
+            origin: node_pools.origin,
+            server_run: node_pools.gate.server_run,
             xid,
             after: Lsn(lsn),
-            term: provisional.then_some(door.epoch),
+            term: provisional.then_some(node_pools.epoch),
         };
         let patience = endpoint.config.wait_timeout;
-        match timeout(patience, endpoint.resolve(doubt, door.epoch)).await {
+        match timeout(patience, endpoint.resolve(doubt, node_pools.epoch)).await {
             Ok(Resolved::Aborted) => return false,
             Ok(Resolved::Committed) => {
                 endpoint.metrics.committed.add(1);
@@ -158,7 +162,7 @@ impl Session {
                 let warning = Problem::new("01000", format!("the transaction has committed on {node}, and may have reached the new writer late"));
                 self.relay.committed(Some(&warning.hint("If the new writer had changed the same rows, synapse.conflict_log shows what stands.")));
             }
-            Err(_) => self.unknown(door, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum.")),
+            Err(_) => self.unknown(node_pools, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum.")),
         }
         true
     }
@@ -166,18 +170,21 @@ impl Session {
 
 impl Endpoint {
     /// Whether only one connection has failed. If not, this waits a moment for the node to say so: the pool's others are dead too.
-    async fn lives(&self, door: &Door) -> bool {
+    async fn lives(&self, node_pools: &NodePools) -> bool {
         let asked = async {
             let lives = matches!(
-                door.contact.ask(Question::Lives(door.gate.server_run)).await,
+                node_pools
+                    .contact
+                    .ask(Question::Lives(node_pools.gate.server_run))
+                    .await,
                 Ok(Answer::Whether(true))
             );
             if !lives {
-                sleep(5 * ASK_EVERY).await;
+                sleep(5 * OUTCOME_POLL_INTERVAL).await;
             }
             lives
         };
-        door.gone.run_until_cancelled(asked).await == Some(true)
+        node_pools.gone.run_until_cancelled(asked).await == Some(true)
     }
 
     async fn resolve(&self, doubt: Doubt, epoch: u64) -> Resolved {
@@ -216,7 +223,7 @@ impl Endpoint {
                 (resolved, None) => return resolved,
                 (resolved, Some(origin)) => match origin.ask(Question::Outcome(doubt)).await {
                     Ok(Answer::Outcome(Outcome::Committed(_))) => return resolved,
-                    Ok(_) | Err(_) => sleep(ASK_EVERY).await,
+                    Ok(_) | Err(_) => sleep(OUTCOME_POLL_INTERVAL).await,
                 },
             }
         }
@@ -225,7 +232,7 @@ impl Endpoint {
     /// Asks every node again and again. One that is frozen holds up no other.
     async fn outcome(&self, doubt: Doubt) -> Option<Lsn> {
         let (mut open, mut asked) = (FuturesUnordered::new(), Vec::new());
-        let mut ticks = tokio::time::interval(ASK_EVERY);
+        let mut ticks = tokio::time::interval(OUTCOME_POLL_INTERVAL);
         loop {
             tokio::select! {
                 _ = ticks.tick() => for contact in lock(&self.directory).nodes.values().map(|known| Arc::clone(&known.contact)) {

@@ -6,8 +6,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
-use synapse_shard_pool::{Place, Pool, Server, write_all};
-use synapse_shard_relay::{Need, Pooling, Problem, Relay, Settings, Step, Turn};
+use synapse_shard_pool::{Permit, Pool, Server, write_all};
+use synapse_shard_relay::{Binding, Need, Pooling, Problem, Relay, Settings, Step};
 use synapse_shard_socket::now;
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncWriteExt, copy, sink};
@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::clients::{Activity, Client};
 use crate::directory::Seat;
-use crate::door::{Access, Door};
+use crate::node_pools::{Access, NodePools};
 use crate::pump::Event;
 use crate::startup::Startup;
 use crate::types::NodeTypes;
@@ -40,7 +40,7 @@ pub(crate) struct Session {
     pub(crate) ungreeted: Option<Settings>,
     pub(crate) next: Connection,
     /// Where its last write went. That holds until the pool is closed.
-    pub(crate) route: Option<(Arc<Door>, Arc<Pool>)>,
+    pub(crate) route: Option<(Arc<NodePools>, Arc<Pool>)>,
     pub(crate) seat: Option<Seat>,
     /// Those of the node of its last transaction.
     pub(crate) types: Option<Arc<NodeTypes>>,
@@ -57,10 +57,10 @@ pub(crate) enum Connection {
 }
 
 /// A server connection in the hands of a session.
-pub(crate) struct Lent {
+pub(crate) struct Checkout {
     pub(crate) server: Box<Server>,
-    pub(crate) place: Place,
-    pub(crate) door: Arc<Door>,
+    pub(crate) permit: Permit,
+    pub(crate) node_pools: Arc<NodePools>,
     pub(crate) access: Access,
 }
 
@@ -160,55 +160,55 @@ impl Session {
         while poll_fn(|context| self.poll_idle(context)).await? == Need::Parse {
             Box::pin(self.parse_long_text()).await?;
         }
-        let (lent, waited) = match self.borrow_at_once() {
+        let (checkout, waited) = match self.borrow_at_once() {
             None => {
                 // Not the time of the round: a reader is promised all that had committed before its query came.
                 let asked = Instant::now();
                 (Box::pin(self.borrow(asked)).await?, asked.elapsed())
             }
-            lent => (lent, Duration::ZERO),
+            checkout => (checkout, Duration::ZERO),
         };
         let mut began = now();
-        let Some(mut lent) = lent else {
+        let Some(mut checkout) = checkout else {
             self.is(Activity::Idle, began);
             return Ok(());
         };
         self.metrics().waits.observe(waited);
-        self.follow_types(&lent.door);
+        self.follow_types(&checkout.node_pools);
         match self.next {
-            Connection::Any | Connection::New => self.turn(&mut lent).begin(),
+            Connection::Any | Connection::New => self.binding(&mut checkout).begin(),
             Connection::Own => {
-                Arc::clone(&self.endpoint).with_cache(|cache| self.turn(&mut lent).begin_after_login(cache))
+                Arc::clone(&self.endpoint).with_cache(|cache| self.binding(&mut checkout).begin_after_login(cache))
             }
         }
-        self.is(lent.activity(), began);
+        self.is(checkout.activity(), began);
         loop {
-            match poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)).await {
-                Event::Cancel => Box::pin(self.cancel(&mut lent)).await,
-                Event::Read => Box::pin(self.catch_up(&lent.door)).await?,
+            match poll_fn(|context| self.poll_turn(&mut checkout, &mut began, context)).await {
+                Event::Cancel => Box::pin(self.cancel(&mut checkout)).await,
+                Event::Read => Box::pin(self.catch_up(&checkout.node_pools)).await?,
                 Event::Step(Step::Idle) => {
                     let now = now();
-                    self.ended(&lent, now - began);
-                    if self.pooling != Pooling::Session && !lent.server.backend.is_pinned() {
-                        lent.place.give_back(lent.server, now);
+                    self.ended(&checkout, now - began);
+                    if self.pooling != Pooling::Session && !checkout.server.backend.is_pinned() {
+                        checkout.permit.give_back(checkout.server, now);
                         self.is(Activity::Idle, now);
                         return Ok(());
                     }
-                    self.follow_types(&lent.door);
-                    self.is(lent.activity(), now);
+                    self.follow_types(&checkout.node_pools);
+                    self.is(checkout.activity(), now);
                 }
                 Event::Step(Step::Parse) => Box::pin(self.parse_long_text()).await?,
                 Event::Step(Step::Unfit) => break self.next = Connection::New,
-                Event::Step(Step::End) => return Err(Box::pin(self.leave(lent)).await),
+                Event::Step(Step::End) => return Err(Box::pin(self.leave(checkout)).await),
                 Event::Step(Step::Abandoned) => break self.endpoint.metrics.rolled_back.add(1),
-                Event::Step(Step::Lost(last_words)) => break Box::pin(self.recover(lent, last_words)).await?,
+                Event::Step(Step::Lost(last_words)) => break Box::pin(self.recover(checkout, last_words)).await?,
             }
         }
         self.is(Activity::Idle, Instant::now());
         Ok(())
     }
 
-    fn ended(&mut self, lent: &Lent, took: Duration) {
+    fn ended(&mut self, checkout: &Checkout, took: Duration) {
         let was = std::mem::replace(&mut self.next, Connection::Any);
         if self.relay.take_defined_code() {
             self.endpoint.catalog.outdate();
@@ -223,33 +223,33 @@ impl Session {
         }
         let (key, mut greetings) = ([self.opening.clone(), settings], lock(&self.user.greetings));
         greetings.retain(|(of, _)| *of != key);
-        greetings.insert(0, (key, lent.server.backend.reported.clone()));
+        greetings.insert(0, (key, checkout.server.backend.reported.clone()));
         greetings.truncate(GREETINGS_MAX);
     }
 
     /// Cleans the connection of a client that has left between two transactions. Any other is closed, which rolls back.
-    async fn leave(&mut self, mut lent: Lent) -> Over {
+    async fn leave(&mut self, mut checkout: Checkout) -> Over {
         // The server would notice the closed connection only at the end of the statement.
-        self.cancel(&mut lent).await;
-        if self.relay.output().is_empty() && self.turn(&mut lent).leave() {
+        self.cancel(&mut checkout).await;
+        if self.relay.output().is_empty() && self.binding(&mut checkout).leave() {
             let mut began = Instant::now();
             let cleaned = timeout(
                 GOODBYE_MAX,
-                poll_fn(|context| self.poll_turn(&mut lent, &mut began, context)),
+                poll_fn(|context| self.poll_turn(&mut checkout, &mut began, context)),
             )
             .await;
             self.relay.sent(self.relay.output().len());
             if matches!(cleaned, Ok(Event::Step(Step::Idle))) {
-                lent.place.give_back(lent.server, Instant::now());
+                checkout.permit.give_back(checkout.server, Instant::now());
             }
         }
         Over
     }
 
-    pub(crate) fn turn<'a>(&'a mut self, lent: &'a mut Lent) -> Turn<'a> {
-        Turn {
+    pub(crate) fn binding<'a>(&'a mut self, checkout: &'a mut Checkout) -> Binding<'a> {
+        Binding {
             relay: &mut self.relay,
-            backend: &mut lent.server.backend,
+            backend: &mut checkout.server.backend,
         }
     }
 
@@ -267,10 +267,10 @@ impl Session {
     }
 }
 
-impl Lent {
+impl Checkout {
     fn activity(&self) -> Activity {
         Activity::Active {
-            pool: (self.door.origin.node, self.access),
+            pool: (self.node_pools.origin.node, self.access),
             server: self.server.pid(),
             pinned: self.server.backend.is_pinned(),
         }

@@ -35,14 +35,14 @@ impl Endpoint {
     }
 
     pub(crate) fn hear_signal(&self, from: &Arc<Contact>, signal: Signal) {
-        let doors = lock(&self.directory).doors();
+        let all_pools = lock(&self.directory).all_pools();
         // A node that is reached at two addresses sends each signal twice.
-        let mut doors = doors
+        let mut all_pools = all_pools
             .iter()
-            .filter(|door| door.contact.number == from.number)
+            .filter(|node_pools| node_pools.contact.number == from.number)
             .peekable();
         match signal {
-            _ if doors.peek().is_none() => {}
+            _ if all_pools.peek().is_none() => {}
             Signal::Cancel(pid, secret) => {
                 if let (Some(client), from) = (self.clients.find(pid, secret), Arc::clone(from)) {
                     tokio::spawn(async move {
@@ -54,7 +54,7 @@ impl Endpoint {
             // Mostly nobody here waits for it.
             Signal::Cancelled(pid) => drop(self.cancelled.send(pid)),
             Signal::Full(role) => {
-                let pools = doors.flat_map(|door| door.pools());
+                let pools = all_pools.flat_map(|node_pools| node_pools.pools());
                 let pools = pools.filter(|((_, of), _)| role.as_deref().is_none_or(|role| role == &**of));
                 let idle = pools.filter_map(|(_, pool)| Some((pool.idle_since()?, pool)));
                 if let Some((_, pool)) = idle.min_by_key(|(since, _)| *since) {

@@ -3,7 +3,7 @@
 use std::io;
 
 use synapse_shard_pool::{CANCEL_REQUEST, write_all};
-use synapse_shard_relay::wire::{put, text};
+use synapse_shard_relay::wire::{FromServer, put, text};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use synapse_shard_socket::Socket;
 use synapse_wal_client::Duplex;
@@ -141,7 +141,7 @@ impl Startup {
         if version & 0xffff > 0 || unknown.0 > 0 {
             put(
                 &mut startup.negotiation,
-                b'v',
+                FromServer::NegotiateVersion,
                 &[&[0, 3, 0, 0], &unknown.0.to_be_bytes(), &unknown.1],
             );
         }

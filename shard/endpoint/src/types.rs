@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
-use synapse_shard_types::{Renumbering, Translator, Types};
+use synapse_shard_oids::{Renumbering, Translator, Types};
 
-use crate::door::Door;
 use crate::lock;
+use crate::node_pools::NodePools;
 use crate::session::Session;
 
 /// How many moves to one node are remembered.
@@ -56,29 +56,32 @@ impl NodeTypes {
 }
 
 impl Session {
-    fn is_on(&self, door: &Door) -> bool {
-        self.types.as_ref().is_some_and(|it| Arc::ptr_eq(it, &door.types))
+    fn is_on(&self, node_pools: &NodePools) -> bool {
+        self.types.as_ref().is_some_and(|it| Arc::ptr_eq(it, &node_pools.types))
     }
 
     /// Whether it cannot move to this node yet.
-    pub(crate) fn lacks_types(&self, door: &Door) -> bool {
-        self.relay.knows_types() && !self.is_on(door) && door.types.latest().is_none()
+    pub(crate) fn lacks_types(&self, node_pools: &NodePools) -> bool {
+        self.relay.knows_types() && !self.is_on(node_pools) && node_pools.types.latest().is_none()
     }
 
     /// Comes before each transaction. A client that knows no numbers takes those of the node, as `pg_dump` must.
-    pub(crate) fn follow_types(&mut self, door: &Door) {
-        let stays = self.is_on(door);
+    pub(crate) fn follow_types(&mut self, node_pools: &NodePools) {
+        let stays = self.is_on(node_pools);
         if stays && self.relay.translator().is_none() || self.relay.is_split() {
             return;
         }
-        let from = self.types.replace(Arc::clone(&door.types)).and_then(|it| it.latest());
-        let (Some(from), Some(types), true) = (from, door.types.latest(), self.relay.knows_types()) else {
+        let from = self
+            .types
+            .replace(Arc::clone(&node_pools.types))
+            .and_then(|it| it.latest());
+        let (Some(from), Some(types), true) = (from, node_pools.types.latest(), self.relay.knows_types()) else {
             return;
         };
         let before = self.relay.translator().map(|it| Arc::clone(&it.renumbering));
         let renumbering = match before {
             Some(before) if stays => before,
-            before => door.types.after_move(&before.unwrap_or_default(), from, &types),
+            before => node_pools.types.after_move(&before.unwrap_or_default(), from, &types),
         };
         self.relay
             .translate_with((!renumbering.is_empty()).then_some(Translator { renumbering, types }));

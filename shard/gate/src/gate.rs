@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use crate::GateState;
 
 /// How often a connection looks whether a lapsed tenure has been renewed.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A node in the endpoint's own process.
 pub trait Node: Send + Sync {
@@ -180,7 +180,7 @@ impl AsyncWrite for Guarded {
             }
             ready!(
                 self.pause
-                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(LOOK_EVERY)))
+                    .get_or_insert_with(|| Box::pin(tokio::time::sleep(POLL_INTERVAL)))
                     .as_mut()
                     .poll(context)
             );

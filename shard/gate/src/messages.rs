@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
-use synapse_shard_route::Catalog;
-use synapse_shard_types::Types;
+use synapse_shard_classify::Catalog;
+use synapse_shard_oids::Types;
 use synapse_wal_types::Lsn;
 
 use crate::Appended;

@@ -2,7 +2,7 @@
 //!
 //! *What it is.* A [`Pool`] of [`Server`]s of one role on one node, and both halves of [`scram`].
 //!
-//! *The picture.* `Pool::place -> Place::take, or Server::sign_in -> Place::give_back`. Floor 3.
+//! *The picture.* `Pool::place -> Permit::take, or Server::sign_in -> Permit::give_back`. Floor 3.
 //!
 //! *The laws.* A connection has one owner at a time, by type. Clients are served in the order of their arrival. A pool never has
 //! more connections than places. No password is kept.
@@ -15,5 +15,5 @@ mod pool;
 pub mod scram;
 mod server;
 
-pub use pool::{Place, Pool};
+pub use pool::{Permit, Pool};
 pub use server::{CANCEL_REQUEST, Error, Server, read_message, write_all};

@@ -23,7 +23,7 @@ pub struct Pool {
 }
 
 /// The right to one connection.
-pub struct Place {
+pub struct Permit {
     /// The pool that it belongs to.
     pub pool: Arc<Pool>,
     permit: OwnedSemaphorePermit,
@@ -48,21 +48,21 @@ impl Pool {
     }
 
     /// Waits for a place. `None` once the pool is closed.
-    pub async fn place(self: Arc<Self>) -> Option<Place> {
-        Some(Place {
+    pub async fn permit(self: Arc<Self>) -> Option<Permit> {
+        Some(Permit {
             permit: Arc::clone(&self.places).acquire_owned().await.ok()?,
             pool: self,
         })
     }
 
     /// Waits for a place, or for the one that is kept for logins. So a full pool holds up no login.
-    pub async fn place_for_login(self: Arc<Self>) -> Option<Place> {
+    pub async fn permit_for_login(self: Arc<Self>) -> Option<Permit> {
         let permit = tokio::select! {
             biased;
             permit = Arc::clone(&self.places).acquire_owned() => permit,
             permit = Arc::clone(&self.login).acquire_owned() => permit,
         };
-        Some(Place {
+        Some(Permit {
             permit: permit.ok()?,
             pool: self,
         })
@@ -70,8 +70,8 @@ impl Pool {
 
     /// A place, if one is free and nobody waits.
     #[must_use]
-    pub fn free_place(self: &Arc<Self>) -> Option<Place> {
-        Some(Place {
+    pub fn free_permit(self: &Arc<Self>) -> Option<Permit> {
+        Some(Permit {
             permit: Arc::clone(&self.places).try_acquire_owned().ok()?,
             pool: Arc::clone(self),
         })
@@ -122,7 +122,7 @@ impl Pool {
     }
 }
 
-impl Place {
+impl Permit {
     fn is_for_login(&self) -> bool {
         Arc::ptr_eq(self.permit.semaphore(), &self.pool.login)
     }

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use synapse_shard_relay::wire::{HEADER, Message, header, put, text};
+use synapse_shard_relay::wire::{FromClient, FromServer, HEADER, Response, header, put, text};
 use synapse_shard_relay::{Backend, Problem, Settings};
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
@@ -74,19 +74,19 @@ impl Server {
         loop {
             let (tag, body) = server.next().await?;
             match (tag, &body[..], &key) {
-                (b'R', [0, 0, 0, 0], _) | (b'N', ..) => {}
-                (b'R', [0, 0, 0, 10, ..], Some(key)) => server.prove(key).await?,
-                (b'S', ..) => {
+                (FromServer::Authentication, [0, 0, 0, 0], _) | (FromServer::Notice, ..) => {}
+                (FromServer::Authentication, [0, 0, 0, 10, ..], Some(key)) => server.prove(key).await?,
+                (FromServer::ParameterStatus, ..) => {
                     let (name, value) = text(&body);
                     server
                         .backend
                         .reported
                         .set(&String::from_utf8_lossy(name), text(value).0);
                 }
-                (b'K', ..) => {
+                (FromServer::BackendKeyData, ..) => {
                     (server.pid, server.key) = (body.first_chunk().map_or(0, |pid| u32::from_be_bytes(*pid)), body)
                 }
-                (b'Z', ..) => return Ok(server),
+                (FromServer::ReadyForQuery, ..) => return Ok(server),
                 _ => {
                     return Err(Problem::new(
                         "28000",
@@ -98,9 +98,9 @@ impl Server {
         }
     }
 
-    async fn next(&mut self) -> Result<(u8, Vec<u8>), Error> {
+    async fn next(&mut self) -> Result<(FromServer, Vec<u8>), Error> {
         match read_message(&mut self.socket).await? {
-            (tag @ b'E', body) => Err(Problem::of(Message { tag, body: &body }).into()),
+            (tag @ FromServer::Error, body) => Err(Problem::of(Response { tag, body: &body }).into()),
             message => Ok(message),
         }
     }
@@ -108,7 +108,7 @@ impl Server {
     async fn prove(&mut self, key: &Key) -> Result<(), Error> {
         let mut say = async |parts: &[&[u8]]| {
             let mut message = Vec::new();
-            put(&mut message, b'p', parts);
+            put(&mut message, FromClient::Password, parts);
             write_all(&mut self.socket, &message).await?;
             Ok::<_, Error>(String::from_utf8_lossy(self.next().await?.1.get(4..).unwrap_or_default()).into_owned())
         };
@@ -148,7 +148,7 @@ impl Server {
 
 fn untagged(parts: &[&[u8]]) -> Vec<u8> {
     let mut message = Vec::new();
-    put(&mut message, 0, parts);
+    put(&mut message, 0_u8, parts);
     message.split_off(1)
 }
 
@@ -156,7 +156,7 @@ fn untagged(parts: &[&[u8]]) -> Vec<u8> {
 ///
 /// # Errors
 /// When the connection ends, or the message is above 64 kB.
-pub async fn read_message(socket: &mut Box<dyn Duplex>) -> io::Result<(u8, Vec<u8>)> {
+pub async fn read_message<K: From<u8>>(socket: &mut Box<dyn Duplex>) -> io::Result<(K, Vec<u8>)> {
     let mut head = [0; HEADER];
     socket.read_exact(&mut head).await?;
     let fits = header(&head).filter(|(_, size)| (HEADER..MESSAGE_BYTES_MAX).contains(size));

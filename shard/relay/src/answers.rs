@@ -4,15 +4,15 @@ use crate::backend::{Answer, Expected};
 use crate::commit::Commit;
 use crate::loss::rolled_back;
 use crate::output::HELD_BYTES_MAX;
-use crate::relay::{Phase, Status};
-use crate::wire::{HEADER, Message, USER_TYPE, header, numbers, text};
-use crate::{Pooling, Problem, Step, Turn};
+use crate::state::{Flow, Phase, QuorumWait, Status};
+use crate::wire::{Field, FromClient, FromServer, HEADER, Request, Response, USER_TYPE, header, numbers, text};
+use crate::{Binding, Pooling, Problem, Step};
 
 /// A longer row is passed on in pieces.
 const WHOLE_BYTES_MAX: usize = 64 << 10;
 
-impl Turn<'_> {
-    /// Takes bytes of the server. [`Turn::advance`] comes next.
+impl Binding<'_> {
+    /// Takes bytes of the server. [`Binding::advance`] comes next.
     pub fn hear(&mut self, bytes: &[u8]) {
         let mut partial = std::mem::take(&mut self.backend.partial);
         if partial.is_empty() {
@@ -25,7 +25,7 @@ impl Turn<'_> {
         }
         self.backend.partial = partial;
         let exchange = &self.relay.exchange;
-        if exchange.eager && !exchange.lacks_quorum
+        if exchange.flow != Flow::Held && exchange.quorum != QuorumWait::Missed
             || exchange.phase == Phase::None
             || self.relay.output.held() >= HELD_BYTES_MAX
         {
@@ -45,13 +45,15 @@ impl Turn<'_> {
             } else if let size @ 1.. = self.rows(rest) {
                 self.relay.output.push_rows(&rest[..size]);
                 rest = &rest[size..];
-            } else if let Some(message) = Message::first(rest) {
+            } else if let Some(message) = Response::first(rest) {
                 self.answer(message);
                 rest = &rest[message.size()..];
             } else {
-                let is_passed = self.passes_rows() && !self.relay.exchange.lacks_quorum;
+                let is_passed = self.passes_rows() && self.relay.exchange.quorum != QuorumWait::Missed;
                 match header(rest) {
-                    Some((b'D' | b'd', size)) if size > WHOLE_BYTES_MAX && is_passed => self.backend.passing = size,
+                    Some((FromServer::DataRow | FromServer::CopyData, size)) if size > WHOLE_BYTES_MAX && is_passed => {
+                        self.backend.passing = size
+                    }
                     Some((_, size)) if size < HEADER => self.relay.step = Some(Step::Lost(None)),
                     Some(_) | None => break,
                 }
@@ -66,12 +68,12 @@ impl Turn<'_> {
 
     /// How many bytes at the start are whole rows that go to the client unread.
     fn rows(&mut self, bytes: &[u8]) -> usize {
-        let is_row = |tag: u8| matches!(tag, b'D' | b'd');
-        if !is_row(bytes[0]) || !self.passes_rows() || self.relay.output.is_repeating() {
+        let is_row = |tag: FromServer| matches!(tag, FromServer::DataRow | FromServer::CopyData);
+        if !is_row(bytes[0].into()) || !self.passes_rows() || self.relay.output.is_repeating() {
             return 0;
         }
-        let rows = Message::all(bytes).take_while(|message| is_row(message.tag));
-        rows.map(Message::size).sum()
+        let rows = Response::all(bytes).take_while(|message| is_row(message.tag));
+        rows.map(Response::size).sum()
     }
 
     fn front(&mut self) -> Option<&mut Answer> {
@@ -80,7 +82,7 @@ impl Turn<'_> {
 
     /// Lets the client see what was held back. A commit that lacks its quorum must not be seen, so it is in doubt instead.
     pub(crate) fn release(&mut self) {
-        if self.relay.exchange.lacks_quorum {
+        if self.relay.exchange.quorum == QuorumWait::Missed {
             self.relay.step = Some(Step::Lost(None));
             return;
         }
@@ -93,32 +95,34 @@ impl Turn<'_> {
             .map_or(now, |expected| expected.mark.min(now));
     }
 
-    fn answer(&mut self, message: Message<'_>) {
-        let Message { tag, body } = message;
+    fn answer(&mut self, message: Response<'_>) {
+        let Response { tag, body } = message;
         match (tag, self.front()) {
-            (b'S', _) => {
+            (FromServer::ParameterStatus, _) => {
                 let (name, value) = text(body);
                 self.backend.reported.set(&String::from_utf8_lossy(name), text(value).0);
             }
-            (b'A', _) => self.relay.output.push(tag, body),
-            (b'E', _) if message.field(b'V') != b"ERROR" => self.relay.step = Some(self.after_fatal(message)),
-            (_, Some(&mut Answer::Errand(errand))) => self.errand_answer(errand, message),
-            (b'N', _) => self.notice(message),
-            (b'E', Some(_)) => self.error(message),
-            (b'Z', Some(Answer::Ready)) => {
+            (FromServer::Notification, _) => self.relay.output.push(tag, body),
+            (FromServer::Error, _) if message.field(Field::Severity) != b"ERROR" => {
+                self.relay.step = Some(self.after_fatal(message))
+            }
+            (_, Some(&mut Answer::InternalQuery(internal_query))) => self.internal_answer(internal_query, message),
+            (FromServer::Notice, _) => self.notice(message),
+            (FromServer::Error, Some(_)) => self.error(message),
+            (FromServer::ReadyForQuery, Some(Answer::Ready)) => {
                 self.backend.expected.pop_front();
                 self.ready(body);
             }
-            (b'Z', _) | (_, None) => self.relay.step = Some(Step::Lost(None)),
-            (b'T', Some(Answer::Ready | Answer::Columns)) => self.query_columns(message),
+            (FromServer::ReadyForQuery, _) | (_, None) => self.relay.step = Some(Step::Lost(None)),
+            (FromServer::RowDescription, Some(Answer::Ready | Answer::Columns)) => self.query_columns(message),
             (_, Some(Answer::Ready)) => self.pass(message),
             (_, Some(_)) => self.extended(message),
         }
     }
 
-    fn after_fatal(&mut self, error: Message<'_>) -> Step {
+    fn after_fatal(&mut self, error: Response<'_>) -> Step {
         // `idle_session_timeout` has ended the connection before it began the client's transaction.
-        if error.field(b'C') != b"57P05" || self.backend.is_pinned() || self.relay.pooling == Pooling::Session {
+        if error.field(Field::Code) != b"57P05" || self.backend.is_pinned() || self.relay.pooling == Pooling::Session {
             Step::Lost(Some(Box::new(Problem::of(error))))
         } else if self.relay.exchange.phase == Phase::Settling {
             Step::Lost(None)
@@ -129,14 +133,14 @@ impl Turn<'_> {
     }
 
     /// Whether `SET temp_buffers` has failed because of an earlier temporary table, and can run again on a new connection.
-    fn needs_new_connection(&self, error: Message<'_>) -> bool {
-        let is_refused =
-            error.field(b'C') == b"22023" && String::from_utf8_lossy(error.field(b'D')).contains("temp_buffers");
+    fn needs_new_connection(&self, error: Response<'_>) -> bool {
+        let is_refused = error.field(Field::Code) == b"22023"
+            && String::from_utf8_lossy(error.field(Field::Detail)).contains("temp_buffers");
         is_refused && self.relay.transaction.repeats == 0 && self.backend.was_used && self.can_start_over()
     }
 
     /// The description of the rows of a `Query`.
-    fn query_columns(&mut self, message: Message<'_>) {
+    fn query_columns(&mut self, message: Response<'_>) {
         self.relay.expect_rows(message, self.relay.exchange.rows);
         self.pass(message);
         self.backend
@@ -145,28 +149,38 @@ impl Turn<'_> {
     }
 
     /// A part of the answer to one message of the extended protocol.
-    fn extended(&mut self, message: Message<'_>) {
+    fn extended(&mut self, message: Response<'_>) {
         match (message.tag, self.front()) {
-            (b't', Some(Answer::Shape(..))) => self.note_inferred(message),
+            (FromServer::ParameterDescription, Some(Answer::Shape(..))) => self.note_inferred(message),
             (_, Some(Answer::Shape(shape, so_far))) => {
                 so_far.digest = so_far.digest ^ message.shape() | so_far.digest & USER_TYPE;
                 let digest = shape.get_or_init(|| std::mem::take(so_far)).digest;
                 // The client may get the description now, and look the type up in its next turn.
                 self.relay.numbers.are_known |= digest & USER_TYPE != 0;
             }
-            (b't', Some(Answer::Parameters)) => self.note_parameters(message),
+            (FromServer::ParameterDescription, Some(Answer::Parameters)) => self.note_parameters(message),
             (_, Some(&mut Answer::Portal(rows))) => self.relay.expect_rows(message, rows),
-            (b'D', Some(Answer::Ticket)) => self.relay.transaction.commit = Commit::answered(message),
-            (b'C', Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
+            (FromServer::DataRow, Some(Answer::CommitId)) => self.relay.transaction.commit = Commit::answered(message),
+            (FromServer::CommandComplete, Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
             (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),
             _ => {}
         }
-        if matches!(message.tag, b'1' | b'2' | b'3' | b'T' | b'n' | b'C' | b'I' | b's') {
+        if matches!(
+            message.tag,
+            FromServer::ParseComplete
+                | FromServer::BindComplete
+                | FromServer::CloseComplete
+                | FromServer::RowDescription
+                | FromServer::NoData
+                | FromServer::CommandComplete
+                | FromServer::EmptyQuery
+                | FromServer::PortalSuspended
+        ) {
             self.backend.expected.pop_front();
         }
     }
 
-    fn note_inferred(&mut self, parameters: Message<'_>) {
+    fn note_inferred(&mut self, parameters: Response<'_>) {
         let translated = self.relay.for_client(parameters);
         if let Some(Answer::Shape(_, so_far)) = self.front() {
             so_far.digest ^= parameters.shape();
@@ -174,23 +188,25 @@ impl Turn<'_> {
         }
     }
 
-    fn pass(&mut self, message: Message<'_>) {
+    fn pass(&mut self, message: Response<'_>) {
         match self.relay.for_client(message) {
             None => self.relay.output.push(message.tag, message.body),
             Some(body) => self.relay.output.push(message.tag, &body),
         }
         let exchange = &mut self.relay.exchange;
         match message.tag {
-            b'C' => {
+            FromServer::CommandComplete => {
                 exchange.owed = None;
                 self.completed(text(message.body).0);
             }
             // The client would look the type up on the writer, where it has another number.
-            b'T' | b't' if self.relay.transaction.split => exchange.again |= message.has_user_type(),
-            b'G' => {
-                (exchange.copying, exchange.eager) = (true, true);
+            FromServer::RowDescription | FromServer::ParameterDescription if self.relay.transaction.split => {
+                exchange.again |= message.has_user_type()
+            }
+            FromServer::CopyIn => {
+                exchange.flow = Flow::Copying;
                 self.relay.output.give_up("It has run COPY FROM.");
-                if exchange.lacks_quorum {
+                if exchange.quorum == QuorumWait::Missed {
                     return self.release();
                 }
                 // The server ignores a `Sync` that it reads during COPY. The client sends another.
@@ -203,14 +219,18 @@ impl Turn<'_> {
         }
     }
 
-    fn notice(&mut self, message: Message<'_>) {
+    fn notice(&mut self, message: Response<'_>) {
         // The question for its outcome tells the writer that it shows rows which can become void.
         let is_in_doubt = self.may_become_void() && !self.is_bound();
         let exchange = &mut self.relay.exchange;
-        let may_wait_again = exchange.phase == Phase::Closed && !exchange.is_cancelled && !is_in_doubt;
-        match message.field(b'R') {
+        let may_wait_again = exchange.phase == Phase::Closed
+            && matches!(exchange.quorum, QuorumWait::Usual | QuorumWait::Missed)
+            && !is_in_doubt;
+        match message.field(Field::Routine) {
             // The node has ended a deadlock with capture.
-            b"SyncRepWaitForLSN" if may_wait_again && message.field(b'C') == b"01000" => exchange.lacks_quorum = true,
+            b"SyncRepWaitForLSN" if may_wait_again && message.field(Field::Code) == b"01000" => {
+                exchange.quorum = QuorumWait::Missed
+            }
             // After the second the server would report a commit that no quorum has.
             b"quickdie" | b"SyncRepWaitForLSN" => self.relay.step = Some(Step::Lost(None)),
             _ => {
@@ -220,41 +240,46 @@ impl Turn<'_> {
         }
     }
 
-    fn error(&mut self, message: Message<'_>) {
+    fn error(&mut self, message: Response<'_>) {
         if self.needs_new_connection(message) {
             self.relay.rewind();
             self.relay.step = Some(Step::Unfit);
             return;
         }
-        let Turn { relay, backend } = self;
+        let Binding { relay, backend } = self;
         match backend.expected.front() {
             Some(Expected {
                 answer: Answer::Refusal(problem),
                 ..
-            }) => relay.output.push(b'E', &problem.body("ERROR")),
+            }) => relay.output.push(FromServer::Error, &problem.body("ERROR")),
             // A nested block rolls back to its savepoint, and its driver reports that error in place of the first.
-            Some(_) if relay.transaction.from == Status::Failed && message.field(b'C') == b"3B001" => {
-                relay
-                    .output
-                    .push(b'E', &rolled_back("Its savepoints were lost with it.").body("ERROR"));
+            Some(_) if relay.transaction.from == Status::Failed && message.field(Field::Code) == b"3B001" => {
+                relay.output.push(
+                    FromServer::Error,
+                    &rolled_back("Its savepoints were lost with it.").body("ERROR"),
+                );
             }
             Some(_) | None => {
-                let is_unprepared = message.field(b'R') == b"LockGXact" && message.field(b'C') == b"42704";
+                let is_unprepared =
+                    message.field(Field::Routine) == b"LockGXact" && message.field(Field::Code) == b"42704";
                 let other_nodes = backend.other_nodes.as_ref().filter(|_| is_unprepared);
-                match other_nodes.and_then(|nodes| nodes.find(&String::from_utf8_lossy(message.field(b'M')))) {
-                    Some(problem) => relay.output.push(b'E', &problem.body("ERROR")),
-                    None => relay.output.push(b'E', message.body),
+                match other_nodes.and_then(|nodes| nodes.find(&String::from_utf8_lossy(message.field(Field::Message))))
+                {
+                    Some(problem) => relay.output.push(FromServer::Error, &problem.body("ERROR")),
+                    None => relay.output.push(FromServer::Error, message.body),
                 }
-                let is_lost = message.field(b'C') == b"26000"
-                    && String::from_utf8_lossy(message.field(b'M')).contains("synapse_");
-                let is_outdated = is_lost || message.field(b'R') == b"RevalidateCachedQuery";
+                let is_lost = message.field(Field::Code) == b"26000"
+                    && String::from_utf8_lossy(message.field(Field::Message)).contains("synapse_");
+                let is_outdated = is_lost || message.field(Field::Routine) == b"RevalidateCachedQuery";
                 if is_outdated {
                     backend.prepared.values_mut().for_each(|prepared| prepared.shape = None);
                 }
-                relay.exchange.again = is_outdated || relay.transaction.split && message.field(b'C') != b"57014";
+                relay.exchange.again = is_outdated || relay.transaction.split && message.field(Field::Code) != b"57014";
             }
         }
-        (relay.exchange.failed, relay.exchange.copying, relay.exchange.owed) = (true, false, None);
+        let exchange = &mut relay.exchange;
+        (exchange.outcome, exchange.flow, exchange.owed) =
+            (exchange.outcome.after_error(), exchange.flow.min(Flow::Eager), None);
         relay.transaction.undone = true;
         if relay.transaction.commit != Commit::Blind {
             relay.transaction.commit = Commit::NotSent;
@@ -274,7 +299,9 @@ impl Turn<'_> {
         if relay.exchange.phase == Phase::Open {
             relay.exchange.phase = Phase::Skipping;
             // The client may wait for the error before it sends `Sync`.
-            if !Message::all(&relay.input[relay.cursor..]).any(|next| matches!(next.tag, b'S' | b'Q')) {
+            if !Request::all(&relay.input[relay.cursor..])
+                .any(|next| matches!(next.tag, FromClient::Sync | FromClient::Query))
+            {
                 self.release();
             }
         }

@@ -5,7 +5,7 @@ use std::collections::{HashMap, VecDeque};
 use crate::inspect::Inspection;
 use crate::names::{Description, Shape};
 use crate::types::Rows;
-use crate::wire::put;
+use crate::wire::{FromClient, put};
 use crate::{Problem, Settings};
 
 /// Knows the prepared transactions of the other nodes.
@@ -124,17 +124,17 @@ pub(crate) enum Answer {
     /// Its rows. The command tag waits for the commit.
     Rows,
     /// The transaction's id.
-    Ticket,
+    CommitId,
     /// An error that was provoked. The client gets this one in its place.
     Refusal(Box<Problem>),
     /// All up to `ReadyForQuery` goes to the client.
     Ready,
     /// All up to `ReadyForQuery` answers a query of ours.
-    Errand(Errand),
+    InternalQuery(InternalQuery),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Errand {
+pub(crate) enum InternalQuery {
     /// Puts the client's settings in force.
     Apply,
     /// Changes a setting that the client has not asked to change, or changes it back.
@@ -189,7 +189,7 @@ impl Backend {
 
     pub(crate) fn flush(&mut self) {
         if !std::mem::replace(&mut self.flushed, true) {
-            put(&mut self.outgoing, b'H', &[]);
+            put(&mut self.outgoing, FromClient::Flush, &[]);
         }
     }
 
@@ -201,10 +201,10 @@ impl Backend {
         !self.is_busy()
     }
 
-    pub(crate) fn errand(&mut self, errand: Errand, sql: &str) {
-        put(&mut self.outgoing, b'Q', &[sql.as_bytes(), b"\0"]);
+    pub(crate) fn internal_query(&mut self, internal_query: InternalQuery, sql: &str) {
+        put(&mut self.outgoing, FromClient::Query, &[sql.as_bytes(), b"\0"]);
         self.expected.push_back(Expected {
-            answer: Answer::Errand(errand),
+            answer: Answer::InternalQuery(internal_query),
             mark: usize::MAX,
         });
         self.has_unnamed = false;

@@ -1,22 +1,22 @@
 //! What is known of a transaction's commit.
 
-use synapse_shard_route::Effect;
+use synapse_shard_classify::Effect;
 
-use crate::Turn;
+use crate::Binding;
 use crate::backend::Answer;
-use crate::relay::Status;
 use crate::requests::{Sent, Stalled};
-use crate::wire::Message;
+use crate::state::Status;
+use crate::wire::Response;
 
 /// No setting of the session changes the form of these values.
-const TICKET: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
+const COMMIT_ID: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
 /// Only a warning tells that a commit has not waited for its quorum, so the session must not turn warnings off.
 const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
     OR pg_catalog.set_config('client_min_messages', 'warning', true) IS NOT NULL";
 
 /// By this a transaction is found again after its connection is lost. A server that has crashed may give the id to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticket {
+pub struct CommitId {
     /// Its id, with the epoch.
     pub xid: u64,
     /// A position in the WAL before its commit.
@@ -25,11 +25,11 @@ pub struct Ticket {
     pub provisional: bool,
 }
 
-impl Ticket {
-    fn read(row: Message<'_>) -> Option<Self> {
+impl CommitId {
+    fn read(row: Response<'_>) -> Option<Self> {
         let mut values = row.values();
         let (xid, (high, low)) = (values.next()??, values.next()??.split_once('/')?);
-        Some(Ticket {
+        Some(CommitId {
             xid: xid.parse().ok()?,
             lsn: u64::from_str_radix(&format!("{high}{low:0>8}"), 16).ok()?,
             provisional: values.next().flatten() == Some("t"),
@@ -42,21 +42,21 @@ pub(crate) enum Commit {
     /// Nothing has been sent that could commit a change.
     #[default]
     NotSent,
-    /// The ticket has been asked for.
+    /// The commit id has been asked for.
     Asked,
-    /// The server has answered. A transaction without a ticket has changed nothing.
-    Cleared(Option<Ticket>),
+    /// The server has answered. A transaction without a commit id has changed nothing.
+    Cleared(Option<CommitId>),
     /// The commit is on its way.
-    Sent(Ticket),
-    /// Something may have committed that no ticket names.
+    Sent(CommitId),
+    /// Something may have committed that no commit id names.
     Blind,
 }
 
 impl Commit {
-    pub(crate) fn answered(row: Message<'_>) -> Self {
-        match Ticket::read(row) {
+    pub(crate) fn answered(row: Response<'_>) -> Self {
+        match CommitId::read(row) {
             None if row.values().next() != Some(None) => Commit::Blind,
-            ticket => Commit::Cleared(ticket),
+            commit_id => Commit::Cleared(commit_id),
         }
     }
 
@@ -65,7 +65,7 @@ impl Commit {
     }
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// A statement is about to be sent.
     pub(crate) fn runs(&mut self, effect: Effect) -> Sent {
         let (block, is_first) = (self.relay.exchange.block, self.relay.exchange.last.is_none());
@@ -97,7 +97,7 @@ impl Turn<'_> {
         (self.relay.transaction.wrote, self.relay.exchange.block) = (false, Status::Idle);
     }
 
-    /// The law **ticket first**. It costs a round trip. In return, what was sent to a frozen server has surely not committed.
+    /// The law **id first**. It costs a round trip. In return, what was sent to a frozen server has surely not committed.
     pub(crate) fn before_commit(&mut self) -> Sent {
         match self.relay.transaction.commit {
             Commit::NotSent if self.relay.transaction.wrote => {
@@ -107,15 +107,15 @@ impl Turn<'_> {
                     (true, true) => ", synapse.provisional(true)",
                 };
                 self.tell_with_commit();
-                self.insert(&[TICKET, mark, WARNED].concat(), Answer::Ticket);
+                self.insert(&[COMMIT_ID, mark, WARNED].concat(), Answer::CommitId);
                 self.relay.transaction.commit = Commit::Asked;
                 self.drain()
             }
             Commit::Asked => Err(Stalled),
-            Commit::Cleared(ticket) => {
+            Commit::Cleared(commit_id) => {
                 self.drain()?;
                 self.has_same_answers()?;
-                self.relay.transaction.commit = ticket.map_or(Commit::NotSent, Commit::Sent);
+                self.relay.transaction.commit = commit_id.map_or(Commit::NotSent, Commit::Sent);
                 Ok(())
             }
             Commit::NotSent | Commit::Sent(_) | Commit::Blind => Ok(()),
@@ -132,7 +132,7 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// One ticket cannot tell how far an exchange has got behind its commit.
+    /// One commit id cannot tell how far an exchange has got behind its commit.
     pub(crate) fn goes_on_after_commit(&mut self) {
         if self.relay.transaction.commit.may_have_happened() {
             self.relay.transaction.commit = Commit::Blind;

@@ -1,13 +1,13 @@
 //! A server connection passes from one client to the next.
 
-use synapse_shard_route::{Cache, Effect};
+use synapse_shard_classify::{Cache, Effect};
 
-use crate::backend::{Answer, Errand, Migration, Pin, Taint};
-use crate::relay::{Phase, Status};
+use crate::backend::{Answer, InternalQuery, Migration, Pin, Taint};
 use crate::requests::{Sent, Stalled};
 use crate::settings::WITHOUT_WAITING;
-use crate::wire::Message;
-use crate::{Problem, Settings, Step, Turn};
+use crate::state::{Phase, Status};
+use crate::wire::{Field, Response};
+use crate::{Binding, Problem, Settings, Step};
 
 const RESET: &str = "RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; ";
 /// With [`RESET`] this is `DISCARD ALL`, but for prepared statements, plans and sequences.
@@ -15,21 +15,24 @@ const CLEAN: &str = "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock
 /// The server's log shows the text in the error.
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that the endpoint has failed'::pg_catalog.int4";
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// Begins the turn: the connection gets the client's state.
     pub fn begin(&mut self) {
         if !self.take_over() {
-            let Turn { relay, backend } = self;
+            let Binding { relay, backend } = self;
             let [clean, plans] = match std::mem::take(&mut backend.taint) {
                 Taint::None => ["", ""],
                 Taint::State => [CLEAN, ""],
                 Taint::Plans => [CLEAN, "DISCARD PLANS; "],
             };
             let calls = relay.setters.calls(&relay.settings);
-            backend.errand(Errand::Apply, &[WITHOUT_WAITING, RESET, clean, plans, &calls].concat());
+            backend.internal_query(
+                InternalQuery::Apply,
+                &[WITHOUT_WAITING, RESET, clean, plans, &calls].concat(),
+            );
         }
         if self.relay.status == Status::Failed {
-            self.backend.errand(Errand::Abort, ABORT);
+            self.backend.internal_query(InternalQuery::Abort, ABORT);
         }
         self.finish_if_settled();
     }
@@ -45,7 +48,7 @@ impl Turn<'_> {
     /// Returns whether the connection needs no preparation.
     fn take_over(&mut self) -> bool {
         assert!(!self.backend.is_busy() && !self.backend.is_pinned(), "clean release");
-        let Turn { relay, backend } = self;
+        let Binding { relay, backend } = self;
         let fits = relay.fits(backend);
         (relay.step, backend.has_unnamed, backend.inspection) = (None, false, None);
         if backend.baseline != backend.reported {
@@ -58,21 +61,21 @@ impl Turn<'_> {
 
     /// The client has left. Returns whether the connection can serve another one; if so, after the next [`Step::Idle`].
     pub fn leave(&mut self) -> bool {
-        let Turn { relay, backend } = self;
+        let Binding { relay, backend } = self;
         if !relay.is_idle() || backend.is_busy() || backend.pin == Pin::Lasting {
             return false;
         }
         (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
         (backend.pin, backend.taint) = (Pin::Free, Taint::None);
         backend.prepared.clear();
-        backend.errand(Errand::Apply, "DISCARD ALL");
+        backend.internal_query(InternalQuery::Apply, "DISCARD ALL");
         true
     }
 
     /// The connection has not taken the client's settings. A new one may: `temp_buffers` is fixed by the first temporary table.
-    pub(crate) fn not_applied(&mut self, errand: Errand, error: Message<'_>) {
-        let has_other_way = error.field(b'C') == b"42501" && self.relay.setters.begin_to_use();
-        if errand == Errand::Apply && !self.is_bound() && (has_other_way || self.backend.was_used) {
+    pub(crate) fn not_applied(&mut self, internal_query: InternalQuery, error: Response<'_>) {
+        let has_other_way = error.field(Field::Code) == b"42501" && self.relay.setters.begin_to_use();
+        if internal_query == InternalQuery::Apply && !self.is_bound() && (has_other_way || self.backend.was_used) {
             self.relay.step = Some(Step::Unfit);
         } else {
             let hint = "The endpoint could not give this session's settings to a server connection.";
@@ -90,7 +93,7 @@ impl Turn<'_> {
         // A statement that commits by itself must be the first of its transaction.
         if effect >= Effect::Utility && exchange.block == Status::Idle && exchange.last.is_none() {
             self.drain()?;
-            self.backend.errand(Errand::Restore, "DISCARD SEQUENCES");
+            self.backend.internal_query(InternalQuery::Restore, "DISCARD SEQUENCES");
             self.backend.last_draw = None;
             return Err(Stalled);
         }

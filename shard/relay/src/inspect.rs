@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use synapse_shard_route::{Code, Suspicion, Trace};
+use synapse_shard_classify::{Code, SessionEffect, Suspicion};
 
-use crate::Turn;
-use crate::backend::{Errand, Pin};
+use crate::Binding;
+use crate::backend::{InternalQuery, Pin};
 use crate::settings::{WITHOUT_WAITING, from_hex, hex, literal};
 use crate::settle::{Change, NOT_KEPT};
-use crate::wire::Message;
+use crate::wire::{Field, Response};
 
 /// A session that would need more names keeps its connection instead.
 const NAMES_MAX: usize = 4096;
@@ -34,7 +34,7 @@ pub(crate) struct Inspection {
     pub(crate) called: BTreeSet<String>,
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     pub(crate) fn inspection(&mut self) -> &mut Inspection {
         self.backend.inspection.get_or_insert_with(|| {
             Box::new(Inspection {
@@ -60,10 +60,10 @@ impl Turn<'_> {
     }
 
     /// Dynamic SQL may run a statement's literals and parameters.
-    pub(crate) fn skim(&mut self, traces: &[Trace], bytes: &[u8]) {
-        if traces
+    pub(crate) fn skim(&mut self, session_effects: &[SessionEffect], bytes: &[u8]) {
+        if session_effects
             .iter()
-            .any(|trace| matches!(trace, Trace::Inspect(Suspicion::Opaque, _)))
+            .any(|session_effect| matches!(session_effect, SessionEffect::Inspect(Suspicion::Opaque, _)))
         {
             self.suspect(Suspicion::Opaque, &Code::skim(bytes).settings);
         }
@@ -71,7 +71,7 @@ impl Turn<'_> {
 
     /// The transaction is over. A pinned session is inspected only when it may have become free.
     pub(crate) fn inspect(&mut self) {
-        let Turn { relay, backend } = self;
+        let Binding { relay, backend } = self;
         let stays = backend.pin == Pin::Lasting || backend.pin == Pin::Held && !relay.transaction.pin_in_doubt;
         let Some(inspection) = backend.inspection.as_mut().filter(|_| !stays) else {
             return self.read_back();
@@ -82,21 +82,21 @@ impl Turn<'_> {
                 hex("proname"),
                 hex(SOURCE)
             );
-            return backend.errand(Errand::NewCode, &sql);
+            return backend.internal_query(InternalQuery::NewCode, &sql);
         }
         let known = backend.settings.iter().map(|(name, _)| name);
         let named = inspection.settings.iter().chain(relay.transaction.changes.keys());
         let sql = settings_query(&named.map(String::as_str).chain(known).chain(["role"]).collect());
         let may_hold = inspection.may_hold;
-        backend.errand(Errand::Inspect, &sql);
+        backend.internal_query(InternalQuery::Inspect, &sql);
         self.ask_for_state(may_hold);
     }
 
     /// What cannot be read stays where it is. But a role without the right to read the catalogue is not pinned on a mere doubt:
     /// all of its clients would be, at each migration.
-    pub(crate) fn not_read(&mut self, errand: Errand, error: Message<'_>) {
-        let is_mere_doubt = errand == Errand::NewCode || !self.has_changed_state();
-        if error.field(b'C') != b"42501" || !is_mere_doubt {
+    pub(crate) fn not_read(&mut self, internal_query: InternalQuery, error: Response<'_>) {
+        let is_mere_doubt = internal_query == InternalQuery::NewCode || !self.has_changed_state();
+        if error.field(Field::Code) != b"42501" || !is_mere_doubt {
             self.backend.pin = Pin::Lasting;
         }
     }
@@ -106,11 +106,11 @@ impl Turn<'_> {
         let (transaction, inspection) = (&self.relay.transaction, self.backend.inspection.as_ref());
         inspection.is_some_and(|it| it.suspicion > Suspicion::Unproven)
             || !transaction.changes.is_empty()
-            || !self.relay.exchange.traces.is_empty()
+            || !self.relay.exchange.session_effects.is_empty()
             || transaction.pin_in_doubt
     }
 
-    pub(crate) fn take_new_source(&mut self, row: Message<'_>) {
+    pub(crate) fn take_new_source(&mut self, row: Response<'_>) {
         let [name, source] = decoded(row);
         let code = Code::scan(&String::from_utf8_lossy(&source));
         self.suspect(Suspicion::Unproven, &code.settings);
@@ -119,8 +119,8 @@ impl Turn<'_> {
         }
     }
 
-    pub(crate) fn take_setting(&mut self, row: Message<'_>) {
-        let Turn { relay, backend } = self;
+    pub(crate) fn take_setting(&mut self, row: Response<'_>) {
+        let Binding { relay, backend } = self;
         let [name, value] = decoded(row);
         let (name, kind) = (&*String::from_utf8_lossy(&name), row.values().nth(2).flatten());
         let (before, change) = (backend.settings.get(name), relay.transaction.changes.get_mut(name));
@@ -141,7 +141,7 @@ impl Turn<'_> {
 }
 
 /// The first two columns, which come in hex.
-fn decoded(row: Message<'_>) -> [Vec<u8>; 2] {
+fn decoded(row: Response<'_>) -> [Vec<u8>; 2] {
     [0, 1].map(|at| row.values().nth(at).flatten().and_then(from_hex).unwrap_or_default())
 }
 

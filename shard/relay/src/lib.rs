@@ -1,7 +1,7 @@
 //! One client's session on changing server connections, without IO.
 //!
 //! *What it is.* A [`Relay`] is what a client believes of its session. A [`Backend`] is what one server connection really has. A
-//! [`Turn`] joins the two for a transaction, and rewrites the messages between them.
+//! [`Binding`] joins the two for a transaction, and rewrites the messages between them.
 //!
 //! *The picture.* An *exchange* is what a client sends up to `Sync` or `Query`, and the answers up to `ReadyForQuery`. One exchange
 //! runs at a time.
@@ -17,12 +17,16 @@
 //! - **Clean or cleaned.** A connection that may have run the application's code is cleaned before another client's statement.
 //! - **State is kept.** Before such a connection is given back, the server is asked for what the code may have left. What cannot
 //!   move pins the session.
-//! - **Ticket first.** A commit that the grammar sees is sent only after the transaction's id has come back.
+//! - **Id first.** A commit that the grammar sees is sent only after the transaction's id has come back.
 //! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
 //!
 //! *What it is not.* It chooses no server, and does not find out what became of a commit.
 //!
-//! *Where to start.* [`Turn::advance`], then [`Turn::hear`], then [`Turn::lose`].
+//! *Where to start.* [`Binding::advance`], then [`Binding::hear`], then [`Binding::lose`].
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "most kinds of messages are passed on unread"
+)]
 
 mod answers;
 mod backend;
@@ -38,14 +42,15 @@ mod relay;
 mod requests;
 mod settings;
 mod settle;
+mod state;
 mod statements;
 mod types;
 pub mod wire;
 
 pub use backend::{Backend, FindPrepared};
-pub use commit::Ticket;
+pub use commit::CommitId;
 pub use loss::Loss;
-pub use relay::{Need, Pooling, Relay, Step, Turn};
+pub use relay::{Binding, Need, Pooling, Relay, Step};
 pub use settings::Settings;
 pub use wire::Problem;
 

@@ -1,12 +1,13 @@
 //! What becomes of a session when its server connection is lost.
 
-use synapse_shard_route::{Cache, Effect, Trace};
+use synapse_shard_classify::{Cache, Effect, SessionEffect};
 
 use crate::commit::Commit;
 use crate::names::Names;
-use crate::relay::{Exchange, Phase, Status, Transaction, verdict};
-use crate::wire::{Message, text};
-use crate::{Pooling, Problem, Relay, Step, Ticket, Turn};
+use crate::relay::verdict;
+use crate::state::{Exchange, Phase, QuorumWait, Status, Transaction};
+use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
+use crate::{Binding, CommitId, Pooling, Problem, Relay, Step};
 
 /// A statement may be what brings its server down.
 const REPEATS_MAX: u8 = 2;
@@ -19,9 +20,9 @@ pub enum Loss {
     /// The transaction has not committed, and never will: [`Relay::repeat`].
     RolledBack,
     /// The commit was sent: [`Relay::committed`], [`Relay::repeat`] or [`Relay::fail`].
-    InDoubt(Ticket),
+    InDoubt(CommitId),
     /// The same, for a transaction that has changed the session's state. That was not read back, so the session goes on only by a repeat.
-    InDoubtWithState(Ticket),
+    InDoubtWithState(CommitId),
     /// It may have committed, and nobody can be asked: [`Relay::fail`].
     Unknown,
     /// The connection held state that no other one has: [`Relay::end`].
@@ -39,7 +40,7 @@ pub(crate) struct Interrupted {
     exchange: Exchange,
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// Whether the session cannot go on with another connection. Session pooling promises to keep what nobody can see, too.
     #[must_use]
     pub fn is_bound(&self) -> bool {
@@ -50,7 +51,8 @@ impl Turn<'_> {
     #[must_use]
     pub fn is_running(&self) -> bool {
         let exchange = &self.relay.exchange;
-        self.backend.is_busy() && (exchange.lacks_quorum || matches!(exchange.phase, Phase::Open | Phase::Closed))
+        self.backend.is_busy()
+            && (exchange.quorum == QuorumWait::Missed || matches!(exchange.phase, Phase::Open | Phase::Closed))
     }
 
     /// Whether the server's work would be in vain without the client: it only reads, or no commit has come for it.
@@ -68,7 +70,7 @@ impl Turn<'_> {
     /// Whether a commit is on its way that a failover may still void.
     #[must_use]
     pub fn may_become_void(&self) -> bool {
-        self.is_running() && matches!(self.relay.transaction.commit, Commit::Sent(ticket) if ticket.provisional)
+        self.is_running() && matches!(self.relay.transaction.commit, Commit::Sent(commit_id) if commit_id.provisional)
     }
 
     /// Whether the client's statement waits while the connection gets its settings.
@@ -94,9 +96,9 @@ impl Turn<'_> {
         match relay.transaction.commit {
             _ if self.backend.passing > 0 => Loss::Torn,
             _ if self.is_bound() => Loss::State,
-            Commit::Sent(ticket) if leaves_state => Loss::InDoubtWithState(ticket),
+            Commit::Sent(commit_id) if leaves_state => Loss::InDoubtWithState(commit_id),
             Commit::Blind if !relay.transaction.changes.is_empty() => Loss::State,
-            Commit::Sent(ticket) => Loss::InDoubt(ticket),
+            Commit::Sent(commit_id) => Loss::InDoubt(commit_id),
             Commit::Blind => Loss::Unknown,
             _ if relay.is_idle() || relay.exchange.phase == Phase::Settling && !leaves_state => Loss::Nothing,
             Commit::NotSent | Commit::Asked | Commit::Cleared(_) => Loss::RolledBack,
@@ -121,20 +123,20 @@ impl Relay {
 
     /// A cancel request of the client goes to the server.
     pub fn cancels(&mut self) {
-        self.exchange.is_cancelled = true;
+        self.exchange.quorum = self.exchange.quorum.max(QuorumWait::Cancelled);
     }
 
     /// The client cancels while it waits for a connection. If it was opening a transaction block, the block is open and has
     /// failed. Otherwise the statements that it has sent behind `BEGIN` would each commit.
     pub fn cancel_waiting(&mut self, cache: &mut Cache) {
         let mut begins = false;
-        for message in Message::all(&self.input[self.cursor..]).filter(|_| !self.output.is_repeating()) {
+        for message in Request::all(&self.input[self.cursor..]).filter(|_| !self.output.is_repeating()) {
             let verdict = verdict(message, &mut self.names, cache, self.lexing);
-            begins |= verdict.is_some_and(|it| it.traces.contains(&Trace::Begins));
-            if begins && matches!(message.tag, b'Q' | b'E') && self.status == Status::Idle {
+            begins |= verdict.is_some_and(|it| it.session_effects.contains(&SessionEffect::Begins));
+            if begins && matches!(message.tag, FromClient::Query | FromClient::Execute) && self.status == Status::Idle {
                 self.status = Status::InBlock;
             }
-            if matches!(message.tag, b'Q' | b'S') {
+            if matches!(message.tag, FromClient::Query | FromClient::Sync) {
                 break;
             }
         }
@@ -144,16 +146,23 @@ impl Relay {
 
     /// Drivers do not expect `BEGIN` to fail, and would not roll back. The next statement gets the error, as on a server.
     fn answer_lone_begin(&mut self, cache: &mut Cache) {
-        let first = Message::first(&self.input[self.cursor..]).filter(|_| self.status == Status::InBlock);
-        let Some(query @ Message { tag: b'Q', .. }) = first else {
+        let first = Request::first(&self.input[self.cursor..]).filter(|_| self.status == Status::InBlock);
+        let Some(
+            query @ Request {
+                tag: FromClient::Query, ..
+            },
+        ) = first
+        else {
             return;
         };
         let sql = text(query.body).0.trim_ascii();
         let is_lone = !sql.strip_suffix(b";").unwrap_or(sql).contains(&b';');
         if is_lone && cache.verdict(sql, self.lexing).effect == Effect::Begin {
             let is_start = sql.get(..5).is_some_and(|word| word.eq_ignore_ascii_case(b"start"));
-            self.output
-                .push(b'C', if is_start { b"START TRANSACTION\0" } else { b"BEGIN\0" });
+            self.output.push(
+                FromServer::CommandComplete,
+                if is_start { b"START TRANSACTION\0" } else { b"BEGIN\0" },
+            );
             self.cursor += query.size();
             self.finish(Status::InBlock);
         }
@@ -194,11 +203,11 @@ impl Relay {
     /// The commit that was in doubt has happened. The client gets the answers that were lost.
     pub fn committed(&mut self, warning: Option<&Problem>) {
         if let Some(warning) = warning {
-            self.output.push(b'N', &warning.body("WARNING"));
+            self.output.push(FromServer::Notice, &warning.body("WARNING"));
         }
         let exchange = std::mem::take(&mut self.exchange);
         if let Some(tag) = exchange.owed {
-            self.output.push(b'C', &tag);
+            self.output.push(FromServer::CommandComplete, &tag);
         }
         if exchange.phase == Phase::Open {
             self.begin_record(Status::Idle);
@@ -234,7 +243,7 @@ impl Relay {
     }
 
     fn skip(&mut self, problem: &Problem) {
-        self.output.push(b'E', &problem.body("ERROR"));
+        self.output.push(FromServer::Error, &problem.body("ERROR"));
         self.output.finish();
         self.exchange = Exchange {
             phase: Phase::Skipping,
@@ -244,7 +253,7 @@ impl Relay {
 
     /// Drops the next message of an exchange that fails.
     pub(crate) fn refuse_next(&mut self, cache: &mut Cache) {
-        let Some(message) = Message::first(&self.input[self.cursor..]) else {
+        let Some(message) = Request::first(&self.input[self.cursor..]) else {
             return;
         };
         let (tag, size, effect) = (
@@ -256,14 +265,18 @@ impl Relay {
             // The client wants what has happened.
             Some(_) if effect == Some(Effect::Rollback) => return,
             // Drivers close statements on their own, and drop errors of that. The next COMMIT would seem to succeed.
-            Some(problem) if matches!(tag, b'C' | b'S') && self.status == Status::Failed => {
+            Some(problem) if matches!(tag, FromClient::Close | FromClient::Sync) && self.status == Status::Failed => {
                 self.failure = Some(problem);
-                if let (b'C', [b'S', name @ .., 0]) = (tag, message.body) {
+                if let (FromClient::Close, [STATEMENT, name @ .., 0]) = (tag, message.body) {
                     self.names.set(name, None);
                 }
                 self.output.push(
-                    if tag == b'C' { b'3' } else { b'Z' },
-                    if tag == b'C' { b"" } else { b"T" },
+                    if tag == FromClient::Close {
+                        FromServer::CloseComplete
+                    } else {
+                        FromServer::ReadyForQuery
+                    },
+                    if tag == FromClient::Close { b"" } else { b"T" },
                 );
                 self.cursor += size;
                 return self.begin_record(Status::Failed);
@@ -277,7 +290,7 @@ impl Relay {
         } else {
             self.status
         };
-        if matches!(tag, b'S' | b'Q' | b'F') {
+        if matches!(tag, FromClient::Sync | FromClient::Query | FromClient::FunctionCall) {
             self.finish(status);
         } else {
             self.begin_record(status);
@@ -288,7 +301,7 @@ impl Relay {
     pub fn end(&mut self, problem: &Problem) {
         self.output.rewind();
         self.output.finish();
-        self.output.push(b'E', &problem.body("FATAL"));
+        self.output.push(FromServer::Error, &problem.body("FATAL"));
         self.output.finish();
         self.exchange.phase = Phase::Closed;
     }

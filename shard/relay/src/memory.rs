@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use synapse_shard_route::Statement;
-use synapse_shard_spare::Exhausted;
+use synapse_shard_buffers::Exhausted;
+use synapse_shard_classify::Statement;
 
 use crate::{Problem, Relay};
 

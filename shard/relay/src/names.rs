@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use synapse_shard_route::Statement;
+use synapse_shard_classify::Statement;
 
-use synapse_shard_types::FIRST_USER_OID;
+use synapse_shard_oids::FIRST_USER_OID;
 
 use crate::wire::{USER_TYPE, numbers, text};
 

@@ -1,11 +1,11 @@
 //! Statements whose effect stays on one server by itself. It is sent on, refused, or brought to the writer.
 
-use crate::backend::{Answer, Errand};
+use crate::backend::{Answer, InternalQuery};
 use crate::commit::Commit;
-use crate::relay::Status;
 use crate::requests::{Sent, Stalled};
-use crate::wire::Message;
-use crate::{Problem, Step, Turn};
+use crate::state::Status;
+use crate::wire::{FromServer, Response};
+use crate::{Binding, Problem, Step};
 
 /// Whether the server compares the roles for a transaction (`engine/setup/sql/ddl/roles.sql`).
 #[derive(Debug, Default)]
@@ -30,7 +30,7 @@ fn in_own_transaction(sql: &str) -> String {
     format!("SET TRANSACTION ISOLATION LEVEL READ COMMITTED, READ WRITE; {sql}")
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// The next statement may change roles.
     pub(crate) fn watch_roles(&mut self) -> Sent {
         let (cursor, exchange) = (self.relay.cursor, &self.relay.exchange);
@@ -44,7 +44,7 @@ impl Turn<'_> {
         if exchange.block == Status::Idle && exchange.last.is_none() {
             self.drain()?;
             self.backend
-                .errand(Errand::WatchRoles, &in_own_transaction(&follow_roles(true)));
+                .internal_query(InternalQuery::WatchRoles, &in_own_transaction(&follow_roles(true)));
             self.relay.transaction.roles = RoleWatch::Since(cursor);
             return Err(Stalled);
         }
@@ -66,22 +66,24 @@ impl Turn<'_> {
     pub(crate) fn tell_after_commit(&mut self) {
         if matches!(self.relay.transaction.roles, RoleWatch::Since(_)) {
             self.backend
-                .errand(Errand::Tell, &in_own_transaction(&follow_roles(false)));
+                .internal_query(InternalQuery::Tell, &in_own_transaction(&follow_roles(false)));
         }
         let transaction = &self.relay.transaction;
         // A sequence that it has created or restarted is visible only now.
         let may_lack_some = transaction.utility || transaction.commit == Commit::Blind;
         if transaction.moves_sequences && self.backend.reserves && may_lack_some {
-            self.backend
-                .errand(Errand::Tell, &in_own_transaction("SELECT synapse.reserve_drawn(true)"));
+            self.backend.internal_query(
+                InternalQuery::Tell,
+                &in_own_transaction("SELECT synapse.reserve_drawn(true)"),
+            );
         }
     }
 
-    pub(crate) fn not_told(&mut self, error: Message<'_>) {
-        let severity = if self.relay.exchange.failed {
-            (b'N', "WARNING")
+    pub(crate) fn not_told(&mut self, error: Response<'_>) {
+        let severity = if self.relay.exchange.outcome.has_failed() {
+            (FromServer::Notice, "WARNING")
         } else {
-            (b'E', "ERROR")
+            (FromServer::Error, "ERROR")
         };
         let problem = Problem::new(
             "08007",

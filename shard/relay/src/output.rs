@@ -1,8 +1,8 @@
 //! What goes to the client. Answers are held back while that is harmless: what the client has not seen may differ in a repeat.
 
-use synapse_shard_spare::{append, remove};
+use synapse_shard_buffers::{append, remove};
 
-use crate::wire::{Message, put};
+use crate::wire::{Field, FromServer, Response, put};
 
 /// More than this is not held back.
 pub(crate) const HELD_BYTES_MAX: usize = 32 << 10;
@@ -25,22 +25,26 @@ pub(crate) struct Output {
 }
 
 /// Notices, settings and notifications are no answers.
-fn is_answer(message: &Message<'_>) -> bool {
-    !matches!(message.tag, b'N' | b'S' | b'A')
+fn is_answer(message: &Response<'_>) -> bool {
+    !matches!(
+        message.tag,
+        FromServer::Notice | FromServer::ParameterStatus | FromServer::Notification
+    )
 }
 
-fn is_same(one: Message<'_>, other: Message<'_>) -> bool {
+fn is_same(one: Response<'_>, other: Response<'_>) -> bool {
     match (one.tag, other.tag) {
-        (b'T', b'T') | (b't', b't') => one.shape() == other.shape(),
-        (b'E', b'E') => one.field(b'C') == other.field(b'C'),
+        (FromServer::RowDescription, FromServer::RowDescription)
+        | (FromServer::ParameterDescription, FromServer::ParameterDescription) => one.shape() == other.shape(),
+        (FromServer::Error, FromServer::Error) => one.field(Field::Code) == other.field(Field::Code),
         _ => one == other,
     }
 }
 
 impl Output {
-    pub(crate) fn push(&mut self, tag: u8, body: &[u8]) {
-        let message = Message { tag, body };
-        match Message::first(&self.shown[self.matched..]) {
+    pub(crate) fn push(&mut self, tag: FromServer, body: &[u8]) {
+        let message = Response { tag, body };
+        match Response::first(&self.shown[self.matched..]) {
             None => put(&mut self.bytes, tag, &[body]),
             Some(_) if !is_answer(&message) => {}
             Some(shown) if !self.diverged && is_same(shown, message) => self.matched += shown.size(),
@@ -79,8 +83,8 @@ impl Output {
         }
         if self.unrecorded.is_none() {
             let mut rest = &self.bytes[self.released..];
-            while let Some(first) = Message::first(rest) {
-                let answers: usize = Message::all(rest).take_while(is_answer).map(Message::size).sum();
+            while let Some(first) = Response::first(rest) {
+                let answers: usize = Response::all(rest).take_while(is_answer).map(Response::size).sum();
                 self.shown.extend_from_slice(&rest[..answers]);
                 self.matched += answers;
                 rest = &rest[answers.max(first.size())..];

@@ -1,23 +1,20 @@
 //! The state of a client's session.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synapse_shard_route::{Cache, Effect, Lexing, LongText, Trace, Verdict};
-use synapse_shard_spare::{Share, append, remove};
-use synapse_shard_types::may_differ;
+use synapse_shard_buffers::{Share, append, remove};
+use synapse_shard_classify::{Cache, Effect, Lexing, LongText, Verdict};
+use synapse_shard_oids::may_differ;
 
 use crate::backend::{Backend, Taint};
-use crate::commit::Commit;
 use crate::loss::Interrupted;
 use crate::memory::out_of_memory;
-use crate::names::{Named, Names, Shape};
-use crate::one_node::RoleWatch;
+use crate::names::{Named, Names};
 use crate::output::{HELD_BYTES_MAX, Output};
 use crate::settings::Setters;
-use crate::settle::Change;
-use crate::types::{Numbers, Rows};
-use crate::wire::{HEADER, Message, header, numbers, text};
+use crate::state::{Exchange, Flow, Phase, Status, Transaction};
+use crate::types::Numbers;
+use crate::wire::{FromClient, FromServer, HEADER, Request, header, numbers, text};
 use crate::{Problem, Settings};
 
 /// The longest message of a client. It is held in memory as a whole.
@@ -72,93 +69,6 @@ pub struct Relay {
     pub(crate) memory: Share,
 }
 
-/// What `ReadyForQuery` says.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[repr(u8)]
-pub(crate) enum Status {
-    #[default]
-    Idle = b'I',
-    InBlock = b'T',
-    Failed = b'E',
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Transaction {
-    /// The status before its first message.
-    pub(crate) from: Status,
-    pub(crate) repeats: u8,
-    pub(crate) wrote: bool,
-    /// Whether it has run a statement that may be a `TRUNCATE`, or a change of the schema.
-    pub(crate) utility: bool,
-    pub(crate) commit: Commit,
-    /// Whether it runs on a node that only reads, although the client has asked for the writer.
-    pub(crate) split: bool,
-    /// Whether it has to run on the writer's node, although the client has asked for a reader.
-    pub(crate) reads_on_writer: bool,
-    pub(crate) roles: RoleWatch,
-    /// Whether it may have moved a sequence otherwise than by a column's default.
-    pub(crate) moves_sequences: bool,
-    /// Whether a part of it was rolled back.
-    pub(crate) undone: bool,
-    pub(crate) changes: BTreeMap<String, Change>,
-    /// Whether the server has to be asked what the connection holds.
-    pub(crate) pin_in_doubt: bool,
-    pub(crate) unnamed_portal: Option<Arc<Verdict>>,
-    pub(crate) portals: BTreeMap<Box<[u8]>, Arc<Verdict>>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Exchange {
-    pub(crate) phase: Phase,
-    /// The status that its statements lead to if none fails.
-    pub(crate) block: Status,
-    /// The effect of the last statement that it has executed.
-    pub(crate) last: Option<Effect>,
-    pub(crate) traces: Vec<Trace>,
-    /// The client knows of the changes of its names up to this mark.
-    pub(crate) mark: usize,
-    /// The `Query` at the cursor has been sent in the extended form, and lacks only its `Sync`.
-    pub(crate) converted: bool,
-    /// The shape of a statement that was prepared for the message at the cursor.
-    pub(crate) fresh: Option<Shape>,
-    /// The types of the parameters of the `Bind` at the cursor, once the server has been asked for them.
-    pub(crate) parameters: Option<Vec<u32>>,
-    /// What the rows of its `Query` are.
-    pub(crate) rows: Rows,
-    /// The client waits for answers before its `Sync`.
-    pub(crate) eager: bool,
-    /// The server reads `CopyData`.
-    pub(crate) copying: bool,
-    /// Not all of it may be undone if it fails: it has passed a commit or a savepoint.
-    pub(crate) keeps_a_part: bool,
-    /// Its commits wait for no quorum.
-    pub(crate) maintains: bool,
-    /// The client has asked to cancel it.
-    pub(crate) is_cancelled: bool,
-    /// It has committed, and the server has not waited for a quorum. The client sees no more of it until one has.
-    pub(crate) lacks_quorum: bool,
-    pub(crate) failed: bool,
-    /// Another attempt may go better.
-    pub(crate) again: bool,
-    /// The command tag that the client gets if the commit succeeds.
-    pub(crate) owed: Option<Vec<u8>>,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Phase {
-    /// The client has begun none.
-    #[default]
-    None,
-    /// More messages of the client belong to it.
-    Open,
-    /// It has failed. Messages are dropped up to its end.
-    Skipping,
-    /// Its last message is sent.
-    Closed,
-    /// The transaction is over, and the session's state is being read.
-    Settling,
-}
-
 /// What a session without a server connection needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
@@ -179,7 +89,7 @@ pub enum Step {
     Idle,
     /// The session is over when its output is sent.
     End,
-    /// The connection is of no more use, perhaps with the server's last words. [`Turn::lose`] says what follows.
+    /// The connection is of no more use, perhaps with the server's last words. [`Binding::lose`] says what follows.
     Lost(Option<Box<Problem>>),
     /// The connection has to be closed. The client has its error, and goes on.
     Abandoned,
@@ -191,7 +101,7 @@ pub enum Step {
 
 /// A session while it has a server connection.
 #[derive(Debug)]
-pub struct Turn<'a> {
+pub struct Binding<'a> {
     /// The client's side.
     pub relay: &'a mut Relay,
     /// The server's side.
@@ -231,7 +141,7 @@ impl Relay {
     /// Whether it cannot go on without more bytes of the client.
     #[must_use]
     pub fn wants_input(&self) -> bool {
-        self.takes_messages() && Message::first(&self.input[self.cursor..]).is_none()
+        self.takes_messages() && Request::first(&self.input[self.cursor..]).is_none()
     }
 
     /// Whether it has nothing of the client to work on.
@@ -243,7 +153,7 @@ impl Relay {
     /// Whether the exchange under way takes more messages of the client.
     #[must_use]
     pub fn takes_messages(&self) -> bool {
-        self.exchange.copying || !matches!(self.exchange.phase, Phase::Closed | Phase::Settling)
+        self.exchange.flow == Flow::Copying || !matches!(self.exchange.phase, Phase::Closed | Phase::Settling)
     }
 
     /// What is to be sent to the client.
@@ -282,15 +192,15 @@ impl Relay {
     /// Whether the client has begun a message and not ended it.
     #[must_use]
     pub fn is_within_message(&self) -> bool {
-        self.cursor < self.input.len() && Message::first(&self.input[self.cursor..]).is_none()
+        self.cursor < self.input.len() && Request::first(&self.input[self.cursor..]).is_none()
     }
 
     /// The next message's text, if parsing it would hold up other clients.
     pub fn long_text(&self, cache: &mut Cache) -> Option<LongText> {
-        let message = Message::first(&self.input[self.cursor..]).filter(|it| it.size() > LongText::BYTES_MIN)?;
+        let message = Request::first(&self.input[self.cursor..]).filter(|it| it.size() > LongText::BYTES_MIN)?;
         match message.tag {
-            b'Q' => cache.long_text(text(message.body).0, self.lexing),
-            b'P' => cache.long_text(text(text(message.body).1).0, self.lexing),
+            FromClient::Query => cache.long_text(text(message.body).0, self.lexing),
+            FromClient::Parse => cache.long_text(text(text(message.body).1).0, self.lexing),
             _ => None,
         }
     }
@@ -310,16 +220,18 @@ impl Relay {
             if !self.check_input() {
                 return Need::End;
             }
-            let Some(message) = Message::first(&self.input[self.cursor..]) else {
+            let Some(message) = Request::first(&self.input[self.cursor..]) else {
                 return Need::Input;
             };
             let (tag, size) = (message.tag, message.size());
             match tag {
-                b'X' => return Need::End,
-                b'H' | b'd' | b'c' | b'f' => drop(self.input.drain(self.cursor..self.cursor + size)),
+                FromClient::Terminate => return Need::End,
+                FromClient::Flush | FromClient::CopyData | FromClient::CopyDone | FromClient::CopyFail => {
+                    drop(self.input.drain(self.cursor..self.cursor + size))
+                }
                 _ if size > LongText::BYTES_MIN && self.long_text(cache).is_some() => return Need::Parse,
                 _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
-                b'P' if self.prepares_begin(cache) => {}
+                FromClient::Parse if self.prepares_begin(cache) => {}
                 _ => return Need::Server,
             }
         }
@@ -327,37 +239,36 @@ impl Relay {
 
     /// Ends the session if the next message is none that a server would take, or if there is no memory for it.
     pub(crate) fn check_input(&mut self) -> bool {
-        let (tag, size) = match header(&self.input[self.cursor..]) {
-            None => return true,
-            Some((
-                b'B'..=b'F' | b'H' | b'P' | b'Q' | b'S' | b'X' | b'c' | b'd' | b'f',
-                size @ HEADER..=MESSAGE_BYTES_MAX,
-            )) => {
-                return self
-                    .reserve(size)
-                    .map_err(|exhausted| self.end(&out_of_memory(exhausted)))
-                    .is_ok();
-            }
-            Some(header) => header,
+        let Some((tag, size)) = header(&self.input[self.cursor..]) else {
+            return true;
         };
-        self.refuse_input(tag, size);
-        false
-    }
-
-    #[cold]
-    fn refuse_input(&mut self, tag: u8, size: usize) {
-        self.end(&if size > MESSAGE_BYTES_MAX && b"QPBEDCSHFXdcf".contains(&tag) {
-            let what = format!("a message of {size} bytes is above the endpoint's limit of 256 MB");
-            Problem::new("54000", what).hint("Use COPY, or connect to a server directly.")
-        } else {
-            Problem::new("08P01", format!("invalid frontend message of type {tag}"))
-        });
+        let is_known = !matches!(tag, FromClient::Password | FromClient::Other(_));
+        let refusal = match size {
+            HEADER..=MESSAGE_BYTES_MAX if is_known => self.reserve(size).err().map(out_of_memory),
+            HEADER.. if is_known => {
+                let what = format!("a message of {size} bytes is above the endpoint's limit of 256 MB");
+                Some(Problem::new("54000", what).hint("Use COPY, or connect to a server directly."))
+            }
+            _ => Some(Problem::new(
+                "08P01",
+                format!("invalid frontend message of type {}", u8::from(tag)),
+            )),
+        };
+        refusal.map(|problem| self.end(&problem)).is_none()
     }
 
     /// Answers a lone `Parse` of `BEGIN`. pgbench waits for that in a thread whose other clients may hold the whole pool.
     fn prepares_begin(&mut self, cache: &mut Cache) -> bool {
-        let next = |at| Message::all(&self.input[self.cursor..]).nth(at);
-        let (Some(parse), Some(sync @ Message { tag: b'S', .. })) = (next(0), next(1)) else {
+        let next = |at| Request::all(&self.input[self.cursor..]).nth(at);
+        let (
+            Some(parse),
+            Some(
+                sync @ Request {
+                    tag: FromClient::Sync, ..
+                },
+            ),
+        ) = (next(0), next(1))
+        else {
             return false;
         };
         let (name, definition) = text(parse.body);
@@ -374,7 +285,7 @@ impl Relay {
             }),
         );
         self.cursor += parse.size() + sync.size();
-        self.output.push(b'1', &[]);
+        self.output.push(FromServer::ParseComplete, &[]);
         self.finish(Status::Idle);
         true
     }
@@ -382,27 +293,31 @@ impl Relay {
     /// Whether the next exchange is a whole transaction that any node can answer. If so, its turn should be on a node that reads.
     pub fn split(&mut self, cache: &mut Cache) -> bool {
         let (mut parsed, mut executes, mut whole) = (Vec::new(), false, false);
-        for message in Message::all(&self.input[self.cursor..]) {
+        for message in Request::all(&self.input[self.cursor..]) {
             let (first, rest) = text(message.body);
             let reads = match message.tag {
-                b'B' if parsed.contains(&text(rest).0) => true,
+                FromClient::Bind if parsed.contains(&text(rest).0) => true,
                 // No description will show the types. The client has those of the node that it has prepared on.
-                b'B' if !self
-                    .names
-                    .get(text(rest).0)
-                    .is_some_and(|named| named.has_common_types()) =>
+                FromClient::Bind
+                    if !self
+                        .names
+                        .get(text(rest).0)
+                        .is_some_and(|named| named.has_common_types()) =>
                 {
                     false
                 }
-                b'P' if numbers(text(rest).1).any(may_differ) => false,
-                b'Q' | b'P' | b'B' => {
+                FromClient::Parse if numbers(text(rest).1).any(may_differ) => false,
+                FromClient::Query | FromClient::Parse | FromClient::Bind => {
                     verdict(message, &mut self.names, cache, self.lexing).is_some_and(|it| it.effect == Effect::Read)
                 }
-                tag => b"DECS".contains(&tag),
+                tag => matches!(
+                    tag,
+                    FromClient::Describe | FromClient::Execute | FromClient::Close | FromClient::Sync
+                ),
             };
-            parsed.extend((message.tag == b'P').then_some(first));
-            executes |= matches!(message.tag, b'Q' | b'E');
-            whole = reads && matches!(message.tag, b'Q' | b'S');
+            parsed.extend((message.tag == FromClient::Parse).then_some(first));
+            executes |= matches!(message.tag, FromClient::Query | FromClient::Execute);
+            whole = reads && matches!(message.tag, FromClient::Query | FromClient::Sync);
             if whole || !reads {
                 break;
             }
@@ -423,14 +338,17 @@ impl Relay {
             return;
         }
         for (name, value) in reported.beyond(&self.told) {
-            self.output.push(b'S', &[name.as_bytes(), b"\0", value, b"\0"].concat());
+            self.output.push(
+                FromServer::ParameterStatus,
+                &[name.as_bytes(), b"\0", value, b"\0"].concat(),
+            );
         }
         (self.told, self.lexing) = (reported.clone(), reported.lexing());
     }
 
     /// Ends the exchange. Nothing before will be repeated.
     pub(crate) fn finish(&mut self, status: Status) {
-        self.output.push(b'Z', &[status as u8]);
+        self.output.push(FromServer::ReadyForQuery, &[status as u8]);
         self.exchange = Exchange::default();
         self.begin_record(status);
     }
@@ -450,16 +368,16 @@ impl Relay {
 
 /// The verdict on the statement that a message names.
 pub(crate) fn verdict(
-    message: Message<'_>,
+    message: Request<'_>,
     names: &mut Names,
     cache: &mut Cache,
     lexing: Lexing,
 ) -> Option<Arc<Verdict>> {
     let (first, rest) = text(message.body);
     match message.tag {
-        b'Q' => Some(cache.verdict(first, lexing)),
-        b'P' => Some(Arc::clone(&cache.statement(rest, lexing).verdict)),
-        b'B' => Some(Arc::clone(&names.get(text(rest).0)?.statement.verdict)),
+        FromClient::Query => Some(cache.verdict(first, lexing)),
+        FromClient::Parse => Some(Arc::clone(&cache.statement(rest, lexing).verdict)),
+        FromClient::Bind => Some(Arc::clone(&names.get(text(rest).0)?.statement.verdict)),
         _ => None,
     }
 }

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use synapse_shard_route::{Cache, Effect, LongText, Trace, Verdict};
+use synapse_shard_classify::{Cache, Effect, LongText, SessionEffect, Verdict};
 
 use crate::backend::{Answer, Expected, Pin};
 use crate::output::RECORD_BYTES_MAX;
-use crate::relay::{Phase, Status};
+use crate::state::{Flow, Phase, QuorumWait, Status};
 use crate::types::Rows;
-use crate::wire::{Message, parameter, put, text};
-use crate::{Step, Turn};
+use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
+use crate::{Binding, Step};
 
 /// No more messages are taken while the server has not taken this many bytes.
 const OUTGOING_BYTES_MAX: usize = 64 << 10;
@@ -26,7 +26,7 @@ pub(crate) struct Stalled;
 
 pub(crate) type Sent = Result<(), Stalled>;
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// Passes on as many of the client's messages as may go now. `None`: it waits for one side or the other.
     pub fn advance(&mut self, cache: &mut Cache) -> Option<Step> {
         while self.relay.step.is_none() && !self.relay.output.diverged && self.takes_messages() {
@@ -38,9 +38,9 @@ impl Turn<'_> {
             }
             let input = std::mem::take(&mut self.relay.input);
             let rest = &input[self.relay.cursor..];
-            let sent = Message::first(rest)
+            let sent = Request::first(rest)
                 .filter(|message| self.request(*message, &rest[message.size()..], cache).is_ok())
-                .map(Message::size);
+                .map(Request::size);
             self.relay.input = input;
             let Some(size) = sent else { break };
             self.relay.cursor += size;
@@ -61,36 +61,42 @@ impl Turn<'_> {
 
     fn takes_messages(&self) -> bool {
         // A statement must not run if the role that it is meant for could not be set.
-        let errand = matches!(
+        let internal_query = matches!(
             self.backend.expected.front(),
             Some(Expected {
-                answer: Answer::Errand(_),
+                answer: Answer::InternalQuery(_),
                 ..
             })
         );
-        self.relay.takes_messages() && !errand && self.backend.outgoing.len() < OUTGOING_BYTES_MAX
+        self.relay.takes_messages() && !internal_query && self.backend.outgoing.len() < OUTGOING_BYTES_MAX
     }
 
-    fn request(&mut self, message: Message<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+    fn request(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
         let exchange = &mut self.relay.exchange;
         match (message.tag, exchange.phase) {
-            (b'X', _) => self.relay.step = Some(Step::End),
+            (FromClient::Terminate, _) => self.relay.step = Some(Step::End),
             // The server ignores these during COPY.
-            (b'H' | b'S', _) if exchange.copying => {}
-            (tag, _) if exchange.copying => {
-                exchange.copying = tag == b'd';
+            (FromClient::Flush | FromClient::Sync, _) if exchange.flow == Flow::Copying => {}
+            (tag, _) if exchange.flow == Flow::Copying => {
+                exchange.flow = if tag == FromClient::CopyData {
+                    Flow::Copying
+                } else {
+                    Flow::Eager
+                };
                 self.backend.flushed = false;
                 put(&mut self.backend.outgoing, tag, &[message.body]);
             }
             // Either COPY has not begun yet, or it has failed.
-            (b'd' | b'c' | b'f', _) => self.drain()?,
-            (b'H', Phase::None) => {}
-            (b'H', _) => {
-                exchange.eager = true;
+            (FromClient::CopyData | FromClient::CopyDone | FromClient::CopyFail, _) => self.drain()?,
+            (FromClient::Flush, Phase::None) => {}
+            (FromClient::Flush, _) => {
+                exchange.flow = Flow::Eager;
                 self.backend.flush();
                 self.release();
             }
-            (b'S' | b'Q' | b'F', Phase::Skipping) => self.close_exchange(b'S', &[]),
+            (FromClient::Sync | FromClient::Query | FromClient::FunctionCall, Phase::Skipping) => {
+                self.close_exchange(FromClient::Sync, &[])
+            }
             (_, Phase::Skipping) => {}
             (_, Phase::None) => {
                 (exchange.phase, exchange.block, exchange.mark) =
@@ -105,40 +111,47 @@ impl Turn<'_> {
         Ok(())
     }
 
-    fn within_exchange(&mut self, message: Message<'_>, following: &[u8], cache: &mut Cache) -> Sent {
-        if message.tag == b'S' || self.relay.exchange.converted {
+    fn within_exchange(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+        if message.tag == FromClient::Sync || self.relay.exchange.converted {
             return self.sync();
         }
         self.goes_on_after_commit();
-        if self.relay.exchange.maintains && self.relay.exchange.last.is_some() {
+        if self.relay.exchange.quorum == QuorumWait::Off && self.relay.exchange.last.is_some() {
             self.drain()?;
             self.end_maintenance();
             return Err(Stalled);
         }
-        let deallocates = |trace: &Trace| matches!(trace, Trace::Deallocate(_) | Trace::DeallocateAll);
-        if self.relay.exchange.traces.iter().any(deallocates) {
+        let deallocates = |session_effect: &SessionEffect| {
+            matches!(
+                session_effect,
+                SessionEffect::Deallocate(_) | SessionEffect::DeallocateAll
+            )
+        };
+        if self.relay.exchange.session_effects.iter().any(deallocates) {
             self.drain()?;
         }
         let (first, rest) = text(message.body);
         let is_one_string = first.len() + 1 == message.body.len();
         match (message.tag, first) {
             // The server refuses these as they are. No part of them must take effect.
-            (b'Q', _) if !is_one_string => {
+            (FromClient::Query, _) if !is_one_string => {
                 self.drain()?;
-                self.close_exchange(b'Q', &[message.body]);
+                self.close_exchange(FromClient::Query, &[message.body]);
             }
-            (tag @ (b'D' | b'C'), _) if !is_one_string => self.send(tag, &[message.body], Answer::Passed),
-            (b'Q', _) => self.query(first, cache)?,
-            (b'P', _) => self.parse(first, rest, cache),
-            (b'B', _) => self.bind(first, rest, following, cache)?,
-            (b'E', _) => self.execute(first, message.body)?,
-            (b'D', [b'S', name @ ..]) => self.describe(name, cache)?,
-            (b'C', [b'S', name @ ..]) => self.close(name),
-            (b'C', [b'P', name @ ..]) => {
+            (tag @ (FromClient::Describe | FromClient::Close), _) if !is_one_string => {
+                self.send(tag, &[message.body], Answer::Passed)
+            }
+            (FromClient::Query, _) => self.query(first, cache)?,
+            (FromClient::Parse, _) => self.parse(first, rest, cache),
+            (FromClient::Bind, _) => self.bind(first, rest, following, cache)?,
+            (FromClient::Execute, _) => self.execute(first, message.body)?,
+            (FromClient::Describe, [STATEMENT, name @ ..]) => self.describe(name, cache)?,
+            (FromClient::Close, [STATEMENT, name @ ..]) => self.close(name),
+            (FromClient::Close, [PORTAL, name @ ..]) => {
                 self.relay.transaction.portals.remove(name);
-                self.send(b'C', &[message.body], Answer::Passed);
+                self.send(FromClient::Close, &[message.body], Answer::Passed);
             }
-            (b'F', _) => self.function_call(message.body, cache)?,
+            (FromClient::FunctionCall, _) => self.function_call(message.body, cache)?,
             (tag, _) => self.send(tag, &[message.body], Answer::Passed),
         }
         Ok(())
@@ -146,20 +159,20 @@ impl Turn<'_> {
 
     fn function_call(&mut self, call: &[u8], cache: &Cache) -> Sent {
         let function = call.first_chunk().copied().map_or(0, u32::from_be_bytes);
-        let traces = cache.of_function_call(function);
-        if traces.contains(&Trace::WritesLargeObject) {
+        let session_effects = cache.of_function_call(function);
+        if session_effects.contains(&SessionEffect::WritesLargeObject) {
             self.refuse_large_object()?;
         }
-        if traces.contains(&Trace::LastValue) {
+        if session_effects.contains(&SessionEffect::LastValue) {
             self.own_sequences(Effect::Utility)?;
         }
         self.drain()?;
         self.runs(Effect::Utility)?;
-        self.leaves(&traces);
+        self.leaves(&session_effects);
         if SETTERS.contains(&function) {
             self.backend.pin = Pin::Lasting;
         }
-        self.close_exchange(b'F', &[call]);
+        self.close_exchange(FromClient::FunctionCall, &[call]);
         Ok(())
     }
 
@@ -179,20 +192,20 @@ impl Turn<'_> {
         } else {
             verdict.effect
         })?;
-        self.leaves(&verdict.traces);
-        self.skim(&verdict.traces, sql);
-        self.relay.exchange.rows = Rows::of(&verdict.traces);
+        self.leaves(&verdict.session_effects);
+        self.skim(&verdict.session_effects, sql);
+        self.relay.exchange.rows = Rows::of(&verdict.session_effects);
         self.relay.names.set(b"", None);
         self.backend.has_unnamed = false;
         if !converts {
-            self.close_exchange(b'Q', &[sql, b"\0"]);
+            self.close_exchange(FromClient::Query, &[sql, b"\0"]);
             return Ok(());
         }
         // In this form the commit is a message of its own.
-        self.send(b'P', &[b"\0", sql, &[0; 3]], Answer::Hidden);
-        self.send(b'B', &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
-        self.send(b'D', &[b"P\0"], Answer::Columns);
-        self.send(b'E', &[b"\0", ALL_ROWS], Answer::Rows);
+        self.send(FromClient::Parse, &[b"\0", sql, &[0; 3]], Answer::Hidden);
+        self.send(FromClient::Bind, &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
+        self.send(FromClient::Describe, &[b"P\0"], Answer::Columns);
+        self.send(FromClient::Execute, &[b"\0", ALL_ROWS], Answer::Rows);
         self.relay.exchange.converted = true;
         self.sync()
     }
@@ -202,21 +215,21 @@ impl Turn<'_> {
             self.drain()?;
         }
         let (name, arguments) = text(rest);
-        let (on_server, verdict) = self.ensure(name, following.first() == Some(&b'D'), cache)?;
+        let (on_server, verdict) = self.ensure(name, following.first() == Some(&FromClient::Describe.into()), cache)?;
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
-        if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.traces.is_empty()) {
+        if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.session_effects.is_empty()) {
             self.provide_for(verdict)?;
             let definition = self
                 .relay
                 .names
                 .get(name)
                 .map(|it| Arc::clone(&it.statement.definition));
-            self.skim(&verdict.traces, definition.as_deref().unwrap_or_default());
-            self.skim(&verdict.traces, arguments);
+            self.skim(&verdict.session_effects, definition.as_deref().unwrap_or_default());
+            self.skim(&verdict.session_effects, arguments);
         }
         let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
         self.send(
-            b'B',
+            FromClient::Bind,
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
             Answer::Passed,
         );
@@ -237,14 +250,18 @@ impl Turn<'_> {
             transaction.portals.get(portal)
         };
         let effect = verdict.map_or(Effect::Utility, |verdict| verdict.effect);
-        let verdict = verdict.filter(|verdict| !verdict.traces.is_empty()).cloned();
+        let verdict = verdict.filter(|verdict| !verdict.session_effects.is_empty()).cloned();
         self.runs(effect)?;
-        let traces = verdict.as_ref().map_or(&[][..], |verdict| &verdict.traces);
-        self.leaves(traces);
+        let session_effects = verdict.as_ref().map_or(&[][..], |verdict| &verdict.session_effects);
+        self.leaves(session_effects);
         if self.relay.translator().is_some() {
-            self.send(b'D', &[b"P", portal, b"\0"], Answer::Portal(Rows::of(traces)));
+            self.send(
+                FromClient::Describe,
+                &[b"P", portal, b"\0"],
+                Answer::Portal(Rows::of(session_effects)),
+            );
         }
-        self.send(b'E', &[body], Answer::Passed);
+        self.send(FromClient::Execute, &[body], Answer::Passed);
         Ok(())
     }
 
@@ -252,11 +269,11 @@ impl Turn<'_> {
         if self.relay.exchange.block == Status::Idle {
             self.before_commit()?;
         }
-        self.close_exchange(b'S', &[]);
+        self.close_exchange(FromClient::Sync, &[]);
         Ok(())
     }
 
-    fn close_exchange(&mut self, tag: u8, parts: &[&[u8]]) {
+    fn close_exchange(&mut self, tag: FromClient, parts: &[&[u8]]) {
         self.send(tag, parts, Answer::Ready);
         self.relay.exchange.phase = Phase::Closed;
     }
@@ -271,7 +288,7 @@ impl Turn<'_> {
 
     #[expect(clippy::inline_always, reason = "the number of parts is known at each call")]
     #[inline(always)]
-    pub(crate) fn send(&mut self, tag: u8, parts: &[&[u8]], answer: Answer) {
+    pub(crate) fn send(&mut self, tag: FromClient, parts: &[&[u8]], answer: Answer) {
         put(&mut self.backend.outgoing, tag, parts);
         self.backend.flushed = false;
         self.backend.expected.push_back(Expected {
@@ -284,22 +301,23 @@ impl Turn<'_> {
     pub(crate) fn insert(&mut self, sql: &str, answer: Answer) {
         const OWN: &[u8] = b"synapse_own\0";
         // An error may have left it behind.
-        self.send(b'C', &[b"S", OWN], Answer::Hidden);
-        self.send(b'P', &[OWN, sql.as_bytes(), &[0; 3]], Answer::Hidden);
-        self.send(b'B', &[OWN, OWN, NO_ARGUMENTS], Answer::Hidden);
-        self.send(b'E', &[OWN, ALL_ROWS], answer);
-        self.send(b'C', &[b"P", OWN], Answer::Hidden);
-        self.send(b'C', &[b"S", OWN], Answer::Hidden);
+        self.send(FromClient::Close, &[b"S", OWN], Answer::Hidden);
+        self.send(FromClient::Parse, &[OWN, sql.as_bytes(), &[0; 3]], Answer::Hidden);
+        self.send(FromClient::Bind, &[OWN, OWN, NO_ARGUMENTS], Answer::Hidden);
+        self.send(FromClient::Execute, &[OWN, ALL_ROWS], answer);
+        self.send(FromClient::Close, &[b"P", OWN], Answer::Hidden);
+        self.send(FromClient::Close, &[b"S", OWN], Answer::Hidden);
     }
 }
 
 /// Fills in the names of settings that come as parameters.
 fn with_arguments(mut verdict: Arc<Verdict>, arguments: &[u8]) -> Arc<Verdict> {
-    for at in 0..verdict.traces.len() {
-        if let Trace::SetByParameter(number) = verdict.traces[at]
+    for at in 0..verdict.session_effects.len() {
+        if let SessionEffect::SetByParameter(number) = verdict.session_effects[at]
             && let Some(name) = parameter(arguments, number)
         {
-            Arc::make_mut(&mut verdict).traces[at] = Trace::Set(String::from_utf8_lossy(name).to_lowercase());
+            Arc::make_mut(&mut verdict).session_effects[at] =
+                SessionEffect::Set(String::from_utf8_lossy(name).to_lowercase());
         }
     }
     verdict

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
-use synapse_shard_route::Lexing;
+use synapse_shard_classify::Lexing;
 
 /// `RESET ALL` leaves these alone. They are set last, in this order, because they take rights away.
 pub(crate) const ROLES: [&str; 2] = ["session_authorization", "role"];

@@ -3,16 +3,16 @@
 //! The grammar says which settings a transaction may have changed. The server says what they are now. So savepoints, rollbacks and
 //! `SET LOCAL` need no imitation.
 
-use synapse_shard_route::{Suspicion, Trace};
+use synapse_shard_classify::{SessionEffect, Suspicion};
 
-use crate::backend::{Errand, Migration, Pin, Taint};
+use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::commit::Commit;
 use crate::one_node::RoleWatch;
-use crate::relay::{Exchange, Phase, Status};
 use crate::requests::{Sent, Stalled};
 use crate::settings::{ROLES, WITHOUT_WAITING, as_hex, as_hex_if_set, from_hex};
-use crate::wire::Message;
-use crate::{Pooling, Problem, Settings, Step, Turn};
+use crate::state::{Exchange, Outcome, Phase, QuorumWait, Status};
+use crate::wire::{Field, FromServer, Response};
+use crate::{Binding, Pooling, Problem, Settings, Step};
 
 /// Whether the connection holds something for its client.
 const HOLDS: &str = "EXISTS (SELECT FROM pg_catalog.pg_listening_channels()) \
@@ -43,43 +43,43 @@ pub(crate) enum Change {
     Reported,
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// Notes what a statement that is being sent may leave.
-    pub(crate) fn leaves(&mut self, traces: &[Trace]) {
-        for trace in traces {
-            match trace {
-                Trace::Taint => self.backend.taint = self.backend.taint.max(Taint::State),
-                Trace::TaintsPlans => self.backend.taint = Taint::Plans,
-                Trace::Inspect(suspicion, settings) => self.suspect(*suspicion, settings),
-                Trace::NewCode => self.inspection().may_have_new_code = true,
-                Trace::CallsNew(name) => drop(self.inspection().called.insert(name.clone())),
-                Trace::DefinesCode => self.relay.has_defined_code = true,
-                Trace::Draws => {
+    pub(crate) fn leaves(&mut self, session_effects: &[SessionEffect]) {
+        for session_effect in session_effects {
+            match session_effect {
+                SessionEffect::Taint => self.backend.taint = self.backend.taint.max(Taint::State),
+                SessionEffect::TaintsPlans => self.backend.taint = Taint::Plans,
+                SessionEffect::Inspect(suspicion, settings) => self.suspect(*suspicion, settings),
+                SessionEffect::NewCode => self.inspection().may_have_new_code = true,
+                SessionEffect::CallsNew(name) => drop(self.inspection().called.insert(name.clone())),
+                SessionEffect::DefinesCode => self.relay.has_defined_code = true,
+                SessionEffect::Draws => {
                     self.relay.draws += 1;
                     self.backend.last_draw = Some((self.relay.id, self.relay.draws));
                 }
-                Trace::Takes => self.relay.transaction.pin_in_doubt = true,
-                Trace::Gives => self.relay.transaction.pin_in_doubt |= self.backend.pin == Pin::Held,
-                Trace::Lasting | Trace::SetByParameter(_) => self.backend.pin = Pin::Lasting,
-                Trace::Set(name) if name == "seed" => self.backend.pin = Pin::Lasting,
-                Trace::LooksUpTypes => self.relay.numbers.are_known = true,
-                Trace::MovesSequence => self.relay.transaction.moves_sequences = true,
-                Trace::Locks => self.backend.migration = self.backend.migration.max(Migration::Locked),
-                Trace::Unlocks => self.backend.migration = Migration::None,
-                Trace::TypeByParameter(_)
-                | Trace::LastValue
-                | Trace::Maintenance
-                | Trace::Begins
-                | Trace::ChangesRoles
-                | Trace::WritesLargeObject
-                | Trace::SharesSnapshot => {}
-                Trace::Set(_)
-                | Trace::Reset(_)
-                | Trace::ResetAll
-                | Trace::Deallocate(_)
-                | Trace::DeallocateAll
-                | Trace::Unparsed => {
-                    self.relay.exchange.traces.push(trace.clone());
+                SessionEffect::Pins => self.relay.transaction.pin_in_doubt = true,
+                SessionEffect::Unpins => self.relay.transaction.pin_in_doubt |= self.backend.pin == Pin::Held,
+                SessionEffect::PinsForGood | SessionEffect::SetByParameter(_) => self.backend.pin = Pin::Lasting,
+                SessionEffect::Set(name) if name == "seed" => self.backend.pin = Pin::Lasting,
+                SessionEffect::LooksUpTypes => self.relay.numbers.are_known = true,
+                SessionEffect::MovesSequence => self.relay.transaction.moves_sequences = true,
+                SessionEffect::Locks => self.backend.migration = self.backend.migration.max(Migration::Locked),
+                SessionEffect::Unlocks => self.backend.migration = Migration::None,
+                SessionEffect::TypeByParameter(_)
+                | SessionEffect::LastValue
+                | SessionEffect::Maintenance
+                | SessionEffect::Begins
+                | SessionEffect::ChangesRoles
+                | SessionEffect::WritesLargeObject
+                | SessionEffect::SharesSnapshot => {}
+                SessionEffect::Set(_)
+                | SessionEffect::Reset(_)
+                | SessionEffect::ResetAll
+                | SessionEffect::Deallocate(_)
+                | SessionEffect::DeallocateAll
+                | SessionEffect::Unparsed => {
+                    self.relay.exchange.session_effects.push(session_effect.clone());
                 }
             }
         }
@@ -87,25 +87,30 @@ impl Turn<'_> {
 
     /// Notes a command tag.
     pub(crate) fn completed(&mut self, tag: &[u8]) {
-        let Turn { relay, backend } = self;
-        let traces = &mut relay.exchange.traces;
+        let Binding { relay, backend } = self;
+        let session_effects = &mut relay.exchange.session_effects;
         match tag {
-            b"COMMIT" | b"SAVEPOINT" => relay.exchange.keeps_a_part = true,
+            b"COMMIT" | b"SAVEPOINT" => relay.exchange.outcome = Outcome::PartKept,
             b"LISTEN" if backend.is_reader() => {
                 let problem = Problem::new("01000", "notifications of the writer do not reach the reader port");
-                relay
-                    .output
-                    .push(b'N', &problem.hint("Listen on the writer port.").body("WARNING"));
+                relay.output.push(
+                    FromServer::Notice,
+                    &problem.hint("Listen on the writer port.").body("WARNING"),
+                );
             }
             b"ROLLBACK" => relay.transaction.undone = true,
-            b"SET" | b"RESET" | b"LOAD" if traces.contains(&Trace::Unparsed) => backend.pin = Pin::Lasting,
+            b"SET" | b"RESET" | b"LOAD" if session_effects.contains(&SessionEffect::Unparsed) => {
+                backend.pin = Pin::Lasting
+            }
             b"DEALLOCATE ALL" | b"DISCARD ALL" => {
                 relay.names.clear();
                 backend.prepared.clear();
             }
             b"DEALLOCATE" => {
-                if let Some(Trace::Deallocate(name)) = traces
-                    .extract_if(.., |trace| matches!(trace, Trace::Deallocate(_)))
+                if let Some(SessionEffect::Deallocate(name)) = session_effects
+                    .extract_if(.., |session_effect| {
+                        matches!(session_effect, SessionEffect::Deallocate(_))
+                    })
                     .next()
                 {
                     relay.names.set(name.as_bytes(), None);
@@ -126,23 +131,23 @@ impl Turn<'_> {
             b"T" => Status::InBlock,
             _ => Status::Failed,
         };
-        match (self.relay.exchange.lacks_quorum, status) {
+        match (self.relay.exchange.quorum == QuorumWait::Missed, status) {
             (false, _) => {}
-            (true, Status::Idle) => self.backend.errand(Errand::Confirm, CONFIRM),
+            (true, Status::Idle) => self.backend.internal_query(InternalQuery::Confirm, CONFIRM),
             (true, Status::InBlock | Status::Failed) => return self.release(),
         }
         let reset = self.reset_startup();
         if status == Status::InBlock && !reset.is_empty() {
             let sql = Settings::from_iter(reset).calls();
-            self.backend.errand(Errand::Restore, &sql);
+            self.backend.internal_query(InternalQuery::Restore, &sql);
         }
         self.end_maintenance();
         self.note_changes();
-        let Turn { relay, backend } = self;
+        let Binding { relay, backend } = self;
         let committed = relay.transaction.commit.may_have_happened();
         relay.exchanges += 1;
         if let Some(tag) = relay.exchange.owed.take() {
-            relay.output.push(b'C', &tag);
+            relay.output.push(FromServer::CommandComplete, &tag);
         }
         if status == Status::Idle {
             let is_first = relay.transaction.repeats == 0 && !relay.output.has_shown();
@@ -172,10 +177,12 @@ impl Turn<'_> {
                     .output
                     .give_up("It began in one exchange with the commit of another.");
             }
-            (relay.transaction.commit, relay.transaction.wrote) =
-                (Commit::NotSent, relay.transaction.wrote || relay.exchange.failed);
+            (relay.transaction.commit, relay.transaction.wrote) = (
+                Commit::NotSent,
+                relay.transaction.wrote || relay.exchange.outcome.has_failed(),
+            );
             relay.tell(&backend.reported);
-            relay.output.push(b'Z', &[status as u8]);
+            relay.output.push(FromServer::ReadyForQuery, &[status as u8]);
             (relay.status, relay.exchange) = (status, Exchange::default());
             relay.release_memory();
         }
@@ -184,64 +191,70 @@ impl Turn<'_> {
     /// `VACUUM FULL` commits with `pg_class` locked. If it waited for a quorum, capture would wait for the lock, for ever.
     pub(crate) fn begin_maintenance(&mut self) -> Sent {
         let exchange = &self.relay.exchange;
-        if exchange.maintains || exchange.block != Status::Idle || exchange.last.is_some() {
+        if exchange.quorum == QuorumWait::Off || exchange.block != Status::Idle || exchange.last.is_some() {
             return Ok(());
         }
         self.drain()?;
-        self.relay.exchange.maintains = true;
-        self.backend.errand(Errand::Restore, "SET synchronous_commit = local");
+        self.relay.exchange.quorum = QuorumWait::Off;
+        self.backend
+            .internal_query(InternalQuery::Restore, "SET synchronous_commit = local");
         Err(Stalled)
     }
 
     pub(crate) fn end_maintenance(&mut self) {
-        if std::mem::take(&mut self.relay.exchange.maintains) {
+        if self.relay.exchange.quorum == QuorumWait::Off {
+            self.relay.exchange.quorum = QuorumWait::Usual;
             let own = Settings::from_iter(
                 self.relay
                     .settings
                     .iter()
                     .filter(|(name, _)| *name == "synchronous_commit"),
             );
-            self.backend
-                .errand(Errand::Restore, &format!("RESET synchronous_commit; {}", own.calls()));
+            self.backend.internal_query(
+                InternalQuery::Restore,
+                &format!("RESET synchronous_commit; {}", own.calls()),
+            );
         }
     }
 
     /// The settings of the client's startup message that this exchange has reset last.
     fn reset_startup(&self) -> Vec<(&str, &[u8])> {
         let is_reset = |name: &str| {
-            let concerns = |trace: &&Trace| {
-                matches!(trace, Trace::Set(it) | Trace::Reset(it) if it == name)
-                    || **trace == Trace::ResetAll && !ROLES.contains(&name)
+            let concerns = |session_effect: &&SessionEffect| {
+                matches!(session_effect, SessionEffect::Set(it) | SessionEffect::Reset(it) if it == name)
+                    || **session_effect == SessionEffect::ResetAll && !ROLES.contains(&name)
             };
             self.relay
                 .exchange
-                .traces
+                .session_effects
                 .iter()
                 .rfind(concerns)
-                .is_some_and(|last| !matches!(last, Trace::Set(_)))
+                .is_some_and(|last| !matches!(last, SessionEffect::Set(_)))
         };
-        if self.relay.exchange.traces.is_empty() {
+        if self.relay.exchange.session_effects.is_empty() {
             return Vec::new();
         }
         self.relay.startup.iter().filter(|(name, _)| is_reset(name)).collect()
     }
 
     fn note_changes(&mut self) {
-        for trace in std::mem::take(&mut self.relay.exchange.traces) {
-            let Turn { relay, backend } = self;
+        for session_effect in std::mem::take(&mut self.relay.exchange.session_effects) {
+            let Binding { relay, backend } = self;
             let changes = &mut relay.transaction.changes;
-            match trace {
+            match session_effect {
                 // The error may be that this role must not set it. Then it must not be set at the next turn either.
-                Trace::Set(name) if relay.exchange.failed => {
-                    if relay.exchange.keeps_a_part {
+                SessionEffect::Set(name) if relay.exchange.outcome.has_failed() => {
+                    if relay.exchange.outcome == Outcome::PartUndone {
                         self.suspect(Suspicion::Sets, &[name].into());
                     }
                 }
-                Trace::Set(name) => drop(changes.insert(name, Change::Set)),
-                Trace::Reset(name) if !relay.exchange.failed || backend.settings.get(&name).is_some() => {
+                SessionEffect::Set(name) => drop(changes.insert(name, Change::Set)),
+                SessionEffect::Reset(name)
+                    if !relay.exchange.outcome.has_failed() || backend.settings.get(&name).is_some() =>
+                {
                     changes.insert(name, Change::Reset);
                 }
-                Trace::ResetAll => {
+                SessionEffect::ResetAll => {
                     let set = backend.settings.iter().map(|(name, _)| name.to_owned());
                     let names: Vec<String> = set
                         .chain(changes.keys().cloned())
@@ -249,39 +262,39 @@ impl Turn<'_> {
                         .collect();
                     changes.extend(names.into_iter().map(|name| (name, Change::Reset)));
                 }
-                Trace::Reset(_)
-                | Trace::SetByParameter(_)
-                | Trace::Takes
-                | Trace::Gives
-                | Trace::MovesSequence
-                | Trace::Locks
-                | Trace::Unlocks
-                | Trace::ChangesRoles
-                | Trace::WritesLargeObject
-                | Trace::SharesSnapshot
-                | Trace::Deallocate(_)
-                | Trace::DeallocateAll
-                | Trace::LooksUpTypes
-                | Trace::TypeByParameter(_)
-                | Trace::LastValue
-                | Trace::Maintenance
-                | Trace::Taint
-                | Trace::TaintsPlans
-                | Trace::Inspect(..)
-                | Trace::NewCode
-                | Trace::CallsNew(_)
-                | Trace::DefinesCode
-                | Trace::Draws
-                | Trace::Begins
-                | Trace::Lasting
-                | Trace::Unparsed => {}
+                SessionEffect::Reset(_)
+                | SessionEffect::SetByParameter(_)
+                | SessionEffect::Pins
+                | SessionEffect::Unpins
+                | SessionEffect::MovesSequence
+                | SessionEffect::Locks
+                | SessionEffect::Unlocks
+                | SessionEffect::ChangesRoles
+                | SessionEffect::WritesLargeObject
+                | SessionEffect::SharesSnapshot
+                | SessionEffect::Deallocate(_)
+                | SessionEffect::DeallocateAll
+                | SessionEffect::LooksUpTypes
+                | SessionEffect::TypeByParameter(_)
+                | SessionEffect::LastValue
+                | SessionEffect::Maintenance
+                | SessionEffect::Taint
+                | SessionEffect::TaintsPlans
+                | SessionEffect::Inspect(..)
+                | SessionEffect::NewCode
+                | SessionEffect::CallsNew(_)
+                | SessionEffect::DefinesCode
+                | SessionEffect::Draws
+                | SessionEffect::Begins
+                | SessionEffect::PinsForGood
+                | SessionEffect::Unparsed => {}
             }
         }
     }
 
     fn settle(&mut self) {
         self.tell_after_commit();
-        let Turn { relay, backend } = self;
+        let Binding { relay, backend } = self;
         relay.exchange.phase = Phase::Settling;
         let transaction = &mut relay.transaction;
         if backend.reported != backend.baseline {
@@ -323,49 +336,61 @@ impl Turn<'_> {
                 Change::Reported => format!(", {}", as_hex_if_set(name)),
             })
             .collect();
-        backend.errand(Errand::ReadBack, &format!("{WITHOUT_WAITING}SELECT {holds}{values}"));
+        backend.internal_query(
+            InternalQuery::ReadBack,
+            &format!("{WITHOUT_WAITING}SELECT {holds}{values}"),
+        );
     }
 
-    pub(crate) fn errand_answer(&mut self, errand: Errand, message: Message<'_>) {
-        match (message.tag, errand) {
-            (b'D', Errand::ReadBack) => self.take_state(message),
-            (b'D', Errand::NewCode) => self.take_new_source(message),
-            (b'D', Errand::Inspect) => self.take_setting(message),
-            (b'E', Errand::ReadBack | Errand::NewCode | Errand::Inspect) => self.not_read(errand, message),
-            (b'E', Errand::Apply | Errand::Restore) => self.not_applied(errand, message),
-            (b'E', Errand::Confirm) => self.release(),
-            (b'N', Errand::Confirm) if message.field(b'R') == b"SyncRepWaitForLSN" => self.release(),
-            (b'E', Errand::WatchRoles) => {
+    pub(crate) fn internal_answer(&mut self, internal_query: InternalQuery, message: Response<'_>) {
+        match (message.tag, internal_query) {
+            (FromServer::DataRow, InternalQuery::ReadBack) => self.take_state(message),
+            (FromServer::DataRow, InternalQuery::NewCode) => self.take_new_source(message),
+            (FromServer::DataRow, InternalQuery::Inspect) => self.take_setting(message),
+            (FromServer::Error, InternalQuery::ReadBack | InternalQuery::NewCode | InternalQuery::Inspect) => {
+                self.not_read(internal_query, message)
+            }
+            (FromServer::Error, InternalQuery::Apply | InternalQuery::Restore) => {
+                self.not_applied(internal_query, message)
+            }
+            (FromServer::Error, InternalQuery::Confirm) => self.release(),
+            (FromServer::Notice, InternalQuery::Confirm) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {
+                self.release()
+            }
+            (FromServer::Error, InternalQuery::WatchRoles) => {
                 self.relay.transaction.roles = RoleWatch::Failed(Box::new(Problem::of(message)))
             }
-            (b'E', Errand::Tell) => self.not_told(message),
-            (b'N', Errand::Tell) if message.field(b'R') == b"SyncRepWaitForLSN" => {
+            (FromServer::Error, InternalQuery::Tell) => self.not_told(message),
+            (FromServer::Notice, InternalQuery::Tell) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {
                 self.relay.step = Some(Step::Lost(None))
             }
-            (b'N', Errand::Tell) => self.relay.output.push(message.tag, message.body),
-            (b'Z', Errand::Restore | Errand::Confirm | Errand::WatchRoles | Errand::Tell) => {
+            (FromServer::Notice, InternalQuery::Tell) => self.relay.output.push(message.tag, message.body),
+            (
+                FromServer::ReadyForQuery,
+                InternalQuery::Restore | InternalQuery::Confirm | InternalQuery::WatchRoles | InternalQuery::Tell,
+            ) => {
                 self.backend.expected.pop_front();
                 self.finish_if_settled();
             }
-            (b'Z', _) => {
-                let Turn { relay, backend } = self;
+            (FromServer::ReadyForQuery, _) => {
+                let Binding { relay, backend } = self;
                 backend.expected.pop_front();
                 backend.baseline = backend.reported.clone();
-                match errand {
-                    Errand::Apply => backend.settings = relay.settings.clone(),
+                match internal_query {
+                    InternalQuery::Apply => backend.settings = relay.settings.clone(),
                     // `RESET` goes back to what the client asked for when it connected. The server does not know that.
-                    Errand::ReadBack if backend.settings != relay.settings => backend.errand(
-                        Errand::Apply,
+                    InternalQuery::ReadBack if backend.settings != relay.settings => backend.internal_query(
+                        InternalQuery::Apply,
                         &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
                     ),
-                    Errand::NewCode => return self.inspect(),
-                    Errand::Inspect
-                    | Errand::ReadBack
-                    | Errand::Restore
-                    | Errand::Confirm
-                    | Errand::WatchRoles
-                    | Errand::Tell
-                    | Errand::Abort => {}
+                    InternalQuery::NewCode => return self.inspect(),
+                    InternalQuery::Inspect
+                    | InternalQuery::ReadBack
+                    | InternalQuery::Restore
+                    | InternalQuery::Confirm
+                    | InternalQuery::WatchRoles
+                    | InternalQuery::Tell
+                    | InternalQuery::Abort => {}
                 }
                 self.finish_if_settled();
             }
@@ -373,8 +398,8 @@ impl Turn<'_> {
         }
     }
 
-    fn take_state(&mut self, row: Message<'_>) {
-        let Turn { relay, backend } = self;
+    fn take_state(&mut self, row: Response<'_>) {
+        let Binding { relay, backend } = self;
         let mut values = row.values();
         if let Some(holds) = values.next().flatten().filter(|_| backend.pin != Pin::Lasting) {
             backend.pin = if holds == "t" { Pin::Held } else { Pin::Free };

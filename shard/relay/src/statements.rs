@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use synapse_shard_route::{Cache, Statement, Trace, Verdict};
+use synapse_shard_classify::{Cache, SessionEffect, Statement, Verdict};
 
 use crate::backend::{Answer, Prepared, Taint};
 use crate::memory::out_of_memory;
 use crate::names::{Description, Named, Shape};
 use crate::requests::{Sent, Stalled};
-use crate::{Pooling, Problem, Turn};
+use crate::wire::{Field, FromClient};
+use crate::{Binding, Pooling, Problem};
 
 /// A shared server connection keeps about this many statements. Each takes tens of kilobytes there.
 const PREPARED_MAX: usize = 256;
@@ -39,7 +40,7 @@ impl ServerName<'_> {
     }
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// The settings are part of a shared name: `'2020-01-01'::timestamptz` gets its value when it is prepared.
     fn server_name<'a>(&self, name: &'a [u8], statement: &Statement) -> ServerName<'a> {
         if name.is_empty() || self.relay.pooling == Pooling::Session {
@@ -59,7 +60,11 @@ impl Turn<'_> {
     pub(crate) fn parse(&mut self, name: &[u8], definition: &[u8], cache: &mut Cache) {
         if !name.is_empty() && self.relay.names.get(name).is_some() {
             self.occupy(name);
-            return self.send(b'P', &[name, b"\0", &self.relay.for_node(definition)], Answer::Passed);
+            return self.send(
+                FromClient::Parse,
+                &[name, b"\0", &self.relay.for_node(definition)],
+                Answer::Passed,
+            );
         }
         if !name.is_empty() && self.relay.names.count() >= NAMED_MAX {
             return self.refuse(
@@ -90,12 +95,12 @@ impl Turn<'_> {
         let definition = &*self.relay.for_node(definition);
         if name.is_empty() {
             self.backend.has_unnamed = true;
-            self.send(b'P', &[b"\0", definition], answer);
+            self.send(FromClient::Parse, &[b"\0", definition], answer);
             return NO_SHAPE.with(Arc::clone);
         }
         let shape = Shape::default();
-        self.send(b'C', &[b"S", name, b"\0"], Answer::Hidden);
-        self.send(b'P', &[name, b"\0", definition], answer);
+        self.send(FromClient::Close, &[b"S", name, b"\0"], Answer::Hidden);
+        self.send(FromClient::Parse, &[name, b"\0", definition], answer);
         self.ask_for_shape(name, &shape, u64::from(definition == STAND_IN) << 1);
         self.backend.uses += 1;
         self.backend.prepared.insert(
@@ -113,7 +118,11 @@ impl Turn<'_> {
             digest,
             ..Description::default()
         });
-        self.send(b'D', &[b"S", name, b"\0"], Answer::Shape(Arc::clone(shape), so_far));
+        self.send(
+            FromClient::Describe,
+            &[b"S", name, b"\0"],
+            Answer::Shape(Arc::clone(shape), so_far),
+        );
     }
 
     /// Makes sure that the server has a statement in the shape that the client knows. `describes`: the client asks for the columns next.
@@ -184,7 +193,7 @@ impl Turn<'_> {
             // The client would go by the old types. Drivers know this error by its routine, and prepare again.
             let what = if takes_the_same { "result" } else { "parameter" };
             let problem = Problem::new("0A000", format!("cached plan must not change {what} type"));
-            self.refuse(problem.with(b'R', "RevalidateCachedQuery"));
+            self.refuse(problem.with(Field::Routine, "RevalidateCachedQuery"));
         }
         Ok(None)
     }
@@ -201,7 +210,7 @@ impl Turn<'_> {
             .get(name)
             .into_iter()
             .for_each(|named| named.described = true);
-        self.send(b'D', &[b"S", ensured?.0.bytes(), b"\0"], Answer::Passed);
+        self.send(FromClient::Describe, &[b"S", ensured?.0.bytes(), b"\0"], Answer::Passed);
         // The client may bind in a later turn, by the types that it is told now.
         let unnamed = self.relay.names.get(name).filter(|_| name.is_empty());
         if let Some(unnamed) = unnamed.filter(|it| it.shape.get().is_none()) {
@@ -214,35 +223,36 @@ impl Turn<'_> {
 
     /// A shared statement stays: the server closes the client's name, which it does not know, and gives the same answer.
     pub(crate) fn close(&mut self, name: &[u8]) {
-        self.send(b'C', &[b"S", name, b"\0"], Answer::Passed);
+        self.send(FromClient::Close, &[b"S", name, b"\0"], Answer::Passed);
         self.backend.prepared.remove(name);
         self.relay.names.set(name, None);
     }
 
     /// Sends what a statement needs before it runs.
     pub(crate) fn provide_for(&mut self, verdict: &Verdict) -> Sent {
-        if verdict.traces.contains(&Trace::Maintenance) {
+        if verdict.session_effects.contains(&SessionEffect::Maintenance) {
             return self.begin_maintenance();
         }
-        for trace in &verdict.traces {
-            if *trace == Trace::WritesLargeObject {
+        for session_effect in &verdict.session_effects {
+            if *session_effect == SessionEffect::WritesLargeObject {
                 self.refuse_large_object()?;
-            } else if *trace == Trace::ChangesRoles {
+            } else if *session_effect == SessionEffect::ChangesRoles {
                 self.watch_roles()?;
-            } else if *trace == Trace::SharesSnapshot {
+            } else if *session_effect == SessionEffect::SharesSnapshot {
                 self.read_on_writer()?;
             }
-            if let Trace::Deallocate(name) = trace
+            if let SessionEffect::Deallocate(name) = session_effect
                 && self.relay.names.get(name.as_bytes()).is_some()
             {
                 self.occupy(name.as_bytes());
             }
             // The server plans at `Bind`, also if no `Execute` follows.
-            if *trace == Trace::TaintsPlans {
+            if *session_effect == SessionEffect::TaintsPlans {
                 self.backend.taint = Taint::Plans;
             }
-            self.relay.reads_last_values |= *trace == Trace::LastValue;
-            if matches!(trace, Trace::LastValue | Trace::Draws) && self.relay.reads_last_values {
+            self.relay.reads_last_values |= *session_effect == SessionEffect::LastValue;
+            if matches!(session_effect, SessionEffect::LastValue | SessionEffect::Draws) && self.relay.reads_last_values
+            {
                 self.own_sequences(verdict.effect)?;
             }
         }
@@ -272,7 +282,7 @@ impl Turn<'_> {
     pub(crate) fn evict(&mut self) {
         while let Some(name) = self.backend.stand_ins.pop() {
             self.backend.prepared.remove(&name);
-            self.send(b'C', &[b"S", &name, b"\0"], Answer::Hidden);
+            self.send(FromClient::Close, &[b"S", &name, b"\0"], Answer::Hidden);
         }
         if self.backend.prepared.len() <= PREPARED_MAX || self.relay.pooling == Pooling::Session {
             return;
@@ -280,13 +290,17 @@ impl Turn<'_> {
         let mut all: Vec<_> = self.backend.prepared.drain().collect();
         all.sort_by_key(|(_, prepared)| std::cmp::Reverse(prepared.used));
         for (name, _) in all.split_off(PREPARED_MAX * 3 / 4) {
-            self.send(b'C', &[b"S", &name, b"\0"], Answer::Hidden);
+            self.send(FromClient::Close, &[b"S", &name, b"\0"], Answer::Hidden);
         }
         self.backend.prepared.extend(all);
     }
 
     /// Has the server fail at this point, so that the transaction and the rest of the exchange end as after any error.
     pub(crate) fn refuse(&mut self, problem: Problem) {
-        self.send(b'D', &[b"S", NOTHING, b"\0"], Answer::Refusal(Box::new(problem)));
+        self.send(
+            FromClient::Describe,
+            &[b"S", NOTHING, b"\0"],
+            Answer::Refusal(Box::new(problem)),
+        );
     }
 }

@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use synapse_shard_route::{Trace, Verdict};
-use synapse_shard_types::{Cell, Format, Translator, Way};
+use synapse_shard_classify::{SessionEffect, Verdict};
+use synapse_shard_oids::{Cell, Format, Translator, Way};
 
 use crate::backend::Answer;
 use crate::requests::Stalled;
-use crate::wire::{Message, formats, numbers, text, values};
-use crate::{Relay, Turn};
+use crate::wire::{FromClient, FromServer, Response, formats, numbers, text, values};
+use crate::{Binding, Relay};
 
 /// What a session knows of types.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ pub(crate) enum Rows {
 }
 
 impl Rows {
-    pub(crate) fn of(traces: &[Trace]) -> Self {
-        if traces.contains(&Trace::LooksUpTypes) {
+    pub(crate) fn of(session_effects: &[SessionEffect]) -> Self {
+        if session_effects.contains(&SessionEffect::LooksUpTypes) {
             Rows::Catalog
         } else {
             Rows::Data
@@ -81,7 +81,7 @@ impl Relay {
     }
 
     /// Notes the description of the rows that come next, or that there are none.
-    pub(crate) fn expect_rows(&mut self, description: Message<'_>, rows: Rows) {
+    pub(crate) fn expect_rows(&mut self, description: Response<'_>, rows: Rows) {
         let Some(Translating { translator, columns }) = self.numbers.translating.as_deref_mut() else {
             return;
         };
@@ -97,13 +97,15 @@ impl Relay {
 
     /// The body of an answer with the client's numbers, unless it has them.
     #[inline]
-    pub(crate) fn for_client(&self, message: Message<'_>) -> Option<Vec<u8>> {
+    pub(crate) fn for_client(&self, message: Response<'_>) -> Option<Vec<u8>> {
         let Translating { translator, columns } = self.numbers.translating.as_deref()?;
         match message.tag {
             _ if self.is_split() => None,
-            b'D' if !columns.is_empty() => translate(translator, columns, message.body, Way::ToClient).into(),
-            b't' => with_list(translator, message.body, 0, Way::ToClient).into(),
-            b'T' => {
+            FromServer::DataRow if !columns.is_empty() => {
+                translate(translator, columns, message.body, Way::ToClient).into()
+            }
+            FromServer::ParameterDescription => with_list(translator, message.body, 0, Way::ToClient).into(),
+            FromServer::RowDescription => {
                 let (mut body, mut end) = (message.body.to_vec(), 2);
                 for (name, ..) in message.columns() {
                     // A terminator, the table and the column come before the type. Size, modifier and format follow.
@@ -127,7 +129,7 @@ impl Relay {
     }
 }
 
-impl Turn<'_> {
+impl Binding<'_> {
     /// The rest of a `Bind`, with the node's numbers. If one may be in it, the server is asked for the types of the parameters first.
     pub(crate) fn arguments<'a>(
         &mut self,
@@ -139,7 +141,8 @@ impl Turn<'_> {
             return Ok(arguments.into());
         };
         let format_of = |at: usize| codes.get(at).or(codes.first()).map_or(Format::Text, |it| format(it));
-        let names_a_type = |at| verdict.is_some_and(|it| it.traces.contains(&Trace::TypeByParameter(at)));
+        let names_a_type =
+            |at| verdict.is_some_and(|it| it.session_effects.contains(&SessionEffect::TypeByParameter(at)));
         let may_change = |(at, value): (usize, Option<&[u8]>)| {
             names_a_type(at) || format_of(at) == Format::Binary && value.is_some_and(|it| translator.may_change(it))
         };
@@ -147,7 +150,7 @@ impl Turn<'_> {
             return Ok(arguments.into());
         }
         let Some(types) = self.relay.exchange.parameters.take() else {
-            self.send(b'D', &[b"S", statement, b"\0"], Answer::Parameters);
+            self.send(FromClient::Describe, &[b"S", statement, b"\0"], Answer::Parameters);
             self.relay.exchange.parameters = Some(Vec::new());
             self.backend.flush();
             return Err(Stalled);
@@ -167,7 +170,7 @@ impl Turn<'_> {
     }
 
     /// Notes the answer to that question.
-    pub(crate) fn note_parameters(&mut self, description: Message<'_>) {
+    pub(crate) fn note_parameters(&mut self, description: Response<'_>) {
         self.relay.exchange.parameters = Some(numbers(description.body).collect());
     }
 }

@@ -1,24 +1,34 @@
 //! Messages of PostgreSQL's protocol, version 3, read in place.
 
+mod kinds;
+
 use std::hash::{DefaultHasher, Hasher};
 
-use synapse_shard_types::{FIRST_USER_OID, may_differ};
+use synapse_shard_oids::{FIRST_USER_OID, may_differ};
+
+pub use kinds::{Field, FromClient, FromServer};
+pub(crate) use kinds::{PORTAL, STATEMENT};
 
 /// A tag and a length.
 pub const HEADER: usize = 5;
 /// This bit of a shape says [`Message::has_user_type`].
 pub(crate) const USER_TYPE: u64 = 1;
 
+/// A message of a client.
+pub type Request<'a> = Message<'a, FromClient>;
+/// A message of a server.
+pub type Response<'a> = Message<'a, FromServer>;
+
 /// One whole message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Message<'a> {
+pub struct Message<'a, K> {
     /// Its kind.
-    pub tag: u8,
+    pub tag: K,
     /// What follows the length.
     pub body: &'a [u8],
 }
 
-impl<'a> Message<'a> {
+impl<'a, K: Copy + From<u8>> Message<'a, K> {
     /// The first message, if all of it is there.
     #[must_use]
     pub fn first(bytes: &'a [u8]) -> Option<Self> {
@@ -31,7 +41,7 @@ impl<'a> Message<'a> {
 
     /// All whole messages.
     pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Self> {
-        std::iter::from_fn(move || Message::first(bytes).inspect(|message| bytes = &bytes[message.size()..]))
+        std::iter::from_fn(move || Self::first(bytes).inspect(|message| bytes = &bytes[message.size()..]))
     }
 
     /// Its bytes, with the header.
@@ -39,13 +49,15 @@ impl<'a> Message<'a> {
     pub fn size(self) -> usize {
         HEADER + self.body.len()
     }
+}
 
+impl<'a> Response<'a> {
     /// A field of an error or a notice. Empty if there is none.
     #[must_use]
-    pub fn field(self, kind: u8) -> &'a [u8] {
+    pub fn field(self, kind: Field) -> &'a [u8] {
         self.body
             .split(|byte| *byte == 0)
-            .find_map(|field| field.strip_prefix(&[kind]))
+            .find_map(|field| field.strip_prefix(&[kind.into()]))
             .unwrap_or_default()
     }
 
@@ -68,7 +80,7 @@ impl<'a> Message<'a> {
     /// Whether these parameters or columns, or their values, may have the number of a type that differs between nodes.
     pub(crate) fn has_user_type(self) -> bool {
         match self.tag {
-            b't' => numbers(self.body).any(may_differ),
+            FromServer::ParameterDescription => numbers(self.body).any(may_differ),
             _ => self.columns().any(|(_, oid, _)| may_differ(oid)),
         }
     }
@@ -76,8 +88,8 @@ impl<'a> Message<'a> {
     /// A digest of a description of parameters or rows, without the numbers that differ between nodes.
     pub(crate) fn shape(self) -> u64 {
         let mut digest = DefaultHasher::new();
-        digest.write_u8(self.tag);
-        if self.tag == b't' {
+        digest.write_u8(self.tag.into());
+        if self.tag == FromServer::ParameterDescription {
             numbers(self.body).for_each(|oid| digest.write_u32(oid.min(FIRST_USER_OID)));
         } else {
             for (name, oid, form) in self.columns() {
@@ -92,9 +104,9 @@ impl<'a> Message<'a> {
 
 /// The tag of the first message, and the size that it claims, with the header.
 #[must_use]
-pub fn header(bytes: &[u8]) -> Option<(u8, usize)> {
+pub fn header<K: From<u8>>(bytes: &[u8]) -> Option<(K, usize)> {
     let [tag, length @ ..] = *bytes.first_chunk::<HEADER>()?;
-    Some((tag, (u32::from_be_bytes(length) as usize).saturating_add(1)))
+    Some((tag.into(), (u32::from_be_bytes(length) as usize).saturating_add(1)))
 }
 
 /// A string, and what follows its terminator.
@@ -143,11 +155,11 @@ pub(crate) fn parameter(arguments: &[u8], at: usize) -> Option<&[u8]> {
 /// If it has 4 GB. No message that was received has.
 #[expect(clippy::inline_always, reason = "the number of parts is known at each call")]
 #[inline(always)]
-pub fn put(out: &mut Vec<u8>, tag: u8, parts: &[&[u8]]) {
+pub fn put(out: &mut Vec<u8>, tag: impl Into<u8>, parts: &[&[u8]]) {
     let length = 4 + parts.iter().map(|part| part.len()).sum::<usize>();
-    synapse_shard_spare::reserve(out, length + 1);
+    synapse_shard_buffers::reserve(out, length + 1);
     let [a, b, c, d] = u32::try_from(length).expect("messages are bounded").to_be_bytes();
-    out.extend_from_slice(&[tag, a, b, c, d]);
+    out.extend_from_slice(&[tag.into(), a, b, c, d]);
     for part in parts {
         out.extend_from_slice(part);
     }
@@ -175,38 +187,39 @@ impl Problem {
 
     /// What a server has said.
     #[must_use]
-    pub fn of(error: Message<'_>) -> Self {
+    pub fn of(error: Response<'_>) -> Self {
         let field = |kind| String::from_utf8_lossy(error.field(kind));
-        Problem::new(&field(b'C'), field(b'M'))
-            .detail(&field(b'D'))
-            .with(b'R', &field(b'R'))
+        Problem::new(&field(Field::Code), field(Field::Message))
+            .detail(&field(Field::Detail))
+            .with(Field::Routine, &field(Field::Routine))
     }
 
     /// The server's function that has raised it. Unlike the message, that is the same in every language.
     #[must_use]
     pub fn routine(&self) -> &[u8] {
         Message {
-            tag: b'E',
+            tag: FromServer::Error,
             body: &self.more,
         }
-        .field(b'R')
+        .field(Field::Routine)
     }
 
     /// Adds the circumstances.
     #[must_use]
     pub fn detail(self, detail: &str) -> Self {
-        self.with(b'D', detail)
+        self.with(Field::Detail, detail)
     }
 
     /// Adds what to do.
     #[must_use]
     pub fn hint(self, hint: &str) -> Self {
-        self.with(b'H', hint)
+        self.with(Field::Hint, hint)
     }
 
-    pub(crate) fn with(mut self, field: u8, text: &str) -> Self {
+    pub(crate) fn with(mut self, field: Field, text: &str) -> Self {
         if !text.is_empty() {
-            self.more.extend([field].into_iter().chain(text.bytes()).chain([0]));
+            self.more
+                .extend([u8::from(field)].into_iter().chain(text.bytes()).chain([0]));
         }
         self
     }

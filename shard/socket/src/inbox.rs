@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::task::{Context, Poll, Waker};
 
 use rustix::io::Errno;
-use synapse_shard_spare::{append, remove};
+use synapse_shard_buffers::{append, remove};
 use tokio::io::ReadBuf;
 
 use crate::bell;

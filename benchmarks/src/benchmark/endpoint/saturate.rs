@@ -157,7 +157,7 @@ pub(super) async fn sign_in(port: u16) -> anyhow::Result<Socket> {
     socket.set_nodelay(true)?;
     let (mut socket, mut startup, mut told) = (Socket::of_tcp(socket)?, Vec::new(), Vec::new());
     let names = format!("user\0postgres\0database\0{}\0\0", sql::DATABASE);
-    put(&mut startup, 0, &[&[0, 3, 0, 0], names.as_bytes()]);
+    put(&mut startup, 0_u8, &[&[0, 3, 0, 0], names.as_bytes()]);
     socket.write_all(&startup[1..]).await?;
     while !told.ends_with(READY) {
         ensure!(socket.read_buf(&mut told).await? > 0, "{}", told.escape_ascii());

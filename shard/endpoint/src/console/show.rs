@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_shard_relay::wire::put;
+use synapse_shard_relay::wire::{FromServer, put};
 
 use super::{Console, HELP};
 use crate::clients::Activity;
-use crate::door::Access;
 use crate::lock;
 use crate::metrics::Port;
+use crate::node_pools::Access;
 
 /// The names of the columns, with `#` before those that are numbers, and the rows.
 type Table = (&'static str, Vec<Vec<String>>);
@@ -58,7 +58,7 @@ impl Console<'_> {
         };
         put(
             &mut self.out,
-            b'T',
+            FromServer::RowDescription,
             &[&count, &columns.split(' ').flat_map(describe).collect::<Vec<u8>>()],
         );
         for row in rows {
@@ -72,7 +72,7 @@ impl Console<'_> {
                         .chain(value.bytes()),
                 );
             }
-            put(&mut self.out, b'D', &[&count, &values]);
+            put(&mut self.out, FromServer::DataRow, &[&count, &values]);
         }
         Some(())
     }
@@ -80,9 +80,9 @@ impl Console<'_> {
     fn uses(&self) -> BTreeMap<(Access, Arc<str>), Use> {
         let mut pools = BTreeMap::<_, Use>::new();
         for (name, pool) in lock(&self.endpoint.directory)
-            .doors()
+            .all_pools()
             .iter()
-            .flat_map(|door| door.pools())
+            .flat_map(|node_pools| node_pools.pools())
         {
             pools.entry(name).or_default().idle += pool.idle_pids().len();
         }
@@ -164,12 +164,12 @@ impl Console<'_> {
                 ]);
             }
         }
-        for door in lock(&self.endpoint.directory).doors() {
-            for ((port, role), pool) in door.pools() {
+        for node_pools in lock(&self.endpoint.directory).all_pools() {
+            for ((port, role), pool) in node_pools.pools() {
                 rows.extend(
                     pool.idle_pids()
                         .into_iter()
-                        .map(|pid| row![door.origin.node, role, port.name(), "idle", pid, "", 0, ""]),
+                        .map(|pid| row![node_pools.origin.node, role, port.name(), "idle", pid, "", 0, ""]),
                 );
             }
         }

@@ -51,7 +51,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
     };
     directory.hear(contact, report, at);
     directory.review();
-    directory.writer.as_ref().map(|door| door.contact.number)
+    directory.writer.as_ref().map(|node_pools| node_pools.contact.number)
 }
 
 /// A node that has answered at two addresses. `failover-after` is five pauses.
@@ -71,12 +71,12 @@ fn two_ways(now: Instant) -> (Directory, [Arc<Contact>; 2]) {
 fn a_silent_address_gives_way_to_one_that_answers() {
     let now = Instant::now();
     let (mut directory, [first, second]) = two_ways(now);
-    let door = directory.writer.clone().unwrap();
+    let node_pools = directory.writer.clone().unwrap();
     for pauses in 1..=5 {
         assert_eq!(hear(&mut directory, &second, now + pauses * PAUSE), Some(first.number));
     }
     assert_eq!(hear(&mut directory, &second, now + 6 * PAUSE), Some(second.number));
-    assert!(door.is_shut() && first.ended.is_cancelled());
+    assert!(node_pools.is_shut() && first.ended.is_cancelled());
     directory.lose(&first, &io::Error::other("it has ended"));
     assert_eq!(directory.nodes.len(), 1);
 }

@@ -7,7 +7,7 @@ use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableS
 use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
 
 use crate::code::unreplicated;
-use crate::{Catalog, Code, Effect, Freshness, Leaves, Suspicion, Trace, Use, Verdict};
+use crate::{Catalog, Code, Effect, Freshness, Leaves, SessionEffect, Suspicion, Use, Verdict};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -21,7 +21,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
         let tree = pg_raw_parse::parse(text).ok()?;
         let verdict = Verdict {
             effect: Effect::Read,
-            traces: Vec::new(),
+            session_effects: Vec::new(),
             has_parameters: false,
             literals_matter: false,
         };
@@ -41,13 +41,16 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
         {
             judge.code |= Leaves::MOVES_SEQUENCE;
         }
-        judge.verdict.traces.extend(catalog.traces(judge.code));
-        judge.verdict.traces.dedup();
+        judge
+            .verdict
+            .session_effects
+            .extend(catalog.session_effects(judge.code));
+        judge.verdict.session_effects.dedup();
         // Other statements of the string may write.
         judge
             .verdict
-            .traces
-            .retain(|trace| *trace != Trace::Maintenance || tree.len() == 1);
+            .session_effects
+            .retain(|session_effect| *session_effect != SessionEffect::Maintenance || tree.len() == 1);
         (judge.nodes_left > 0).then_some(judge.verdict)
     });
     judged
@@ -58,14 +61,14 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
 
 /// The verdict on a text that may do anything.
 pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
-    let mut traces = catalog.traces(Leaves::OPAQUE | Leaves::UNKNOWN | unreplicated(text));
+    let mut session_effects = catalog.session_effects(Leaves::OPAQUE | Leaves::UNKNOWN | unreplicated(text));
     let first_word = text.trim_ascii_start().get(..5).map(<[u8]>::to_ascii_lowercase);
-    traces.push(Trace::Unparsed);
-    traces.extend(matches!(first_word.as_deref(), Some(b"begin" | b"start")).then_some(Trace::Begins));
-    traces.extend((Code::skim(text).pins() || catalog.pins(text)).then_some(Trace::Lasting));
+    session_effects.push(SessionEffect::Unparsed);
+    session_effects.extend(matches!(first_word.as_deref(), Some(b"begin" | b"start")).then_some(SessionEffect::Begins));
+    session_effects.extend((Code::skim(text).pins() || catalog.pins(text)).then_some(SessionEffect::PinsForGood));
     Verdict {
         effect: Effect::Unknown,
-        traces,
+        session_effects,
         has_parameters: false,
         literals_matter: true,
     }
@@ -95,8 +98,12 @@ pub(crate) struct Judge<'a> {
     reason = "PostgreSQL has hundreds of kinds of nodes"
 )]
 impl Judge<'_> {
-    pub(crate) fn leaves(&mut self, traces: impl IntoIterator<Item = Trace>, effect: Effect) -> Effect {
-        self.verdict.traces.extend(traces);
+    pub(crate) fn leaves(
+        &mut self,
+        session_effects: impl IntoIterator<Item = SessionEffect>,
+        effect: Effect,
+    ) -> Effect {
+        self.verdict.session_effects.extend(session_effects);
         effect
     }
 
@@ -109,31 +116,38 @@ impl Judge<'_> {
             | Node::MergeStmt(_) => self.query(node),
             Node::TransactionStmt(statement) => {
                 let effect = transaction(statement);
-                self.leaves((effect == Effect::Begin).then_some(Trace::Begins), effect)
+                self.leaves((effect == Effect::Begin).then_some(SessionEffect::Begins), effect)
             }
             Node::VariableSetStmt(statement) => self.leaves(set(statement), Effect::Local),
             Node::VariableShowStmt(_) | Node::LockStmt(_) => Effect::Local,
-            Node::ListenStmt(_) => self.leaves([Trace::Takes], Effect::Local),
-            Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([Trace::Gives], Effect::Local),
+            Node::ListenStmt(_) => self.leaves([SessionEffect::Pins], Effect::Local),
+            Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
             Node::PrepareStmt(statement) => self.prepares(statement.query()),
             Node::DeallocateStmt(statement) => {
-                let which = statement
-                    .name()
-                    .map_or(Trace::DeallocateAll, |name| Trace::Deallocate(name.to_owned()));
-                self.leaves([which, Trace::Gives], Effect::Local)
+                let which = statement.name().map_or(SessionEffect::DeallocateAll, |name| {
+                    SessionEffect::Deallocate(name.to_owned())
+                });
+                self.leaves([which, SessionEffect::Unpins], Effect::Local)
             }
             Node::DiscardStmt(statement) if statement.target == DiscardMode::DISCARD_ALL => {
                 self.verdict
-                    .traces
-                    .extend(["session_authorization", "role"].map(|name| Trace::Reset(name.to_owned())));
-                self.leaves([Trace::ResetAll, Trace::DeallocateAll, Trace::Gives], Effect::Local)
+                    .session_effects
+                    .extend(["session_authorization", "role"].map(|name| SessionEffect::Reset(name.to_owned())));
+                self.leaves(
+                    [
+                        SessionEffect::ResetAll,
+                        SessionEffect::DeallocateAll,
+                        SessionEffect::Unpins,
+                    ],
+                    Effect::Local,
+                )
             }
-            Node::DiscardStmt(_) => self.leaves([Trace::Gives], Effect::Local),
+            Node::DiscardStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
             Node::DeclareCursorStmt(cursor) => {
                 let effect = self.statement(cursor.query()).max(Effect::Local);
-                self.leaves((cursor.options & WITH_HOLD != 0).then_some(Trace::Takes), effect)
+                self.leaves((cursor.options & WITH_HOLD != 0).then_some(SessionEffect::Pins), effect)
             }
-            Node::LoadStmt(_) => self.leaves([Trace::Lasting], Effect::Local),
+            Node::LoadStmt(_) => self.leaves([SessionEffect::PinsForGood], Effect::Local),
             Node::DoStmt(block) => self.block(block),
             Node::CallStmt(call) => self.around(call.funccall().map_or(Node::None, Node::FuncCall)),
             Node::CopyStmt(copy) => self.copy(copy),
@@ -166,7 +180,7 @@ impl Judge<'_> {
                 Effect::Utility
             }
             Node::CreateTrigStmt(_) | Node::CreatePolicyStmt(_) | Node::AlterPolicyStmt(_) | Node::RuleStmt(_) => {
-                self.leaves([Trace::DefinesCode], Effect::Utility)
+                self.leaves([SessionEffect::DefinesCode], Effect::Utility)
             }
             Node::CreateStmt(table) => self.creates(table.relation()),
             Node::CreateSeqStmt(sequence) => self.creates(sequence.sequence()),
@@ -176,19 +190,19 @@ impl Judge<'_> {
             }
             // Each of these can be in `pg_temp`.
             Node::ViewStmt(_) | Node::CreateFunctionStmt(_) => {
-                self.leaves([Trace::Takes, Trace::DefinesCode], Effect::Utility)
+                self.leaves([SessionEffect::Pins, SessionEffect::DefinesCode], Effect::Utility)
             }
             Node::CompositeTypeStmt(_) | Node::CreateEnumStmt(_) | Node::CreateDomainStmt(_) => {
-                self.leaves([Trace::Takes], Effect::Utility)
+                self.leaves([SessionEffect::Pins], Effect::Utility)
             }
             // The first has events, and the second may refuse a transaction block.
             Node::DropOwnedStmt(_) | Node::AlterDatabaseStmt(_) => {
                 self.code |= Leaves::CHANGES_ROLES;
                 Effect::Utility
             }
-            Node::DropStmt(_) => self.leaves([Trace::Gives], Effect::Utility),
+            Node::DropStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Utility),
             Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => {
-                self.leaves([Trace::Maintenance], Effect::Utility)
+                self.leaves([SessionEffect::Maintenance], Effect::Utility)
             }
             _ => Effect::Utility,
         }
@@ -208,15 +222,23 @@ impl Judge<'_> {
 
     /// `EXECUTE` does not show what it sets.
     fn prepares(&mut self, query: Node<'_>) -> Effect {
-        let before = self.verdict.traces.len();
+        let before = self.verdict.session_effects.len();
         self.query(query);
-        let sets = self
-            .verdict
-            .traces
-            .drain(before..)
-            .any(|trace| matches!(trace, Trace::Set(_) | Trace::SetByParameter(_) | Trace::Lasting));
+        let sets = self.verdict.session_effects.drain(before..).any(|session_effect| {
+            matches!(
+                session_effect,
+                SessionEffect::Set(_) | SessionEffect::SetByParameter(_) | SessionEffect::PinsForGood
+            )
+        });
         self.leaves(
-            [if sets { Trace::Lasting } else { Trace::Takes }, Trace::Taint],
+            [
+                if sets {
+                    SessionEffect::PinsForGood
+                } else {
+                    SessionEffect::Pins
+                },
+                SessionEffect::Taint,
+            ],
             Effect::Local,
         )
     }
@@ -231,10 +253,10 @@ impl Judge<'_> {
                 .filter_map(|(how, name)| self.catalog.leaves(*how, name));
             self.code = named.fold(self.code | code.own | Leaves::UNKNOWN, |all, one| all | one);
             self.verdict
-                .traces
-                .push(Trace::Inspect(Suspicion::Unproven, Arc::new(code.settings)));
+                .session_effects
+                .push(SessionEffect::Inspect(Suspicion::Unproven, Arc::new(code.settings)));
         }
-        self.leaves([Trace::Takes], Effect::Utility)
+        self.leaves([SessionEffect::Pins], Effect::Utility)
     }
 
     /// Notes the code behind a name that has to exist.
@@ -244,7 +266,9 @@ impl Judge<'_> {
         if known.is_none() || self.freshness == Freshness::Outdated {
             self.code |= match how {
                 Use::Call if known.is_none_or(|it| it.has(Leaves::USER_CODE)) => {
-                    self.verdict.traces.push(Trace::CallsNew(name.to_owned()));
+                    self.verdict
+                        .session_effects
+                        .push(SessionEffect::CallsNew(name.to_owned()));
                     Leaves::UNKNOWN | Leaves::OPAQUE
                 }
                 Use::Write => Leaves::UNKNOWN | Leaves::DRAWS,
@@ -262,7 +286,7 @@ impl Judge<'_> {
         let is_temporary =
             |it: &RangeVar| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp");
         self.leaves(
-            relation.is_some_and(is_temporary).then_some(Trace::Takes),
+            relation.is_some_and(is_temporary).then_some(SessionEffect::Pins),
             Effect::Utility,
         )
     }
@@ -304,18 +328,18 @@ fn transaction(statement: &TransactionStmt) -> Effect {
     }
 }
 
-fn set(statement: &VariableSetStmt) -> Vec<Trace> {
+fn set(statement: &VariableSetStmt) -> Vec<SessionEffect> {
     let name = statement.name().unwrap_or_default().to_lowercase();
     match statement.kind {
         _ if statement.is_local => Vec::new(),
-        VariableSetKind::VAR_RESET_ALL => vec![Trace::ResetAll],
-        VariableSetKind::VAR_RESET | VariableSetKind::VAR_SET_DEFAULT => vec![Trace::Reset(name)],
+        VariableSetKind::VAR_RESET_ALL => vec![SessionEffect::ResetAll],
+        VariableSetKind::VAR_RESET | VariableSetKind::VAR_SET_DEFAULT => vec![SessionEffect::Reset(name)],
         VariableSetKind::VAR_SET_MULTI if name == "session characteristics" => {
-            let default = |what| Trace::Set(format!("default_transaction_{what}"));
+            let default = |what| SessionEffect::Set(format!("default_transaction_{what}"));
             ["isolation", "read_only", "deferrable"].map(default).into()
         }
-        VariableSetKind::VAR_SET_MULTI if name == "transaction snapshot" => vec![Trace::SharesSnapshot],
+        VariableSetKind::VAR_SET_MULTI if name == "transaction snapshot" => vec![SessionEffect::SharesSnapshot],
         VariableSetKind::VAR_SET_MULTI => Vec::new(),
-        _ => vec![Trace::Set(name)],
+        _ => vec![SessionEffect::Set(name)],
     }
 }

@@ -32,7 +32,7 @@ impl Access {
 /// A pool's kind and role.
 pub(crate) type PoolName = (Access, Arc<str>);
 
-pub(crate) struct Door {
+pub(crate) struct NodePools {
     pub(crate) origin: Origin,
     /// The epoch of the writer lease when it opened.
     pub(crate) epoch: u64,
@@ -52,9 +52,9 @@ pub(crate) struct Door {
     pools: Mutex<BTreeMap<PoolName, Arc<Pool>>>,
 }
 
-impl Door {
+impl NodePools {
     pub(crate) fn new(report: &Report, gate: GateState, contact: Arc<Contact>, types: Arc<NodeTypes>) -> Arc<Self> {
-        Arc::new(Door {
+        Arc::new(NodePools {
             origin: report.origin,
             epoch: report.epoch,
             gate,
@@ -95,7 +95,7 @@ impl Door {
         changed || gate.is_none()
     }
 
-    /// The caller holds the directory, so the door does not close meanwhile.
+    /// The caller holds the directory, so the pools do not close meanwhile.
     pub(crate) fn pool(&self, name: PoolName, size: usize) -> Arc<Pool> {
         Arc::clone(lock(&self.pools).entry(name).or_insert_with(|| Pool::new(size)))
     }

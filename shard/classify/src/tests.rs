@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use crate::Effect::*;
-use crate::{Cache, Catalog, Code, Freshness, Function, Leaves, Lexing, Reach, Trace, Use, Verdict};
+use crate::{Cache, Catalog, Code, Freshness, Function, Leaves, Lexing, Reach, SessionEffect, Use, Verdict};
 
 fn judge(text: &str, catalog: &Catalog) -> Verdict {
     crate::judge::judge(text, catalog, Freshness::Current)
@@ -62,34 +62,44 @@ fn only_what_surely_reads_is_a_read() {
 
 #[test]
 fn what_outlives_the_transaction_leaves_a_trace() {
-    for (text, trace) in [
-        ("SET TIME ZONE 'UTC'", Some(Trace::Set("timezone".to_owned()))),
+    for (text, session_effect) in [
+        ("SET TIME ZONE 'UTC'", Some(SessionEffect::Set("timezone".to_owned()))),
         (
             "SELECT pg_catalog.set_config('App.T', '', false)",
-            Some(Trace::Set("app.t".to_owned())),
+            Some(SessionEffect::Set("app.t".to_owned())),
         ),
-        ("SELECT set_config($2::text, $1, $3)", Some(Trace::SetByParameter(1))),
-        ("SELECT set_config(a, b, false) FROM t", Some(Trace::Lasting)),
+        (
+            "SELECT set_config($2::text, $1, $3)",
+            Some(SessionEffect::SetByParameter(1)),
+        ),
+        (
+            "SELECT set_config(a, b, false) FROM t",
+            Some(SessionEffect::PinsForGood),
+        ),
         ("SELECT set_config(a, b, true), pg_advisory_xact_lock(1) FROM t", None),
         (
             "SET LOCAL a.b = 1; SET TRANSACTION READ ONLY; DECLARE c CURSOR FOR SELECT",
             None,
         ),
-        ("SET TRANSACTION SNAPSHOT 'a'", Some(Trace::SharesSnapshot)),
-        ("GRANT CONNECT ON DATABASE d TO r", Some(Trace::ChangesRoles)),
-        ("SELECT 1 INTO TEMP t", Some(Trace::Takes)),
-        ("DECLARE c CURSOR WITH HOLD FOR SELECT", Some(Trace::Takes)),
-        ("COPY (SELECT mine()) TO STDOUT", Some(Trace::Taint)),
+        ("SET TRANSACTION SNAPSHOT 'a'", Some(SessionEffect::SharesSnapshot)),
+        ("GRANT CONNECT ON DATABASE d TO r", Some(SessionEffect::ChangesRoles)),
+        ("SELECT 1 INTO TEMP t", Some(SessionEffect::Pins)),
+        ("DECLARE c CURSOR WITH HOLD FOR SELECT", Some(SessionEffect::Pins)),
+        ("COPY (SELECT mine()) TO STDOUT", Some(SessionEffect::Taint)),
     ] {
-        assert_eq!(judge(text, &catalog()).traces, Vec::from_iter(trace), "{text}");
+        assert_eq!(
+            judge(text, &catalog()).session_effects,
+            Vec::from_iter(session_effect),
+            "{text}"
+        );
     }
     assert_eq!(
-        judge("SELECT pg_try_advisory_lock(1)", &catalog()).traces,
-        [Trace::Takes, Trace::Locks]
+        judge("SELECT pg_try_advisory_lock(1)", &catalog()).session_effects,
+        [SessionEffect::Pins, SessionEffect::Locks]
     );
     assert_eq!(
-        judge("CREATE TABLE pg_temp.t AS SELECT", &catalog()).traces[0],
-        Trace::Takes
+        judge("CREATE TABLE pg_temp.t AS SELECT", &catalog()).session_effects[0],
+        SessionEffect::Pins
     );
 }
 
@@ -110,13 +120,22 @@ fn a_look_at_types_is_known_with_the_parameters_that_name_one() {
             &[1],
         ),
     ] {
-        let wanted = parameters.iter().map(|at| Trace::TypeByParameter(*at));
+        let wanted = parameters.iter().map(|at| SessionEffect::TypeByParameter(*at));
         let verdict = judge(text, &catalog());
-        let traces = verdict.traces.into_iter().filter(|trace| *trace != Trace::Taint);
-        assert!(traces.eq([Trace::LooksUpTypes].into_iter().chain(wanted)), "{text}");
+        let session_effects = verdict
+            .session_effects
+            .into_iter()
+            .filter(|session_effect| *session_effect != SessionEffect::Taint);
+        assert!(
+            session_effects.eq([SessionEffect::LooksUpTypes].into_iter().chain(wanted)),
+            "{text}"
+        );
         assert!(verdict.effect >= Local, "{text}");
     }
-    assert_eq!(judge("SELECT oid FROM pg_class WHERE oid = $1", &catalog()).traces, []);
+    assert_eq!(
+        judge("SELECT oid FROM pg_class WHERE oid = $1", &catalog()).session_effects,
+        []
+    );
 }
 
 /// `t` has a trigger that sets `app.t` two calls deep, `stamped` one that sets nothing, and `plain` a serial column.
@@ -152,15 +171,18 @@ fn with_code() -> Catalog {
 #[test]
 fn only_known_names_without_code_leave_a_connection_clean() {
     let catalog = with_code();
-    for (text, traces) in [
+    for (text, session_effects) in [
         ("SELECT lower(a) FROM t x FOR UPDATE OF x", &[][..]),
         ("WITH w AS (TABLE view) UPDATE plain SET a = $1 FROM w", &[]),
-        ("INSERT INTO plain TABLE t", &[Trace::Draws, Trace::LastValue]),
-        ("DELETE FROM stamped", &[Trace::Taint]),
+        (
+            "INSERT INTO plain TABLE t",
+            &[SessionEffect::Draws, SessionEffect::LastValue],
+        ),
+        ("DELETE FROM stamped", &[SessionEffect::Taint]),
     ] {
-        assert_eq!(judge(text, &catalog).traces, traces, "{text}");
+        assert_eq!(judge(text, &catalog).session_effects, session_effects, "{text}");
         let outdated = crate::judge::judge(text, &catalog, Freshness::Outdated);
-        assert!(outdated.traces.contains(&Trace::NewCode), "{text}");
+        assert!(outdated.session_effects.contains(&SessionEffect::NewCode), "{text}");
     }
     for text in [
         "SELECT \"An Outer\"()",
@@ -176,9 +198,12 @@ fn only_known_names_without_code_leave_a_connection_clean() {
         "ALTER TABLE plain ADD b int",
         "SELEKT",
     ] {
-        let traces = judge(text, &catalog).traces;
-        let asks = |trace: &Trace| matches!(trace, Trace::Inspect(_, names) if names.contains("app.t"));
-        assert!(traces.contains(&Trace::Taint) && traces.iter().any(asks), "{text}");
+        let session_effects = judge(text, &catalog).session_effects;
+        let asks = |session_effect: &SessionEffect| matches!(session_effect, SessionEffect::Inspect(_, names) if names.contains("app.t"));
+        assert!(
+            session_effects.contains(&SessionEffect::Taint) && session_effects.iter().any(asks),
+            "{text}"
+        );
     }
 }
 
@@ -207,7 +232,10 @@ fn a_source_shows_its_state_behind_comments_and_in_dynamic_sql() {
 fn a_source_that_targets_share_is_walked_once() {
     let nest = |inner, _| format!("WITH w AS (UPDATE t SET (a, b) = ({inner})) SELECT 1, 1");
     let verdict = judge(&(0..200).fold("SELECT 1, mine()".to_owned(), nest), &catalog());
-    assert_eq!((verdict.effect, verdict.traces), (Write, vec![Trace::Taint]));
+    assert_eq!(
+        (verdict.effect, verdict.session_effects),
+        (Write, vec![SessionEffect::Taint])
+    );
 }
 
 #[test]
@@ -217,7 +245,11 @@ fn a_setting_that_a_statement_hides_pins() {
         "UPDATE pg_settings SET setting = 1",
         "PREPARE p AS SELECT set_config('a.b', $1, false)",
     ] {
-        assert_eq!(judge(text, &catalog).traces[0], Trace::Lasting, "{text}");
+        assert_eq!(
+            judge(text, &catalog).session_effects[0],
+            SessionEffect::PinsForGood,
+            "{text}"
+        );
     }
 }
 
@@ -232,7 +264,11 @@ fn a_computed_name_of_a_setting_pins_also_in_a_source() {
         ("1 /* no set_config here */", false),
     ] {
         let verdict = judge(&format!("DO $$ BEGIN PERFORM {call}; END $$"), &catalog());
-        assert_eq!(verdict.traces.contains(&Trace::Lasting), pins, "{call}");
+        assert_eq!(
+            verdict.session_effects.contains(&SessionEffect::PinsForGood),
+            pins,
+            "{call}"
+        );
     }
 }
 

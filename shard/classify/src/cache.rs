@@ -3,12 +3,12 @@
 use std::sync::{Arc, OnceLock};
 
 use foldhash::HashMap;
-use synapse_shard_spare::Share;
+use synapse_shard_buffers::Share;
 
 use crate::fold::fold;
 use crate::judge::{judge, unparsed};
 use crate::leaves::LARGE_OBJECT_WRITERS;
-use crate::{Catalog, Freshness, Leaves, Trace, Use, Verdict};
+use crate::{Catalog, Freshness, Leaves, SessionEffect, Use, Verdict};
 
 /// Longer texts are not parsed: a tree takes up to two hundred times the memory of its text.
 const PARSED_BYTES_MAX: usize = 512 << 10;
@@ -144,17 +144,17 @@ impl Cache {
 
     /// What a function call of the protocol may leave. It names its function by a number.
     #[must_use]
-    pub fn of_function_call(&self, function: u32) -> Vec<Trace> {
+    pub fn of_function_call(&self, function: u32) -> Vec<SessionEffect> {
         let known = LARGE_OBJECT_WRITERS.iter().find(|(_, oid)| *oid == function);
         let own = known.map_or(Leaves::NOTHING, |(name, _)| Leaves::of_built_in(name));
-        self.catalog.traces(own | Leaves::UNKNOWN | Leaves::DRAWS)
+        self.catalog.session_effects(own | Leaves::UNKNOWN | Leaves::DRAWS)
     }
 
     /// What the `login` event triggers may have left.
     #[must_use]
-    pub fn of_login(&self) -> Vec<Trace> {
+    pub fn of_login(&self) -> Vec<SessionEffect> {
         self.catalog
-            .traces(self.catalog.leaves(Use::Login, "").unwrap_or_default() | Leaves::UNKNOWN)
+            .session_effects(self.catalog.leaves(Use::Login, "").unwrap_or_default() | Leaves::UNKNOWN)
     }
 
     /// The statement with this definition.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::reach::key;
 use crate::released::{Suspects, if_sent};
-use crate::{Code, Effect, Leaves, Reach, Suspicion, Trace, Use};
+use crate::{Code, Effect, Leaves, Reach, SessionEffect, Suspicion, Use};
 
 /// Each node has its own values in these columns of a row.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
@@ -69,30 +69,33 @@ impl Catalog {
     }
 
     /// What the relay has to do about such code.
-    pub(crate) fn traces(&self, leaves: Leaves) -> Vec<Trace> {
+    pub(crate) fn session_effects(&self, leaves: Leaves) -> Vec<SessionEffect> {
         let settings = || match &self.reach {
             Some(reach) => Arc::clone(&reach.settings),
             None => Arc::new(self.suspects.settings()),
         };
         let may_discard = self.reach.as_ref().is_some_and(|reach| !reach.has_cached_sequence);
-        let discards = may_discard.then_some((Leaves::DRAWS, Trace::LastValue));
+        let discards = may_discard.then_some((Leaves::DRAWS, SessionEffect::LastValue));
         let all = [
-            (Leaves::PINS, Trace::Lasting),
-            (Leaves::USER_CODE, Trace::Taint),
-            (Leaves::IMMUTABLE | Leaves::READS_SESSION, Trace::TaintsPlans),
-            (Leaves::HOLDS, Trace::Takes),
-            (Leaves::UNEXAMINED, Trace::Inspect(Suspicion::Unproven, settings())),
-            (Leaves::SETS, Trace::Inspect(Suspicion::Sets, settings())),
-            (Leaves::OPAQUE, Trace::Inspect(Suspicion::Opaque, settings())),
-            (Leaves::UNKNOWN, Trace::NewCode),
-            (Leaves::WRITES_LARGE_OBJECT, Trace::WritesLargeObject),
-            (Leaves::CHANGES_ROLES, Trace::ChangesRoles),
-            (Leaves::MOVES_SEQUENCE, Trace::MovesSequence),
-            (Leaves::DRAWS, Trace::Draws),
-            (Leaves::READS_LAST_VALUE, Trace::LastValue),
+            (Leaves::PINS, SessionEffect::PinsForGood),
+            (Leaves::USER_CODE, SessionEffect::Taint),
+            (Leaves::IMMUTABLE | Leaves::READS_SESSION, SessionEffect::TaintsPlans),
+            (Leaves::HOLDS, SessionEffect::Pins),
+            (
+                Leaves::UNEXAMINED,
+                SessionEffect::Inspect(Suspicion::Unproven, settings()),
+            ),
+            (Leaves::SETS, SessionEffect::Inspect(Suspicion::Sets, settings())),
+            (Leaves::OPAQUE, SessionEffect::Inspect(Suspicion::Opaque, settings())),
+            (Leaves::UNKNOWN, SessionEffect::NewCode),
+            (Leaves::WRITES_LARGE_OBJECT, SessionEffect::WritesLargeObject),
+            (Leaves::CHANGES_ROLES, SessionEffect::ChangesRoles),
+            (Leaves::MOVES_SEQUENCE, SessionEffect::MovesSequence),
+            (Leaves::DRAWS, SessionEffect::Draws),
+            (Leaves::READS_LAST_VALUE, SessionEffect::LastValue),
         ];
         let all = all.into_iter().chain(discards);
-        all.filter_map(|(these, trace)| leaves.has(these).then_some(trace))
+        all.filter_map(|(these, session_effect)| leaves.has(these).then_some(session_effect))
             .collect()
     }
 

@@ -30,7 +30,7 @@ pub use catalog::{Catalog, Freshness, Function};
 pub use code::Code;
 pub use leaves::Leaves;
 pub use reach::{Reach, Use};
-pub use verdict::{Effect, Suspicion, Trace, Verdict};
+pub use verdict::{Effect, SessionEffect, Suspicion, Verdict};
 
 #[cfg(test)]
 mod tests;

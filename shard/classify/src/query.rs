@@ -9,7 +9,7 @@ use pg_raw_parse::walk::{Recurse, walk_manual};
 use crate::catalog::SYSTEM_COLUMNS;
 use crate::judge::Judge;
 use crate::lookup::Lookup;
-use crate::{Effect, Function, Leaves, Trace, Use};
+use crate::{Effect, Function, Leaves, SessionEffect, Use};
 
 /// Volatile functions of PostgreSQL that change nothing.
 const HARMLESS: [&str; 7] = [
@@ -60,8 +60,8 @@ impl Judge<'_> {
                 Recurse::no()
             });
         }
-        if let traces @ [_, ..] = &lookup.traces()[..] {
-            effect = self.leaves(traces.to_vec(), effect.max(Effect::Local));
+        if let session_effects @ [_, ..] = &lookup.session_effects()[..] {
+            effect = self.leaves(session_effects.to_vec(), effect.max(Effect::Local));
         }
         self.relations(&named);
         self.may_use(Use::Implicit, "");
@@ -80,7 +80,7 @@ impl Judge<'_> {
         };
         match node {
             Node::UpdateStmt(update) if update.relation().and_then(RangeVar::relname) == Some("pg_settings") => {
-                return self.leaves([Trace::Lasting], Effect::Write);
+                return self.leaves([SessionEffect::PinsForGood], Effect::Write);
             }
             Node::InsertStmt(statement) => return writes(statement.relation()),
             Node::UpdateStmt(statement) => return writes(statement.relation()),
@@ -163,11 +163,13 @@ impl Judge<'_> {
         }
         match (name, self.catalog.functions.get(name)) {
             ("set_config", _) => self.set_config(call),
-            ("pg_export_snapshot", _) => self.leaves([Trace::SharesSnapshot], Effect::Local),
+            ("pg_export_snapshot", _) => self.leaves([SessionEffect::SharesSnapshot], Effect::Local),
             ("setseed" | "currval" | "lastval", _) => Effect::Local,
             _ if is_advisory && name.contains("_xact_") => Effect::Local,
-            _ if is_advisory && name.contains("_unlock") => self.leaves([Trace::Gives, Trace::Unlocks], Effect::Local),
-            _ if is_advisory => self.leaves([Trace::Takes, Trace::Locks], Effect::Local),
+            _ if is_advisory && name.contains("_unlock") => {
+                self.leaves([SessionEffect::Unpins, SessionEffect::Unlocks], Effect::Local)
+            }
+            _ if is_advisory => self.leaves([SessionEffect::Pins, SessionEffect::Locks], Effect::Local),
             (_, Some(Function::Local)) => Effect::Local,
             (_, Some(Function::Stable)) if of_node => Effect::Local,
             (_, Some(Function::Stable)) => Effect::Read,
@@ -175,7 +177,7 @@ impl Judge<'_> {
             // No rollback undoes `pg_terminate_backend`.
             (_, Some(Function::BuiltIn)) if of_node && name != "pg_notify" => Effect::Utility,
             (_, Some(Function::BuiltIn)) => Effect::Write,
-            (_, None) => self.leaves([Trace::Taint], Effect::Write),
+            (_, None) => self.leaves([SessionEffect::Taint], Effect::Write),
         }
     }
 
@@ -189,13 +191,13 @@ impl Judge<'_> {
             return Effect::Local;
         }
         self.verdict.literals_matter = true;
-        let trace = match argument(0) {
+        let session_effect = match argument(0) {
             Some(Node::A_Const(name)) => name
                 .val()
-                .and_then(|it| Some(Trace::Set(it.string_value()?.to_lowercase()))),
-            Some(Node::ParamRef(name)) => usize::try_from(name.number - 1).ok().map(Trace::SetByParameter),
+                .and_then(|it| Some(SessionEffect::Set(it.string_value()?.to_lowercase()))),
+            Some(Node::ParamRef(name)) => usize::try_from(name.number - 1).ok().map(SessionEffect::SetByParameter),
             _ => None,
         };
-        self.leaves([trace.unwrap_or(Trace::Lasting)], Effect::Local)
+        self.leaves([session_effect.unwrap_or(SessionEffect::PinsForGood)], Effect::Local)
     }
 }

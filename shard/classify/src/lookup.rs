@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{A_Expr, RangeVar};
 
-use crate::Trace;
+use crate::SessionEffect;
 
 /// The catalogues that drivers read.
 const CATALOGS: [&str; 4] = ["pg_type", "pg_enum", "pg_range", "pg_attribute"];
@@ -77,7 +77,7 @@ impl<'a> Lookup<'a> {
         self.taken.extend(parameter(argument));
     }
 
-    pub(crate) fn traces(&self) -> Vec<Trace> {
+    pub(crate) fn session_effects(&self) -> Vec<SessionEffect> {
         let reads = |name: &str| self.relations.iter().any(|it| it.relname() == Some(name));
         if !self.names_a_type && !CATALOGS.into_iter().any(reads) {
             return Vec::new();
@@ -98,8 +98,8 @@ impl<'a> Lookup<'a> {
         let parameters = parameters
             .map(|(_, at)| at)
             .chain(&self.taken)
-            .map(|at| Trace::TypeByParameter(*at));
-        [Trace::LooksUpTypes].into_iter().chain(parameters).collect()
+            .map(|at| SessionEffect::TypeByParameter(*at));
+        [SessionEffect::LooksUpTypes].into_iter().chain(parameters).collect()
     }
 }
 

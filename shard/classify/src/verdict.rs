@@ -28,7 +28,7 @@ pub enum Effect {
 
 /// What a text may leave in its session, or needs from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trace {
+pub enum SessionEffect {
     /// It changes this setting.
     Set(String),
     /// It changes the setting whose name is this parameter, counted from 0.
@@ -38,9 +38,9 @@ pub enum Trace {
     /// `RESET ALL`.
     ResetAll,
     /// It may take what only its server connection can hold: a channel, a lock, a cursor, a temporary table.
-    Takes,
+    Pins,
     /// It may give up such a thing.
-    Gives,
+    Unpins,
     /// It takes an advisory lock for the session.
     Locks,
     /// It releases one.
@@ -82,7 +82,7 @@ pub enum Trace {
     /// It changes which code other statements run, so the catalogue is outdated when it commits.
     DefinesCode,
     /// It leaves what can be neither read nor cleaned.
-    Lasting,
+    PinsForGood,
     /// It was not parsed. Only the server's command tags tell what it did.
     Unparsed,
 }
@@ -104,7 +104,7 @@ pub struct Verdict {
     /// What it does to data and to its transaction.
     pub effect: Effect,
     /// What it does to its session, in order.
-    pub traces: Vec<Trace>,
+    pub session_effects: Vec<SessionEffect>,
     /// Whether it has `$1` or the like.
     pub has_parameters: bool,
     /// Whether other literals might give another verdict.
