@@ -276,7 +276,10 @@ impl Applier {
         let room = self.applying.conflicts.room(self.shared.stream.clock.monotonic());
         let mut log = Log::of(batch, txns, room.saturating_sub(logged));
         self.log_truncated(transaction, batch, &mut log).await?;
-        let executed = transaction.execute(batch, &survivors).await?;
+        let executed = match transaction.execute(batch, &survivors).await {
+            Err(synapse_engine_session::Error::NotVisible) => return Err(self.not_visible()),
+            executed => executed?,
+        };
         self.send_old_rows(transaction, batch).await?;
         self.shared
             .counters

@@ -108,8 +108,16 @@ impl<'a> Exact<'a> {
         let is_met = keys.any(|(key, stamp)| registers.met_other_origins(stamp, key).is_some());
         let unsent = match &write {
             ExactWrite::Live {
-                unknown, left_behind, ..
-            } if is_met => unknown.iter().chain(left_behind).copied().collect(),
+                others,
+                unknown,
+                left_behind,
+                ..
+            } if is_met => {
+                // The key change's node may move the row on before it has taken another write's value.
+                let taken = others.iter().flat_map(|(_, columns)| columns);
+                let taken = taken.filter(|id| values[usize::from(id.0)] == Value::Unchanged);
+                unknown.iter().chain(left_behind).chain(taken).copied().collect()
+            }
             ExactWrite::Live { .. } | ExactWrite::Nothing | ExactWrite::Delete | ExactWrite::Resent(_) => Vec::new(),
         };
         Ok(Some(Exact {
@@ -124,25 +132,40 @@ impl<'a> Exact<'a> {
     }
 
     /// The law **no write of the daemon's own wins**. Resent values yield to any write that their sender had not seen, and
-    /// fill only columns that no write carries.
+    /// fill only columns that no write carries. Otherwise their row exists, also where it went for lack of these values.
     fn resent<O: Overflow>(
         registers: &mut Registers<O>,
         stamp: &Stamp,
         (row, table): (RowId, &Arc<Table>),
         values: &Row<'a>,
     ) -> Exact<'a> {
-        let winners = registers.winners(row).into_iter();
-        let carried = winners.fold(Carried::NONE, |all, (_, carried)| all.or(&carried));
-        let mut open = columns_in(table, &carried.complement());
-        open.retain(|id| !table.key.contains(id) && values[usize::from(id.0)] != Value::Unchanged);
+        let winners = registers.winners(row);
+        let carried = winners.iter().fold(Carried::NONE, |all, (_, carried)| all.or(carried));
+        let (mut won, unknown): (Vec<_>, Vec<_>) = columns_in(table, &carried.complement())
+            .into_iter()
+            .partition(|id| values[usize::from(id.0)] != Value::Unchanged);
+        won.retain(|id| !table.key.contains(id));
+        let is_computed = !registers.rules(row).counters.is_empty() || !registers.folds(row).is_empty();
+        let write = match (registers.met(stamp, row), registers.target(row)) {
+            (_, Target::Dead) => ExactWrite::Delete,
+            (Some(_), _) => ExactWrite::Nothing,
+            (None, _) if won.is_empty() => ExactWrite::Nothing,
+            (None, _) if is_computed => ExactWrite::Resent(won),
+            (None, _) => ExactWrite::Live {
+                won,
+                others: winners
+                    .iter()
+                    .map(|(txn, carried)| (*txn, columns_in(table, carried)))
+                    .collect(),
+                unknown,
+                left_behind: Vec::new(),
+            },
+        };
         Exact {
             row,
             table: Arc::clone(table),
             values: values.clone(),
-            write: match registers.met(stamp, row) {
-                None if !open.is_empty() => ExactWrite::Resent(open),
-                None | Some(_) => ExactWrite::Nothing,
-            },
+            write,
             every: false,
             unsent: Vec::new(),
             made: ComputedValues::default(),

@@ -137,6 +137,9 @@ pub enum Error {
     /// A table was altered after the statements that wrote it were made.
     #[error("a table was altered since it was read")]
     Altered,
+    /// A row without a key was not found, and may be of a commit that does not become visible.
+    #[error("a local commit is not visible yet; it probably waits for a synchronous standby")]
+    NotVisible,
     /// An earlier statement of the transaction failed, or its future was dropped.
     #[error("failed to continue a transaction that can only be rolled back")]
     Failed,
@@ -197,6 +200,7 @@ impl Error {
             }
             Error::NoKeyIndex { .. } | Error::UnknownColumn { .. } | Error::Altered => Remedy::Catalogue,
             Error::MissingValues { .. } => Remedy::Fetch,
+            Error::NotVisible => Remedy::Smaller,
             Error::Replay { .. }
             | Error::NoRow { .. }
             | Error::Unreadable { .. }
@@ -216,6 +220,7 @@ impl Error {
             | Error::Lost { .. }
             | Error::CommitUnknown { .. }
             | Error::OriginBusy { .. }
+            | Error::NotVisible
             | Error::Altered => ErrorClass::Transient,
             Error::NoKeyIndex { .. }
             | Error::UnknownColumn { .. }
@@ -240,6 +245,7 @@ impl Error {
             | Error::OriginBusy { .. }
             | Error::NoKeyIndex { .. }
             | Error::UnknownColumn { .. }
+            | Error::NotVisible
             | Error::Altered
             | Error::Unreadable { .. }
             | Error::MissingValues { .. }

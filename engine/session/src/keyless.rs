@@ -46,13 +46,15 @@ impl Transaction<'_> {
         }
         // The snapshot of the first statement can miss a row in two cases. If another session has just changed the row,
         // the lock is on its new version, which the snapshot does not show yet. If a transaction inserted the row, its
-        // commit may have been read and sent before it is visible. A second statement sees the row in both cases. If
-        // the wait for that takes too long, the row counts as missing, as always in tables without a key.
+        // commit may have been read and sent before it is visible. A second statement sees the row in both cases.
         let now = late::in_progress(&self.session.client).await?;
         let late: Vec<Xid> = now.iter().filter(|t| t.committed).map(|t| t.xid).collect();
-        late::await_visible(&self.session.client, &late).await?;
+        let is_all_visible = late::await_visible(&self.session.client, &late).await?;
         if self.change_one(&sql, &values).await? {
             return Ok(());
+        }
+        if !is_all_visible {
+            return Err(Error::NotVisible);
         }
         let missing = match step {
             KeylessStep::Delete { .. } => &mut executed.delete_missing,

@@ -218,11 +218,14 @@ impl Applier {
         tracing::debug!(transactions = late.len(), "waiting until commits are visible");
         match transaction.await_visible(&late).await? {
             true => Ok(Event::LateVisible),
-            false => {
-                self.shared.logs.note_blocked_applier();
-                Err(Failure::NotVisible)
-            }
+            false => Err(self.not_visible()),
         }
+    }
+
+    /// Gives up on a commit that does not become visible. A full journal may be why it has no quorum.
+    pub(super) fn not_visible(&self) -> Failure {
+        self.shared.logs.note_blocked_applier();
+        Failure::NotVisible
     }
 
     /// Commits a barrier with a new number, and waits until capture has read it.

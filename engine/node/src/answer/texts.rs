@@ -114,7 +114,7 @@ async fn send_standing(
     let kernel = all_captured(shared, client).await?;
     let gone = taken_away(shared, &kernel, rows, seen, Removal::KeyChange).await?;
     for (row, texts) in rows.iter().zip(found) {
-        let texts = texts.filter(|_| !gone.contains(row));
+        let texts = texts.filter(|_| !gone.contains(row) && !lock(&kernel).is_ahead_among_rivals(*row, seen));
         parts.send(Answer::RowTexts(texts)).await.map_err(|_| Error::Stopping)?;
     }
     Ok(())

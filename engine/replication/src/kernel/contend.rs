@@ -4,7 +4,7 @@
 //! write of such a row that is read between two changes asks for a re-check of the row, as a marker does. A row that
 //! our applier changed may have been written by a local transaction in (verdict, marker]: that asks for a re-check too.
 
-use synapse_engine_identity::{RowId, TableId};
+use synapse_engine_identity::{RowId, TableId, TxnId, VersionVector};
 use synapse_wal_types::Lsn;
 
 use super::Kernel;
@@ -65,6 +65,14 @@ impl<O: Overflow> Kernel<O> {
     pub fn contended(&self, table: TableId) -> bool {
         let contended = self.contenders.any_of(table) || self.in_flight.iter().any(|f| f.contended.contains(&table));
         contended && !mutant!(DisplacedNotAsked)
+    }
+
+    /// Whether a node that undoes void commits must wait for `row` instead of taking it from here. The displaced rows and
+    /// those in their way do not all fit into its table. The ones to leave out are those that a write which it has not
+    /// `seen` will make again. Origins that `seen` does not name may have left the cluster, and send nothing more.
+    pub fn is_ahead_among_rivals(&mut self, row: RowId, seen: &VersionVector) -> bool {
+        let is_to_come = |txn: TxnId| seen.get(txn.origin) > Lsn::ZERO && !seen.covers(txn);
+        self.contended(row.table) && self.registers_mut().decisive(row).is_some_and(is_to_come)
     }
 
     /// The transaction that was begun last is going to displace rows of `table`, or to bring some back.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::RowId;
 use synapse_engine_plan::{Batch, Exact, ExactWrite, KeylessStep, Row, Scope, Step, Table, Values};
-
+use synapse_engine_session::Error;
 use synapse_wal_types::Xid;
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
@@ -136,6 +136,10 @@ async fn a_change_without_a_key_waits_for_a_row_that_is_not_visible_yet() {
     }]);
     let mut transaction = begin(&mut session, &client, 100, None).await;
     let none = HashMap::new();
+    let too_long = transaction.execute(&steps, &none).await;
+    assert!(matches!(too_long, Err(Error::NotVisible)), "{too_long:?}");
+    transaction.rollback().await.unwrap();
+    let mut transaction = begin(&mut session, &client, 100, None).await;
     let let_go = async {
         let looks =
             "SELECT 1 FROM pg_stat_activity WHERE application_name = 'synapse' AND query LIKE '%pg_snapshot_xip%'";

@@ -90,7 +90,14 @@ impl Node {
 
     /// Whether no undo, no quorum and no schema change is under way.
     pub(crate) fn is_at_rest(&self) -> bool {
-        !self.is_in_doubt() && self.standing() >= self.shippable() && self.terms.turn.is_none()
+        // A full journal lacks the last ones, and they need the protocol's tasks too.
+        let last = self
+            .daemon
+            .as_ref()
+            .map(|daemon| daemon.kernel.stamper().state().last_txn);
+        !self.is_in_doubt()
+            && self.standing() >= self.shippable().max(last.unwrap_or_default())
+            && self.terms.turn.is_none()
     }
 
     /// Whether it may be copied, or leave.
@@ -123,9 +130,12 @@ impl Node {
     pub(crate) fn describe_terms(&self) -> String {
         let (process, full) = (&self.process, self.daemon.as_ref().map(|daemon| daemon.full));
         format!(
-            ", {:?}, epoch {}, in doubt {}, cannot undo {}, full {full:?}, {:?} of {:?}",
+            ", {:?}, epoch {}, stands to {} of {}, resumed at {:?}, in doubt {}, cannot undo {}, full {full:?}, {:?} of {:?}",
             self.terms.own,
             process.epoch,
+            self.standing(),
+            self.shippable(),
+            process.resumed,
             self.is_in_doubt(),
             process.cannot_undo,
             self.server.migrated,

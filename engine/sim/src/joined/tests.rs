@@ -38,10 +38,13 @@ fn every_law_holds_in_the_joined_world() {
 }
 
 /// Two undos that fetch a moved row, a schema change that its own node does not show yet, and a question for the values of
-/// a row whose key another row has taken.
+/// a row whose key another row has taken. A row that some nodes gave up before others found its values, and two undos that
+/// need rows of a writer whose journal is full. A key change that comes before the re-check of its row.
 #[test]
 fn rare_schedules_break_no_law() {
-    for seed in [668_688, 770_064, 695_100, 771_502] {
+    for seed in [
+        668_688, 770_064, 695_100, 771_502, 835_515, 903_019, 928_286, 1_008_392, 1_111_900, 1_156_005,
+    ] {
         run(seed, &options(None)).unwrap_or_else(|violation| panic!("{violation}"));
     }
 }

@@ -10,7 +10,7 @@ use synapse_engine_replication::{Marker, MarkerKind};
 use synapse_wal_types::{Lsn, Xid};
 
 use super::cluster::Cluster;
-use crate::catalog::{datum, table_of};
+use crate::catalog::{datum, row_id, table_of};
 use crate::failover::Mutant;
 use crate::node::Owner;
 use crate::node::steps::pieces;
@@ -198,8 +198,12 @@ async fn standing(
     }
     cluster.captured(peer, STEP_TIMEOUT).await?;
     {
-        let world = cluster.world();
-        let known = world.nodes[peer].daemon.as_ref()?.kernel.known();
+        let mut world = cluster.world();
+        let kernel = &mut world.nodes[peer].daemon.as_mut()?.kernel;
+        for (row, key) in found.iter_mut().zip(keys) {
+            row.take_if(|_| kernel.is_ahead_among_rivals(row_id(table, *key), seen));
+        }
+        let known = kernel.known();
         for (row, key) in found
             .iter_mut()
             .zip(keys)
@@ -213,7 +217,10 @@ async fn standing(
             .has_only_standing()
             .then(|| world.nodes[peer].run == run)
     };
-    let stands = cluster.within(STEP_TIMEOUT, stands).await?;
+    let stands = cluster.within(STEP_TIMEOUT, stands).await;
+    // A full journal may be why its commits have no quorum.
+    cluster.world().nodes[peer].process.is_awaited |= stands.is_none();
+    let stands = stands?;
     cluster.pause(1_500).await;
     stands.then_some(found)
 }

@@ -187,9 +187,11 @@ impl World {
                     Stage::LookingForOrphans => return self.found_orphans(node, &answer.rows),
                     Stage::AwaitingLate => return self.looked_for_late(node, &answer.in_progress),
                 }
+                if none && self.nodes[node].server.has_late_commit() {
+                    return self.give_up_on_late(node);
+                }
                 if stage == Stage::Executing {
-                    let met = piece.rows.len();
-                    self.report.add("guarded", met);
+                    self.report.add("guarded", piece.rows.len());
                     self.report.add("no equal row", usize::from(none));
                 }
             }

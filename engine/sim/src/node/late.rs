@@ -35,6 +35,13 @@ impl World {
         }
     }
 
+    /// A row that was not found may be of a commit that is not visible yet. The transaction is tried again.
+    pub(super) fn give_up_on_late(&mut self, node: usize) {
+        self.report.add("late commits not waited out", 1);
+        self.nodes[node].process.is_awaited = true;
+        self.roll_back(node);
+    }
+
     pub(super) fn looked_for_late(&mut self, node: usize, in_progress: &[InProgress]) {
         let run = self.nodes[node].run;
         let Some(job) = self.daemon(node).and_then(|daemon| daemon.job.as_mut()) else {
@@ -43,10 +50,7 @@ impl World {
         if in_progress.iter().any(|t| job.late.contains(&t.xid)) {
             job.looks += 1;
             if job.looks > LOOKS_MAX {
-                self.report.add("late commits not waited out", 1);
-                self.nodes[node].process.is_awaited = true;
-                self.roll_back(node);
-                return;
+                return self.give_up_on_late(node);
             }
             let delay = self.rng.latency(500);
             self.schedule.after(delay, Event::LookForLate { node, run });

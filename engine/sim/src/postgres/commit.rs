@@ -148,6 +148,11 @@ impl Server {
         })
     }
 
+    /// Whether a transaction has committed and is not visible yet.
+    pub(crate) fn has_late_commit(&self) -> bool {
+        self.xacts.in_progress(None).iter().any(|txn| txn.committed)
+    }
+
     /// Whether a provisional commit is under way.
     pub(crate) fn is_committing(&self) -> bool {
         let mut open = self.sessions.values().filter_map(|session| session.txn.as_ref());
