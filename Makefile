@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites applications soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -130,6 +130,11 @@ suites: ## The test suites of PostgreSQL and of six drivers, directly and throug
 	@.ci/prerequisites test
 	@cargo build --quiet --release -p synapse-bin
 	@python3 bin/tests/suites/run.py target/release/synapsectl $(SUITES)
+
+applications: ## Eight real applications answer as on one server while the writer changes (Debian, as root; APPLICATIONS=gitea)
+	@.ci/prerequisites test
+	@cargo build --quiet --release -p synapse-bin
+	@python3 -B bin/tests/unmodified/run.py target/release/synapsectl $(APPLICATIONS)
 
 regress: ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
 	@.ci/prerequisites test

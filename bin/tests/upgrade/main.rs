@@ -136,6 +136,28 @@ async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_s
         }
         write(&cluster, &mut rows).await;
     }
+    // The last upgrade lets the sequences follow the writer, above all that was drawn before.
+    for node in cluster.names() {
+        cluster
+            .until_value(
+                &node,
+                "SELECT count(*) FROM synapse.reserved WHERE counts = 'alone'",
+                "0",
+            )
+            .await;
+    }
+    for node in cluster.names() {
+        let moved = async || {
+            cluster
+                .synapsectl("n1", &["writer", "move", "--to", &node])
+                .status
+                .success()
+                .then_some(())
+        };
+        cluster.until("the writer has moved", moved).await;
+        let grows = "INSERT INTO t (by) VALUES ('writer') RETURNING id - (SELECT max(id) FROM t WHERE id < 1600000000) BETWEEN 1 AND 1000000";
+        assert_eq!(cluster.value(&node, grows).await.as_deref(), Some("t"));
+    }
     let diff = cluster.synapsectl("n1", &["schema", "diff", "gone"]);
     assert!(diff.status.success(), "{diff:?}");
 }
