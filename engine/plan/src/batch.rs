@@ -1,4 +1,4 @@
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use synapse_engine_change::Value;
@@ -7,6 +7,18 @@ use synapse_wal_types::Lsn;
 
 use crate::builder::{Conflict, PolicySet};
 use crate::{Added, Table};
+
+/// Lists each dropout once, and adds the rows that were moved from the key of one. That key may have held another row than
+/// at the origin, so the move may have taken the wrong values along.
+pub fn complete_dropouts(dropouts: &mut Vec<RowId>, moves: impl IntoIterator<Item = (RowId, RowId)>) {
+    let mut listed = HashSet::new();
+    dropouts.retain(|row| listed.insert(*row));
+    for (from, to) in moves {
+        if listed.contains(&from) && listed.insert(to) {
+            dropouts.push(to);
+        }
+    }
+}
 
 /// Consecutive transactions of one origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -167,6 +179,14 @@ impl<'a> Batch<'a> {
             | Step::Keyless { .. } => None,
         });
         tables.flatten()
+    }
+
+    /// The old and the new key of each [`Step::Move`], in the order of the steps.
+    pub fn moves(&self) -> impl Iterator<Item = (RowId, RowId)> {
+        self.steps.iter().filter_map(|step| {
+            let Step::Move { from, to, .. } = step else { return None };
+            Some((from.0, to.0))
+        })
     }
 
     /// The counters that the batch changes in a row, with the values that its first UPDATE found. The origin may have

@@ -38,7 +38,7 @@ mod whole;
 mod writes;
 mod written;
 
-pub use batch::{Batch, KeylessStep, Row, Rows, Span, Step, TruncateTable};
+pub use batch::{Batch, KeylessStep, Row, Rows, Span, Step, TruncateTable, complete_dropouts};
 pub use builder::{Builder, Conflict, DroppedTable, Path, PolicySet, Tables};
 pub use computed::{ComputedValues, Counters, Image, Past, Text, images};
 pub use counter::{Added, sum};

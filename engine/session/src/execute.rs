@@ -1,11 +1,11 @@
 //! Runs the steps of a batch, in order, in as few round trips as possible.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use synapse_engine_identity::{ColumnId, KeyHash, RowId, TableId};
-use synapse_engine_plan::{Batch, Row, Rows, Step, Table};
+use synapse_engine_plan::{Batch, Row, Rows, Step, Table, complete_dropouts};
 use tokio_postgres::Statement;
 
 use crate::error::Result;
@@ -71,8 +71,7 @@ impl<'a> Transaction<'_> {
         self.steps(&mut pipeline, batch, &prepared, survivors, &mut executed)
             .await?;
         self.leave();
-        let mut seen = HashSet::new();
-        executed.dropouts.retain(|row| seen.insert(*row));
+        complete_dropouts(&mut executed.dropouts, batch.moves());
         Ok(executed)
     }
 

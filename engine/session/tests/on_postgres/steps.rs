@@ -101,6 +101,14 @@ async fn a_key_change_moves_the_row_or_drops_out() {
         answer(&client, "SELECT t::text FROM t ORDER BY id").await,
         "(2,c,d),(5,moved,b)"
     );
+    // The old row stays under key 2, so the later moves take it instead of the inserted one.
+    let insert = Step::Insert(rows(&t, &[texts(&["2", "new", "new"])]));
+    let steps = vec![step("2", "5"), insert, step("2", "6"), step("6", "7")];
+    let done = apply(&mut session, &client, 300, Some(above), steps).await;
+    assert_eq!(
+        done.dropouts,
+        ["2", "5", "6", "7"].map(|key| row_id(&t, &texts(&[key])))
+    );
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use synapse_engine_identity::RowId;
 use synapse_engine_plan::Path;
+use synapse_engine_plan::complete_dropouts;
 use synapse_engine_replication::{Action, Event as LaneEvent, MarkerKind};
 
 use super::job::{Piece, Stage};
@@ -43,7 +44,8 @@ impl World {
                 self.set_stage(node, Stage::TablesBarrier(barrier));
             }
             Stage::Executing => {
-                let dropped = std::mem::take(&mut job.dropped);
+                let mut dropped = std::mem::take(&mut job.dropped);
+                complete_dropouts(&mut dropped, job.moves.drain(..));
                 job.dropped_out.extend(&dropped);
                 self.report.add("dropped out", dropped.len());
                 self.advance(node, LaneEvent::Executed(dropped));

@@ -50,6 +50,7 @@ impl World {
             running: None,
             exact_path: ExactPath::new(Vec::new(), 0),
             dropped: Vec::new(),
+            moves: Vec::new(),
             dropped_out: BTreeSet::new(),
             added: BTreeMap::new(),
             rows: BTreeMap::new(),

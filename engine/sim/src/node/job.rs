@@ -92,6 +92,7 @@ pub(crate) struct Job {
     pub(crate) running: Option<Piece>,
     pub(crate) exact_path: ExactPath,
     pub(crate) dropped: Vec<RowId>,
+    pub(crate) moves: Vec<(RowId, RowId)>,
     /// All rows that dropped out of the batch's statements.
     pub(crate) dropped_out: BTreeSet<RowId>,
     /// The changes of the batch's transactions to counters.
@@ -197,6 +198,7 @@ impl Job {
         self.rows = batch.rows.iter().map(|(id, (_, row))| (*id, kept(row))).collect();
         self.lacking.clone_from(&batch.lacking);
         self.old_keys.clone_from(&batch.old_keys);
+        self.moves = batch.moves().collect();
         self.resent.clone_from(&batch.resent);
         self.left_behind = batch
             .left_behind
