@@ -147,9 +147,11 @@ impl<'a> Exact<'a> {
         won.retain(|id| !table.key.contains(id));
         let is_computed = !registers.rules(row).counters.is_empty() || !registers.folds(row).is_empty();
         let write = match (registers.met(stamp, row), registers.target(row)) {
-            (_, Target::Dead) => ExactWrite::Delete,
+            (Some(_), Target::Dead) => ExactWrite::Delete,
             (Some(_), _) => ExactWrite::Nothing,
             (None, _) if won.is_empty() => ExactWrite::Nothing,
+            // The sender saw this delete and has the row, so the write that overruled it has been forgotten here.
+            (None, Target::Dead) => ExactWrite::Resent(won),
             (None, _) if is_computed => ExactWrite::Resent(won),
             (None, _) => ExactWrite::Live {
                 won,

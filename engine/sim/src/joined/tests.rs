@@ -44,6 +44,7 @@ fn every_law_holds_in_the_joined_world() {
 fn rare_schedules_break_no_law() {
     for seed in [
         668_688, 770_064, 695_100, 771_502, 835_515, 903_019, 928_286, 1_008_392, 1_111_900, 1_156_005, 1_314_629,
+        1_477_972,
     ] {
         run(seed, &options(None)).unwrap_or_else(|violation| panic!("{violation}"));
     }
