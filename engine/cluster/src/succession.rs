@@ -94,8 +94,8 @@ impl Witness {
 
     /// The answer to a successor. `holds` is read after the epoch was learnt.
     #[must_use]
-    pub fn seal(&self, holds: VersionVector, now: Monotonic) -> Seal {
-        Seal {
+    pub fn seal(&self, holds: VersionVector, now: Monotonic) -> Promise {
+        Promise {
             holds,
             grants: self
                 .grants
@@ -108,7 +108,7 @@ impl Witness {
 
 /// What a node tells a successor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seal {
+pub struct Promise {
     /// The transactions in its journal.
     pub holds: VersionVector,
     /// For how many microseconds each of its grants still runs.
@@ -117,7 +117,7 @@ pub struct Seal {
 
 /// What a successor has to apply before it writes. `None` if these seals do not allow it to write yet.
 #[must_use]
-pub fn inheritance(seals: &BTreeMap<NodeId, Seal>, members: usize) -> Option<VersionVector> {
+pub fn inheritance(seals: &BTreeMap<NodeId, Promise>, members: usize) -> Option<VersionVector> {
     let is_sealed = |to: &Option<NodeId>| to.map_or(seals.len() == members, |to| seals.contains_key(&to));
     let are_over = seals
         .values()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use synapse_engine_cluster::succession::Seal;
+use synapse_engine_cluster::succession::Promise;
 use synapse_engine_cluster::terms::OwnTerm;
 use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
 use synapse_engine_replication::Members;
@@ -75,7 +75,7 @@ pub struct Candidate {
 #[derive(Clone, Debug)]
 pub struct Sealed {
     /// What it holds and has granted.
-    pub seal: Seal,
+    pub seal: Promise,
     /// Its last term, if it may have void commits to undo.
     pub own_term: Option<OwnTerm>,
     /// The latest that it has stored.

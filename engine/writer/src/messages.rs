@@ -27,7 +27,7 @@ pub(crate) enum WriterRequest {
     Renew { epoch: u64, valid: Duration },
     /// `()`. The asker has shut its gate.
     Resign,
-    /// `(Seal, Appended<Option<OwnTerm>>, Appended<Reservation>)`.
+    /// `(Promise, Appended<Option<OwnTerm>>, Appended<Reservation>)`.
     Seal { epoch: u64 },
     /// `Lsn`: how far the asker's stream is durable, once that is `until`. All of that was read in this run of the server or before.
     Hold { server_run: u64, until: Lsn },

@@ -13,7 +13,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_transport::Tunnel;
 use synapse_shard_gate::{
-    Answer, Appended, FromNode, Gate, GateState, Node, Opening, Question, Report, connect, receive, send,
+    Answer, Appended, FromNode, Gate, GateState, Node, NodeRequest, Opening, Report, connect, receive, send,
 };
 use synapse_wal_client::Duplex;
 use tokio::io::{copy_bidirectional, duplex, split};
@@ -110,12 +110,12 @@ impl Writer {
     async fn converse(&self, connection: Box<dyn Duplex>) -> io::Result<()> {
         let ((from, mut to), silence) = (split(connection), self.config.failover_after * GIVE_UP);
         let questions = stream::try_unfold(from, |mut from| async move {
-            let question: (u64, Question) = timeout(silence, receive(&mut from)).await??;
+            let question: (u64, NodeRequest) = timeout(silence, receive(&mut from)).await??;
             io::Result::Ok(Some((question, from)))
         });
         let (is_subscribed, mut signals) = (&AtomicBool::new(false), self.signals.subscribe());
         let answer = |(number, question)| async move {
-            is_subscribed.fetch_or(matches!(question, Question::Subscribe), Ordering::Relaxed);
+            is_subscribed.fetch_or(matches!(question, NodeRequest::Subscribe), Ordering::Relaxed);
             let answer = timeout(DISK_TIMEOUT, self.answer_endpoint(question)).await;
             let answer = answer.unwrap_or_else(|_| Err(Error::TryAgain("its server does not answer".to_owned())));
             Ok(answer
@@ -194,33 +194,33 @@ impl Writer {
         }))
     }
 
-    async fn answer_endpoint(&self, question: Question) -> Result<Option<Answer>, Error> {
+    async fn answer_endpoint(&self, question: NodeRequest) -> Result<Option<Answer>, Error> {
         Ok(Some(match question {
-            Question::Ping | Question::Subscribe => return Ok(None),
-            Question::Signal(signal) => {
+            NodeRequest::Ping | NodeRequest::Subscribe => return Ok(None),
+            NodeRequest::Signal(signal) => {
                 self.signals
                     .send(signal)
                     .expect("the connection that has brought it listens");
                 return Ok(None);
             }
-            Question::Role(name) => Answer::Role(self.role(&name).await?),
-            Question::Catalog => Answer::Catalog(Box::new(self.catalog().await?)),
-            Question::Types => Answer::Types(self.types().await?),
-            Question::Position => {
+            NodeRequest::Role(name) => Answer::Role(self.role(&name).await?),
+            NodeRequest::Catalog => Answer::Catalog(Box::new(self.catalog().await?)),
+            NodeRequest::Types => Answer::Types(self.types().await?),
+            NodeRequest::Position => {
                 let position = self.committed().await?;
                 if self.config.writes == Writes::One && self.memory.lock().has_lapsed() {
                     return Err(Error::TryAgain("it could not renew the writer lease".to_owned()));
                 }
                 Answer::Position(position)
             }
-            Question::Applied(wanted) => {
+            NodeRequest::Applied(wanted) => {
                 self.shared.applier_awaited.send_replace(());
                 Answer::Whether(self.has_applied(&wanted, CATCH_UP_MAX).await)
             }
-            Question::Lives(server_run) => {
+            NodeRequest::Lives(server_run) => {
                 Answer::Whether(server_run == sql::server_run(&sql::connect(&self.shared, "probe").await?).await?)
             }
-            Question::Outcome(doubt) => Answer::Outcome(self.outcome(doubt).await?),
+            NodeRequest::Outcome(doubt) => Answer::Outcome(self.outcome(doubt).await?),
         }))
     }
 }

@@ -8,7 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use synapse_engine_identity::VersionVector;
-use synapse_shard_gate::{Answer, Question};
+use synapse_shard_gate::{Answer, NodeRequest};
 use synapse_shard_pool::{Permit, Pool, Server};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -174,7 +174,7 @@ impl Session {
         let asked = async {
             timeout(
                 endpoint.config.failover_after,
-                chosen.0.contact.ask(Question::Applied((*floor).clone())),
+                chosen.0.contact.ask(NodeRequest::Applied((*floor).clone())),
             )
             .await
         };
@@ -190,7 +190,7 @@ impl Session {
         let is_current = async {
             let floor = endpoint.floor(Instant::now()).await;
             loop {
-                match node_pools.contact.ask(Question::Applied((*floor).clone())).await {
+                match node_pools.contact.ask(NodeRequest::Applied((*floor).clone())).await {
                     Ok(Answer::Whether(true)) => return,
                     Ok(_) => {}
                     Err(_) => sleep(RETRY_DELAY).await,
@@ -293,7 +293,7 @@ impl Endpoint {
             let (node_pools, asked) = (self.until(|directory| directory.writer.clone()).await, Instant::now());
             if let Some(Ok(Answer::Position(position))) = node_pools
                 .gone
-                .run_until_cancelled(node_pools.contact.ask(Question::Position))
+                .run_until_cancelled(node_pools.contact.ask(NodeRequest::Position))
                 .await
                 // A node that has lost the lease reports that before it answers.
                 && !node_pools.is_shut()

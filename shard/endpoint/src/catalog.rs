@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::Origin;
 use synapse_shard_classify::{Cache, Catalog, Freshness};
-use synapse_shard_gate::{Answer, Question, Report};
+use synapse_shard_gate::{Answer, NodeRequest, Report};
 use tokio::time::{Instant, sleep};
 
 use crate::session::{Over, Session};
@@ -119,7 +119,7 @@ pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
         if report.catalog == 0 || lock(&copy.state).fetched == wanted {
             continue;
         }
-        let answer = contact.ask(Question::Catalog).await;
+        let answer = contact.ask(NodeRequest::Catalog).await;
         let pause = if let Ok(Answer::Catalog(catalog)) = answer {
             let mut state = lock(&copy.state);
             (state.catalog, state.fetched) = (Arc::from(catalog), wanted);

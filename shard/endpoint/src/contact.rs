@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::Origin;
 use synapse_engine_transport::{Keys, Tunnel};
-use synapse_shard_gate::{Answer, FromNode, Node, Opening, Question, receive, send};
+use synapse_shard_gate::{Answer, FromNode, Node, NodeRequest, Opening, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::split;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -38,7 +38,7 @@ pub(crate) struct Contact {
     pub(crate) number: u64,
     /// Whether its node is the one of `writes = "nearest"`.
     pub(crate) nearest: bool,
-    questions: mpsc::Sender<(u64, Question)>,
+    questions: mpsc::Sender<(u64, NodeRequest)>,
     asked: Mutex<HashMap<u64, Asker>>,
     next: AtomicU64,
     is_subscribed: AtomicBool,
@@ -46,7 +46,7 @@ pub(crate) struct Contact {
 }
 
 impl Contact {
-    fn new(way: Way, nearest: bool) -> (Arc<Self>, mpsc::Receiver<(u64, Question)>) {
+    fn new(way: Way, nearest: bool) -> (Arc<Self>, mpsc::Receiver<(u64, NodeRequest)>) {
         let (questions, queued) = mpsc::channel(QUEUED_MAX);
         let contact = Contact {
             way,
@@ -78,11 +78,11 @@ impl Contact {
     }
 
     /// Sends what gets no answer. Returns whether there was room for it.
-    pub(crate) fn tell(&self, question: Question) -> bool {
+    pub(crate) fn tell(&self, question: NodeRequest) -> bool {
         self.questions.try_send((0, question)).is_ok()
     }
 
-    pub(crate) async fn ask(&self, question: Question) -> Result<Answer, String> {
+    pub(crate) async fn ask(&self, question: NodeRequest) -> Result<Answer, String> {
         let ((asker, answer), number) = (oneshot::channel(), self.next.fetch_add(1, Ordering::Relaxed));
         let asked = async {
             let room = self.questions.reserve().await.ok()?;
@@ -122,7 +122,7 @@ impl Contact {
     async fn converse(
         self: &Arc<Self>,
         endpoint: &Endpoint,
-        mut questions: mpsc::Receiver<(u64, Question)>,
+        mut questions: mpsc::Receiver<(u64, NodeRequest)>,
     ) -> io::Result<std::convert::Infallible> {
         let silence = endpoint.config.failover_after * GIVE_UP;
         let (mut from, mut to) = split(match &self.way {
@@ -139,7 +139,7 @@ impl Contact {
                         .await
                         .ok()
                         .flatten()
-                        .unwrap_or((0, Question::Ping)),
+                        .unwrap_or((0, NodeRequest::Ping)),
                 )
                 .await?;
             }
@@ -154,7 +154,7 @@ impl Contact {
                     FromNode::Report(report) => {
                         if report.passes_signals.0 && !self.is_subscribed() {
                             self.is_subscribed
-                                .store(self.tell(Question::Subscribe), Ordering::Relaxed);
+                                .store(self.tell(NodeRequest::Subscribe), Ordering::Relaxed);
                         }
                         let now = report
                             .general
@@ -191,7 +191,7 @@ impl Contact {
             let Some((origin, _)) = *catalogs.borrow_and_update() else {
                 continue;
             };
-            let answer = self.ask(Question::Types).await;
+            let answer = self.ask(NodeRequest::Types).await;
             if let Ok(Answer::Types(types)) = answer {
                 lock(&endpoint.directory).types_of(origin).set(types);
             } else {

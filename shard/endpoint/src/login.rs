@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synapse_engine_local::config::endpoint::Auth;
-use synapse_shard_gate::{Answer, Question, Report, Role};
+use synapse_shard_gate::{Answer, NodeRequest, Report, Role};
 use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
 use synapse_shard_pool::{Error, read_message, write_all};
 use synapse_shard_relay::Problem;
@@ -233,7 +233,7 @@ async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (Arc<
         if let Some((contact, report)) = informant
             && let Ok(Ok(Answer::Role(role))) = timeout(
                 endpoint.config.failover_after * 2,
-                contact.ask(Question::Role(name.to_owned())),
+                contact.ask(NodeRequest::Role(name.to_owned())),
             )
             .await
         {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use synapse_engine_identity::TxnId;
-use synapse_shard_gate::{Answer, Doubt, Outcome, Question};
+use synapse_shard_gate::{Answer, Doubt, NodeRequest, Outcome};
 use synapse_shard_pool::write_all;
 use synapse_shard_relay::{CommitId, Loss, Problem};
 use synapse_wal_types::Lsn;
@@ -175,7 +175,7 @@ impl Endpoint {
             let lives = matches!(
                 node_pools
                     .contact
-                    .ask(Question::Lives(node_pools.gate.server_run))
+                    .ask(NodeRequest::Lives(node_pools.gate.server_run))
                     .await,
                 Ok(Answer::Whether(true))
             );
@@ -221,7 +221,7 @@ impl Endpoint {
             // Its process may still wait for the quorum there. Peers have it then, and the writer does not show it yet.
             match self.watch(is_safe).await {
                 (resolved, None) => return resolved,
-                (resolved, Some(origin)) => match origin.ask(Question::Outcome(doubt)).await {
+                (resolved, Some(origin)) => match origin.ask(NodeRequest::Outcome(doubt)).await {
                     Ok(Answer::Outcome(Outcome::Committed(_))) => return resolved,
                     Ok(_) | Err(_) => sleep(OUTCOME_POLL_INTERVAL).await,
                 },
@@ -238,7 +238,7 @@ impl Endpoint {
                 _ = ticks.tick() => for contact in lock(&self.directory).nodes.values().map(|known| Arc::clone(&known.contact)) {
                     if !asked.contains(&contact.number) {
                         asked.push(contact.number);
-                        open.push(async move { (contact.number, contact.ask(Question::Outcome(doubt)).await) });
+                        open.push(async move { (contact.number, contact.ask(NodeRequest::Outcome(doubt)).await) });
                     }
                 },
                 Some((number, answer)) = open.next() => match answer {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_shard_gate::{Question, Signal};
+use synapse_shard_gate::{NodeRequest, Signal};
 use tokio::time::timeout;
 
 use crate::contact::Contact;
@@ -69,7 +69,7 @@ impl Contact {
     /// Tells all endpoints of this node, this one too.
     pub(crate) fn signal(&self, signal: Signal) {
         if self.is_subscribed() {
-            self.tell(Question::Signal(signal));
+            self.tell(NodeRequest::Signal(signal));
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_identity::Origin;
-use synapse_shard_gate::{Answer, Question, Role};
+use synapse_shard_gate::{Answer, NodeRequest, Role};
 use synapse_shard_pool::scram::{Key, Secret};
 use synapse_shard_relay::{Problem, Settings};
 use tokio::time::timeout;
@@ -71,7 +71,7 @@ impl Session {
     pub(crate) async fn change_of_role(&mut self) -> Option<Problem> {
         let (endpoint, name) = (&self.endpoint, &*self.client.who.role);
         let (contact, report) = lock(&endpoint.directory).informant()?;
-        let asked = contact.ask(Question::Role(name.to_owned()));
+        let asked = contact.ask(NodeRequest::Role(name.to_owned()));
         let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config.failover_after, asked).await else {
             return None;
         };

@@ -5,7 +5,7 @@
 //! *The picture.*
 //!
 //! ```text
-//! endpoint -- one control connection: Report, Question, Answer --> node
+//! endpoint -- one control connection: Report, NodeRequest, Answer --> node
 //! endpoint -- one connection for each server connection --> Gate --> PostgreSQL
 //! ```
 //!
@@ -23,4 +23,4 @@ mod messages;
 
 pub use frames::{Appended, receive, send};
 pub use gate::{Gate, Node, connect};
-pub use messages::{Answer, Doubt, FromNode, GateState, Opening, Outcome, Question, Report, Role, Signal};
+pub use messages::{Answer, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, Report, Role, Signal};

@@ -31,7 +31,7 @@ pub enum FromNode {
     Report(Box<Report>),
     /// The answer to the question with this number, or why there is none.
     Answer(u64, Result<Answer, String>),
-    /// What an endpoint tells all endpoints, after [`Question::Subscribe`].
+    /// What an endpoint tells all endpoints, after [`NodeRequest::Subscribe`].
     Signal(Signal),
 }
 
@@ -116,7 +116,7 @@ pub struct GateState {
 
 /// What an endpoint asks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Question {
+pub enum NodeRequest {
     /// The endpoint lives. It gets no answer.
     Ping,
     /// How may this role sign in?
