@@ -208,3 +208,39 @@ async fn a_refusal_has_one_line_of_our_context_and_keeps_the_users() {
     cluster.sql("n1", "DROP ROLE lonely").await;
     cluster.all_equal().await;
 }
+
+/// Matrix Synapse gives its background updates up after a few such failures in a row.
+#[tokio::test]
+async fn a_change_under_repeatable_read_gets_through_beside_a_migration() {
+    let cluster = start(&[Server::Own; 2]).await;
+    let (migration, session) = (cluster.app("n1").await, cluster.app("n1").await);
+    let migrate = async {
+        for n in 0..u32::MAX {
+            migration
+                .batch_execute(&format!("CREATE TABLE m{n} (); SELECT pg_sleep(0.1)"))
+                .await
+                .unwrap();
+        }
+    };
+    let retry = async {
+        cluster
+            .until_value("n1", "SELECT to_regclass('public.m0') IS NOT NULL", "t")
+            .await;
+        for _ in 0..5 {
+            let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; CREATE TABLE mine (); COMMIT";
+            let Err(error) = session.batch_execute(sql).await else {
+                return;
+            };
+            has(
+                error.as_db_error().unwrap().hint().unwrap_or_default(),
+                "READ COMMITTED",
+            );
+            session.batch_execute("ROLLBACK").await.unwrap();
+        }
+        panic!("each retry has failed");
+    };
+    tokio::select! {
+        () = migrate => unreachable!(),
+        () = retry => {}
+    }
+}

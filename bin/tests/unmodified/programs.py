@@ -135,6 +135,8 @@ def matrix(database: Database, home: Path, folder: Path) -> Iterator[Step]:
             return " ".join(event["content"].get("body", "") for joined in rooms for event in joined["timeline"]["events"])
 
         yield step
+        if "back-to-back background update failures" in (folder / "log").read_text():
+            sys.exit(f"Matrix has given up its background updates; see {folder}")
 
 
 @contextmanager

@@ -27,6 +27,9 @@ INSERT INTO synapse.ddl_count (changes) SELECT 0 WHERE NOT EXISTS (SELECT FROM s
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_asked MINVALUE 0 START 0;
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_answered MINVALUE -9223372036854775807 START 0;
 
+-- The statement that has last failed to serialize: when, in milliseconds, and 20 bits of its digest. Its retry goes first.
+CREATE SEQUENCE IF NOT EXISTS synapse.ddl_retried MINVALUE 0 START 0;
+
 -- How far a string of several statements has run: one from the client, and those of functions (source.sql).
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_place MINVALUE 0 START 0;
 CREATE UNLOGGED TABLE IF NOT EXISTS synapse.ddl_places (source text NOT NULL, place integer NOT NULL);

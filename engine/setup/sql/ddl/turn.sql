@@ -60,6 +60,47 @@ CREATE OR REPLACE FUNCTION synapse.has_turn() RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN EXISTS (SELECT FROM synapse.ddl_count WHERE last = pg_current_xact_id_if_assigned()); END $$;
 
+-- What synapse.ddl_retried would hold of the present statement.
+CREATE OR REPLACE FUNCTION synapse.retry_mark() RETURNS bigint
+LANGUAGE sql
+AS $$ SELECT ((1000 * extract(epoch FROM clock_timestamp()))::bigint << 20) + (hashtext(concat(current_query())) & 1048575) $$;
+
+-- Local transactions queue here, where the deadlock detector sees them. One that waits under REPEATABLE READ fails to serialize,
+-- and would fail again for as long as a migration runs. So the others leave it a second for its retry.
+CREATE OR REPLACE FUNCTION synapse.queue_for_turn() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_age bigint;
+BEGIN
+    LOOP
+        BEGIN
+            LOCK TABLE synapse.ddl_key IN SHARE UPDATE EXCLUSIVE MODE;
+            v_age := synapse.retry_mark() - pg_sequence_last_value('synapse.ddl_retried');
+            IF v_age & 1048575 = 0 THEN
+                PERFORM setval('synapse.ddl_retried', 0);
+            ELSIF abs(v_age >> 20) < 1000 THEN
+                RAISE SQLSTATE 'SY000';
+            END IF;
+            RETURN;
+        EXCEPTION WHEN SQLSTATE 'SY000' THEN
+            -- The rollback has released the lock.
+            PERFORM pg_sleep(0.01);
+        END;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.count_change() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id();
+EXCEPTION WHEN serialization_failure THEN
+    PERFORM setval('synapse.ddl_retried', synapse.retry_mark());
+    PERFORM synapse.refuse_ddl('another schema change has committed since this transaction took its snapshot',
+                               'Retry the transaction, or run it at READ COMMITTED.', '40001');
+END $$;
+
 -- Returns when this transaction has the turn, and the peers have done their part for these tables and roles.
 CREATE OR REPLACE FUNCTION synapse.ask(p_writers oid[], p_readers oid[], p_roles oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -73,9 +114,9 @@ DECLARE
 BEGIN
     IF v_had AND v_items = '{}' THEN
         RETURN;
+    ELSIF NOT v_had THEN
+        PERFORM synapse.queue_for_turn();
     END IF;
-    -- Local transactions queue here, where the deadlock detector sees them.
-    LOCK TABLE synapse.ddl_key IN SHARE UPDATE EXCLUSIVE MODE;
     PERFORM pg_current_xact_id(), synapse.note('granted', (v_done || v_items)::text);
     v_items := v_items || synapse.ddl_items(1 + v_had::integer, ARRAY[uuid_hash(gen_random_uuid())::oid]);
     BEGIN
@@ -86,7 +127,7 @@ BEGIN
         -- The rollback has released the locks.
     END;
     IF NOT v_had THEN
-        UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id();
+        PERFORM synapse.count_change();
     END IF;
 END $$;
 
