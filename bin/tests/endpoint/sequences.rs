@@ -3,7 +3,7 @@
 use crate::cluster::{Cluster, Server, What};
 use crate::raw::Raw;
 use crate::void::KEYS;
-use crate::{THREE, start, start_with};
+use crate::{THREE, has, start, start_with};
 
 const SCHEMA: &str = "CREATE TABLE post (id bigserial PRIMARY KEY); CREATE TABLE note (post integer REFERENCES post);
     CREATE TABLE job (id int GENERATED ALWAYS AS IDENTITY); CREATE TABLE small (id smallserial PRIMARY KEY);
@@ -191,4 +191,69 @@ async fn ids_grow_for_each_client_while_the_writer_moves_under_load() {
         cluster.value("n1", "SELECT count(*) FROM post").await,
         Some((one + other).to_string())
     );
+}
+
+#[tokio::test]
+async fn a_late_migration_keeps_the_numbers_that_it_has_drawn() {
+    const FILL: &str = "INSERT INTO post SELECT FROM generate_series(1, 500)";
+    let mut cluster = start_with(&THREE, KEYS).await;
+    cluster.ddl(&format!("SET ROLE app; {SCHEMA}")).await;
+    let [writer, a, b] = &cluster.by_role().await;
+    cluster.until_sequences_follow(writer).await;
+    let (mut migration, mut client) = (cluster.client(a).await, cluster.client(a).await);
+    for sql in [
+        "BEGIN",
+        "ALTER SEQUENCE post_id_seq MINVALUE 0",
+        FILL,
+        "CREATE SEQUENCE new",
+        "SELECT setval('new', 7000)",
+    ] {
+        migration.value(sql).await;
+    }
+    cluster.hold(writer, a).await;
+    cluster.hold(writer, b).await;
+    migration.send("Q COMMIT").await;
+    cluster.until_waiting(writer, "SyncRep").await;
+    cluster.kill(writer, What::Engine).await;
+    cluster.kill(writer, What::Postgres).await;
+    client.value(FILL).await;
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    cluster.equal(&["post"]).await;
+    assert_eq!(
+        client.value("SELECT count(*), nextval('new') FROM post").await,
+        "1000,7001"
+    );
+}
+
+#[tokio::test]
+async fn a_server_without_the_daemons_session_gives_each_port_its_own_numbers() {
+    const SESSION: &str = "FROM pg_stat_activity WHERE application_name ~";
+    let mut cluster = start(&[Server::Own; 2], "").await;
+    cluster.ddl(&format!("SET ROLE app; {SCHEMA}")).await;
+    let [writer, other] = &cluster.by_role().await;
+    cluster.until_sequences_follow(writer).await;
+    let mut client = cluster.client(other).await;
+    assert_eq!(client.value(DRAWS[1]).await, "1");
+    // The daemon cannot take the sequences again while this lock is held.
+    let blocker = cluster.session(writer).await;
+    let end = format!(
+        "BEGIN; LOCK synapse.drawn IN SHARE MODE; SELECT pg_terminate_backend(pid, 60000) {SESSION} 'writer.s sequences'"
+    );
+    blocker.batch_execute(&end).await.unwrap();
+    has(&client.query(DRAWS[1]).await, "E40001");
+    blocker.batch_execute("COMMIT").await.unwrap();
+    let drawn = async || {
+        let answer = client.query(&format!("{} < 1000", DRAWS[1])).await;
+        (!answer.contains("E40001")).then_some(answer)
+    };
+    has(&cluster.until("the endpoint gives an id", drawn).await, "(t)");
+
+    cluster.until_sequences_follow(writer).await;
+    let watches = format!("SELECT count(*) {SESSION} 'watchdog' AND wait_event = 'PgSleep'");
+    cluster.until_value(writer, &watches, "1").await;
+    cluster.kill(writer, What::Engine).await;
+    cluster
+        .until_value(writer, "SELECT last_value >= 1600000000 FROM stream", "t")
+        .await;
 }

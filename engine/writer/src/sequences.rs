@@ -28,6 +28,7 @@ const REST: u32 = 50;
 const AWAIT: &str = "SELECT synapse.await_draws(), (pg_current_wal_insert_lsn() - '0/0')::int8";
 /// The update writes WAL, which makes the watch of the sequences look.
 const RESIGN: &str = "SELECT pg_advisory_unlock_all(); UPDATE synapse.node SET writer_place = writer_place";
+const WATCHDOG: &str = include_str!("../sql/watchdog.sql");
 
 /// The session whose lock tells the server that its sequences count for the cluster.
 #[derive(Debug)]
@@ -76,6 +77,26 @@ impl Writer {
             drop(slot);
             if failing.note("reserve the numbers of sequences", done).is_none() {
                 sleep(POLL_INTERVAL).await;
+            }
+        }
+    }
+
+    /// No trigger sees `nextval` on the server's own port. So the server itself leaves the writers' numbers if this process dies.
+    pub(crate) async fn keep_watchdog(&self) {
+        let mut failing = Failing::default();
+        loop {
+            sleep(5 * POLL_INTERVAL).await;
+            if self.write_gate().is_some() && self.state().reserves {
+                let watched = async {
+                    let session = sql::connect(&self.shared, "sequence watchdog").await?;
+                    session
+                        .batch_execute("SET client_connection_check_interval = 0")
+                        .await?;
+                    Ok::<_, Error>(session.batch_execute(WATCHDOG).await?)
+                };
+                if failing.note("keep the watchdog of sequences", watched.await).is_none() {
+                    sleep(RETRY_DELAY).await;
+                }
             }
         }
     }

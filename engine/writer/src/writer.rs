@@ -164,6 +164,7 @@ impl Writer {
                 () = self.watch_vacancy(), if serves => {}
                 () = self.watch_catalog(), if serves => {}
                 () = self.reserve_sequences(), if serves => {}
+                () = self.keep_watchdog(), if serves => {}
                 () = self.follow_drawn() => {}
                 () = self.follow_passwords(), if serves => {}
                 () = self.compare_profiles(), if serves => {}

@@ -1,5 +1,6 @@
 //! Opens a server connection for a session, and decides what a refusal means.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synapse_shard_gate::Signal;
@@ -29,8 +30,13 @@ impl Session {
         asked: Instant,
     ) -> Result<Result<Box<Server>, String>, Problem> {
         let (key, node) = (lock(&self.user.key).clone(), node_pools.origin.node);
+        let mut startup = opening.clone();
+        if access == Access::Write && node_pools.reserves.load(Ordering::Relaxed) {
+            // For `synapse.refuse_own_window`.
+            startup.set("synapse.on_writer", b"on");
+        }
         let signed_in =
-            async { Server::sign_in(node_pools.contact.enter(Some(node_pools.gate.id)).await?, opening, key).await };
+            async { Server::sign_in(node_pools.contact.enter(Some(node_pools.gate.id)).await?, startup, key).await };
         let Some(opened) = node_pools.gone.run_until_cancelled(signed_in).await else {
             return Ok(Err(format!("{node} has gone")));
         };
@@ -38,6 +44,7 @@ impl Session {
         let of_node = |problem: &Problem| problem.code.starts_with("57") || problem.code.starts_with("53");
         let why = match opened {
             Ok(mut server) => {
+                server.startup = opening;
                 server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node));
                 if access == Access::Read {
                     // For `target_session_attrs=standby`.

@@ -122,6 +122,8 @@ BEGIN
         INSERT INTO synapse.ddl_jobs (summary, body) VALUES (p_summary, p_body);
     WHEN 'refresh' THEN
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
+    WHEN 'drawn' THEN
+        PERFORM synapse.replay_positions(p_body);
     WHEN 'refill' THEN
         PERFORM synapse.on_all_rows((p_body ->> 'table')::regclass, format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), p_body -> 'settings');
     WHEN 'run' THEN

@@ -19,8 +19,10 @@ BEGIN
     IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
         RETURN NULL;
     ELSIF v_noted.counts = 'cluster' AND NOT synapse.is_writer() THEN
-        PERFORM synapse.bring_back(v_sequence) WHERE synapse.is_node();
+        PERFORM synapse.refuse_own_window(v_sequence), synapse.bring_back(v_sequence) WHERE synapse.is_node();
         RETURN NULL;
+    ELSIF v_noted.counts = 'node' THEN
+        PERFORM synapse.refuse_own_window(v_sequence);
     END IF;
     v_at := coalesce(pg_sequence_last_value(v_sequence), (synapse.position_of(v_sequence)).at);
     IF NOT v_at::numeric <@ v_noted.bounds AND synapse.is_node() THEN

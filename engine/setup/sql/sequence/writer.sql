@@ -3,6 +3,8 @@
 --
 -- A session asks for a reservation with an advisory lock of class 1400456210 on the sequence, and with a position of the WAL
 -- in synapse.ids_asked. It has its answer when synapse.ids_answered has reached that position.
+-- One that has altered the sequence sees another position than the daemon. It spells the last number that it wants in two more
+-- locks: the upper half in class 1400456211, and the lower in 1400456212.
 
 CREATE SEQUENCE IF NOT EXISTS synapse.ids_asked MINVALUE 0 START 0;
 CREATE SEQUENCE IF NOT EXISTS synapse.ids_answered MINVALUE 0 START 0;
@@ -26,47 +28,102 @@ AS $$
                                                 div(s.seqmax::numeric - s.seqmin, 1000 * abs(s.seqincrement::numeric)))
 $$;
 
+-- An endpoint says in its startup message that it takes this node for the writer. If the daemon's session was ended, its clients
+-- must not get the numbers of this node's own window meanwhile.
+CREATE OR REPLACE FUNCTION synapse.refuse_own_window(p_sequence oid) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('synapse.on_writer', true) = 'on' THEN
+        IF EXISTS (SELECT FROM synapse.counting WHERE sequence = p_sequence AND NOT writes) THEN
+            RAISE serialization_failure USING MESSAGE = format('the writer is taking sequence %s over', p_sequence::regclass),
+                HINT = 'Retry the transaction. If this lasts, synapsectl status says why.';
+        END IF;
+    END IF;
+END $$;
+
+-- The sequences that open transactions have created, altered or restarted, among other relations.
+CREATE OR REPLACE VIEW synapse.altered AS
+    SELECT DISTINCT relation AS sequence, pid FROM pg_catalog.pg_locks JOIN pg_catalog.pg_database d ON d.oid = database
+     WHERE locktype = 'relation' AND granted AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock')
+       AND datname = pg_catalog.current_database();
+
+-- Returns when the daemon has reserved the sequence's position as it sees it, and p_upto unless that is null.
+CREATE OR REPLACE FUNCTION synapse.ask_to_reserve(p_sequence oid, p_upto bigint) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_limit  timestamptz := clock_timestamp() + interval '60 s';
+    v_ticket bigint;
+BEGIN
+    PERFORM pg_advisory_xact_lock_shared(1400456211, (p_upto >> 32)::integer),
+            pg_advisory_xact_lock_shared(1400456212, p_upto::bit(32)::integer);
+    PERFORM pg_advisory_xact_lock_shared(1400456210, p_sequence::integer);
+    v_ticket := pg_current_wal_insert_lsn() - '0/0' + 1;
+    WHILE coalesce(pg_sequence_last_value('synapse.ids_answered'), 0) < v_ticket LOOP
+        IF NOT synapse.is_writer() OR clock_timestamp() > v_limit THEN
+            RAISE serialization_failure USING
+                MESSAGE = format('the next writer may give the same numbers of sequence %s', p_sequence::regclass),
+                DETAIL = 'This node was the writer, and could not reserve them with the other nodes.',
+                HINT = 'Retry the transaction. If this lasts, synapsectl status says why.';
+        END IF;
+        PERFORM setval('synapse.ids_asked', v_ticket) WHERE coalesce(pg_sequence_last_value('synapse.ids_asked'), 0) < v_ticket;
+        PERFORM pg_sleep(0.002);
+    END LOOP;
+    RAISE SQLSTATE 'SY000';
+EXCEPTION WHEN SQLSTATE 'SY000' THEN
+    -- The rollback has released the locks.
+END $$;
+
 -- Returns when a quorum knows that the sequence has come to p_at.
 CREATE OR REPLACE FUNCTION synapse.await_reserved(p_sequence oid, p_at bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     -- An old snapshot does not see a new reservation, so the transaction notes what it has waited for.
-    v_known  jsonb := synapse.noted('reserved', '{}');
-    v_limit  timestamptz := clock_timestamp() + interval '60 s';
-    v_span   numrange := '(,)';
-    v_ticket bigint;
+    v_known jsonb := synapse.noted('reserved', '{}');
+    v_span  numrange := v_known ->> p_sequence::text;
+    v_upto  numeric;
+    s       pg_sequence;
 BEGIN
-    IF p_at IS NULL OR p_at::numeric <@ (v_known ->> p_sequence::text)::numrange
-       OR EXISTS (SELECT FROM synapse.spans WHERE sequence = p_sequence AND p_at BETWEEN low AND high)
-       OR NOT EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster') OR NOT synapse.is_node() THEN
+    IF p_at IS NULL OR p_at::numeric <@ v_span
+       OR EXISTS (SELECT FROM synapse.spans WHERE sequence = p_sequence AND p_at BETWEEN low AND high) THEN
+        RETURN;
+    ELSIF NOT EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster') OR NOT synapse.is_node() THEN
+        PERFORM synapse.refuse_own_window(p_sequence);
         RETURN;
     END IF;
-    -- The daemon sees a sequence that this transaction has created or altered only after the commit.
-    IF NOT EXISTS (SELECT FROM pg_locks WHERE relation = p_sequence AND pid = pg_backend_pid()
-                                          AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock')) THEN
-        BEGIN
-            PERFORM pg_advisory_xact_lock_shared(1400456210, p_sequence::integer);
-            v_ticket := pg_current_wal_insert_lsn() - '0/0' + 1;
-            WHILE coalesce(pg_sequence_last_value('synapse.ids_answered'), 0) < v_ticket LOOP
-                IF NOT synapse.is_writer() OR clock_timestamp() > v_limit THEN
-                    RAISE serialization_failure USING
-                        MESSAGE = format('the next writer may give the same numbers of sequence %s', p_sequence::regclass),
-                        DETAIL = 'This node was the writer, and could not reserve them with the other nodes.',
-                        HINT = 'Retry the transaction. If this lasts, synapsectl status says why.';
-                END IF;
-                PERFORM setval('synapse.ids_asked', v_ticket) WHERE coalesce(pg_sequence_last_value('synapse.ids_asked'), 0) < v_ticket;
-                PERFORM pg_sleep(0.002);
-            END LOOP;
-            RAISE SQLSTATE 'SY000';
-        EXCEPTION WHEN SQLSTATE 'SY000' THEN
-            -- The rollback has released the lock.
-        END;
-        SELECT numrange(least(p_at, upto), greatest(p_at, upto), '[]') INTO v_span
-          FROM pg_sequence s, LATERAL (SELECT p_at + sign(seqincrement::numeric) * div(synapse.ahead(s, 0), 2)) AS u (upto)
-         WHERE seqrelid = p_sequence AND pg_sequence_last_value(p_sequence) IS NOT NULL;
+    SELECT * INTO s FROM pg_sequence WHERE seqrelid = p_sequence;
+    IF EXISTS (SELECT FROM synapse.altered WHERE (sequence, pid) = (p_sequence, pg_backend_pid())) THEN
+        v_upto := p_at + sign(s.seqincrement::numeric) * synapse.ahead(s, 2 * (upper(v_span) - lower(v_span)));
+        PERFORM synapse.ask_to_reserve(p_sequence, greatest(least(v_upto, s.seqmax), s.seqmin)::bigint);
+    ELSE
+        PERFORM synapse.ask_to_reserve(p_sequence, NULL);
+        v_upto := p_at + sign(s.seqincrement::numeric) * div(synapse.ahead(s, 0), 2) WHERE pg_sequence_last_value(p_sequence) IS NOT NULL;
     END IF;
-    PERFORM synapse.note('reserved', (v_known || jsonb_build_object(p_sequence, v_span))::text);
+    PERFORM synapse.note('reserved', (v_known || jsonb_build_object(p_sequence, numrange(least(p_at, v_upto), greatest(p_at, v_upto), '[]')))::text);
+END $$;
+
+-- The daemon cannot reserve what this transaction has created. But no node has such a sequence without the commit, so its
+-- position goes with that.
+CREATE OR REPLACE FUNCTION synapse.send_positions() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.emit('drawn', 'positions of new sequences', jsonb_object_agg(r.sequence::regclass::text, (synapse.position_of(r.sequence)).at))
+      FROM synapse.altered a JOIN synapse.reserved r ON r.sequence = a.sequence JOIN pg_sequence ON seqrelid = a.sequence
+     WHERE pid = pg_backend_pid() AND counts = 'cluster' AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = a.sequence)
+    HAVING count(*) > 0;
+END $$;
+
+-- A peer's side of that. If the commit is late, this node may be the writer already.
+CREATE OR REPLACE FUNCTION synapse.replay_positions(p_positions jsonb) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.note_drawn(array_agg(key), array_agg(-1), array_agg(value::bigint), false) FROM jsonb_each(p_positions);
+    PERFORM synapse.take_sequence(c, false) FROM jsonb_object_keys(p_positions) AS name
+       JOIN synapse.counting c ON sequence = to_regclass(name) WHERE writes AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = c.sequence);
 END $$;
 
 -- An endpoint calls it for a transaction that has called nextval or setval itself: before the commit for the sequences that
@@ -80,6 +137,9 @@ BEGIN
     ELSE
         PERFORM synapse.await_reserved(seqrelid, coalesce(pg_sequence_last_value(seqrelid), (synapse.position_of(seqrelid)).at))
            FROM pg_sequence WHERE seqrelid = ANY (ARRAY(SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND mode = 'RowExclusiveLock'));
+        IF synapse.has_turn() THEN
+            PERFORM synapse.send_positions();
+        END IF;
     END IF;
 END $$;
 
@@ -97,25 +157,41 @@ BEGIN
     RETURN false;
 END $$;
 
+-- Reserves what sessions spell for the sequences that they have altered. Returns whether there are any.
+CREATE OR REPLACE FUNCTION synapse.plan_altered() RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.note_drawn(ARRAY[sequence::regclass::text], '{-1}', ARRAY[upto], false)
+      FROM (SELECT pid, max(objid) FILTER (WHERE classid = 1400456210) AS sequence,
+                   max(objid::bigint << 32) FILTER (WHERE classid = 1400456211) + max(objid::bigint) FILTER (WHERE classid = 1400456212) AS upto
+              FROM pg_locks WHERE locktype = 'advisory' GROUP BY pid) AS spelled
+      JOIN synapse.altered USING (sequence, pid) JOIN pg_sequence ON seqrelid = sequence
+     WHERE upto BETWEEN seqmin AND seqmax;
+    RETURN FOUND;
+END $$;
+
 -- Decides what to reserve of the sequences that are asked for, or of all. Returns whether the members have to be told.
 CREATE OR REPLACE FUNCTION synapse.plan_reservation(p_all boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
     v_asked oid[] := ARRAY(SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND classid = 1400456210);
+    v_held  oid[] := ARRAY(SELECT sequence FROM synapse.altered);
     v_ahead numeric;
     v_upto  bigint;
     v_now   record;
     q       record;
 BEGIN
-    FOR q IN SELECT s, seqrelid, sign(seqincrement::numeric) AS sign, CASE WHEN seqincrement > 0 THEN p.high ELSE p.low END AS upto, p.*
+    FOR q IN SELECT s, seqrelid, sign(seqincrement::numeric) AS sign, CASE WHEN seqincrement > 0 THEN p.high ELSE p.low END AS upto, p.*,
+                    (SELECT d.upto FROM synapse.drawn d WHERE (d.sequence, place) = (seqrelid, -1)) AS told
                FROM synapse.reserved r JOIN pg_sequence s ON seqrelid = r.sequence LEFT JOIN synapse.spans p ON p.sequence = r.sequence
               WHERE counts = 'cluster' AND (p_all OR seqrelid = ANY (v_asked))
     LOOP
         v_now := synapse.peek_at(q.seqrelid);
         CONTINUE WHEN v_now.at IS NULL OR q.name = q.seqrelid::regclass::text AND v_now.at BETWEEN q.low AND q.high
                       AND (2 * abs(q.upto::numeric - v_now.at) >= q.ahead OR q.upto IN ((q.s).seqmin, (q.s).seqmax))
-                      AND (q.ahead > 0 OR q.seqrelid <> ALL (v_asked));
+                      AND (q.ahead > 0 OR q.seqrelid <> ALL (v_asked)) AND (q.told = q.upto OR q.seqrelid = ANY (v_held));
         -- A sequence that nobody draws from gets no gap. A fast one gets enough for a second or more.
         v_ahead := CASE WHEN NOT v_now.called OR q.sequence IS NULL AND q.seqrelid <> ALL (v_asked) THEN 0
                         WHEN q.sign * (q.upto::numeric - v_now.at) > q.ahead / 2 THEN synapse.ahead(q.s, 0)
@@ -131,9 +207,11 @@ BEGIN
         VALUES (q.seqrelid, q.seqrelid::regclass::text, ARRAY[least(v_now.at, v_upto), greatest(v_now.at, v_upto)], v_ahead, clock_timestamp())
         ON CONFLICT (sequence) DO UPDATE SET (name, wanted, ahead, planned) = (excluded.name, excluded.wanted, excluded.ahead, excluded.planned),
             low = CASE WHEN v_now.at BETWEEN p.low AND p.high THEN p.low END;
+        -- The transaction that has altered it may have asked for more.
+        CONTINUE WHEN q.seqrelid = ANY (v_held) AND q.sign * q.told > q.sign * v_upto;
         INSERT INTO synapse.drawn VALUES (q.seqrelid, -1, v_upto) ON CONFLICT (sequence, place) DO UPDATE SET upto = v_upto;
     END LOOP;
-    RETURN EXISTS (SELECT FROM synapse.spans WHERE wanted IS NOT NULL);
+    RETURN CASE WHEN v_asked && v_held THEN synapse.plan_altered() ELSE false END OR EXISTS (SELECT FROM synapse.spans WHERE wanted IS NOT NULL);
 END $$;
 
 -- A quorum has what was planned after the WAL had come to p_ticket.
