@@ -11,10 +11,11 @@ use crate::{has, start};
 
 const ROLES: &str = "CREATE ROLE clerk; ALTER ROLE app NOINHERIT; GRANT clerk TO app;
     GRANT SET ON PARAMETER log_min_duration_statement TO clerk;
+    GRANT CREATE ON DATABASE app TO app;
     CREATE ROLE strict LOGIN; ALTER ROLE strict SET synchronous_commit = remote_apply";
 
 /// Each lets its client see the document of the tenant `a`, by code that it does not show.
-const WAYS_IN: [&str; 12] = [
+const WAYS_IN: [&str; 13] = [
     "INSERT INTO visits VALUES (NULL)",
     "INSERT INTO whole VALUES (1)",
     "INSERT INTO with_default DEFAULT VALUES",
@@ -25,6 +26,7 @@ const WAYS_IN: [&str; 12] = [
     "SELECT run(reverse('a = tseug.ppa TES'))",
     "INSERT INTO owner VALUES (1); DELETE FROM owner",
     "TRUNCATE owner CASCADE",
+    "SELECT ('a'::text).enter",
     "PREPARE p (text) AS SELECT $1|Q EXECUTE p (enter('a'))|Q DEALLOCATE p",
     "CALL half() => EP0001",
 ];
@@ -101,8 +103,14 @@ async fn clients_of_one_connection_get_the_answers_of_their_own_connections() {
         cluster
             .agrees(&(transcript + include_str!("sessions/one_connection.txt")))
             .await;
+        let twin = cluster.twin(&[]).await.unwrap();
+        for mut client in [twin.direct, twin.pooled] {
+            client.send("P SELECT 1 / 0|B|E|Q SELECT 2|S|Q SELECT 3").await;
+            assert_eq!(client.read("ZZ").await, "1 E22012 ZI T (3) SELECT 1 ZI");
+        }
         new_code_counts_at_once(&cluster).await;
         plain_statements_go_alone(&cluster).await;
+        a_cached_sequence_gives_no_value_of_another_client(&cluster).await;
         cluster
             .sql(
                 "n1",
@@ -123,6 +131,17 @@ async fn new_code_counts_at_once(cluster: &Cluster) {
     for (client, value) in [(&mut other, ""), (&mut one, "1")] {
         assert_eq!(client.value("SELECT current_setting('new.one', true)").await, value);
     }
+}
+
+async fn a_cached_sequence_gives_no_value_of_another_client(cluster: &Cluster) {
+    let change = "CREATE SEQUENCE cached CACHE 20; CREATE VIEW news AS SELECT";
+    cluster.client("n1").await.value(change).await;
+    cluster.until_catalogue_is_current().await;
+    let (mut one, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    one.value("INSERT INTO counted DEFAULT VALUES").await;
+    other.value("INSERT INTO counted DEFAULT VALUES").await;
+    one.value("INSERT INTO other DEFAULT VALUES").await;
+    has(&one.query("SELECT currval('counted_id_seq')").await, "E55000");
 }
 
 async fn plain_statements_go_alone(cluster: &Cluster) {

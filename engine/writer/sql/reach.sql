@@ -1,6 +1,6 @@
 -- Which code each name can run. A row says: using `name` in the way `how` leads to `what`, which is a `kind`.
 --   how:  call, read, write, implicit, login
---   kind: call, read or write of another name; source, immutable or opaque for a function's text; setting; known for nothing
+--   kind: call, read or write of another name; source, immutable, typed or opaque for a function's text; setting; known for nothing
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
                            WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')) AS extension
@@ -48,6 +48,16 @@ values_of (how, name, type) AS (
     UNION ALL SELECT 'read', typname, greatest(typbasetype, typelem) FROM pg_type t
                WHERE oid >= 16384 AND NOT EXISTS (SELECT FROM pg_class WHERE reltype = t.typelem AND relkind = 'r')
     UNION ALL SELECT 'call', proname, unnest(proargtypes::oid[] || prorettype) FROM own),
+-- The bare names in the declarations of PL/pgSQL that serves several schemas, and so has no copies in them.
+declared (function, type) AS (
+    SELECT DISTINCT proname, m[1]::name
+      FROM (SELECT *, count(*) OVER (PARTITION BY proname, prosrc) AS copies FROM own WHERE lanname = 'plpgsql') p,
+           regexp_matches(lower(prosrc), '\mdeclare\M(.*?)\mbegin\M', 'g') part, regexp_matches(part[1], '\s"?(\w+)', 'g') m
+     WHERE copies = 1 AND concat(proconfig) !~ 'search_path'),
+ambiguous (type) AS (
+    SELECT typname FROM pg_type t WHERE oid >= 16384 AND typname IN (SELECT type FROM declared) GROUP BY 1
+    HAVING count(DISTINCT coalesce((SELECT string_agg(concat_ws(' ', attname, atttypid, atttypmod), ',' ORDER BY attnum) FROM pg_attribute
+                                     WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped), t.oid::text)) > 1),
 -- A write of the first relation writes the second.
 writes (source, target) AS (
     SELECT inhparent, inhrelid FROM pg_inherits
@@ -62,6 +72,7 @@ UNION SELECT 'call', proname, CASE WHEN lanname IN ('sql', 'plpgsql') THEN 'sour
        -- C code is believed if it says that it changes nothing, and that of these extensions is known.
        WHERE lanname NOT IN ('c', 'internal') OR provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto', 'moddatetime')
 UNION SELECT 'call', proname, 'immutable', '' FROM own WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
+UNION SELECT 'call', function, 'typed', '' FROM declared JOIN ambiguous USING (type)
 UNION SELECT how, name, 'source', printed FROM trees WHERE printed IS NOT NULL
 -- The bytes of a constant that current_setting is called with, behind its header.
 UNION SELECT how, name, 'setting', m[1] FROM trees,

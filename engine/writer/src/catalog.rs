@@ -23,6 +23,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const CODE_VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
     SELECT xmin::text FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin::text FROM pg_rewrite WHERE oid >= 16384 \
     UNION ALL SELECT concat(xmin, tgrelid::regclass) FROM pg_trigger WHERE NOT tgisinternal \
+    UNION ALL SELECT concat(way.xmin, target) FROM (SELECT xmin, inhrelid FROM pg_inherits \
+        UNION ALL SELECT xmin, conrelid FROM pg_constraint WHERE contype = 'f') way (xmin, target) \
+        WHERE target IN (SELECT tgrelid FROM pg_trigger WHERE NOT tgisinternal) \
     UNION ALL SELECT concat(xmin, polrelid::regclass) FROM pg_policy \
     UNION ALL SELECT xmin::text FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384) all_rows (version)";
 /// Changes with all else that endpoints know. Temporary tables do not count.

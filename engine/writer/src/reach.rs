@@ -56,8 +56,9 @@ fn code(row: &Row) -> Result<(Use, String, Code), Error> {
         (_, Err(_)) => Code::default().with(Leaves::OPAQUE),
         ("known", _) => Code::default(),
         ("immutable", _) => Code::default().with(Leaves::IMMUTABLE),
+        ("typed", _) => Code::default().with(Leaves::BINDS_TYPES),
         ("source", Ok(source)) => Code::scan(source).with(Leaves::USER_CODE),
-        ("opaque", Ok(source)) => Code::scan(source).with(Leaves::OPAQUE),
+        ("opaque", Ok(source)) => Code::scan_other_language(source),
         ("setting", Ok(numbers)) => {
             let bytes = numbers.split(' ').filter_map(|number| number.parse::<i16>().ok());
             let name = Vec::from_iter(bytes.map(|byte| byte.to_le_bytes()[0]));

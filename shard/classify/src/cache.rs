@@ -43,6 +43,8 @@ pub struct Statement {
     pub definition: Arc<[u8]>,
     /// What it does.
     pub verdict: Arc<Verdict>,
+    /// Whether it may have a literal like `'now'`, which gets its value when the statement is prepared.
+    pub reads_clock: bool,
     /// What its definition takes of the clients' memory, once a client has prepared it.
     pub memory: OnceLock<Arc<Share>>,
     catalog: u64,
@@ -169,6 +171,7 @@ impl Cache {
             id: u128::from_le_bytes(*digest.as_bytes().first_chunk().expect("a digest has 32 bytes")),
             definition: definition.into(),
             verdict: self.verdict(text, lexing),
+            reads_clock: reads_clock(text),
             memory: OnceLock::new(),
             catalog: self.version,
         });
@@ -194,6 +197,16 @@ impl Cache {
     pub(crate) fn entries(&self) -> usize {
         self.texts.young.len() + self.texts.old.len()
     }
+}
+
+fn reads_clock(text: &[u8]) -> bool {
+    memchr::memchr_iter(b'\'', text).any(|quote| {
+        let begins_with = |word: &str| {
+            text.get(quote + 1..=quote + word.len())
+                .is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+        };
+        ["now", "today", "tomorrow", "yesterday"].into_iter().any(begins_with)
+    })
 }
 
 /// A map in two generations. What nobody has used for a whole generation goes.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use memchr::memmem;
 
-use crate::leaves::LARGE_OBJECT_WRITERS;
+use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
 use crate::reach::key;
 use crate::{Leaves, Use};
 
@@ -37,6 +37,14 @@ impl Code {
             code.read(&source);
         }
         code
+    }
+
+    /// Reads a source in another language. No statement cleans the variables that PL/Python and PL/Perl share in a session.
+    #[must_use]
+    pub fn scan_other_language(source: &str) -> Self {
+        let mut words = source.split(|letter: char| !letter.is_alphanumeric() && letter != '_');
+        let shares = words.any(|word| matches!(word, "GD" | "_SHARED"));
+        Code::scan(source).with(Leaves::OPAQUE | if shares { Leaves::PINS } else { Leaves::NOTHING })
     }
 
     /// Reads only the places that may change a custom setting, in a text or a value of any size and encoding.
@@ -99,6 +107,9 @@ impl Code {
         let mut in_update = false;
         for (at, word) in words.iter().enumerate() {
             let (name, rest) = (word.rsplit('.').next().unwrap_or_default(), &words[at + 1..]);
+            if !(in_update && name == "set") {
+                self.own |= for_transaction(name, rest);
+            }
             match (name, rest) {
                 ("update" | ";" | "then" | "loop", _) => in_update = name == "update",
                 ("set", ["local" | "constraints", ..]) => {}
@@ -144,6 +155,28 @@ impl Code {
             _ => {}
         }
     }
+}
+
+/// What a change of a setting means for the rest of its transaction, be it local or not.
+fn for_transaction(verb: &str, rest: &[&str]) -> Leaves {
+    let (setting, resets) = match (verb, rest) {
+        ("set", ["local" | "session", setting, value @ ..] | [setting, value @ ..]) => {
+            (*setting, matches!(value, ["default", ..] | ["to", "default", ..]))
+        }
+        ("reset", [setting] | [setting, ";" | "'", ..]) => (*setting, true),
+        ("set_config", ["(", "'", setting, "'", value, ..]) => (*setting, *value == "null"),
+        ("set_config", ["(", ..]) => ("all", false),
+        _ => return Leaves::NOTHING,
+    };
+    let mut found = Leaves::NOTHING;
+    if INTERPRETING.contains(&setting) || matches!(setting, "all" | "time" | "schema" | "names" | "xml") {
+        found |= Leaves::REINTERPRETS;
+    }
+    // A client's own role is always the default of its connection.
+    if resets && setting != "role" {
+        found |= Leaves::RESETS;
+    }
+    found
 }
 
 /// Whether these words may begin a statement about roles or the database.

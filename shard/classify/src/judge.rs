@@ -7,6 +7,7 @@ use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableS
 use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
 
 use crate::code::unreplicated;
+use crate::leaves::INTERPRETING;
 use crate::{Catalog, Code, Effect, Freshness, Leaves, SessionEffect, Suspicion, Use, Verdict};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -32,7 +33,11 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             code: Leaves::NOTHING,
             nodes_left: NODES_PER_BYTE_MAX * (text.len() + 1),
         };
-        let effect = tree.stmts().map(|node| judge.statement(node)).reduce(followed_by);
+        let mut resets = Vec::new();
+        let effect = tree
+            .stmts()
+            .map(|node| judge.statement_after(&mut resets, node))
+            .reduce(followed_by);
         judge.verdict.effect = effect.unwrap_or(Effect::Local);
         // `ALTER SEQUENCE`, `ALTER TABLE` and `TRUNCATE` have this word.
         if judge.code.has(Leaves::UNEXAMINED)
@@ -107,6 +112,30 @@ impl Judge<'_> {
         effect
     }
 
+    /// `resets`: what earlier statements of the string have reset. Drivers send strings in which all only clean the session.
+    fn statement_after(&mut self, resets: &mut Vec<SessionEffect>, node: Node<'_>) -> Effect {
+        let before = self.verdict.session_effects.len();
+        let effect = self.statement(node);
+        let own = &self.verdict.session_effects[before..];
+        if matches!(node, Node::VariableSetStmt(_) | Node::TransactionStmt(_)) {
+            resets.extend(own.iter().filter_map(|session_effect| match session_effect {
+                SessionEffect::Reset(name) => Some(SessionEffect::ResetsMidway(Some(name.clone()))),
+                SessionEffect::ResetAll => Some(SessionEffect::ResetsMidway(None)),
+                _ => None,
+            }));
+        } else if effect != Effect::Local || !own.contains(&SessionEffect::Unpins) {
+            self.verdict.session_effects.append(resets);
+        }
+        effect
+    }
+
+    /// Notes a change of this setting, or of one that is not known.
+    pub(crate) fn changes(&mut self, setting: Option<&str>) {
+        if setting.is_none_or(|name| INTERPRETING.contains(&&*name.to_lowercase())) {
+            self.code |= Leaves::REINTERPRETS;
+        }
+    }
+
     fn statement(&mut self, node: Node<'_>) -> Effect {
         match node {
             Node::SelectStmt(_)
@@ -118,7 +147,10 @@ impl Judge<'_> {
                 let effect = transaction(statement);
                 self.leaves((effect == Effect::Begin).then_some(SessionEffect::Begins), effect)
             }
-            Node::VariableSetStmt(statement) => self.leaves(set(statement), Effect::Local),
+            Node::VariableSetStmt(statement) => {
+                self.changes(statement.name());
+                self.leaves(set(statement), Effect::Local)
+            }
             Node::VariableShowStmt(_) | Node::LockStmt(_) => Effect::Local,
             Node::ListenStmt(_) => self.leaves([SessionEffect::Pins], Effect::Local),
             Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
@@ -331,6 +363,7 @@ fn transaction(statement: &TransactionStmt) -> Effect {
 fn set(statement: &VariableSetStmt) -> Vec<SessionEffect> {
     let name = statement.name().unwrap_or_default().to_lowercase();
     match statement.kind {
+        VariableSetKind::VAR_SET_DEFAULT if statement.is_local => vec![SessionEffect::ResetsMidway(Some(name))],
         _ if statement.is_local => Vec::new(),
         VariableSetKind::VAR_RESET_ALL => vec![SessionEffect::ResetAll],
         VariableSetKind::VAR_RESET | VariableSetKind::VAR_SET_DEFAULT => vec![SessionEffect::Reset(name)],

@@ -18,9 +18,25 @@ pub(crate) const LARGE_OBJECT_WRITERS: [(&str, u32); 10] = [
     ("lowrite", 955),
 ];
 
+/// The settings by which the server reads literals and names when it prepares a statement. `SET` has other words for some.
+pub(crate) const INTERPRETING: [&str; 12] = [
+    "array_nulls",
+    "backslash_quote",
+    "client_encoding",
+    "datestyle",
+    "intervalstyle",
+    "lc_monetary",
+    "search_path",
+    "standard_conforming_strings",
+    "timezone",
+    "timezone_abbreviations",
+    "transform_null_equals",
+    "xmloption",
+];
+
 /// A set of things that code may do to its session. The empty set means that only PostgreSQL's own code runs, and leaves nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Leaves(u16);
+pub struct Leaves(u32);
 
 impl Leaves {
     /// The empty set.
@@ -54,6 +70,12 @@ impl Leaves {
     pub(crate) const WRITES_LARGE_OBJECT: Self = Leaves(1 << 12);
     /// It may move a sequence otherwise than by a column's default.
     pub const MOVES_SEQUENCE: Self = Leaves(1 << 13);
+    /// It may change one of [`INTERPRETING`], also for its transaction only.
+    pub(crate) const REINTERPRETS: Self = Leaves(1 << 14);
+    /// It may take a setting back to its default.
+    pub(crate) const RESETS: Self = Leaves(1 << 15);
+    /// It declares a variable of a type that differs between schemas. PL/pgSQL looks that up once for each connection.
+    pub const BINDS_TYPES: Self = Leaves(1 << 16);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {

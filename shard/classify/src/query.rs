@@ -80,7 +80,8 @@ impl Judge<'_> {
         };
         match node {
             Node::UpdateStmt(update) if update.relation().and_then(RangeVar::relname) == Some("pg_settings") => {
-                return self.leaves([SessionEffect::PinsForGood], Effect::Write);
+                // Its rule answers with a row, in the simple protocol only.
+                return self.leaves([SessionEffect::PinsForGood], Effect::Utility);
             }
             Node::InsertStmt(statement) => return writes(statement.relation()),
             Node::UpdateStmt(statement) => return writes(statement.relation()),
@@ -98,6 +99,12 @@ impl Judge<'_> {
                 Some(name) if column.fields().len() > 1 => self.may_use(Use::Call, name),
                 Some(_) | None => {}
             },
+            // So can `(value).f`.
+            Node::A_Indirection(value) => {
+                for name in value.indirection().iter().filter_map(Node::as_str) {
+                    self.may_use(Use::Call, name);
+                }
+            }
             Node::TypeName(of) => self.may_use(
                 Use::Read,
                 of.names()
@@ -130,7 +137,8 @@ impl Judge<'_> {
     /// Notes code that the query most likely does not run. That is no reason to pin it for good, or to refuse it.
     fn may_use(&mut self, how: Use, name: &str) {
         let leaves = self.catalog.leaves(how, name).unwrap_or_default();
-        self.code |= leaves.without(Leaves::PINS | Leaves::WRITES_LARGE_OBJECT | Leaves::CHANGES_ROLES);
+        self.code |=
+            leaves.without(Leaves::PINS | Leaves::RESETS | Leaves::WRITES_LARGE_OBJECT | Leaves::CHANGES_ROLES);
     }
 
     fn relation(&self, relation: &RangeVar) -> Effect {
@@ -186,17 +194,24 @@ impl Judge<'_> {
             Some(Node::TypeCast(cast)) => Some(cast.arg()),
             other => other,
         };
+        let name = match argument(0) {
+            Some(Node::A_Const(name)) => name.val().and_then(|it| Some(it.string_value()?.to_lowercase())),
+            _ => None,
+        };
+        self.verdict.literals_matter = true;
+        self.changes(name.as_deref());
+        if matches!(argument(1), Some(Node::A_Const(value)) if value.isnull) {
+            self.verdict
+                .session_effects
+                .push(SessionEffect::ResetsMidway(name.clone()));
+        }
         if matches!(argument(2), Some(Node::A_Const(local)) if local.val().and_then(|it| it.bool_value()) == Some(true))
         {
             return Effect::Local;
         }
-        self.verdict.literals_matter = true;
         let session_effect = match argument(0) {
-            Some(Node::A_Const(name)) => name
-                .val()
-                .and_then(|it| Some(SessionEffect::Set(it.string_value()?.to_lowercase()))),
             Some(Node::ParamRef(name)) => usize::try_from(name.number - 1).ok().map(SessionEffect::SetByParameter),
-            _ => None,
+            _ => name.map(SessionEffect::Set),
         };
         self.leaves([session_effect.unwrap_or(SessionEffect::PinsForGood)], Effect::Local)
     }

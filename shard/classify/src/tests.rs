@@ -61,22 +61,31 @@ fn only_what_surely_reads_is_a_read() {
 }
 
 #[test]
+fn a_setting_whose_name_is_not_known_may_be_any() {
+    for (text, session_effect) in [
+        ("SELECT set_config($2::text, $1, $3)", SessionEffect::SetByParameter(1)),
+        ("SELECT set_config(a, b, false) FROM t", SessionEffect::PinsForGood),
+    ] {
+        assert_eq!(
+            judge(text, &catalog()).session_effects,
+            [session_effect, SessionEffect::Reinterprets]
+        );
+    }
+}
+
+#[test]
 fn what_outlives_the_transaction_leaves_a_trace() {
     for (text, session_effect) in [
-        ("SET TIME ZONE 'UTC'", Some(SessionEffect::Set("timezone".to_owned()))),
+        ("SET Work_Mem = 64", Some(SessionEffect::Set("work_mem".to_owned()))),
+        ("SET LOCAL TIME ZONE 'UTC'", Some(SessionEffect::Reinterprets)),
         (
             "SELECT pg_catalog.set_config('App.T', '', false)",
             Some(SessionEffect::Set("app.t".to_owned())),
         ),
         (
-            "SELECT set_config($2::text, $1, $3)",
-            Some(SessionEffect::SetByParameter(1)),
+            "SELECT set_config('a.b', b, true), pg_advisory_xact_lock(1) FROM t",
+            None,
         ),
-        (
-            "SELECT set_config(a, b, false) FROM t",
-            Some(SessionEffect::PinsForGood),
-        ),
-        ("SELECT set_config(a, b, true), pg_advisory_xact_lock(1) FROM t", None),
         (
             "SET LOCAL a.b = 1; SET TRANSACTION READ ONLY; DECLARE c CURSOR FOR SELECT",
             None,
@@ -378,6 +387,15 @@ const PIECES: [&str; 17] = [
     "@",
     " a_long_name_1",
 ];
+
+#[test]
+fn variables_that_another_language_shares_pin_the_session() {
+    let sources = ["GD['tenant'] = t", "$_SHARED{tenant} = shift", "return GDP"];
+    assert_eq!(
+        sources.map(|it| Code::scan_other_language(it).pins()),
+        [true, true, false]
+    );
+}
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 20_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]

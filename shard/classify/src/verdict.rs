@@ -37,6 +37,12 @@ pub enum SessionEffect {
     Reset(String),
     /// `RESET ALL`.
     ResetAll,
+    /// It resets this setting, or any, where the relay cannot put the client's own default back before more code runs.
+    ResetsMidway(Option<String>),
+    /// It may change how later statements of its transaction read their literals and names.
+    Reinterprets,
+    /// It may run a function whose variables keep the types of the first caller's `search_path`.
+    BindsTypes,
     /// It may take what only its server connection can hold: a channel, a lock, a cursor, a temporary table.
     Pins,
     /// It may give up such a thing.

@@ -56,6 +56,10 @@ impl CatalogCopy {
         }
     }
 
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
     pub(crate) fn freshness(&self) -> Freshness {
         lock(&self.state).freshness()
     }
@@ -80,7 +84,7 @@ impl CatalogCopy {
 impl Endpoint {
     pub(crate) fn with_cache<T>(&self, work: impl FnOnce(&mut Cache) -> T) -> T {
         CACHE.with_borrow_mut(|cache| {
-            cache.follow(self.catalog.version.load(Ordering::Acquire), || {
+            cache.follow(self.catalog.version(), || {
                 let state = lock(&self.catalog.state);
                 (Arc::clone(&state.catalog), state.freshness())
             });

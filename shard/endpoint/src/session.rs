@@ -175,6 +175,7 @@ impl Session {
         };
         self.metrics().waits.observe(waited);
         self.follow_types(&checkout.node_pools);
+        checkout.server.backend.follow_catalog(self.endpoint.catalog.version());
         match self.next {
             Connection::Any | Connection::New => self.binding(&mut checkout).begin(),
             Connection::Own => {
@@ -198,7 +199,10 @@ impl Session {
                     self.is(checkout.activity(), now);
                 }
                 Event::Step(Step::Parse) => Box::pin(self.parse_long_text()).await?,
-                Event::Step(Step::Unfit) => break self.next = Connection::New,
+                Event::Step(Step::Unfit) => {
+                    self.opening = self.relay.own_defaults().chain(self.opening.iter()).collect();
+                    break self.next = Connection::New;
+                }
                 Event::Step(Step::End) => return Err(Box::pin(self.leave(checkout)).await),
                 Event::Step(Step::Abandoned) => break self.endpoint.metrics.rolled_back.add(1),
                 Event::Step(Step::Lost(last_words)) => break Box::pin(self.recover(checkout, last_words)).await?,

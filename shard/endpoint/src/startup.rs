@@ -19,8 +19,9 @@ const GSS_REQUEST: u32 = 80_877_104;
 const HANDSHAKE: u8 = 0x16;
 /// `MAX_STARTUP_PACKET_LENGTH`
 const PACKET_BYTES_MAX: u32 = 10_000;
-/// These take effect only while a server connection starts.
-const AT_START: [&str; 8] = [
+/// These take effect only while a server connection starts. So does a role that `RESET ROLE` in any code goes back to.
+const AT_START: [&str; 9] = [
+    "role",
     "local_preload_libraries",
     "session_preload_libraries",
     "log_connections",

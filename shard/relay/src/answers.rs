@@ -266,6 +266,13 @@ impl Binding<'_> {
                 match other_nodes.and_then(|nodes| nodes.find(&String::from_utf8_lossy(message.field(Field::Message))))
                 {
                     Some(problem) => relay.output.push(FromServer::Error, &problem.body("ERROR")),
+                    None if relay.draws > 0 && lacks_last_value(message) => {
+                        let hint =
+                            "The pool has given this session another connection. Use RETURNING, or one transaction.";
+                        relay
+                            .output
+                            .push(FromServer::Error, &Problem::of(message).hint(hint).body("ERROR"));
+                    }
                     None => relay.output.push(FromServer::Error, message.body),
                 }
                 let is_lost = message.field(Field::Code) == b"26000"
@@ -277,6 +284,11 @@ impl Binding<'_> {
                 relay.exchange.again = is_outdated || relay.transaction.split && message.field(Field::Code) != b"57014";
             }
         }
+        self.skip_to_sync();
+    }
+
+    fn skip_to_sync(&mut self) {
+        let Binding { relay, backend } = self;
         let exchange = &mut relay.exchange;
         (exchange.outcome, exchange.flow, exchange.owed) =
             (exchange.outcome.after_error(), exchange.flow.min(Flow::Eager), None);
@@ -306,4 +318,8 @@ impl Binding<'_> {
             }
         }
     }
+}
+
+fn lacks_last_value(error: Response<'_>) -> bool {
+    error.field(Field::Code) == b"55000" && matches!(error.field(Field::Routine), b"lastval" | b"currval_oid")
 }

@@ -53,6 +53,10 @@ pub struct Backend {
     /// The last client that may have drawn from a sequence, and how often it had by then. `None` if `currval` has no value.
     pub(crate) last_draw: Option<(u64, u64)>,
     pub(crate) taint: Taint,
+    /// The [`Relay::meaning`](crate::Relay::meaning) by which a function has looked its types up. No statement cleans that.
+    pub(crate) types_for: Option<u64>,
+    /// The version of the catalogue at the start of its last turn.
+    catalog: u64,
     pub(crate) inspection: Option<Box<Inspection>>,
     /// Whether this turn may have left what no inspection finds.
     pub(crate) has_run_opaque_code: bool,
@@ -162,6 +166,13 @@ impl Backend {
         Backend {
             taint: Taint::Plans,
             ..Backend::default()
+        }
+    }
+
+    /// A turn begins. What an older catalogue has called clean may have run code that it lacked.
+    pub fn follow_catalog(&mut self, version: u64) {
+        if std::mem::replace(&mut self.catalog, version) != version {
+            self.taint = Taint::Plans;
         }
     }
 

@@ -15,9 +15,29 @@ const CLEAN: &str = "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock
 /// The server's log shows the text in the error.
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that the endpoint has failed'::pg_catalog.int4";
 
+/// What a client's `currval` and `lastval` need.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum LastValues {
+    /// It has not asked for them.
+    #[default]
+    Unread,
+    /// The same, and another client's values may have replaced its earlier ones.
+    Mixed,
+    /// It draws only on a connection without other clients' values.
+    Own,
+}
+
 impl Binding<'_> {
     /// Begins the turn: the connection gets the client's state.
     pub fn begin(&mut self) {
+        let Binding { relay, backend } = self;
+        if backend
+            .types_for
+            .is_some_and(|it| it != relay.meaning() && backend.last_client != relay.id)
+        {
+            relay.step = Some(Step::Unfit);
+            return;
+        }
         if !self.take_over() {
             let Binding { relay, backend } = self;
             let [clean, plans] = match std::mem::take(&mut backend.taint) {
@@ -81,6 +101,35 @@ impl Binding<'_> {
             let hint = "The endpoint could not give this session's settings to a server connection.";
             self.relay.end(&Problem::of(error).hint(hint));
             self.relay.step = Some(Step::End);
+        }
+    }
+
+    /// After two meanings the connection suits no other client.
+    pub(crate) fn binds_types(&mut self) {
+        let (now, before) = (self.relay.meaning(), self.backend.types_for);
+        self.backend.types_for = Some(if before.is_none_or(|it| it == now) {
+            now
+        } else {
+            !self.relay.id
+        });
+    }
+
+    pub(crate) fn draws(&mut self) {
+        let Binding { relay, backend } = self;
+        let is_mixed = relay.draws > 0 && backend.last_draw.is_some_and(|last| last != (relay.id, relay.draws));
+        if is_mixed && relay.last_values == LastValues::Unread {
+            relay.last_values = LastValues::Mixed;
+        }
+        relay.draws += 1;
+        backend.last_draw = Some((relay.id, relay.draws));
+    }
+
+    /// A transaction that has written keeps the values, because it asks for one that it has just drawn.
+    pub(crate) fn reads_last_values(&mut self) {
+        let before = std::mem::replace(&mut self.relay.last_values, LastValues::Own);
+        if before == LastValues::Mixed && !self.relay.transaction.wrote {
+            // No client has this number.
+            self.backend.last_draw = Some((0, 0));
         }
     }
 

@@ -49,6 +49,7 @@ impl Binding<'_> {
 
     pub(crate) fn suspect(&mut self, suspicion: Suspicion, settings: &BTreeSet<String>) {
         self.backend.has_run_opaque_code |= suspicion == Suspicion::Opaque;
+        self.relay.transaction.reinterprets |= suspicion == Suspicion::Opaque;
         let inspection = self.inspection();
         inspection.suspicion = inspection.suspicion.max(suspicion);
         inspection.may_hold |= suspicion != Suspicion::Sets;

@@ -31,6 +31,7 @@
 mod answers;
 mod backend;
 mod commit;
+mod defaults;
 mod handover;
 mod inspect;
 mod loss;

@@ -32,6 +32,8 @@ pub(crate) struct Named {
     pub(crate) shape: Shape,
     /// Whether the client has asked for the description. It then decodes rows by what it was told.
     pub(crate) described: bool,
+    /// Unless it is 0, no other `Parse` has this number, and so none shares the statement.
+    pub(crate) own: u128,
 }
 
 impl Named {

@@ -108,7 +108,7 @@ impl Binding<'_> {
         )
     }
 
-    fn refuse_statement(&mut self, problem: Problem) -> Sent {
+    pub(crate) fn refuse_statement(&mut self, problem: Problem) -> Sent {
         self.drain()?;
         self.refuse(problem);
         self.drain()

@@ -7,6 +7,8 @@ use synapse_shard_classify::{Cache, Effect, Lexing, LongText, Verdict};
 use synapse_shard_oids::may_differ;
 
 use crate::backend::{Backend, Taint};
+use crate::defaults::Defaults;
+use crate::handover::LastValues;
 use crate::loss::Interrupted;
 use crate::memory::out_of_memory;
 use crate::names::{Named, Names};
@@ -48,6 +50,7 @@ pub struct Relay {
     pub(crate) startup: Settings,
     /// That, and what it has set since.
     pub(crate) settings: Settings,
+    pub(crate) defaults: Defaults,
     pub(crate) setters: Setters,
     /// The `ParameterStatus` that it has been told.
     pub(crate) told: Settings,
@@ -63,8 +66,7 @@ pub struct Relay {
     pub(crate) exchanges: u64,
     /// How many of its statements may have drawn from a sequence.
     pub(crate) draws: u64,
-    /// Once it has, it draws only on a connection without other clients' values.
-    pub(crate) reads_last_values: bool,
+    pub(crate) last_values: LastValues,
     pub(crate) has_defined_code: bool,
     pub(crate) memory: Share,
 }
@@ -211,6 +213,11 @@ impl Relay {
         backend.settings == self.settings && (backend.taint == Taint::None || backend.last_client == self.id)
     }
 
+    /// A digest of all by which its next statement is read. A setting of the open transaction has no known value.
+    pub(crate) fn meaning(&self) -> u64 {
+        self.settings.meaning ^ if self.transaction.reinterprets { self.id } else { 0 }
+    }
+
     /// Does what needs no server.
     pub fn need(&mut self, cache: &mut Cache) -> Need {
         if self.exchange.phase == Phase::Settling {
@@ -282,6 +289,7 @@ impl Relay {
                 statement,
                 shape: Arc::default(),
                 described: false,
+                own: 0,
             }),
         );
         self.cursor += parse.size() + sync.size();

@@ -6,7 +6,7 @@ use synapse_shard_classify::{Cache, Effect, LongText, SessionEffect, Verdict};
 
 use crate::backend::{Answer, Expected, Pin};
 use crate::output::RECORD_BYTES_MAX;
-use crate::state::{Flow, Phase, QuorumWait, Status};
+use crate::state::{Flow, Phase, QuorumWait, SimpleQuery, Status};
 use crate::types::Rows;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
 use crate::{Binding, Step};
@@ -94,6 +94,7 @@ impl Binding<'_> {
                 self.backend.flush();
                 self.release();
             }
+            (FromClient::Query, Phase::Skipping) if exchange.query == SimpleQuery::NotBegun => self.release(),
             (FromClient::Sync | FromClient::Query | FromClient::FunctionCall, Phase::Skipping) => {
                 self.close_exchange(FromClient::Sync, &[])
             }
@@ -112,7 +113,7 @@ impl Binding<'_> {
     }
 
     fn within_exchange(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
-        if message.tag == FromClient::Sync || self.relay.exchange.converted {
+        if message.tag == FromClient::Sync || self.relay.exchange.query == SimpleQuery::Converted {
             return self.sync();
         }
         self.goes_on_after_commit();
@@ -129,6 +130,10 @@ impl Binding<'_> {
         };
         if self.relay.exchange.session_effects.iter().any(deallocates) {
             self.drain()?;
+        }
+        let begins_statement = matches!(message.tag, FromClient::Query | FromClient::Parse | FromClient::Bind);
+        if begins_statement && !self.relay.exchange.session_effects.is_empty() {
+            self.goes_on_after_reset();
         }
         let (first, rest) = text(message.body);
         let is_one_string = first.len() + 1 == message.body.len();
@@ -177,8 +182,8 @@ impl Binding<'_> {
     }
 
     fn query(&mut self, sql: &[u8], cache: &mut Cache) -> Sent {
-        // After an error in the extended protocol the server would skip a `Query`, and never answer.
         self.drain()?;
+        self.relay.exchange.query = SimpleQuery::Begun;
         let verdict = cache.verdict(sql, self.relay.lexing);
         self.provide_for(&verdict)?;
         let commits = self.relay.exchange.block == Status::Idle
@@ -206,7 +211,7 @@ impl Binding<'_> {
         self.send(FromClient::Bind, &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
         self.send(FromClient::Describe, &[b"P\0"], Answer::Columns);
         self.send(FromClient::Execute, &[b"\0", ALL_ROWS], Answer::Rows);
-        self.relay.exchange.converted = true;
+        self.relay.exchange.query = SimpleQuery::Converted;
         self.sync()
     }
 

@@ -51,13 +51,12 @@ impl Binding<'_> {
                 SessionEffect::Taint => self.backend.taint = self.backend.taint.max(Taint::State),
                 SessionEffect::TaintsPlans => self.backend.taint = Taint::Plans,
                 SessionEffect::Inspect(suspicion, settings) => self.suspect(*suspicion, settings),
+                SessionEffect::Reinterprets => self.relay.transaction.reinterprets = true,
+                SessionEffect::BindsTypes => self.binds_types(),
                 SessionEffect::NewCode => self.inspection().may_have_new_code = true,
                 SessionEffect::CallsNew(name) => drop(self.inspection().called.insert(name.clone())),
                 SessionEffect::DefinesCode => self.relay.has_defined_code = true,
-                SessionEffect::Draws => {
-                    self.relay.draws += 1;
-                    self.backend.last_draw = Some((self.relay.id, self.relay.draws));
-                }
+                SessionEffect::Draws => self.draws(),
                 SessionEffect::Pins => self.relay.transaction.pin_in_doubt = true,
                 SessionEffect::Unpins => self.relay.transaction.pin_in_doubt |= self.backend.pin == Pin::Held,
                 SessionEffect::PinsForGood | SessionEffect::SetByParameter(_) => self.backend.pin = Pin::Lasting,
@@ -67,6 +66,7 @@ impl Binding<'_> {
                 SessionEffect::Locks => self.backend.migration = self.backend.migration.max(Migration::Locked),
                 SessionEffect::Unlocks => self.backend.migration = Migration::None,
                 SessionEffect::TypeByParameter(_)
+                | SessionEffect::ResetsMidway(_)
                 | SessionEffect::LastValue
                 | SessionEffect::Maintenance
                 | SessionEffect::Begins
@@ -136,10 +136,8 @@ impl Binding<'_> {
             (true, Status::Idle) => self.backend.internal_query(InternalQuery::Confirm, CONFIRM),
             (true, Status::InBlock | Status::Failed) => return self.release(),
         }
-        let reset = self.reset_startup();
-        if status == Status::InBlock && !reset.is_empty() {
-            let sql = Settings::from_iter(reset).calls();
-            self.backend.internal_query(InternalQuery::Restore, &sql);
+        if status == Status::InBlock {
+            self.restore_defaults();
         }
         self.end_maintenance();
         self.note_changes();
@@ -217,26 +215,6 @@ impl Binding<'_> {
         }
     }
 
-    /// The settings of the client's startup message that this exchange has reset last.
-    fn reset_startup(&self) -> Vec<(&str, &[u8])> {
-        let is_reset = |name: &str| {
-            let concerns = |session_effect: &&SessionEffect| {
-                matches!(session_effect, SessionEffect::Set(it) | SessionEffect::Reset(it) if it == name)
-                    || **session_effect == SessionEffect::ResetAll && !ROLES.contains(&name)
-            };
-            self.relay
-                .exchange
-                .session_effects
-                .iter()
-                .rfind(concerns)
-                .is_some_and(|last| !matches!(last, SessionEffect::Set(_)))
-        };
-        if self.relay.exchange.session_effects.is_empty() {
-            return Vec::new();
-        }
-        self.relay.startup.iter().filter(|(name, _)| is_reset(name)).collect()
-    }
-
     fn note_changes(&mut self) {
         for session_effect in std::mem::take(&mut self.relay.exchange.session_effects) {
             let Binding { relay, backend } = self;
@@ -280,6 +258,9 @@ impl Binding<'_> {
                 | SessionEffect::Maintenance
                 | SessionEffect::Taint
                 | SessionEffect::TaintsPlans
+                | SessionEffect::ResetsMidway(_)
+                | SessionEffect::Reinterprets
+                | SessionEffect::BindsTypes
                 | SessionEffect::Inspect(..)
                 | SessionEffect::NewCode
                 | SessionEffect::CallsNew(_)

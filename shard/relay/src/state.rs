@@ -37,6 +37,8 @@ pub(crate) struct Transaction {
     pub(crate) roles: RoleWatch,
     /// Whether it may have moved a sequence otherwise than by a column's default.
     pub(crate) moves_sequences: bool,
+    /// Whether it may have changed how literals and names are read. It then shares no statement with other clients.
+    pub(crate) reinterprets: bool,
     /// Whether a part of it was rolled back.
     pub(crate) undone: bool,
     pub(crate) changes: BTreeMap<String, Change>,
@@ -56,8 +58,7 @@ pub(crate) struct Exchange {
     pub(crate) session_effects: Vec<SessionEffect>,
     /// The client knows of the changes of its names up to this mark.
     pub(crate) mark: usize,
-    /// The `Query` at the cursor has been sent in the extended form, and lacks only its `Sync`.
-    pub(crate) converted: bool,
+    pub(crate) query: SimpleQuery,
     /// The shape of a statement that was prepared for the message at the cursor.
     pub(crate) fresh: Option<Shape>,
     /// The types of the parameters of the `Bind` at the cursor, once the server has been asked for them.
@@ -98,6 +99,18 @@ pub(crate) enum Flow {
     Eager,
     /// The same, and the server reads `CopyData`.
     Copying,
+}
+
+/// How far the `Query` at the cursor has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum SimpleQuery {
+    /// An error now is that of an earlier message, after which a server skips a `Query` too.
+    #[default]
+    NotBegun,
+    /// An error now is its own.
+    Begun,
+    /// It has been sent in the extended form, and lacks only its `Sync`.
+    Converted,
 }
 
 /// What stays of an exchange's statements.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use synapse_shard_classify::{Cache, SessionEffect, Statement, Verdict};
 
 use crate::backend::{Answer, Prepared, Taint};
+use crate::handover::LastValues;
 use crate::memory::out_of_memory;
 use crate::names::{Description, Named, Shape};
 use crate::requests::{Sent, Stalled};
@@ -42,13 +43,13 @@ impl ServerName<'_> {
 
 impl Binding<'_> {
     /// The settings are part of a shared name: `'2020-01-01'::timestamptz` gets its value when it is prepared.
-    fn server_name<'a>(&self, name: &'a [u8], statement: &Statement) -> ServerName<'a> {
+    fn server_name<'a>(&self, name: &'a [u8], statement: &Statement, own: u128) -> ServerName<'a> {
         if name.is_empty() || self.relay.pooling == Pooling::Session {
             return ServerName::Clients(name);
         }
         // So is what the numbers of its parameters' types mean.
         let numbers = self.relay.translator().map_or(0, |it| it.renumbering.digest());
-        let digest = (statement.id ^ u128::from(self.relay.settings.meaning ^ numbers)).to_le_bytes();
+        let digest = (statement.id ^ own ^ u128::from(self.relay.meaning() ^ numbers)).to_le_bytes();
         let mut shared = *b"synapse_000000000000000000000000";
         for (pair, byte) in shared[8..].as_chunks_mut().0.iter_mut().zip(digest) {
             *pair = [byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]);
@@ -80,13 +81,20 @@ impl Binding<'_> {
         {
             return self.refuse(out_of_memory(exhausted));
         }
-        let shape = self.prepare(self.server_name(name, &statement).bytes(), definition, Answer::Passed);
+        let own =
+            u128::from(statement.reads_clock) * (u128::from(self.relay.id) << 48 | self.relay.names.mark() as u128);
+        let shape = self.prepare(
+            self.server_name(name, &statement, own).bytes(),
+            definition,
+            Answer::Passed,
+        );
         self.relay.names.set(
             name,
             Some(Named {
                 statement,
                 shape,
                 described: false,
+                own,
             }),
         );
     }
@@ -144,7 +152,7 @@ impl Binding<'_> {
             return Ok((ServerName::Clients(name), Some(Arc::clone(&named.statement.verdict))));
         }
         let named = named.clone();
-        let on_server = self.server_name(name, &named.statement);
+        let on_server = self.server_name(name, &named.statement, named.own);
         if name.is_empty() {
             let typed = named.typed();
             let definition = typed.as_deref().unwrap_or(&named.statement.definition);
@@ -240,6 +248,8 @@ impl Binding<'_> {
                 self.watch_roles()?;
             } else if *session_effect == SessionEffect::SharesSnapshot {
                 self.read_on_writer()?;
+            } else if let SessionEffect::ResetsMidway(setting) = session_effect {
+                self.resets_midway(setting.as_deref())?;
             }
             if let SessionEffect::Deallocate(name) = session_effect
                 && self.relay.names.get(name.as_bytes()).is_some()
@@ -250,8 +260,11 @@ impl Binding<'_> {
             if *session_effect == SessionEffect::TaintsPlans {
                 self.backend.taint = Taint::Plans;
             }
-            self.relay.reads_last_values |= *session_effect == SessionEffect::LastValue;
-            if matches!(session_effect, SessionEffect::LastValue | SessionEffect::Draws) && self.relay.reads_last_values
+            if *session_effect == SessionEffect::LastValue {
+                self.reads_last_values();
+            }
+            if matches!(session_effect, SessionEffect::LastValue | SessionEffect::Draws)
+                && self.relay.last_values == LastValues::Own
             {
                 self.own_sequences(verdict.effect)?;
             }

@@ -33,4 +33,11 @@ CREATE PROCEDURE half() LANGUAGE plpgsql AS $$ BEGIN SET app.tenant = 'a'; COMMI
 CREATE TABLE counted (id serial PRIMARY KEY, who text);
 CREATE TABLE other (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY);
 CREATE FUNCTION last_id() RETURNS bigint LANGUAGE sql AS $$ SELECT currval('counted_id_seq') $$;
+CREATE FUNCTION forget() RETURNS void LANGUAGE plpgsql AS $$ BEGIN RESET app.tenant; END $$;
+CREATE FUNCTION travel() RETURNS void LANGUAGE plpgsql AS $$ BEGIN SET LOCAL TIME ZONE 9; END $$;
+
+CREATE SCHEMA a CREATE TABLE price (v int);
+CREATE SCHEMA b CREATE TABLE price (v numeric);
+CREATE TABLE price (v text);
+CREATE FUNCTION priced() RETURNS text LANGUAGE plpgsql AS $$ DECLARE x price.v%TYPE := 1.25; BEGIN RETURN x; END $$;
 GRANT ALL ON ALL TABLES IN SCHEMA public TO clerk;
