@@ -195,3 +195,49 @@ async fn a_switchover_waits_for_a_migration() {
     });
     tool.value("SELECT a, b, c, d FROM t").await;
 }
+
+#[tokio::test]
+async fn a_bulk_load_learns_that_its_unlogged_table_was_emptied() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [_, second] = &cluster.by_role().await;
+    let mut client = cluster.client("n1").await;
+    client
+        .value("INSERT INTO t VALUES (1); CREATE UNLOGGED TABLE copy AS TABLE t")
+        .await;
+    has(&client.query("ALTER TABLE t SET UNLOGGED").await, "ALTER TABLE");
+    cluster.move_to(second).await;
+    for (table, way_out) in [("t", "TRUNCATE t"), ("copy", "SET synapse.accept_emptied = on")] {
+        let sql = format!("ALTER TABLE {table} SET LOGGED");
+        has(&client.query(&sql).await, "E55000");
+        client.value(way_out).await;
+        has(&client.query(&sql).await, "ALTER TABLE");
+    }
+}
+
+#[tokio::test]
+async fn a_new_writer_takes_no_duplicate_while_it_builds_a_unique_index() {
+    const DUPLICATE: &str = "INSERT INTO t VALUES (2, 7)";
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [_, second] = &cluster.by_role().await;
+    let mut client = cluster.client("n1").await;
+    // The build on the second node waits in this function.
+    let slow = "CREATE FUNCTION slow(int) RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT pg_advisory_xact_lock_shared(600) WHERE $1 = 0; SELECT $1'";
+    client.value(slow).await;
+    client.value("INSERT INTO t VALUES (0, 0), (1, 7)").await;
+    let blocker = cluster.blocker(second).await;
+    client.value("CREATE UNIQUE INDEX CONCURRENTLY ON t (slow(v))").await;
+    cluster
+        .until_value(second, "SELECT count(*) FROM synapse.ddl_jobs", "1")
+        .await;
+    has(
+        &cluster.ctl("n1", &["writer", "move", "--timeout", "1s"]).await,
+        "is still running `CREATE UNIQUE",
+    );
+    has(&cluster.ctl("n1", &["writer", "move", "--force"]).await, "exit 0");
+    has(&client.query(DUPLICATE).await, "E40001");
+    drop(blocker);
+    cluster
+        .until_value(second, "SELECT count(*) FROM synapse.ddl_jobs", "0")
+        .await;
+    has(&client.query(DUPLICATE).await, "E23505");
+}

@@ -257,3 +257,25 @@ async fn a_server_without_the_daemons_session_gives_each_port_its_own_numbers() 
         .until_value(writer, "SELECT last_value >= 1600000000 FROM stream", "t")
         .await;
 }
+
+#[tokio::test]
+async fn numbers_that_are_meant_to_come_again_do() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    cluster.sql("n1", "CREATE DATABASE plain OWNER app").await;
+    let [_, other] = &cluster.by_role().await;
+    let plain = Raw::connect(cluster.node("n1").postgres_port, &[("database", "plain")]).await;
+    let mut both = Both([cluster.client("n1").await, plain]);
+    both.run("CREATE SEQUENCE ticket MAXVALUE 9999 CYCLE; CREATE TABLE invoice (year int, n bigserial, PRIMARY KEY (n, year));
+              CREATE TABLE queue (n int DEFAULT nextval('ticket')); INSERT INTO invoice SELECT 1 FROM generate_series(1, 500)").await;
+    both.run("ALTER SEQUENCE invoice_n_seq RESTART").await;
+    assert_eq!(both.run("INSERT INTO invoice VALUES (2) RETURNING n").await, ["1"; 2]);
+    for _ in 0..12 {
+        both.run("INSERT INTO queue SELECT FROM generate_series(1, 1000)").await;
+    }
+    assert_eq!(both.run("SELECT count(DISTINCT n) FROM queue").await, ["9999"; 2]);
+    cluster.move_to(other).await;
+    assert_eq!(
+        both.run("INSERT INTO invoice VALUES (2) RETURNING n < 500").await,
+        ["t"; 2]
+    );
+}

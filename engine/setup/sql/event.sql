@@ -49,7 +49,7 @@ BEGIN
             END LOOP;
             PERFORM synapse.guard_table(oid) FROM pg_class WHERE oid = ANY (v_touched) AND relkind IN ('r', 'p');
             IF v_moved AND tg_tag LIKE 'ALTER %' AND current_query() ~* '\mrestart\s+(with\s+)?-?\d' THEN
-                RAISE WARNING 'synapse: the number after RESTART does not hold, because each node counts in windows of its own'
+                RAISE WARNING 'synapse: the number after RESTART does not hold, because rows have such numbers, or another node may give them'
                     USING HINT = 'To keep all nodes at N or beyond: ALTER SEQUENCE name START WITH N RESTART.';
             END IF;
             IF tg_tag = 'ALTER TABLE' AND EXISTS (

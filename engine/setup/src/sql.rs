@@ -59,7 +59,7 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 /// What the catalogue says of objects and roles. Its braces are filled in below.
 const FACTS: &str = include_str!("../sql/facts.sql");
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 15] = [
+const DDL: [&str; 16] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
@@ -67,6 +67,7 @@ const DDL: [&str; 15] = [
     include_str!("../sql/ddl/turn.sql"),
     include_str!("../sql/ddl/portable.sql"),
     include_str!("../sql/ddl/proof.sql"),
+    include_str!("../sql/ddl/unique.sql"),
     include_str!("../sql/ddl/replay.sql"),
     include_str!("../sql/ddl/rewrite.sql"),
     include_str!("../sql/ddl/conflicts.sql"),

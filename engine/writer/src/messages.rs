@@ -53,6 +53,8 @@ pub(crate) enum WriterRequest {
     Drawn(u64),
     /// `Drawn`, once the node draws none of the writers' numbers.
     LeaveSequences,
+    /// `Option<Job>`: what it has yet to build or refresh, after a short wait for these transactions.
+    Job(VersionVector),
 }
 
 /// What a node says of itself.

@@ -53,6 +53,7 @@ impl Writer {
                 WriterRequest::LeaveSequences => {
                     return Ok(self.with_epoch(self.leave_sequences().await.map_err(failed)?));
                 }
+                WriterRequest::Job(after) => return Ok(self.with_epoch(self.job(&after).await.map_err(failed)?)),
                 WriterRequest::Certain(writer) => return Ok(self.with_epoch(self.certain(writer))),
                 WriterRequest::Applied(until, certain) => {
                     self.shared.hear_certain(from, certain);
@@ -61,7 +62,7 @@ impl Writer {
                     return Ok(self.with_epoch(self.applied().get(from)));
                 }
                 WriterRequest::Move(wanted) => {
-                    let wanted = self.await_migrations(wanted).await;
+                    let wanted = self.await_migrations(wanted).await.map_err(failed)?;
                     return Ok(self.with_epoch(hand_over(self, wanted).await?));
                 }
                 WriterRequest::DatedPasswords if self.is_silent() || self.shared.config.endpoint.is_none() => {

@@ -217,6 +217,7 @@ BEGIN
         v_body := jsonb_set(v_body, '{settings, default_tablespace}',
                             to_jsonb(concat((SELECT spcname FROM pg_class c JOIN pg_tablespace t ON t.oid = reltablespace WHERE c.oid = v_table))));
         PERFORM synapse.emit('later', v_summary, v_body || jsonb_build_object('index', v_table::regclass,
+                             'unique on', (SELECT indrelid::regclass FROM pg_index WHERE indexrelid = v_table AND indisunique),
                              'text', regexp_replace(pg_get_indexdef(v_table), ' INDEX ', ' INDEX CONCURRENTLY ')));
         RETURN true;
     END IF;

@@ -120,6 +120,7 @@ BEGIN
     CASE p_kind
     WHEN 'later' THEN
         INSERT INTO synapse.ddl_jobs (summary, body) VALUES (p_summary, p_body);
+        PERFORM synapse.fence_until_unique(to_regclass(p_body ->> 'unique on')) FROM synapse.node WHERE writer_place IS NOT NULL;
     WHEN 'refresh' THEN
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
     WHEN 'drawn' THEN
@@ -168,4 +169,5 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT synapse.require_key(p_key);
     DELETE FROM synapse.ddl_jobs WHERE id <= p_id AND body = (SELECT body FROM synapse.ddl_jobs WHERE id = p_id);
+    SELECT synapse.lower_unique_fences();
 $$;

@@ -33,10 +33,11 @@ BEGIN
         IF v_reason & 1 = 1 AND v_was = 'u' OR v_reason & 1 = 0 AND v_was = 'p' AND synapse.varies(synapse.present_ddl(tg_tag, v_context, false)) THEN
             PERFORM synapse.note_refill(pg_event_trigger_table_rewrite_oid());
             IF v_was = 'u' THEN
+                PERFORM synapse.refuse_emptied(pg_event_trigger_table_rewrite_oid());
                 RAISE NOTICE 'synapse: the rows of % replace those that other nodes have in it', pg_event_trigger_table_rewrite_oid()::regclass;
             END IF;
         ELSIF v_reason & 1 = 1 THEN
-            RAISE WARNING 'synapse: the other nodes keep the present rows of %, and get no further changes of them', pg_event_trigger_table_rewrite_oid()::regclass
+            RAISE WARNING 'synapse: the other nodes get no further changes of %, and a change of the writer empties it', pg_event_trigger_table_rewrite_oid()::regclass
                 USING HINT = 'SET LOGGED sends the rows again. Do that before you add a constraint.';
         END IF;
     END IF;

@@ -68,6 +68,11 @@ BEGIN
         RETURN format('ALTER ROLE %s %s SET %s = %s', coalesce(quote_ident(p_role), 'ALL'), CASE p_kind WHEN 'setting here' THEN 'IN ' || v_here END,
                       (SELECT string_agg(quote_ident(part), '.') FROM string_to_table(p_item, '.') AS part), synapse.setting_literal(p_item, v_text));
     WHEN 'grant' THEN
+        -- A REVOKE with CASCADE follows the grantors, so each node must record the same.
+        IF p_item ~ ' ' THEN
+            RETURN format('SELECT synapse.run_as(%L, ''{}'', %L)', substring(p_item FROM ' (.*)'),
+                          synapse.role_statement(p_kind, p_role, split_part(p_item, ' ', 1), p_value));
+        END IF;
         RETURN format(CASE v_text WHEN 'true' THEN 'GRANT %s ON %s TO %s WITH GRANT OPTION'
                                   WHEN 'false' THEN 'GRANT %s ON %s TO %s; REVOKE GRANT OPTION FOR %1$s ON %2$s FROM %3$s CASCADE'
                                   ELSE 'REVOKE %s ON %s FROM %s CASCADE' END, p_item, v_here, v_grantee);
@@ -80,7 +85,7 @@ END $$;
 
 -- Returns what it has left out, and why. Any role can change its own settings, so a refusal must not stop the link.
 CREATE OR REPLACE FUNCTION synapse.replay_roles(p_key bytea, p_changes jsonb, p_passwords boolean) RETURNS SETOF text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET client_min_messages = error SET jit = off
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET client_min_messages = error SET jit = off SET synapse.ddl = 'ignore'
 AS $$
 DECLARE
     c        record;

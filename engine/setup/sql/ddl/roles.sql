@@ -31,9 +31,10 @@ BEGIN
                     FROM pg_auth_members m GROUP BY member, roleid
         UNION ALL SELECT CASE setdatabase WHEN 0 THEN 'setting' ELSE 'setting here' END, setrole, NULL, option_name, to_jsonb(option_value)
                     FROM pg_db_role_setting, pg_options_to_table(setconfig) WHERE setdatabase IN (0, v_here)
-        UNION ALL SELECT 'grant', grantee, NULL, privilege_type, to_jsonb(bool_or(is_grantable))
+        UNION ALL SELECT 'grant', grantee, concat_ws(' ', privilege_type, nullif(grantor, datdba)),
+                         concat_ws(' ', privilege_type, pg_get_userbyid(nullif(grantor, datdba))) COLLATE "C", to_jsonb(is_grantable)
                     FROM pg_database, aclexplode(nullif(coalesce(datacl, acldefault('d', datdba)), '{}'))
-                   WHERE oid = v_here GROUP BY grantee, privilege_type
+                   WHERE oid = v_here
         UNION ALL SELECT 'owner', datdba, NULL, NULL, 'true' FROM pg_database WHERE oid = v_here
         UNION ALL SELECT 'limit', 0, NULL, NULL, to_jsonb(datconnlimit) FROM pg_database WHERE oid = v_here
         UNION ALL SELECT 'comment', CASE classoid WHEN 'pg_authid'::regclass THEN objoid ELSE 0 END, NULL, NULL, to_jsonb(description)
@@ -95,7 +96,8 @@ AS $$
         UNION ALL SELECT 6, 'reassign', role, owner, NULL FROM changed,
                          synapse.owner_of(CASE kind WHEN 'owns' THEN item::oid[] END) AS owner WHERE new IS NULL AND owner IS NOT NULL
         -- A grantor needs its own grant first.
-        UNION ALL SELECT CASE WHEN kind = 'owner' OR new @> '[{"by": null}]' THEN 7 WHEN new @> '[{"admin": true}]' THEN 8 ELSE 9 END,
+        UNION ALL SELECT CASE WHEN kind = 'owner' OR new @> '[{"by": null}]' THEN 7 WHEN kind = 'grant' AND item !~ ' ' THEN 7.5
+                              WHEN new @> '[{"admin": true}]' OR new = 'true' THEN 8 ELSE 9 END,
                          kind, role, item, new
                     FROM changed WHERE new IS NOT NULL AND kind NOT IN ('role', 'options', 'owns') AND (kind <> 'password' OR old IS NOT NULL))
     SELECT jsonb_agg(jsonb_build_object('kind', kind, 'role', role, 'item', item, 'value', value, 'privileged',

@@ -83,7 +83,7 @@ DECLARE
 BEGIN
     IF tg_event = 'ddl_command_end' THEN
         UPDATE pg_trigger SET tgisinternal = true, tgenabled = 'O' WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])
-           AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc);
+           AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc, 'synapse.not_unique_yet'::regproc);
         PERFORM synapse.note('guards', NULL);
         RETURN;
     END IF;
@@ -92,7 +92,7 @@ BEGIN
     IF strpos(v_text, 'trigger') > 0 AND v_text ~ 'trigger\s+all' THEN
         WITH shown AS (
             UPDATE pg_trigger t SET tgisinternal = false FROM pg_class c
-             WHERE c.oid = tgrelid AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc)
+             WHERE c.oid = tgrelid AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc, 'synapse.not_unique_yet'::regproc)
                AND strpos(v_text, lower(relname)) > 0 RETURNING t.oid)
         SELECT synapse.note('guards', array_agg(oid)::text) INTO v_text FROM shown;
     END IF;

@@ -193,14 +193,14 @@ DECLARE
     v_last  numeric;
 BEGIN
     FOR v_row IN
-        SELECT DISTINCT n.sequence, n.name, n.most, n.indexed, r.low, r.high, r.free, s.seqincrement > 0 AS grows,
+        SELECT DISTINCT n.sequence, n.name, n.most, n.indexed, r.counts, r.low, r.high, r.free, s.seqincrement > 0 AS grows,
                         s.seqstart::numeric - s.seqincrement AS before_start
           FROM synapse.numbered n JOIN synapse.reserved r ON r.sequence = n.sequence AND r.state = 'own'
           JOIN pg_sequence s ON s.seqrelid = n.sequence
          WHERE n.relation = v_root
     LOOP
         v_taken := NULL;
-        IF v_row.indexed THEN
+        IF v_row.indexed AND NOT (v_row.counts = 'cluster' AND synapse.may_repeat(v_root, v_row.name)) THEN
             EXECUTE format('SELECT %1$s(%2$I) FROM %3$s WHERE %2$I BETWEEN %4$s AND %5$s',
                            CASE WHEN v_row.grows THEN 'max' ELSE 'min' END, v_row.name, p_table::regclass,
                            least(v_row.low, v_row.free), least(greatest(v_row.high, v_row.free), v_row.most)) INTO v_taken;

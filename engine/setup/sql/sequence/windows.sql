@@ -90,9 +90,11 @@ DECLARE
     v_count numeric;
     v_index numeric;
 BEGIN
-    IF p_of.writes AND p_from <= p_of.writers_end THEN
+    -- Numbers of a CYCLE come again anyway. With a part of them, they would come too soon.
+    v_end := CASE WHEN p_of.cycle THEN p_of.high ELSE p_of.writers_end END;
+    IF p_of.writes AND p_from <= v_end THEN
         low := p_of.low;
-        high := p_of.writers_end;
+        high := v_end;
         RETURN;
     END IF;
     p_from := greatest(p_from, p_of.writers_end + 1);
@@ -125,6 +127,17 @@ CREATE OR REPLACE FUNCTION synapse.stretch(p_of synapse.counting, p_size numeric
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$ SELECT least(10000 * p_of.step, div(p_size, 10)) $$;
 
+-- Whether a column may be meant to have a number twice, as that of invoices whose sequence restarts each year. The writer does
+-- not skip its numbers. The id of a partitioned table cannot have a unique index of its own.
+CREATE OR REPLACE FUNCTION synapse.may_repeat(p_table oid, p_column name) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN (SELECT relkind <> 'p' FROM pg_class WHERE oid = p_table) AND NOT EXISTS (
+        SELECT FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
+         WHERE (indrelid, attname, indnkeyatts) = (p_table, p_column, 1) AND indisunique);
+END $$;
+
 -- The greatest number from p_from to p_to that stands in a column of the sequence; null when there is none.
 -- With p_scan also in one without an index.
 CREATE OR REPLACE FUNCTION synapse.taken(p_of synapse.counting, p_from numeric, p_to numeric, p_scan boolean) RETURNS numeric
@@ -138,6 +151,7 @@ BEGIN
     FOR v_column IN SELECT DISTINCT relation::regclass, name, least(p_to, most) AS upto FROM synapse.numbered
                      WHERE sequence = p_of.sequence AND (indexed OR p_scan AND (SELECT relkind IN ('r', 'p') FROM pg_class WHERE oid = relation))
                        AND NOT partition AND most >= p_from LOOP
+        CONTINUE WHEN p_of.writes AND synapse.may_repeat(v_column.relation, v_column.name);
         EXECUTE format(CASE WHEN p_of.sign > 0 THEN 'SELECT max(%1$I) FROM %2$s WHERE %1$I BETWEEN %3$s AND %4$s'
                             ELSE 'SELECT -min(%1$I)::numeric FROM %2$s WHERE %1$I BETWEEN %4$s AND %3$s' END,
                        v_column.name, v_column.relation, p_of.sign * p_from, p_of.sign * v_column.upto) INTO v_found;

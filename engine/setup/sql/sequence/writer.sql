@@ -75,6 +75,17 @@ EXCEPTION WHEN SQLSTATE 'SY000' THEN
     -- The rollback has released the locks.
 END $$;
 
+CREATE OR REPLACE FUNCTION synapse.warn_of_leap(p_sequence oid, p_at bigint) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF (SELECT (synapse.own_window(c, sign * p_at::numeric)).low > sign * p_at::numeric + step
+          FROM synapse.counting c WHERE sequence = p_sequence AND writes) THEN
+        RAISE WARNING 'synapse: sequence % will leap, because % is kept for a node''s own port', p_sequence::regclass, p_at
+            USING HINT = 'To go on at N: ALTER SEQUENCE name START WITH N RESTART.';
+    END IF;
+END $$;
+
 -- Returns when a quorum knows that the sequence has come to p_at.
 CREATE OR REPLACE FUNCTION synapse.await_reserved(p_sequence oid, p_at bigint) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -94,6 +105,9 @@ BEGIN
         RETURN;
     END IF;
     SELECT * INTO s FROM pg_sequence WHERE seqrelid = p_sequence;
+    IF NOT s.seqcycle AND NOT p_at::numeric <@ (SELECT bounds FROM synapse.reserved WHERE sequence = p_sequence) THEN
+        PERFORM synapse.warn_of_leap(p_sequence, p_at);
+    END IF;
     IF EXISTS (SELECT FROM synapse.altered WHERE (sequence, pid) = (p_sequence, pg_backend_pid())) THEN
         v_upto := p_at + sign(s.seqincrement::numeric) * synapse.ahead(s, 2 * (upper(v_span) - lower(v_span)));
         PERFORM synapse.ask_to_reserve(p_sequence, greatest(least(v_upto, s.seqmax), s.seqmin)::bigint);
