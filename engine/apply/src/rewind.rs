@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_identity::{Hlc, KeyHash, RowId, VersionVector};
+use synapse_engine_identity::{Hlc, KeyHash, RowId};
 use synapse_engine_local::captured;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::provisional::{OwnTerm, UndoStep, Voided, committing};
@@ -189,7 +189,8 @@ impl Applier {
         self.until_journalled().await?;
         let mut tail = Tail::read(shared, &self.kernel, void.epoch, end).await?;
         self.require_nothing_discarded(&tail).await?;
-        tail.complete(shared, &self.position()).await?;
+        let position = lock(&self.kernel).position_for_undo();
+        tail.complete(shared, &position).await?;
         // Only a later write can have left an orphan.
         let keys = match tail.later {
             0 => Keys::default(),
@@ -216,16 +217,6 @@ impl Applier {
             }
         }
         Ok(())
-    }
-
-    /// All that has taken effect here, of the members.
-    fn position(&self) -> VersionVector {
-        let (members, kernel) = (self.shared.members(), lock(&self.kernel));
-        let all = kernel
-            .frontier()
-            .iter()
-            .chain([(self.shared.me, kernel.stamper().state().last_txn)]);
-        all.filter(|(origin, _)| members.contains(*origin)).collect()
     }
 }
 

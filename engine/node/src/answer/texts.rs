@@ -107,11 +107,12 @@ pub(super) async fn all_captured(shared: &Shared, client: &Client) -> Result<Arc
 async fn send_standing(
     shared: &Shared,
     client: &Client,
-    (rows, seen): (&[RowId], &VersionVector),
+    (rows, position): (&[RowId], &VersionVector),
     found: Vec<Option<Texts>>,
     parts: &mpsc::Sender<Answer>,
 ) -> Result<(), Error> {
     let kernel = all_captured(shared, client).await?;
+    let seen = &lock(&kernel).seen_at(position);
     let gone = taken_away(shared, &kernel, rows, seen, Removal::KeyChange).await?;
     for (row, texts) in rows.iter().zip(found) {
         let texts = texts.filter(|_| !gone.contains(row) && !lock(&kernel).is_ahead_among_rivals(*row, seen));

@@ -67,11 +67,26 @@ impl<O: Overflow> Kernel<O> {
         contended && !mutant!(DisplacedNotAsked)
     }
 
+    /// What this node tells the peer that it asks for the rows of an undo: all that has taken effect here. The peer may know
+    /// nothing of past members any more.
+    pub fn position_for_undo(&self) -> VersionVector {
+        let all = self.frontier.iter().chain([(self.me, self.stamper.state().last_txn)]);
+        all.filter(|(origin, _)| !self.stability.members().is_past(*origin))
+            .collect()
+    }
+
+    /// What a node with that position has seen. A former member that it leaves out sends it nothing more.
+    pub fn seen_at(&self, position: &VersionVector) -> VersionVector {
+        let is_over = |origin| position.get(origin) == Lsn::ZERO && !self.stability.members().contains(origin);
+        let over = self.frontier.iter().filter(|(origin, _)| is_over(*origin));
+        position.iter().chain(over).collect()
+    }
+
     /// Whether a node that undoes void commits must wait for `row` instead of taking it from here. The displaced rows and
     /// those in their way do not all fit into its table. The ones to leave out are those that a write which it has not
-    /// `seen` will make again. Origins that `seen` does not name may have left the cluster, and send nothing more.
+    /// `seen` will make again.
     pub fn is_ahead_among_rivals(&mut self, row: RowId, seen: &VersionVector) -> bool {
-        let is_to_come = |txn: TxnId| seen.get(txn.origin) > Lsn::ZERO && !seen.covers(txn);
+        let is_to_come = |txn: TxnId| !seen.covers(txn);
         self.contended(row.table) && self.registers_mut().decisive(row).is_some_and(is_to_come)
     }
 

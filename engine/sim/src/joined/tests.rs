@@ -39,12 +39,13 @@ fn every_law_holds_in_the_joined_world() {
 
 /// Two undos that fetch a moved row, a schema change that its own node does not show yet, and a question for the values of
 /// a row whose key another row has taken. A row that some nodes gave up before others found its values, and two undos that
-/// need rows of a writer whose journal is full. A key change that comes before the re-check of its row.
+/// need rows of a writer whose journal is full. A key change that comes before the re-check of its row. An undo of
+/// a row whose key a removed member had once changed.
 #[test]
 fn rare_schedules_break_no_law() {
     for seed in [
         668_688, 770_064, 695_100, 771_502, 835_515, 903_019, 928_286, 1_008_392, 1_111_900, 1_156_005, 1_314_629,
-        1_477_972,
+        1_477_972, 1_675_851,
     ] {
         run(seed, &options(None)).unwrap_or_else(|violation| panic!("{violation}"));
     }

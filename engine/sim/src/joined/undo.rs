@@ -124,16 +124,11 @@ async fn complete(cluster: &Cluster, node: usize, undo: &mut Undo) -> Option<()>
     let (applied, peers) = {
         let world = cluster.world();
         let n = &world.nodes[node];
-        let kernel = &n.daemon.as_ref()?.kernel;
-        let all = kernel
-            .frontier()
-            .iter()
-            .chain([(n.origin, kernel.stamper().state().last_txn)]);
         let peers = world
             .present()
             .filter(|(at, peer)| *at != node && n.members.contains(peer.origin));
         let peers: Vec<usize> = peers.map(|(at, _)| at).collect();
-        (all.filter(|(origin, _)| n.members.contains(*origin)).collect(), peers)
+        (n.daemon.as_ref()?.kernel.position_for_undo(), peers)
     };
     'peers: for peer in peers {
         for touched in undo.0.values_mut() {
@@ -200,6 +195,7 @@ async fn standing(
     {
         let mut world = cluster.world();
         let kernel = &mut world.nodes[peer].daemon.as_mut()?.kernel;
+        let seen = &kernel.seen_at(seen);
         for (row, key) in found.iter_mut().zip(keys) {
             row.take_if(|_| kernel.is_ahead_among_rivals(row_id(table, *key), seen));
         }
