@@ -175,6 +175,16 @@ async fn all_clients_share_one_budget_of_memory() {
         .await;
     assert_eq!(other.query(&large).await, "E53200 closed");
     has(&other.error, "client-memory");
+    let file = cluster.dir().join("large.sql");
+    std::fs::write(&file, format!("{large}+1")).unwrap();
+    let mut psql = tokio::process::Command::new(Server::Own.bin().join("psql"));
+    psql.arg("-Xf")
+        .arg(file)
+        .arg(format!("postgresql://app@127.0.0.1:{}/app", cluster.port("n1")));
+    has(
+        &String::from_utf8_lossy(&psql.output().await.unwrap().stderr),
+        "client-memory",
+    );
 
     let (mut hoarder, mut plain) = (cluster.client("n1").await, cluster.client("n1").await);
     let mut prepared = 0;

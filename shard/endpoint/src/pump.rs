@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use synapse_engine_local::telemetry::Counter;
-use synapse_shard_buffers::remove;
 use synapse_shard_relay::{Binding, Need, Problem, Relay, Step};
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -198,11 +197,11 @@ impl Session {
                 return step(Step::Lost(None));
             }
             let (queued, sent) = (
-                binding.backend.outgoing.len(),
-                write(&mut server.socket, context, &binding.backend.outgoing),
+                binding.backend.output().len(),
+                write(&mut server.socket, context, binding.backend.output()),
             );
             // After a failed write the server's last words may still be there.
-            remove(&mut binding.backend.outgoing, *sent.as_ref().unwrap_or(&queued));
+            binding.backend.sent(*sent.as_ref().unwrap_or(&queued));
             let heard = if binding.relay.has_room() {
                 read(&mut server.socket, context, |bytes| binding.hear(bytes))
             } else {

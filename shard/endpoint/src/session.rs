@@ -10,7 +10,7 @@ use synapse_shard_pool::{Permit, Pool, Server, write_all};
 use synapse_shard_relay::{Binding, Need, Pooling, Problem, Relay, Settings, Step};
 use synapse_shard_socket::now;
 use synapse_wal_client::Duplex;
-use tokio::io::{AsyncWriteExt, copy, sink};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::time::{Instant, timeout};
 
 use crate::clients::{Activity, Client};
@@ -145,10 +145,12 @@ impl Session {
         tracing::debug!(address = %self.client.who.address, ?said, "a client's session has ended");
     }
 
-    /// A client reads its error only after it has sent the rest of its message.
+    /// A client reads its error only after it has sent the rest of its message. libpq drops it if the connection ends before.
     async fn say_goodbye(&mut self) -> std::io::Result<()> {
         write_all(&mut self.socket, self.relay.output()).await?;
-        if std::mem::take(&mut self.relay).is_within_message() {
+        let missing = std::mem::take(&mut self.relay).missing_bytes();
+        if missing > 0 {
+            copy(&mut (&mut self.socket).take(missing as u64), &mut sink()).await?;
             self.socket.shutdown().await?;
             copy(&mut self.socket, &mut sink()).await?;
         }

@@ -2,6 +2,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use synapse_shard_buffers::remove;
+
 use crate::inspect::Inspection;
 use crate::names::{Description, Shape};
 use crate::types::Rows;
@@ -17,8 +19,9 @@ pub trait FindPrepared: std::fmt::Debug + Send + Sync {
 /// The state of a server connection. It outlives its clients.
 #[derive(Debug, Default)]
 pub struct Backend {
-    /// What is to be sent to the server.
-    pub outgoing: Vec<u8>,
+    pub(crate) outgoing: Vec<u8>,
+    /// How many of these bytes the server has taken.
+    taken: usize,
     /// The server's latest `ParameterStatus` for each setting.
     pub reported: Settings,
     /// Whether its commits ask to be provisional.
@@ -166,6 +169,20 @@ impl Backend {
         Backend {
             taint: Taint::Plans,
             ..Backend::default()
+        }
+    }
+
+    /// What is to be sent to the server.
+    #[must_use]
+    pub fn output(&self) -> &[u8] {
+        &self.outgoing[self.taken..]
+    }
+
+    /// So many bytes of it have been sent. Moving the rest up after each piece would take quadratic time for a large message.
+    pub fn sent(&mut self, count: usize) {
+        self.taken += count;
+        if 2 * self.taken >= self.outgoing.len() {
+            remove(&mut self.outgoing, std::mem::take(&mut self.taken));
         }
     }
 

@@ -191,10 +191,11 @@ impl Relay {
         std::mem::take(&mut self.has_defined_code)
     }
 
-    /// Whether the client has begun a message and not ended it.
+    /// How many bytes the client's next message lacks, once its header has come.
     #[must_use]
-    pub fn is_within_message(&self) -> bool {
-        self.cursor < self.input.len() && Request::first(&self.input[self.cursor..]).is_none()
+    pub fn missing_bytes(&self) -> usize {
+        let begun = &self.input[self.cursor..];
+        header::<FromClient>(begun).map_or(0, |(_, size)| size.saturating_sub(begun.len()))
     }
 
     /// The next message's text, if parsing it would hold up other clients.
