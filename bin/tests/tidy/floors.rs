@@ -44,6 +44,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-shard-oids", 0),
     ("synapse-shard-socket", 1),
     ("synapse-shard-classify", 1),
+    ("synapse-shard-map", 2),
     ("synapse-shard-relay", 2),
     ("synapse-shard-pool", 3),
     ("synapse-shard-gate", 3),
@@ -72,6 +73,7 @@ const PURE: &[&str] = &[
     "synapse-shard-buffers",
     "synapse-shard-oids",
     "synapse-shard-classify",
+    "synapse-shard-map",
     "synapse-shard-relay",
 ];
 

@@ -26,6 +26,7 @@ mod joined;
 mod laws;
 mod leases;
 mod metadata;
+pub mod moves;
 mod mutation;
 mod network;
 mod node;

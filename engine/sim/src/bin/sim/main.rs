@@ -2,6 +2,7 @@
 
 mod asked;
 mod failover;
+mod moves;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod schema;
@@ -12,7 +13,7 @@ use std::process::ExitCode;
 use asked::{Asked, World, parse};
 use synapse_engine_sim::Options;
 
-const USAGE: &str = "usage: sim [--seeds N] [--from S] [--trace] [--schema | --failover] [--mutant NAME|all]";
+const USAGE: &str = "usage: sim [--seeds N] [--from S] [--trace] [--schema | --failover | --moves] [--mutant NAME|all]";
 
 fn main() -> ExitCode {
     let asked = match parse(std::env::args().skip(1)) {
@@ -26,6 +27,7 @@ fn main() -> ExitCode {
         (Some(name), _) => mutants(name, &asked),
         (None, World::Rows) => seeds::run(&asked),
         (None, World::Schema) => schema::run(&asked),
+        (None, World::Moves) => moves::run(&asked),
         (None, World::Failover) => failover::run(&asked),
     }
 }

@@ -1,0 +1,167 @@
+//! Runs the moves of `shard/map` between two or three cells, while clients write and writers fail.
+//!
+//! A cell is a model of what the other worlds prove: a log whose end may become void, a former writer that does not know it,
+//! and a peer that lags and takes writes on its own port. Commits and requests outlive the callers that have given up on them.
+
+mod cell;
+mod clients;
+mod host;
+mod world;
+
+use std::rc::Rc;
+
+use synapse_shard_map::{Mover, ShardSet};
+
+use crate::tasks::Owner;
+use host::Writer;
+use world::World;
+
+/// How long moves, clients and faults go on, in microseconds.
+const STORM: u64 = 60_000;
+/// After that, moves have this many pauses to end.
+const CALM_PAUSES: usize = 2_000;
+
+/// What must hold in every run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Law {
+    /// Checked at each commit.
+    #[error("at most one cell serves a shard")]
+    OneOwner,
+    /// Checked by each read on a writer, and at the end.
+    #[error("the cell that serves a shard has all its rows and writes, and no other cell has any")]
+    NothingIsLeftBehind,
+    /// Checked whenever a quorum has a commit.
+    #[error("some cell holds each shard")]
+    LastCopyStays,
+    /// Checked by each read.
+    #[error("no move changes which rows an open transaction reads")]
+    ReadersRowsStay,
+    /// Checked at the end.
+    #[error("every move ends or is undone by itself")]
+    MovesEnd,
+}
+
+/// A promise that a host breaks on purpose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mutant {
+    /// A cell tells its stage by a plain read.
+    TakenOnVoid,
+    /// A source undoes a move after it has given.
+    UndoneAfterGiving,
+    /// The writer does not wait for its open writes.
+    NotDrained,
+    /// It does not wait for those of its peer.
+    PeerNotDrained,
+    /// An old snapshot's placement admits a write.
+    OldSnapshotWrites,
+    /// The target acknowledges rows before its quorum has them.
+    GivenEarly,
+    /// The target takes a request for one of its present move.
+    StepOfAnotherMove,
+    /// The target takes rows while it discards, as it would without that stage.
+    WrittenAfterUndo,
+    /// All digests are equal.
+    NotVerified,
+    /// A target that gets no answer discards.
+    GivenUpAlone,
+    /// A source that gets no answer deletes.
+    DeletedBeforeTaken,
+    /// Rows come and go under open transactions.
+    ReadersNotAwaited,
+}
+
+/// What a run has come by.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    /// Moves whose source has given.
+    pub moved: usize,
+    /// Moves whose target has discarded.
+    pub undone: usize,
+    /// Writers that were replaced.
+    pub failovers: usize,
+    /// Writes that were acknowledged.
+    pub writes: usize,
+}
+
+impl std::ops::AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        self.moved += other.moved;
+        self.undone += other.undone;
+        self.failovers += other.failovers;
+        self.writes += other.writes;
+    }
+}
+
+/// Runs one seed.
+///
+/// # Errors
+/// The first law that breaks.
+pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
+    let world = Rc::new(World::new(seed, mutant));
+    for cell in 0..world.cells.len() {
+        world
+            .tasks
+            .spawn(Owner::Daemon(cell), lead(Writer::present(&world, cell)));
+        world.tasks.spawn(Owner::World, replicate(Rc::clone(&world), cell));
+    }
+    for _ in 0..4 {
+        world.tasks.spawn(Owner::World, clients::work(Rc::clone(&world)));
+    }
+    world.tasks.run_until(disturb(Rc::clone(&world)));
+    world.verdict()
+}
+
+async fn disturb(world: Rc<World>) {
+    let typical = [300, 1_500, 5_000][world.choose(3)];
+    while !world.is_calm() {
+        world.pause(typical).await;
+        let cell = world.choose(world.cells.len());
+        // Otherwise the former writer is cut off from its cell, and goes on talking to the others.
+        if world.choose(2) == 0 {
+            world.tasks.kill(Owner::Daemon(cell));
+        }
+        world.cells[cell].fail_over(|bound| world.choose(bound));
+        world
+            .tasks
+            .spawn(Owner::Daemon(cell), lead(Writer::present(&world, cell)));
+    }
+    for _ in 0..CALM_PAUSES {
+        if world.is_at_rest() {
+            return;
+        }
+        world.pause(300).await;
+    }
+    world.require(Law::MovesEnd, false);
+}
+
+/// A writer's term. Its errors are those that the world has put in, and the laws judge what they leave.
+async fn lead(writer: Writer) {
+    let (world, mut mover) = (&writer.world, Mover::new(&writer));
+    while writer.is_present() || world.choose(4) > 0 {
+        mover.recover().await.ok();
+        world.pause(60).await;
+        if !world.is_calm() && world.choose(4) == 0 {
+            let serves = writer.term.newest().placement.serves;
+            let shards = cell::shards().filter(|shard| world.choose(8) < if serves.contains(*shard) { 6 } else { 1 });
+            let (shards, target) = (
+                ShardSet::from_iter(shards),
+                world.cells[world.choose(world.cells.len())].id,
+            );
+            mover.send(shards, target).await.ok();
+        }
+    }
+}
+
+/// Lets a cell's commits reach its quorum and its peer, and the peer's writes its writer.
+async fn replicate(world: Rc<World>, cell: usize) {
+    let cell = &world.cells[cell];
+    loop {
+        world.changed.until(|| (!cell.has_settled()).then_some(())).await;
+        world.pause(10).await;
+        cell.replicate(|bound| world.choose(bound));
+        world.check_placements();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,99 @@
+//! Clients whose map is as stale as can be: they try any cell, on its writer or on its peer.
+
+use std::rc::Rc;
+
+use super::cell::{Cell, Database, KEYS, Row, Server, Term, keys_of, shard_of};
+use super::world::World;
+use super::{Law, Mutant};
+
+pub(super) async fn work(world: Rc<World>) {
+    while !world.is_calm() {
+        world.pause(80).await;
+        let cell = &world.cells[world.choose(world.cells.len())];
+        let transaction = Transaction {
+            world: &world,
+            cell,
+            writer: (world.choose(3) > 0).then(|| cell.term()),
+            number: world.transactions.replace(world.transactions.get() + 1),
+        };
+        match world.choose(3) {
+            0 => transaction.read().await,
+            _ => transaction.write(world.choose(KEYS)).await,
+        }
+        transaction.server().open.borrow_mut().remove(&transaction.number);
+        world.changed.wake();
+    }
+}
+
+struct Transaction<'w> {
+    world: &'w World,
+    cell: &'w Cell,
+    /// `None` on the peer.
+    writer: Option<Rc<Term>>,
+    number: u64,
+}
+
+impl Transaction<'_> {
+    fn server(&self) -> &Server {
+        self.writer.as_ref().map_or(&self.cell.peer, |term| &term.server)
+    }
+
+    fn snapshot(&self) -> Database {
+        self.writer
+            .as_ref()
+            .map_or_else(|| self.cell.term().at(self.cell.applied.get()), |term| term.newest())
+    }
+
+    /// READ COMMITTED. It filters its rows only if the cell had some that it does not serve.
+    async fn read(&self) {
+        let (world, first) = (self.world, self.snapshot());
+        self.server().open.borrow_mut().insert(self.number, None);
+        for key in keys_of(first.placement.serves) {
+            let promised = if self.writer.is_some() {
+                world.acknowledged.borrow()[key]
+            } else {
+                0
+            };
+            world.require(
+                Law::NothingIsLeftBehind,
+                first.rows[key].is_some_and(|row| row & promised == promised),
+            );
+        }
+        world.pause(40).await;
+        let filters = first.placement.holds() != first.placement.serves;
+        for (key, row) in self.snapshot().rows.iter().enumerate() {
+            let is_read = !filters || first.placement.serves.contains(shard_of(key));
+            world.require(
+                Law::ReadersRowsStay,
+                !is_read || row.is_some() == first.rows[key].is_some(),
+            );
+        }
+    }
+
+    async fn write(&self, key: usize) {
+        let (world, seen) = (self.world, self.snapshot().placement);
+        // REPEATABLE READ
+        if world.choose(3) == 0 {
+            world.pause(100).await;
+        }
+        let drained = if world.has(Mutant::OldSnapshotWrites) {
+            seen.version
+        } else {
+            self.server().drained.get()
+        };
+        let write = Row::checked_shl(1, world.sent.borrow()[key]);
+        let Some(write) = write.filter(|_| seen.admits_write(shard_of(key), drained)) else {
+            return;
+        };
+        world.sent.borrow_mut()[key] += 1;
+        self.server().open.borrow_mut().insert(self.number, Some(shard_of(key)));
+        world.pause(40).await;
+        let Some(term) = &self.writer else {
+            return self.cell.of_peer.borrow_mut().push((key, write));
+        };
+        let commit = term.commit(|database| database.update(key, write));
+        if world.soon(|| term.certain.get() >= commit).await {
+            world.acknowledged.borrow_mut()[key] |= write;
+        }
+    }
+}

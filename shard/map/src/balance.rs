@@ -1,0 +1,178 @@
+//! Which moves give each cell its share. The plan is a function of the present, so nothing stores it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::{CellId, Error, Move, Shard, ShardSet};
+
+/// Weights are parts of this. With it, all products below fit into 128 bits.
+const WHOLE: u128 = 1 << 32;
+/// An unused shard weighs a tenth of the mean, because new keys will come to it.
+const WEIGHT_MIN: u128 = WHOLE / 2560;
+/// Cells within a twentieth of their share are even.
+const TOLERANCE: u128 = 20;
+
+/// What a shard costs its cell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Its size.
+    pub bytes: u64,
+    /// Its transactions, in the same time for all shards.
+    pub transactions: u64,
+}
+
+/// Where the shards are, and where they may be.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    /// The cell and the usage of each shard.
+    pub shards: [(CellId, Usage); Shard::COUNT],
+    /// The cells' relative sizes. One with 0 keeps only the shards that are pinned to it.
+    pub capacities: BTreeMap<CellId, u16>,
+    /// Shards that belong in one cell, whatever they weigh.
+    pub pins: BTreeMap<Shard, CellId>,
+}
+
+/// A move that has not begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Planned {
+    /// The cell that has the shards.
+    pub source: CellId,
+    /// The cell that should.
+    pub target: CellId,
+    /// At most [`Move::SHARDS_MAX`].
+    pub shards: ShardSet,
+}
+
+impl Layout {
+    /// The moves after which all cells are even, or no single shard helps. No shard moves twice, so they can run in any order.
+    ///
+    /// # Errors
+    /// [`Error::NoRoom`].
+    pub fn plan(&self) -> Result<Vec<Planned>, Error> {
+        let with_room = self.capacities.iter().filter(|(_, capacity)| **capacity > 0);
+        let mut draft = Draft {
+            owners: self.shards.map(|(cell, _)| cell),
+            weights: self.weights(),
+            loads: with_room
+                .map(|(cell, capacity)| {
+                    (
+                        *cell,
+                        Load {
+                            weight: 0,
+                            capacity: (*capacity).into(),
+                        },
+                    )
+                })
+                .collect(),
+        };
+        for (cell, weight) in draft.owners.iter().zip(draft.weights) {
+            draft.loads.entry(*cell).and_modify(|load| load.weight += weight);
+        }
+        for (shard, cell) in &self.pins {
+            self.capacities.get(cell).ok_or(Error::NoRoom(*shard))?;
+            draft.put(*shard, *cell);
+        }
+        let mut free = Vec::from_iter(ShardSet::ALL.iter().filter(|shard| !self.pins.contains_key(shard)));
+        free.sort_by_key(|shard| Reverse(draft.weights[shard.index()]));
+        for shard in &free {
+            if !draft.loads.contains_key(&draft.owners[shard.index()]) {
+                draft.put(*shard, draft.best_for(*shard).ok_or(Error::NoRoom(*shard))?);
+            }
+        }
+        while let Some((shard, cell)) = draft.improvement(&free) {
+            draft.put(shard, cell);
+        }
+        Ok(self.moves_to(&draft.owners))
+    }
+
+    /// The greater of each shard's shares of the bytes and of the transactions.
+    fn weights(&self) -> [u128; Shard::COUNT] {
+        let shares = |of: fn(Usage) -> u64| {
+            let all = self.shards.map(|(_, usage)| u128::from(of(usage)));
+            let total = all.iter().sum::<u128>().max(1);
+            all.map(|it| it * WHOLE / total)
+        };
+        let (bytes, transactions) = (shares(|it| it.bytes), shares(|it| it.transactions));
+        std::array::from_fn(|at| bytes[at].max(transactions[at]).max(WEIGHT_MIN))
+    }
+
+    fn moves_to(&self, owners: &[CellId; Shard::COUNT]) -> Vec<Planned> {
+        let mut ways = BTreeMap::<_, Vec<Shard>>::new();
+        for shard in ShardSet::ALL.iter() {
+            ways.entry((self.shards[shard.index()].0, owners[shard.index()]))
+                .or_default()
+                .push(shard);
+        }
+        ways.retain(|(source, target), _| source != target);
+        let moves = ways.iter().flat_map(|(&(source, target), shards)| {
+            shards.chunks(Move::SHARDS_MAX).map(move |some| Planned {
+                source,
+                target,
+                shards: some.iter().copied().collect(),
+            })
+        });
+        moves.collect()
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Load {
+    weight: u128,
+    capacity: u128,
+}
+
+impl Load {
+    /// How full the cell is with this weight.
+    fn level(self, weight: u128) -> u128 {
+        weight * WHOLE / self.capacity
+    }
+}
+
+struct Draft {
+    owners: [CellId; Shard::COUNT],
+    weights: [u128; Shard::COUNT],
+    /// Of the cells that have a capacity.
+    loads: BTreeMap<CellId, Load>,
+}
+
+impl Draft {
+    fn put(&mut self, shard: Shard, cell: CellId) {
+        let (before, weight) = (
+            std::mem::replace(&mut self.owners[shard.index()], cell),
+            self.weights[shard.index()],
+        );
+        self.loads.entry(before).and_modify(|load| load.weight -= weight);
+        self.loads.entry(cell).and_modify(|load| load.weight += weight);
+    }
+
+    fn best_for(&self, shard: Shard) -> Option<CellId> {
+        let halfway = |(_, load): &(&CellId, &Load)| load.level(2 * load.weight + self.weights[shard.index()]);
+        self.loads.iter().min_by_key(halfway).map(|(cell, _)| *cell)
+    }
+
+    /// The shard that should leave the fullest cell that can give one. Each lowers the sum of weight² / capacity, so this ends.
+    fn improvement(&self, heaviest_first: &[Shard]) -> Option<(Shard, CellId)> {
+        let sum = |of: fn(&Load) -> u128| self.loads.values().map(of).sum::<u128>();
+        let (total, room) = (sum(|it| it.weight), sum(|it| it.capacity));
+        let share = |load: &Load| total * load.capacity / room;
+        if self
+            .loads
+            .values()
+            .all(|load| load.weight.abs_diff(share(load)) <= share(load) / TOLERANCE)
+        {
+            return None;
+        }
+        let helping = heaviest_first.iter().filter_map(|shard| {
+            let (weight, cell) = (self.weights[shard.index()], self.best_for(*shard)?);
+            let (from, to) = (self.loads[&self.owners[shard.index()]], self.loads[&cell]);
+            let helps = to.level(2 * to.weight + weight) < from.level(2 * from.weight - weight);
+            // A cell that gave more than its excess would have to take other shards.
+            let overshoot = share(&from).saturating_sub(from.weight - weight);
+            helps.then_some(((Reverse(from.level(from.weight)), overshoot), (*shard, cell)))
+        });
+        helping.min_by_key(|(rank, _)| *rank).map(|(_, step)| step)
+    }
+}
+
+#[cfg(test)]
+mod tests;

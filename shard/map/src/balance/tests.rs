@@ -1,0 +1,94 @@
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use crate::{CellId, Error, Layout, Move, Planned, Shard, ShardSet, Usage};
+
+fn cell(number: usize) -> CellId {
+    CellId(format!("c{number}").parse().unwrap())
+}
+
+fn one_cell() -> Layout {
+    Layout {
+        shards: [(cell(0), Usage::default()); 256],
+        capacities: [(cell(0), 1)].into(),
+        pins: [].into(),
+    }
+}
+
+/// Also checks that each shard moves once, and that nothing is left to do.
+fn carry_out(layout: &mut Layout) -> Vec<Planned> {
+    let (plan, mut moved) = (layout.plan().unwrap(), ShardSet::EMPTY);
+    for it in &plan {
+        assert!((1..=Move::SHARDS_MAX).contains(&it.shards.count()) && it.shards & moved == ShardSet::EMPTY);
+        moved = moved | it.shards;
+        for shard in it.shards.iter() {
+            assert_eq!(
+                std::mem::replace(&mut layout.shards[shard.index()].0, it.target),
+                it.source
+            );
+        }
+    }
+    assert_eq!(layout.plan(), Ok(Vec::new()));
+    plan
+}
+
+fn count(layout: &Layout, number: usize) -> usize {
+    layout.shards.iter().filter(|(owner, _)| *owner == cell(number)).count()
+}
+
+#[test]
+fn a_new_cell_takes_its_share_and_no_other_shard_moves() {
+    let mut layout = one_cell();
+    for new in 1..10 {
+        layout.capacities.insert(cell(new), 1);
+        assert!(carry_out(&mut layout).iter().all(|it| it.target == cell(new)));
+        assert!((0..=new).all(|it| (count(&layout, it) * (new + 1)).abs_diff(256) <= 256 / 20));
+    }
+    layout.capacities.insert(cell(3), 0);
+    assert!(carry_out(&mut layout).iter().all(|it| it.source == cell(3)));
+    assert_eq!(count(&layout, 3), 0);
+}
+
+#[test]
+fn a_busy_shard_gets_a_cell_to_itself_and_the_others_are_even() {
+    let mut layout = one_cell();
+    layout.shards.iter_mut().for_each(|(_, usage)| usage.bytes = u64::MAX);
+    layout.shards[7].1.transactions = u64::MAX;
+    layout.capacities.extend([(cell(1), 1), (cell(2), 1)]);
+    carry_out(&mut layout);
+    let mut counts = [0, 1, 2].map(|it| count(&layout, it));
+    counts.sort_unstable();
+    assert_eq!(counts, [1, 127, 128]);
+}
+
+#[test]
+fn a_shard_without_a_cell_is_named() {
+    let mut layout = one_cell();
+    layout.capacities.insert(cell(0), 0);
+    assert_eq!(layout.plan(), Err(Error::NoRoom(Shard(0))));
+    layout.pins.insert(Shard(9), cell(1));
+    assert_eq!(layout.plan(), Err(Error::NoRoom(Shard(9))));
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 40, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn pins_hold_and_the_other_bytes_follow_the_capacities(
+        shards in prop::collection::vec((0..5_usize, 200..1000_u64), 256),
+        capacities in prop::array::uniform4(0..3_u16),
+        pins in prop::collection::btree_map(any::<u8>().prop_map(Shard), (0..5_usize).prop_map(cell), 0..6),
+    ) {
+        let shards = std::array::from_fn(|at| (cell(shards[at].0), Usage { bytes: shards[at].1, transactions: 0 }));
+        let capacities = (0..).map(cell).zip([1].into_iter().chain(capacities)).collect();
+        let mut layout = Layout { shards, capacities, pins };
+        carry_out(&mut layout);
+        let Layout { shards, capacities, pins } = &layout;
+        for (shard, (owner, _)) in ShardSet::ALL.iter().zip(shards) {
+            prop_assert!(pins.get(&shard).map_or(capacities[owner] > 0, |pin| pin == owner));
+        }
+        let bytes = |of: &CellId| shards.iter().filter(|(it, _)| it == of).map(|(_, it)| it.bytes).sum::<u64>();
+        let levels = Vec::from_iter(capacities.iter().filter_map(|(of, it)| bytes(of).checked_div((*it).into())));
+        prop_assert!(levels.iter().max().unwrap() * 94 <= levels.iter().min().unwrap() * 105, "{levels:?}");
+    }
+}

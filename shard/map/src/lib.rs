@@ -1,0 +1,39 @@
+//! Which cell holds a row, and how that changes.
+//!
+//! *What it is.* A *cell* is a group of nodes that hold the same rows, with one writer. A [`Key`] hashes to one of 256
+//! [`Shard`]s. Each cell stores its own [`Placement`] beside its rows. A [`Mover`] takes shards to another cell, whose writer
+//! [`answer`]s. A [`Layout`] says which moves even the cells out.
+//!
+//! *The picture.* Floor 2. The stages of a move:
+//!
+//! ```text
+//! source   none -> Sending <-> Closed -> Given -> none      an undo leads from Sending or Closed to none
+//! target           none -> Receiving  ->  none              an undo leads through Discarding
+//! ```
+//!
+//! *The laws.* **One owner**: at most one cell serves a shard. **Nothing is left behind**: the target has every write before
+//! it serves. **The last copy stays**: a cell deletes rows only when the other cell no longer names the move. **A reader's rows
+//! stay**: rows come or go only when the transactions that saw an earlier placement have ended. **Moves end**: after any crash,
+//! [`Mover::recover`] alone ends or undoes a move. `engine/sim/src/moves` shows that each promise of [`Host`] is needed.
+//!
+//! *What it is not.* It has no SQL, reads no statement, and stores no progress: a copy is never resumed.
+//!
+//! *Where to start.* [`Mover::send`].
+
+mod balance;
+mod error;
+mod hash;
+mod host;
+mod mover;
+mod placement;
+mod shard;
+mod target;
+
+pub use balance::{Layout, Planned, Usage};
+pub use error::Error;
+pub use hash::Key;
+pub use host::{Host, Reply, Request};
+pub use mover::Mover;
+pub use placement::{CellId, Move, MoveId, Placement, Stage, Version};
+pub use shard::{Shard, ShardSet};
+pub use target::answer;

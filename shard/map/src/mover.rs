@@ -1,0 +1,109 @@
+//! The source's steps of a move, and the rules by which either cell ends one that nobody runs.
+
+use crate::host::step;
+use crate::{CellId, Error, Host, Move, MoveId, Placement, Request, ShardSet, Stage};
+
+/// The pause begins when the changes of one round fit into so many transactions.
+const BACKLOG_MAX: usize = 2;
+/// A stream that has not caught up after so many rounds does not gain on the writes.
+const ROUNDS_MAX: usize = 100;
+/// Each attempt to drain pauses the shards' writes.
+const PAUSES_MAX: usize = 20;
+
+/// Runs a cell's moves. A term has one, so no recovery meets a move that is still running.
+#[derive(Debug)]
+pub struct Mover<'h, H> {
+    host: &'h H,
+}
+
+impl<'h, H: Host> Mover<'h, H> {
+    /// The mover of this term.
+    pub fn new(host: &'h H) -> Self {
+        Mover { host }
+    }
+
+    /// Moves shards. When it returns, the target serves them, and [`Mover::recover`] deletes them here.
+    ///
+    /// # Errors
+    /// Writes may still be paused then, so [`Mover::recover`] must follow at once. So it must if the future is dropped.
+    pub async fn send(&mut self, shards: ShardSet, target: CellId) -> Result<(), Error> {
+        let (host, before) = (self.host, self.host.placement().await?);
+        let id = MoveId {
+            source: before.cell,
+            after: before.version,
+        };
+        let it = Move { id, target, shards };
+        let mut now = before.begin(it)?;
+        host.replace(before.version, &now).await?;
+        host.ask(target, Request::Begin(it)).await?;
+
+        let mut stream = host.open(shards).await?;
+        self.forward(&it, &mut stream).await?;
+        let digest = host.extend_with_digest(&mut stream).await?;
+        self.forward(&it, &mut stream).await?;
+        host.ask(target, Request::Verify(id, digest)).await?;
+
+        for _ in 0..PAUSES_MAX {
+            self.catch_up(&it, &mut stream).await?;
+            now = step(host, &now, Some(Stage::Closed)).await?;
+            if host.drain(now.version, shards).await? {
+                host.extend(&mut stream).await?;
+                self.forward(&it, &mut stream).await?;
+                step(host, &now, Some(Stage::Given)).await?;
+                return host.ask(target, Request::Take(id)).await.map(drop);
+            }
+            now = step(host, &now, Some(Stage::Sending)).await?;
+        }
+        Err(Error::NotDrained(now.cell))
+    }
+
+    /// Ends or undoes the cell's move, as far as the other cell allows. A writer calls it when it begins, and then regularly.
+    ///
+    /// # Errors
+    /// When a host fails. The next call goes on.
+    pub async fn recover(&mut self) -> Result<(), Error> {
+        let (host, now) = (self.host, self.host.placement().await?);
+        let Some((it, stage)) = now.moving else { return Ok(()) };
+        match stage {
+            Stage::Sending | Stage::Closed => step(host, &now, None).await.map(drop),
+            Stage::Given => match host.ask(it.target, Request::Stage(it.id)).await? {
+                None => self.delete(&now).await,
+                Some(_) => Ok(()),
+            },
+            Stage::Receiving => match host.ask(it.id.source, Request::Stage(it.id)).await? {
+                Some(Stage::Given) => step(host, &now, None).await.map(drop),
+                // The source may also have ended the move after a `Take`. The placement has another version then.
+                None => self.delete(&step(host, &now, Some(Stage::Discarding)).await?).await,
+                Some(_) => Ok(()),
+            },
+            Stage::Discarding => self.delete(&now).await,
+        }
+    }
+
+    /// Sends the stream up to its end. Returns how many transactions that took.
+    async fn forward(&self, it: &Move, stream: &mut H::Stream) -> Result<usize, Error> {
+        let mut count = 0;
+        while let Some(rows) = self.host.read(stream).await? {
+            self.host.ask(it.target, Request::Write(it.id, rows)).await?;
+            count += 1;
+        }
+        Ok(count)
+    }
+
+    async fn catch_up(&self, it: &Move, stream: &mut H::Stream) -> Result<(), Error> {
+        for _ in 0..ROUNDS_MAX {
+            self.host.extend(stream).await?;
+            if self.forward(it, stream).await? <= BACKLOG_MAX {
+                return Ok(());
+            }
+        }
+        Err(Error::Behind(it.target))
+    }
+
+    /// Deletes the rows that the cell holds and does not serve, and ends the move.
+    async fn delete(&self, now: &Placement) -> Result<(), Error> {
+        self.host.await_readers().await?;
+        while self.host.delete(now.version, now.holds() - now.serves).await? {}
+        step(self.host, now, None).await.map(drop)
+    }
+}

@@ -1,0 +1,38 @@
+//! A writer answers the other cell of a move. A request may come long after its sender has given up.
+
+use crate::host::step;
+use crate::{Error, Host, Reply, Request, Stage};
+
+/// Answers one request. Several may run at once, beside the cell's own [`Mover`](crate::Mover).
+///
+/// # Errors
+/// When the request does not fit the placement, or the host fails.
+pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Reply, Error> {
+    let now = host.placement().await?;
+    let receiving = |id| match now.moving {
+        Some((it, Stage::Receiving)) if it.id == id => Ok(it.shards),
+        Some(_) | None => Err(Error::Over(now.cell)),
+    };
+    match request {
+        Request::Begin(new) => {
+            host.replace(now.version, &now.begin(new)?).await?;
+            host.await_readers().await?;
+        }
+        Request::Write(id, rows) => {
+            receiving(id)?;
+            host.write(now.version, rows).await?;
+        }
+        Request::Verify(id, digest) => {
+            if host.digest(receiving(id)?).await? != digest {
+                return Err(Error::Differs(now.cell));
+            }
+        }
+        Request::Take(id) if receiving(id).is_ok() => return step(host, &now, None).await.map(|_| None),
+        Request::Take(id) | Request::Stage(id) => {
+            // A plain read could show a void commit, or be that of a former writer.
+            host.replace(now.version, &now).await?;
+            return Ok(now.stage_of(id));
+        }
+    }
+    Ok(Some(Stage::Receiving))
+}
