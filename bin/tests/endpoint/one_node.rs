@@ -241,3 +241,19 @@ async fn a_new_writer_takes_no_duplicate_while_it_builds_a_unique_index() {
         .await;
     has(&client.query(DUPLICATE).await, "E23505");
 }
+
+#[tokio::test]
+async fn a_schema_change_under_an_old_snapshot_succeeds_as_on_one_server() {
+    let cluster = start(&[Server::Own], "").await;
+    cluster.sql("n1", "CREATE DATABASE plain OWNER app").await;
+    for (port, database) in [(cluster.node("n1").postgres_port, "plain"), (cluster.port("n1"), "app")] {
+        let connect = async || Raw::connect(port, &[("database", database)]).await;
+        let mut client = connect().await;
+        client.value("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+        connect().await.value("CREATE TABLE first ()").await;
+        assert_eq!(
+            client.run("Q CREATE TABLE second ()|Q COMMIT").await,
+            "CREATE TABLE ZT COMMIT ZI"
+        );
+    }
+}

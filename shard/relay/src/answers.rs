@@ -2,7 +2,7 @@
 
 use crate::backend::{Answer, Expected};
 use crate::commit::Commit;
-use crate::loss::rolled_back;
+use crate::loss::{REPEATS_MAX, rolled_back};
 use crate::output::HELD_BYTES_MAX;
 use crate::state::{Flow, Phase, QuorumWait, Status};
 use crate::wire::{Field, FromClient, FromServer, HEADER, Request, Response, USER_TYPE, header, numbers, text};
@@ -10,6 +10,8 @@ use crate::{Binding, Pooling, Problem, Step};
 
 /// A longer row is passed on in pieces.
 const WHOLE_BYTES_MAX: usize = 64 << 10;
+/// The server does not translate this message.
+const OVERTAKEN: &[u8] = b"schema change refused: another schema change ";
 
 impl Binding<'_> {
     /// Takes bytes of the server. [`Binding::advance`] comes next.
@@ -139,6 +141,12 @@ impl Binding<'_> {
         is_refused && self.relay.transaction.repeats == 0 && self.backend.was_used && self.can_start_over()
     }
 
+    /// Whether `synapse.count_change` has refused a schema change that one server would take. It lets the retry go first.
+    fn needs_new_snapshot(&self, error: Response<'_>) -> bool {
+        let is_refused = error.field(Field::Code) == b"40001" && error.field(Field::Message).starts_with(OVERTAKEN);
+        is_refused && self.relay.transaction.repeats < REPEATS_MAX && self.can_start_over()
+    }
+
     /// The description of the rows of a `Query`.
     fn query_columns(&mut self, message: Response<'_>) {
         self.relay.expect_rows(message, self.relay.exchange.rows);
@@ -241,7 +249,7 @@ impl Binding<'_> {
     }
 
     fn error(&mut self, message: Response<'_>) {
-        if self.needs_new_connection(message) {
+        if self.needs_new_connection(message) || self.needs_new_snapshot(message) {
             self.relay.rewind();
             self.relay.step = Some(Step::Unfit);
             return;

@@ -10,7 +10,7 @@ use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use crate::{Binding, CommitId, Pooling, Problem, Relay, Step};
 
 /// A statement may be what brings its server down.
-const REPEATS_MAX: u8 = 2;
+pub(crate) const REPEATS_MAX: u8 = 2;
 
 /// What is known after a connection is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
