@@ -17,6 +17,9 @@ mod wait;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::fd::IntoRawFd;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixListener};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -176,7 +179,14 @@ fn free_bases(nodes: usize) -> impl Iterator<Item = u16> {
     let nodes = u16::try_from(nodes).expect("clusters are small");
     (0..count)
         .map(move |_| BASES.0 + (own + LOOKED_AT.fetch_add(1, Ordering::Relaxed) % count) % count * BASE_STRIDE)
+        .filter(|base| claim(*base))
         .filter(move |base| (0..nodes * NODE_STRIDE).all(|offset| is_free(base + offset)))
+}
+
+/// Ports look free until their cluster has started. So a process holds a socket of their name until it ends.
+fn claim(base: u16) -> bool {
+    let name = SocketAddr::from_abstract_name(format!("synapse-test-ports-{base}")).unwrap();
+    UnixListener::bind_addr(&name).map(IntoRawFd::into_raw_fd).is_ok()
 }
 
 fn is_free(port: u16) -> bool {
