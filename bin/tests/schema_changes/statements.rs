@@ -214,18 +214,17 @@ async fn a_refusal_has_one_line_of_our_context_and_keeps_the_users() {
 async fn a_change_under_repeatable_read_gets_through_beside_a_migration() {
     let cluster = start(&[Server::Own; 2]).await;
     let (migration, session) = (cluster.app("n1").await, cluster.app("n1").await);
+    migration.batch_execute("BEGIN; CREATE TABLE m0 ()").await.unwrap();
+    // Each of its changes commits once the session waits for it, and the next begins at once.
     let migrate = async {
-        for n in 0..u32::MAX {
-            migration
-                .batch_execute(&format!("CREATE TABLE m{n} (); SELECT pg_sleep(0.1)"))
-                .await
-                .unwrap();
+        let waiting = "SELECT count(*) FROM pg_locks WHERE relation = 'synapse.ddl_key'::regclass AND NOT granted";
+        for n in 1..u32::MAX {
+            cluster.until_value("n1", waiting, "1").await;
+            let next = format!("COMMIT; BEGIN; CREATE TABLE m{n} ()");
+            migration.batch_execute(&next).await.unwrap();
         }
     };
     let retry = async {
-        cluster
-            .until_value("n1", "SELECT to_regclass('public.m0') IS NOT NULL", "t")
-            .await;
         for _ in 0..5 {
             let sql = "BEGIN ISOLATION LEVEL REPEATABLE READ; CREATE TABLE mine (); COMMIT";
             let Err(error) = session.batch_execute(sql).await else {
