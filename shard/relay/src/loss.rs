@@ -308,7 +308,10 @@ impl Relay {
 }
 
 pub(crate) fn rolled_back(why: &str) -> Problem {
-    Problem::new("40001", "the transaction was rolled back because its server was lost")
-        .detail(why)
-        .hint("Run it again.")
+    Problem::new(
+        "40001",
+        "the transaction was rolled back because its server connection was lost or replaced",
+    )
+    .detail(why)
+    .hint("Run it again.")
 }
