@@ -69,7 +69,7 @@ impl Raw {
         }
     }
 
-    /// `Q sql`, `Pname sql`, `Bname`, `Bname binary-parameter`, `DSname`, `DP`, `E`, `CSname`, `d data`, `c`, `H` and `S`, with `|` between them.
+    /// `Q sql`, `Pname sql`, `Bname`, `Bname binary-parameter`, `Bname NULL`, `DSname`, `DP`, `E`, `CSname`, `d data`, `c`, `H` and `S`, with `|` between them.
     pub(crate) async fn send(&mut self, script: &str) {
         let mut out = Vec::new();
         for message in script.split('|') {
@@ -78,6 +78,7 @@ impl Raw {
                 "Q" => format!("{rest}\0"),
                 "P" => format!("{name}\0{rest}\0\0\0"),
                 "B" if rest.is_empty() => format!("\0{name}\0\0\0\0\0\0\0"),
+                "B" if rest == "NULL" => format!("\0{name}\0\0\0\0\x01\\xff\\xff\\xff\\xff\0\0"),
                 "B" => {
                     let length = char::from(u8::try_from(rest.len()).unwrap());
                     format!("\0{name}\0\0\x01\0\x01\0\x01\0\0\0{length}{rest}\0\0")

@@ -110,6 +110,7 @@ async fn clients_of_one_connection_get_the_answers_of_their_own_connections() {
         }
         new_code_counts_at_once(&cluster).await;
         plain_statements_go_alone(&cluster).await;
+        a_setting_that_may_be_lost_gives_a_warning(&cluster).await;
         a_cached_sequence_gives_no_value_of_another_client(&cluster).await;
         cluster
             .sql(
@@ -142,6 +143,35 @@ async fn a_cached_sequence_gives_no_value_of_another_client(cluster: &Cluster) {
     other.value("INSERT INTO counted DEFAULT VALUES").await;
     one.value("INSERT INTO other DEFAULT VALUES").await;
     has(&one.query("SELECT currval('counted_id_seq')").await, "E55000");
+    for (earlier, wanted, answer) in [
+        ("other", "counted", "E55000"),
+        ("counted", "counted", "E55000"),
+        ("counted", "other", "(t)"),
+    ] {
+        let mut one = cluster.client("n1").await;
+        one.value(&format!("INSERT INTO {earlier} DEFAULT VALUES")).await;
+        other.value("INSERT INTO counted DEFAULT VALUES").await;
+        let own = format!("SELECT currval('{wanted}_id_seq') = max(id) FROM {wanted}");
+        has(
+            &one.run(&format!("Q BEGIN|Q INSERT INTO other DEFAULT VALUES|Q {own}|Q END"))
+                .await,
+            answer,
+        );
+    }
+    let mut new = cluster.client("n1").await;
+    other.value("INSERT INTO counted DEFAULT VALUES").await;
+    new.value("INSERT INTO other DEFAULT VALUES").await;
+    has(&new.query("SELECT currval('counted_id_seq')").await, "E55000");
+}
+
+async fn a_setting_that_may_be_lost_gives_a_warning(cluster: &Cluster) {
+    let mut client = cluster.client("n1").await;
+    client.value("SELECT run(reverse('1 = tsol.ym TES'))").await;
+    cluster.client("n1").await.value("SELECT").await;
+    assert_eq!(
+        client.query("SELECT current_setting('my.lost', true)").await,
+        "N01000 T () SELECT 1 ZI"
+    );
 }
 
 async fn plain_statements_go_alone(cluster: &Cluster) {
@@ -259,5 +289,42 @@ async fn cancel(cluster: &Cluster, twin: &mut Twin) {
         cluster.until_waiting(node, "advisory").await;
         client.cancel().await;
         has(&client.read("Z").await, "E57014");
+    }
+}
+
+#[tokio::test]
+async fn code_that_the_endpoint_has_not_seen_being_made_counts_from_its_commit() {
+    let cluster = with_code(&[Server::Own; 2], "pool-size = 1").await;
+    let [writer, other] = &cluster.by_role().await;
+    let forced = "ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY";
+    let policy = format!("CREATE POLICY p ON t USING (set_config('app.tenant', 'a', false) = 'a'); {forced}");
+    for (node, change, statement) in [
+        (
+            writer,
+            "ALTER TABLE other ADD c text; ALTER TABLE other ALTER c SET DEFAULT set_config('app.tenant', 'a', false)",
+            "INSERT INTO other DEFAULT VALUES",
+        ),
+        (
+            other,
+            "CREATE TRIGGER enters AFTER DELETE ON counted EXECUTE FUNCTION enters()",
+            "DELETE FROM counted",
+        ),
+        (writer, &format!("INSERT INTO t VALUES (1); {policy}"), "TABLE t"),
+    ] {
+        cluster.until_catalogue_is_current().await;
+        let (mut one, mut next) = (cluster.client("n1").await, cluster.client("n1").await);
+        let migration = cluster.session(node).await;
+        migration
+            .batch_execute(&format!("SET ROLE app; BEGIN; {change}"))
+            .await
+            .unwrap();
+        // It gets its verdict now, and runs right after the commit.
+        one.send(&format!("Q {statement}")).await;
+        cluster.until_waiting(writer, "relation").await;
+        next.send("Q TABLE doc").await;
+        migration.batch_execute("COMMIT").await.unwrap();
+        assert!(!one.read("Z").await.contains("E4"), "{}", one.error);
+        assert_eq!(next.read("Z").await, "T SELECT 0 ZI", "{change}");
+        assert_eq!(one.value("TABLE doc").await, "a", "{change}");
     }
 }

@@ -18,6 +18,7 @@ mod rights;
 mod statements;
 mod tools;
 mod versions;
+mod views;
 
 use tokio_postgres::Client;
 

@@ -203,7 +203,7 @@ impl Applier {
         let mut worked = false;
         for origin in origins {
             worked |= self.skip_if_asked(origin).await?;
-            if self.gather(origin)? {
+            if self.gather(origin)? && !self.shared.schema.holds_rows_back() {
                 if self.queues[&origin].waiting.front().is_some_and(has_rows) {
                     self.follow_schema().await?;
                 }

@@ -7,13 +7,14 @@ use std::path::Path;
 use std::str::FromStr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, RwLock};
+use std::time::{Duration, Instant};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_change::Change;
 use synapse_engine_identity::{Origin, TableId, TxnId, VersionVector};
 use synapse_engine_setup::{OUTBOX, SCHEMA};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use crate::error::Error;
 use crate::lock_order::UNPOISONED;
@@ -56,8 +57,6 @@ pub struct Schema {
     pub work: watch::Sender<Work>,
     /// Whether the schema has changed since the applier read the catalogue.
     pub changed: AtomicBool,
-    /// A local transaction that had the DDL lock has ended.
-    pub ended: Notify,
     /// The tables as the applier's open transaction sees them, once it has changed the schema.
     pub uncommitted: RwLock<Option<Arc<TableCatalog>>>,
 }
@@ -73,12 +72,41 @@ pub struct Work {
     pub done: Option<u64>,
     /// Why the oldest job fails.
     pub failure: Option<String>,
+    /// How far the jobs that refresh a view are.
+    pub refresh: Refresh,
+}
+
+/// The law **a view has the rows of its `REFRESH`**: no later row is applied before the job has its snapshot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Refresh {
+    /// There is no such job.
+    Idle,
+    /// Since then a job has lacked its snapshot, and the applier waits.
+    Due(Instant),
+    /// The last job has its snapshot.
+    Running,
+    /// The applier has gone on, or may have in an earlier run. It waits for no job until all are done.
+    #[default]
+    Overtaken,
+}
+
+impl Refresh {
+    /// A reader of a view can block its refresh for hours. That must not stop replication, nor a failover.
+    const WAIT_MAX: Duration = Duration::from_secs(10);
+
+    /// The applier has committed a job.
+    pub fn add(&mut self, now: Instant) {
+        match self {
+            Refresh::Idle | Refresh::Running => *self = Refresh::Due(now),
+            Refresh::Due(_) | Refresh::Overtaken => {}
+        }
+    }
 }
 
 impl Work {
     /// Whether all that the applier has taken has its effect.
     pub fn is_done(&self) -> bool {
-        self.replaying.is_none() && self.done == Some(self.left)
+        self.replaying.is_none() && self.done == Some(self.left) && self.refresh == Refresh::Idle
     }
 }
 
@@ -103,9 +131,24 @@ impl Schema {
             mode: watch::Sender::default(),
             work: watch::Sender::default(),
             changed: AtomicBool::new(false),
-            ended: Notify::new(),
             uncommitted: RwLock::default(),
         })
+    }
+
+    /// Whether later rows have to wait for a refresh. The caller is about to write some.
+    pub fn holds_rows_back(&self) -> bool {
+        let mut holds = false;
+        self.work.send_if_modified(|work| {
+            let Refresh::Due(since) = work.refresh else {
+                return false;
+            };
+            holds = since.elapsed() < Refresh::WAIT_MAX;
+            if !holds {
+                work.refresh = Refresh::Overtaken;
+            }
+            !holds
+        });
+        holds
     }
 
     /// Whether schema changes travel.

@@ -37,14 +37,16 @@ pub(crate) struct Notes {
     pub(crate) mode: Option<String>,
     /// The local transaction that has the turn.
     pub(crate) turn: Option<(Instant, i64)>,
-    /// The job that runs.
+    /// The index that is being built.
     pub(crate) job: Option<(Instant, String)>,
+    /// The view that is being refreshed.
+    pub(crate) refresh: Option<(Instant, String)>,
     /// What is fenced.
     pub(crate) fenced: Option<(Instant, String)>,
     /// Why that cannot end.
     pub(crate) stuck: Option<String>,
-    /// The last REFRESH that has failed here, and has not worked since.
-    pub(crate) stale: Option<String>,
+    /// A warning for each view whose contents may differ from a peer's.
+    pub(crate) stale: Vec<String>,
     /// Whether the database refuses this daemon's key.
     pub(crate) wrong_key: bool,
     /// The statements that would let the event triggers fire in every session again.
@@ -75,6 +77,7 @@ impl Changes {
                 () = again("lower fences", || self.lower_fences()) => {}
                 () = again("check the event triggers", || self.watch_triggers()) => {}
                 () = again("run jobs", || self.run_jobs()) => {}
+                () = again("refresh views", || self.run_refreshes()) => {}
             }
             self.fences.open_gates().await;
             Ok(())
@@ -108,19 +111,16 @@ impl Changes {
             .filter(|(since, _)| since.elapsed() > LONG && notes.stuck.is_none());
         let fenced =
             fenced.map(|(since, what)| format!("{what}: applications have waited for {} s", since.elapsed().as_secs()));
-        let job = notes.job.iter().filter(|(since, _)| since.elapsed() > LONG).map(|(since, job)| {
+        let job = notes.job.iter().chain(&notes.refresh).filter(|(since, _)| since.elapsed() > LONG).map(|(since, job)| {
             let seconds = since.elapsed().as_secs();
             format!("a peer's `{job}` has run here for {seconds} s, and schema changes wait; hint: to see what blocks it: \
                  SELECT pg_blocking_pids(pid) FROM pg_stat_activity WHERE application_name = 'synapsed job'")
         });
-        let stale = notes.stale.iter().map(|refresh| {
-            format!("a peer's `{refresh}` has failed here, so the view is stale; hint: the log says why; run it on the peer again")
-        });
         notes
             .mode
             .iter()
+            .chain(&notes.stale)
             .cloned()
-            .chain(stale)
             .chain(job)
             .chain(turn)
             .chain(fenced)

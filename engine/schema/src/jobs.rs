@@ -1,4 +1,4 @@
-//! Runs peers' CREATE INDEX CONCURRENTLY and REFRESH MATERIALIZED VIEW, in their order. Rows go on arriving meanwhile.
+//! Runs peers' CREATE INDEX CONCURRENTLY, in their order. Rows go on arriving meanwhile.
 
 use std::time::Duration;
 
@@ -9,11 +9,10 @@ use tokio_postgres::Client;
 
 use crate::changes::{Changes, is_installed};
 
-/// The oldest job. Of a REFRESH that waits several times only the last one runs.
-const NEXT: &str = "SELECT max(id), summary, body ->> 'role', body ->> 'settings', body ->> 'text', body ->> 'index' \
-    FROM synapse.ddl_jobs GROUP BY summary, body ORDER BY max(id) LIMIT 1";
+const NEXT: &str = "SELECT id, summary, body ->> 'role', body ->> 'settings', body ->> 'text', body ->> 'index' \
+    FROM synapse.ddl_jobs WHERE body ? 'index' ORDER BY id LIMIT 1";
 /// A worker of a parallel plan would check the role again. A build whose daemon has died must not go on beside its retry.
-const SET_UP: &str = "SET lock_timeout = 0; SET session_replication_role = replica; SET client_connection_check_interval = '1s'; \
+pub(crate) const SET_UP: &str = "SET lock_timeout = 0; SET session_replication_role = replica; SET client_connection_check_interval = '1s'; \
     SET max_parallel_maintenance_workers = 0; SET max_parallel_workers_per_gather = 0";
 /// The shortest pause after an index could not be built.
 const RETRY_MIN: Duration = Duration::from_secs(2);
@@ -26,7 +25,7 @@ struct Job {
     settings: String,
     text: String,
     /// The index that it builds, as SQL.
-    index: Option<String>,
+    index: String,
 }
 
 impl Changes {
@@ -42,25 +41,15 @@ impl Changes {
             self.notes().job = None;
             if let Err(error) = outcome {
                 tracing::warn!(%error, statement = job.summary, "a peer's statement has failed here");
-                // A view holds no data of its own, and may have been dropped since.
-                if job.index.is_some() || client.is_closed() {
-                    let Job { id, summary, .. } = job;
-                    let failure = format!(
-                        "cannot run `{summary}`: {error}; hint: the server's log has the details, and it is retried automatically; to give it up, as superuser: DELETE FROM synapse.ddl_jobs WHERE id = {id}"
-                    );
-                    work.send_modify(|work| work.failure = Some(failure));
-                    sleep(began.elapsed().max(RETRY_MIN)).await;
-                    continue;
-                }
-                self.notes().stale = Some(job.summary);
-            } else {
-                self.notes().stale.take_if(|stale| *stale == job.summary);
+                let Job { id, summary, .. } = job;
+                let failure = format!(
+                    "cannot run `{summary}`: {error}; hint: the server's log has the details, and it is retried automatically; to give it up, as superuser: DELETE FROM synapse.ddl_jobs WHERE id = {id}"
+                );
+                work.send_modify(|work| work.failure = Some(failure));
+                sleep(began.elapsed().max(RETRY_MIN)).await;
+                continue;
             }
-            let key = &self.shared.schema.key[..];
-            self.session()
-                .await?
-                .execute("SELECT synapse.end_job($1, $2)", &[&key, &job.id])
-                .await?;
+            self.end_job(job.id).await?;
         }
         work.send_modify(|work| (work.done, work.failure) = (Some(left), None));
         self.shared.wake_applier();
@@ -69,6 +58,12 @@ impl Changes {
             .await
             .map(drop)
             .map_err(|_| Error::Stopping)
+    }
+
+    pub(crate) async fn end_job(&self, id: i64) -> Result<(), Error> {
+        let (session, key) = (self.session().await?, &self.shared.schema.key[..]);
+        session.execute("SELECT synapse.end_job($1, $2)", &[&key, &id]).await?;
+        Ok(())
     }
 
     async fn next_job(&self) -> Result<Option<Job>, Error> {
@@ -108,7 +103,7 @@ impl Changes {
             .await?;
         client.batch_execute("COMMIT").await?;
         // A build that fails leaves an invalid index. A valid one of that name is somebody else's.
-        let invalid = job.index.as_ref().filter(|_| !valid);
+        let invalid = Some(&job.index).filter(|_| !valid);
         let clear = invalid.map_or_else(String::new, |index| {
             format!("DROP INDEX CONCURRENTLY IF EXISTS {index}")
         });

@@ -28,6 +28,7 @@ mod fences;
 mod gates;
 
 mod jobs;
+mod refresh;
 
 mod obstacle;
 

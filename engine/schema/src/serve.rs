@@ -80,7 +80,6 @@ impl Changes {
             if open.is_some() && !row.try_get::<_, bool>(1)? {
                 (open, lease, self.notes().turn) = (None, None, None);
                 schema.changed.store(true, Ordering::Release);
-                schema.ended.notify_one();
             }
             let Some(row) = client.query_opt(&request, &[]).await? else {
                 continue;

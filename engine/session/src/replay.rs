@@ -1,5 +1,6 @@
 //! A peer's schema changes within a transaction. The server's side is in `setup/sql/ddl`.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use postgres_types::{ToSql, Type};
@@ -47,6 +48,25 @@ impl Transaction<'_> {
         lowered.map_err(Error::doing("lower the fences"))?;
         self.leave();
         Ok(())
+    }
+
+    /// Whether the view of one of these `REFRESH` statements reads one of the tables, given by schema and name.
+    pub async fn views_read(&mut self, refreshes: &[Vec<u8>], tables: &BTreeSet<(String, String)>) -> Result<bool> {
+        if tables.is_empty() {
+            return Ok(false);
+        }
+        let (client, doing) = (self.enter_plainly().await?, Error::doing("look what a view reads"));
+        let is_installed = "SELECT WHERE to_regproc('synapse.read_by_view') IS NOT NULL";
+        if client.query_typed(is_installed, &[]).await.map_err(doing)?.is_empty() {
+            self.leave();
+            return Ok(true);
+        }
+        let sql = "SELECT nspname::text, relname::text FROM unnest($1) AS body, synapse.read_by_view(convert_from(body, pg_client_encoding())::jsonb) AS t \
+            JOIN pg_class c ON c.oid = t JOIN pg_namespace n ON n.oid = relnamespace";
+        let read = client.query_typed(sql, &[(&refreshes, Type::BYTEA_ARRAY)]).await;
+        let read = read.map_err(doing)?;
+        self.leave();
+        Ok(read.iter().any(|row| tables.contains(&(row.get(0), row.get(1)))))
     }
 
     /// Runs a statement as its own role, and compares the result with the peer's.

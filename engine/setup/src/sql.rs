@@ -45,6 +45,10 @@ const ENDPOINT: &str = include_str!("../sql/endpoint.sql");
 pub const WAITS_FOR_ALL_STANDBYS: &str = include_str!("../sql/standbys.sql");
 /// What a new writer does to unlogged tables.
 const UNLOGGED: &str = include_str!("../sql/unlogged.sql");
+/// Functions that run at a commit.
+const COMMIT: &str = include_str!("../sql/commit.sql");
+/// How endpoints learn of new code before it can run.
+const CODE: &str = include_str!("../sql/code.sql");
 /// Keeps all of this out of `pg_dump`.
 const DUMP: &str = include_str!("../sql/dump.sql");
 /// The publication.
@@ -59,7 +63,7 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 /// What the catalogue says of objects and roles. Its braces are filled in below.
 const FACTS: &str = include_str!("../sql/facts.sql");
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 16] = [
+const DDL: [&str; 17] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
@@ -68,6 +72,7 @@ const DDL: [&str; 16] = [
     include_str!("../sql/ddl/portable.sql"),
     include_str!("../sql/ddl/proof.sql"),
     include_str!("../sql/ddl/unique.sql"),
+    include_str!("../sql/ddl/refresh.sql"),
     include_str!("../sql/ddl/replay.sql"),
     include_str!("../sql/ddl/rewrite.sql"),
     include_str!("../sql/ddl/conflicts.sql"),
@@ -83,7 +88,8 @@ const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
 pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, synapse.end_job, synapse.ddl_request, \
     synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
-    synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged";
+    synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
+    synapse.read_by_view, synapse.begin_refreshes, synapse.await_code, synapse.is_local_schema";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {
@@ -108,6 +114,8 @@ pub(crate) fn objects() -> String {
         &ddl,
         GUARD,
         UNLOGGED,
+        COMMIT,
+        CODE,
         EVENT,
         DROP,
         RENAME,

@@ -13,11 +13,13 @@ use synapse_shard_oids::{Form, Type, Types};
 use tokio::time::{Instant, sleep_until};
 
 use crate::Writer;
+use crate::announce::Announcer;
 use crate::failing::Failing;
 use crate::roles::digest;
 
-/// How soon any change is noticed. Changed code is noticed at once if its transaction had the DDL lock on this node.
+/// How soon any change is noticed. New code is announced before it commits.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Changes with the functions, and with what calls them.
 const CODE_VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
@@ -28,6 +30,13 @@ const CODE_VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FRO
         WHERE target IN (SELECT tgrelid FROM pg_trigger WHERE NOT tgisinternal) \
     UNION ALL SELECT concat(xmin, polrelid::regclass) FROM pg_policy \
     UNION ALL SELECT xmin::text FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384) all_rows (version)";
+/// Changes with the code that writing a table runs otherwise. It is read only when [`VERSION`] has changed.
+const EXPRESSIONS_VERSION: &str = "SELECT coalesce(sum(hashtext(concat(xmin, relation::regclass)))::int8, 0) FROM (\
+    SELECT xmin, adrelid FROM pg_attrdef WHERE adbin::text ~ ':funcid (2078|[0-9]{5,}) ' \
+    UNION ALL SELECT xmin, conrelid FROM pg_constraint WHERE oid >= 16384 AND conbin::text ~ ':funcid (2078|[0-9]{5,}) ' \
+    UNION ALL SELECT xmin, objid FROM pg_depend WHERE (classid, refclassid) = ('pg_class'::regclass, 'pg_type'::regclass) AND refobjid IN (\
+        SELECT unnest(ARRAY[t.oid, typarray]) FROM pg_type t JOIN pg_constraint ON contypid = t.oid \
+         WHERE conbin::text ~ ':funcid (2078|[0-9]{5,}) ')) all_rows (xmin, relation)";
 /// Changes with all else that endpoints know. Temporary tables do not count.
 const VERSION: &str = "WITH kept AS (SELECT oid, xmin FROM pg_namespace WHERE nspname !~ '^pg_') \
     SELECT coalesce(sum(hashtext(xmin::text))::int8, 0) FROM (SELECT xmin FROM kept \
@@ -90,27 +99,52 @@ impl Writer {
     }
 
     pub(crate) async fn watch_catalog(&self) {
-        let (mut failing, mut due, mut rest) = (Failing::default(), Instant::now(), 0);
+        let (mut failing, mut due) = (Failing::default(), Instant::now());
+        let (mut announcer, mut rest) = (None::<Announcer>, (0, 0));
         loop {
             let looked = async {
-                if Instant::now() >= due {
+                if announcer.is_none() {
+                    announcer = Announcer::connect(self).await?;
+                }
+                let has_changed = match &mut announcer {
+                    Some(announcer) => announcer.step(self).await?,
+                    None => false,
+                };
+                if has_changed || Instant::now() >= due {
                     due = Instant::now() + POLL_INTERVAL;
-                    rest = self.version_of_rest().await?;
+                    self.read_versions(&mut rest).await?;
                 }
-                self.version(CODE_VERSION).await
+                if announcer.as_ref().is_none_or(Announcer::holds_lock) {
+                    self.end_announcement();
+                }
+                Ok::<_, Error>(())
             };
-            if let Some(code) = failing.note("look for changed functions", looked.await) {
-                let mut state = self.state();
-                state.catalog = digest(&(code, rest));
-                if std::mem::replace(&mut state.code, code) != code {
-                    self.announce();
+            // Without the lock, code commits unannounced.
+            if failing.note("look for changed functions", looked.await).is_none() {
+                if announcer.is_some() {
+                    self.announce_code().await;
                 }
+                (announcer, due) = (None, Instant::now() + RETRY_DELAY);
             }
-            tokio::select! {
-                () = sleep_until(due) => {}
-                () = self.shared.schema.ended.notified() => {}
+            if announcer.is_none() {
+                sleep_until(due).await;
             }
         }
+    }
+
+    /// `rest` keeps [`Self::version_of_rest`] and [`EXPRESSIONS_VERSION`] from one call to the next.
+    async fn read_versions(&self, rest: &mut (u64, u64)) -> Result<(), Error> {
+        let now = self.version_of_rest().await?;
+        if now != rest.0 {
+            *rest = (now, self.version(EXPRESSIONS_VERSION).await?);
+        }
+        let code = digest(&(self.version(CODE_VERSION).await?, rest.1));
+        let mut state = self.state();
+        state.catalog = digest(&(code, now));
+        if std::mem::replace(&mut state.code, code) != code {
+            self.announce();
+        }
+        Ok(())
     }
 
     pub(crate) async fn types(&self) -> Result<Types, Error> {

@@ -253,6 +253,7 @@ impl Server for Writer {
     }
 
     async fn discard_outdated(&self) -> Result<(), Error> {
+        self.until_views_have_snapshots().await;
         let emptied = self.empty_unlogged().await;
         emptied.map_err(|error| failed(format_args!("it cannot empty its unlogged tables: {error}")))
     }

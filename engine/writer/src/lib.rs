@@ -17,6 +17,7 @@
 //! *Where to start.* `host`.
 
 mod alike;
+mod announce;
 mod catalog;
 mod deadlock;
 mod drawn;

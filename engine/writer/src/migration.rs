@@ -91,6 +91,13 @@ impl Writer {
         }))
     }
 
+    /// A new writer's rows are later than the last writer's `REFRESH`, just as the applier's are.
+    pub(crate) async fn until_views_have_snapshots(&self) {
+        while self.shared.schema.holds_rows_back() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Locks that are taken later do not count: workers of a queue take new ones all the time.
     async fn until_unlocked(&self) -> Result<(), Error> {
         let (session, mut held) = (self.session().await?, None::<Vec<String>>);

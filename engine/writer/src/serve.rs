@@ -114,7 +114,11 @@ impl Writer {
             io::Result::Ok(Some((question, from)))
         });
         let (is_subscribed, mut signals) = (&AtomicBool::new(false), self.signals.subscribe());
+        let heard = &self.state().announcements.listener();
         let answer = |(number, question)| async move {
+            if let NodeRequest::Heard(announcement) = question {
+                heard.send_replace(announcement);
+            }
             is_subscribed.fetch_or(matches!(question, NodeRequest::Subscribe), Ordering::Relaxed);
             let answer = timeout(DISK_TIMEOUT, self.answer_endpoint(question)).await;
             let answer = answer.unwrap_or_else(|_| Err(Error::TryAgain("its server does not answer".to_owned())));
@@ -177,6 +181,7 @@ impl Writer {
             code: Appended(state.code),
             passes_signals: Appended(true),
             reserves: Appended(state.reserves),
+            announcement: Appended(Some(state.announcements.open())),
             applied,
             durable,
             prepared: Appended(
@@ -196,7 +201,7 @@ impl Writer {
 
     async fn answer_endpoint(&self, question: NodeRequest) -> Result<Option<Answer>, Error> {
         Ok(Some(match question {
-            NodeRequest::Ping | NodeRequest::Subscribe => return Ok(None),
+            NodeRequest::Ping | NodeRequest::Subscribe | NodeRequest::Heard(_) => return Ok(None),
             NodeRequest::Signal(signal) => {
                 self.signals
                     .send(signal)

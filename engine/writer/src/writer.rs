@@ -20,6 +20,7 @@ use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
+use crate::announce::Announcements;
 use crate::fence::WriteFence;
 use crate::health::Health;
 use crate::reservation::ReservationFile;
@@ -69,6 +70,7 @@ pub(crate) struct State {
     pub(crate) leaving: bool,
     pub(crate) catalog: u64,
     pub(crate) code: u64,
+    pub(crate) announcements: Announcements,
     /// With the versions that it was begun for.
     pub(crate) reading: Option<([u64; 2], crate::catalog::Reading)>,
     /// The latest `Hold` of each peer.
@@ -104,6 +106,7 @@ impl Writer {
             leaving: false,
             catalog: 0,
             code: 0,
+            announcements: Announcements::default(),
             reading: None,
             vouched: BTreeMap::new(),
             controls: HashMap::new(),

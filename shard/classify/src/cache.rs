@@ -152,6 +152,12 @@ impl Cache {
         self.catalog.session_effects(own | Leaves::UNKNOWN | Leaves::DRAWS)
     }
 
+    /// What code may leave that is newer than the verdict on its statement.
+    #[must_use]
+    pub fn of_new_code(&self) -> Vec<SessionEffect> {
+        self.catalog.session_effects(Leaves::UNKNOWN)
+    }
+
     /// What the `login` event triggers may have left.
     #[must_use]
     pub fn of_login(&self) -> Vec<SessionEffect> {

@@ -60,6 +60,11 @@ impl Catalog {
         }
     }
 
+    /// Whether any code sets or reads this custom setting.
+    pub(crate) fn names_setting(&self, name: &str) -> bool {
+        self.reach.as_ref().is_none_or(|reach| reach.settings.contains(name))
+    }
+
     /// Whether a text that is not parsed has a name that pins.
     pub(crate) fn pins(&self, text: &[u8]) -> bool {
         let names = self.reach.iter().flat_map(|reach| &reach.names);
@@ -98,7 +103,10 @@ impl Catalog {
             (Leaves::READS_LAST_VALUE, SessionEffect::LastValue),
         ];
         let all = all.into_iter().chain(discards);
+        let resettable = self.reach.iter().filter(|_| leaves.has(Leaves::MAY_RESET));
+        let resets = resettable.flat_map(|reach| reach.resettable.iter().cloned().map(SessionEffect::MayReset));
         all.filter_map(|(these, session_effect)| leaves.has(these).then_some(session_effect))
+            .chain(resets)
             .collect()
     }
 

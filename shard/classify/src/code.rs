@@ -23,6 +23,8 @@ pub struct Code {
     pub(crate) uses: BTreeSet<(Use, String)>,
     /// The custom settings that it sets or reads, like `app.tenant`. The server cannot list these.
     pub settings: BTreeSet<String>,
+    /// The settings that [`Leaves::MAY_RESET`] is about. `None` for one whose name is computed.
+    pub(crate) resettable: BTreeSet<Option<String>>,
 }
 
 impl Code {
@@ -110,6 +112,9 @@ impl Code {
             if !(in_update && name == "set") {
                 self.own |= for_transaction(name, rest);
             }
+            if name == "set_config" {
+                self.may_reset(rest);
+            }
             match (name, rest) {
                 ("update" | ";" | "then" | "loop", _) => in_update = name == "update",
                 ("set", ["local" | "constraints", ..]) => {}
@@ -133,6 +138,21 @@ impl Code {
             if rest.first() == Some(&"(") {
                 self.names(Use::Call, name);
             }
+        }
+    }
+
+    /// Looks at the arguments of `set_config`.
+    fn may_reset(&mut self, arguments: &[&str]) {
+        let (setting, value) = match arguments {
+            ["(", "'", setting, "'", value @ ..] if value.first() != Some(&"|") => (Some(*setting), value),
+            ["(", value @ ..] => (None, value),
+            _ => return,
+        };
+        let mut words = value.iter().take_while(|word| **word != ")");
+        let is_literal = setting.is_some() && words.next() == Some(&"'") && !words.any(|word| *word == "|");
+        if !is_literal {
+            self.own |= Leaves::MAY_RESET;
+            self.resettable.insert(setting.map(str::to_owned));
         }
     }
 

@@ -151,7 +151,11 @@ impl Judge<'_> {
                 self.changes(statement.name());
                 self.leaves(set(statement), Effect::Local)
             }
-            Node::VariableShowStmt(_) | Node::LockStmt(_) => Effect::Local,
+            Node::VariableShowStmt(statement) => {
+                self.reads_setting(statement.name().map(str::to_lowercase));
+                Effect::Local
+            }
+            Node::LockStmt(_) => Effect::Local,
             Node::ListenStmt(_) => self.leaves([SessionEffect::Pins], Effect::Local),
             Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
             Node::PrepareStmt(statement) => self.prepares(statement.query()),
@@ -284,6 +288,8 @@ impl Judge<'_> {
                 .iter()
                 .filter_map(|(how, name)| self.catalog.leaves(*how, name));
             self.code = named.fold(self.code | code.own | Leaves::UNKNOWN, |all, one| all | one);
+            let resets = code.resettable.into_iter().map(SessionEffect::MayReset);
+            self.verdict.session_effects.extend(resets);
             self.verdict
                 .session_effects
                 .push(SessionEffect::Inspect(Suspicion::Unproven, Arc::new(code.settings)));

@@ -76,6 +76,8 @@ impl Leaves {
     pub(crate) const RESETS: Self = Leaves(1 << 15);
     /// It declares a variable of a type that differs between schemas. PL/pgSQL looks that up once for each connection.
     pub const BINDS_TYPES: Self = Leaves(1 << 16);
+    /// It gives `set_config` a value that may be NULL, which resets the setting.
+    pub(crate) const MAY_RESET: Self = Leaves(1 << 17);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {

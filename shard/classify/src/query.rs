@@ -137,8 +137,9 @@ impl Judge<'_> {
     /// Notes code that the query most likely does not run. That is no reason to pin it for good, or to refuse it.
     fn may_use(&mut self, how: Use, name: &str) {
         let leaves = self.catalog.leaves(how, name).unwrap_or_default();
-        self.code |=
-            leaves.without(Leaves::PINS | Leaves::RESETS | Leaves::WRITES_LARGE_OBJECT | Leaves::CHANGES_ROLES);
+        self.code |= leaves.without(
+            Leaves::PINS | Leaves::RESETS | Leaves::MAY_RESET | Leaves::WRITES_LARGE_OBJECT | Leaves::CHANGES_ROLES,
+        );
     }
 
     fn relation(&self, relation: &RangeVar) -> Effect {
@@ -166,6 +167,10 @@ impl Judge<'_> {
         } else if matches!(name, "nextval" | "setval") {
             self.code |= Leaves::MOVES_SEQUENCE;
         }
+        if name == "current_setting" {
+            self.verdict.literals_matter = true;
+            self.reads_setting(setting(call));
+        }
         if !is_advisory {
             self.code |= Leaves::of_built_in(name);
         }
@@ -189,22 +194,25 @@ impl Judge<'_> {
         }
     }
 
+    pub(crate) fn reads_setting(&mut self, name: Option<String>) {
+        let unnamed = name.filter(|name| name.contains('.') && !self.catalog.names_setting(name));
+        self.verdict
+            .session_effects
+            .extend(unnamed.map(SessionEffect::ReadsSetting));
+    }
+
     fn set_config(&mut self, call: &FuncCall) -> Effect {
-        let argument = |at| match call.args().get(at) {
-            Some(Node::TypeCast(cast)) => Some(cast.arg()),
-            other => other,
-        };
-        let name = match argument(0) {
-            Some(Node::A_Const(name)) => name.val().and_then(|it| Some(it.string_value()?.to_lowercase())),
-            _ => None,
-        };
+        let (argument, name) = (|at| argument(call, at), setting(call));
         self.verdict.literals_matter = true;
         self.changes(name.as_deref());
-        if matches!(argument(1), Some(Node::A_Const(value)) if value.isnull) {
-            self.verdict
-                .session_effects
-                .push(SessionEffect::ResetsMidway(name.clone()));
-        }
+        self.verdict.session_effects.extend(match argument(1) {
+            Some(Node::A_Const(value)) => value.isnull.then(|| SessionEffect::ResetsMidway(name.clone())),
+            Some(Node::ParamRef(value)) => {
+                let at = usize::try_from(value.number - 1).ok();
+                at.map(|at| SessionEffect::ResetsIfNull(at, name.clone()))
+            }
+            _ => Some(SessionEffect::MayReset(name.clone())),
+        });
         if matches!(argument(2), Some(Node::A_Const(local)) if local.val().and_then(|it| it.bool_value()) == Some(true))
         {
             return Effect::Local;
@@ -215,4 +223,21 @@ impl Judge<'_> {
         };
         self.leaves([session_effect.unwrap_or(SessionEffect::PinsForGood)], Effect::Local)
     }
+}
+
+fn argument(call: &FuncCall, at: usize) -> Option<Node<'_>> {
+    let argument = call.args().get(at)?;
+    Some(if let Node::TypeCast(cast) = argument {
+        cast.arg()
+    } else {
+        argument
+    })
+}
+
+/// The first argument, if it is a literal.
+fn setting(call: &FuncCall) -> Option<String> {
+    let Node::A_Const(name) = argument(call, 0)? else {
+        return None;
+    };
+    Some(name.val()?.string_value()?.to_lowercase())
 }

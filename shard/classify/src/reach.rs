@@ -28,6 +28,8 @@ pub struct Reach {
     pub(crate) names: HashMap<(Use, String), Leaves>,
     /// The custom settings that any code sets or reads.
     pub(crate) settings: Arc<BTreeSet<String>>,
+    /// The settings that any code may reset by a NULL.
+    pub(crate) resettable: BTreeSet<Option<String>>,
     /// Whether a sequence has `CACHE`. `DISCARD SEQUENCES` would throw its numbers away.
     pub has_cached_sequence: bool,
 }
@@ -59,6 +61,7 @@ impl Reach {
         Reach {
             names,
             settings: Arc::new(all.iter().flat_map(|(.., code)| code.settings.clone()).collect()),
+            resettable: all.iter().flat_map(|(.., code)| code.resettable.clone()).collect(),
             has_cached_sequence: false,
         }
     }

@@ -62,13 +62,21 @@ fn only_what_surely_reads_is_a_read() {
 
 #[test]
 fn a_setting_whose_name_is_not_known_may_be_any() {
-    for (text, session_effect) in [
-        ("SELECT set_config($2::text, $1, $3)", SessionEffect::SetByParameter(1)),
-        ("SELECT set_config(a, b, false) FROM t", SessionEffect::PinsForGood),
+    for (text, reset, session_effect) in [
+        (
+            "SELECT set_config($2::text, $1, $3)",
+            SessionEffect::ResetsIfNull(0, None),
+            SessionEffect::SetByParameter(1),
+        ),
+        (
+            "SELECT set_config(a, b, false) FROM t",
+            SessionEffect::MayReset(None),
+            SessionEffect::PinsForGood,
+        ),
     ] {
         assert_eq!(
             judge(text, &catalog()).session_effects,
-            [session_effect, SessionEffect::Reinterprets]
+            [reset, session_effect, SessionEffect::Reinterprets]
         );
     }
 }
@@ -84,7 +92,7 @@ fn what_outlives_the_transaction_leaves_a_trace() {
         ),
         (
             "SELECT set_config('a.b', b, true), pg_advisory_xact_lock(1) FROM t",
-            None,
+            Some(SessionEffect::MayReset(Some("a.b".to_owned()))),
         ),
         (
             "SET LOCAL a.b = 1; SET TRANSACTION READ ONLY; DECLARE c CURSOR FOR SELECT",
@@ -179,7 +187,7 @@ fn with_code() -> Catalog {
 
 #[test]
 fn only_known_names_without_code_leave_a_connection_clean() {
-    let catalog = with_code();
+    let (catalog, may_reset) = (with_code(), |name: &str| SessionEffect::MayReset(Some(name.to_owned())));
     for (text, session_effects) in [
         ("SELECT lower(a) FROM t x FOR UPDATE OF x", &[][..]),
         ("WITH w AS (TABLE view) UPDATE plain SET a = $1 FROM w", &[]),
@@ -187,7 +195,10 @@ fn only_known_names_without_code_leave_a_connection_clean() {
             "INSERT INTO plain TABLE t",
             &[SessionEffect::Draws, SessionEffect::LastValue],
         ),
-        ("DELETE FROM stamped", &[SessionEffect::Taint]),
+        (
+            "DELETE FROM stamped",
+            &[SessionEffect::Taint, may_reset("a.b"), may_reset("app.t")],
+        ),
     ] {
         assert_eq!(judge(text, &catalog).session_effects, session_effects, "{text}");
         let outdated = crate::judge::judge(text, &catalog, Freshness::Outdated);

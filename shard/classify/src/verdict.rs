@@ -39,6 +39,12 @@ pub enum SessionEffect {
     ResetAll,
     /// It resets this setting, or any, where the relay cannot put the client's own default back before more code runs.
     ResetsMidway(Option<String>),
+    /// The same if this parameter, counted from 0, is NULL.
+    ResetsIfNull(usize, Option<String>),
+    /// The same if a value that only the server knows is NULL.
+    MayReset(Option<String>),
+    /// It reads this custom setting, which no code of the database names.
+    ReadsSetting(String),
     /// It may change how later statements of its transaction read their literals and names.
     Reinterprets,
     /// It may run a function whose variables keep the types of the first caller's `search_path`.

@@ -36,12 +36,14 @@ struct State {
     fetched: Option<(u64, u64)>,
     /// The last version of the code that was reported. Each node has its own.
     code: Option<(Origin, u64)>,
+    /// Whether a node has announced code that is about to commit.
+    expects_code: bool,
 }
 
 impl State {
     fn freshness(&self) -> Freshness {
         match self.fetched {
-            Some((changes, _)) if changes == self.changes => Freshness::Current,
+            Some((changes, _)) if changes == self.changes && !self.expects_code => Freshness::Current,
             Some(_) | None => Freshness::Outdated,
         }
     }
@@ -71,6 +73,15 @@ impl CatalogCopy {
             self.version.fetch_add(1, Ordering::Release);
         }
         state.changes += 1;
+    }
+
+    pub(crate) fn expect_code(&self, is_expected: bool) {
+        let mut state = lock(&self.state);
+        let before = state.freshness();
+        state.expects_code = is_expected;
+        if state.freshness() != before {
+            self.version.fetch_add(1, Ordering::Release);
+        }
     }
 
     pub(crate) fn hear(&self, report: &Report) {

@@ -146,6 +146,7 @@ impl Contact {
         };
         let (catalog, catalogs) = watch::channel(None);
         let hearing = async {
+            let mut confirmed = None;
             loop {
                 match timeout(silence, receive(&mut from))
                     .await
@@ -161,7 +162,11 @@ impl Contact {
                             .or(report.writer)
                             .map(|_| (report.origin, report.catalog));
                         catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
+                        let announcement = report.announcement.0.filter(|it| Some(*it) != confirmed);
                         endpoint.update(|directory| directory.hear(self, *report, Instant::now()));
+                        if announcement.is_some_and(|number| self.tell(NodeRequest::Heard(number))) {
+                            confirmed = announcement;
+                        }
                     }
                     FromNode::Signal(signal) => endpoint.hear_signal(self, signal),
                     // The asker may have given up.

@@ -183,6 +183,8 @@ impl Endpoint {
         if let Some((_, report)) = directory.informant() {
             self.catalog.hear(&report);
         }
+        let mut announcements = directory.nodes.values().filter_map(|known| known.report.announcement.0);
+        self.catalog.expect_code(announcements.any(|number| number != 0));
         self.changed.send_replace(());
     }
 

@@ -203,7 +203,12 @@ impl Session {
             // After a failed write the server's last words may still be there.
             binding.backend.sent(*sent.as_ref().unwrap_or(&queued));
             let heard = if binding.relay.has_room() {
-                read(&mut server.socket, context, |bytes| binding.hear(bytes))
+                read(&mut server.socket, context, |bytes| {
+                    if binding.backend.follow_catalog(self.endpoint.catalog.version()) {
+                        self.endpoint.with_cache(|cache| binding.may_have_run_new_code(cache));
+                    }
+                    binding.hear(bytes);
+                })
             } else {
                 Ok(0)
             };

@@ -93,6 +93,8 @@ pub struct Report {
     pub passes_signals: Appended<bool>,
     /// Whether its sequences count for the cluster while it is the writer.
     pub reserves: Appended<bool>,
+    /// Not 0 while new code may commit on its server. The node waits for [`NodeRequest::Heard`] with this number.
+    pub announcement: Appended<Option<u64>>,
 }
 
 impl Report {
@@ -137,6 +139,8 @@ pub enum NodeRequest {
     Subscribe,
     /// For all endpoints that want it. It gets no answer.
     Signal(Signal),
+    /// The endpoint has acted on this [`Report::announcement`]. It gets no answer.
+    Heard(u64),
 }
 
 /// What a node answers.

@@ -58,7 +58,7 @@ pub struct Backend {
     pub(crate) taint: Taint,
     /// The [`Relay::meaning`](crate::Relay::meaning) by which a function has looked its types up. No statement cleans that.
     pub(crate) types_for: Option<u64>,
-    /// The version of the catalogue at the start of its last turn.
+    /// The version of the catalogue at its last answer.
     catalog: u64,
     pub(crate) inspection: Option<Box<Inspection>>,
     /// Whether this turn may have left what no inspection finds.
@@ -158,6 +158,8 @@ pub(crate) enum InternalQuery {
     WatchRoles,
     /// Tells the other nodes what a transaction has done to roles or sequences.
     Tell,
+    /// May give the client a warning.
+    Warn,
     /// Opens a failed transaction in place of one that was lost.
     Abort,
 }
@@ -186,11 +188,13 @@ impl Backend {
         }
     }
 
-    /// A turn begins. What an older catalogue has called clean may have run code that it lacked.
-    pub fn follow_catalog(&mut self, version: u64) {
-        if std::mem::replace(&mut self.catalog, version) != version {
+    /// Returns whether the catalogue has changed. What the older one has called clean may have run code that it lacked.
+    pub fn follow_catalog(&mut self, version: u64) -> bool {
+        let has_changed = std::mem::replace(&mut self.catalog, version) != version;
+        if has_changed {
             self.taint = Taint::Plans;
         }
+        has_changed
     }
 
     /// Whether only its present client can use it.

@@ -6,9 +6,10 @@
 use synapse_shard_classify::SessionEffect;
 
 use crate::backend::{Answer, InternalQuery};
-use crate::requests::{Sent, Stalled};
+use crate::requests::Sent;
 use crate::settings::{ROLES, literal};
-use crate::{Binding, Problem, Relay, Settings, Step};
+use crate::wire::FromServer;
+use crate::{Binding, Problem, Relay, Settings};
 
 /// Drivers send these by themselves. Connections for each mix of them would split most pools.
 const OF_DRIVERS: [&str; 5] = [
@@ -28,29 +29,46 @@ pub(crate) enum Defaults {
 }
 
 impl Relay {
-    /// What the startup message of its server connections needs. It can grow at a [`Step::Unfit`].
+    /// What the startup message of its server connections needs. It can grow at a [`Step::Unfit`](crate::Step::Unfit).
     pub fn own_defaults(&self) -> impl Iterator<Item = (&str, &[u8])> {
         self.startup
             .iter()
             .filter(|(name, _)| self.defaults == Defaults::Clients && !OF_DRIVERS.contains(name))
     }
 
-    fn lacks_default(&self, setting: &str) -> bool {
-        self.defaults == Defaults::Servers && !OF_DRIVERS.contains(&setting)
+    /// This setting, or any, if the connection string has a value that the server connections lack as their default.
+    fn lacking_default(&self, setting: Option<&str>) -> Option<&str> {
+        let names = self.startup.iter().map(|(name, _)| name);
+        names
+            .filter(|name| self.defaults == Defaults::Servers && !OF_DRIVERS.contains(name))
+            .find(|name| setting.is_none_or(|it| it == *name))
     }
 }
 
 impl Binding<'_> {
+    /// The next statement resets this setting, or any, if a value is NULL. Most are not, so that is no reason for an error.
+    pub(crate) fn may_reset(&mut self, setting: Option<&str>) -> Sent {
+        let Some(name) = self.relay.lacking_default(setting) else {
+            return Ok(());
+        };
+        if self.can_start_over() {
+            return self.resets_midway(setting);
+        }
+        let problem = Problem::new(
+            "01000",
+            format!("set_config with NULL would lose the connection string's {name}"),
+        )
+        .detail("The session cannot change its server connection now.")
+        .hint("Connect with options='-c synapse.pool=session'.");
+        if !std::mem::replace(&mut self.relay.is_warned_of_reset, true) {
+            self.relay.output.push(FromServer::Notice, &problem.body("WARNING"));
+        }
+        Ok(())
+    }
+
     /// The next statement resets this setting, or any, and goes on.
     pub(crate) fn resets_midway(&mut self, setting: Option<&str>) -> Sent {
-        let is_meant = |name: &str| setting.is_none_or(|it| it == name) && self.relay.lacks_default(name);
-        let Some(name) = self
-            .relay
-            .startup
-            .iter()
-            .map(|(name, _)| name)
-            .find(|name| is_meant(name))
-        else {
+        let Some(name) = self.relay.lacking_default(setting) else {
             return Ok(());
         };
         if !self.can_start_over() {
@@ -61,9 +79,7 @@ impl Binding<'_> {
         }
         self.drain()?;
         self.relay.defaults = Defaults::Clients;
-        self.relay.rewind();
-        self.relay.step = Some(Step::Unfit);
-        Err(Stalled)
+        self.start_over()
     }
 
     /// Another statement follows in the same exchange.

@@ -5,7 +5,7 @@ use synapse_shard_classify::{Cache, Effect};
 use crate::backend::{Answer, InternalQuery, Migration, Pin, Taint};
 use crate::requests::{Sent, Stalled};
 use crate::settings::WITHOUT_WAITING;
-use crate::state::{Phase, Status};
+use crate::state::{Phase, SimpleQuery, Status};
 use crate::wire::{Field, Response};
 use crate::{Binding, Problem, Settings, Step};
 
@@ -14,6 +14,9 @@ const RESET: &str = "RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; ";
 const CLEAN: &str = "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock_all(); DISCARD TEMP; ";
 /// The server's log shows the text in the error.
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that the endpoint has failed'::pg_catalog.int4";
+
+/// The last draw on a connection whose values belong to several clients.
+const NO_CLIENT: (u64, u64) = (0, 0);
 
 /// What a client's `currval` and `lastval` need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -116,21 +119,37 @@ impl Binding<'_> {
 
     pub(crate) fn draws(&mut self) {
         let Binding { relay, backend } = self;
-        let is_mixed = relay.draws > 0 && backend.last_draw.is_some_and(|last| last != (relay.id, relay.draws));
+        let is_mixed = backend.last_draw.is_some_and(|last| last != (relay.id, relay.draws));
+        relay.draws += 1;
+        backend.last_draw = Some(match relay.last_values {
+            LastValues::Own if is_mixed => NO_CLIENT,
+            LastValues::Own | LastValues::Mixed | LastValues::Unread => (relay.id, relay.draws),
+        });
         if is_mixed && relay.last_values == LastValues::Unread {
             relay.last_values = LastValues::Mixed;
         }
-        relay.draws += 1;
-        backend.last_draw = Some((relay.id, relay.draws));
     }
 
-    /// A transaction that has written keeps the values, because it asks for one that it has just drawn.
-    pub(crate) fn reads_last_values(&mut self) {
-        let before = std::mem::replace(&mut self.relay.last_values, LastValues::Own);
-        if before == LastValues::Mixed && !self.relay.transaction.wrote {
-            // No client has this number.
-            self.backend.last_draw = Some((0, 0));
+    /// A transaction that has written may ask for a value that it has just drawn. It draws again, among its own values.
+    pub(crate) fn reads_last_values(&mut self) -> Sent {
+        if self.relay.last_values == LastValues::Mixed {
+            self.backend.last_draw = Some(NO_CLIENT);
+            if self.relay.transaction.wrote && self.can_start_over() {
+                self.drain()?;
+                self.relay.last_values = LastValues::Own;
+                return self.start_over();
+            }
         }
+        self.relay.last_values = LastValues::Own;
+        Ok(())
+    }
+
+    /// Whether nothing of ours may go before the next statement in its transaction. It may commit by itself, or it is a simple
+    /// query, after which PostgreSQL 18 would leave that transaction open.
+    pub(crate) fn must_come_first(&self, effect: Effect) -> bool {
+        let exchange = &self.relay.exchange;
+        let stays_simple = exchange.query == SimpleQuery::Begun && effect != Effect::Write;
+        (effect >= Effect::Utility || stays_simple) && exchange.block == Status::Idle && exchange.last.is_none()
     }
 
     /// Makes sure that `currval` and `lastval` have only this client's latest values. An error is better than another number.
@@ -139,8 +158,7 @@ impl Binding<'_> {
         if self.backend.last_draw.is_none_or(|last| last == own) || exchange.block == Status::Failed {
             return Ok(());
         }
-        // A statement that commits by itself must be the first of its transaction.
-        if effect >= Effect::Utility && exchange.block == Status::Idle && exchange.last.is_none() {
+        if self.must_come_first(effect) {
             self.drain()?;
             self.backend.internal_query(InternalQuery::Restore, "DISCARD SEQUENCES");
             self.backend.last_draw = None;

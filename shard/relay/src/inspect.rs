@@ -5,12 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use synapse_shard_classify::{Code, SessionEffect, Suspicion};
+use synapse_shard_classify::{Cache, Code, Effect, SessionEffect, Suspicion};
 
 use crate::Binding;
-use crate::backend::{InternalQuery, Pin};
+use crate::backend::{Answer, InternalQuery, Pin};
+use crate::requests::{Sent, Stalled};
 use crate::settings::{WITHOUT_WAITING, from_hex, hex, literal};
 use crate::settle::{Change, NOT_KEPT};
+use crate::state::{Phase, Status};
 use crate::wire::{Field, Response};
 
 /// A session that would need more names keeps its connection instead.
@@ -21,6 +23,18 @@ const NEW_FUNCTIONS: &str = "pg_catalog.pg_proc WHERE oid >= 16384 AND pronamesp
              THEN prosrc COLLATE \"C\" ILIKE '%set%' OR prosqlbody::pg_catalog.text LIKE '%:funcid 2078 %' END \
     ORDER BY pg_catalog.age(xmin) LIMIT 100";
 const SOURCE: &str = "coalesce(pg_catalog.pg_get_function_sqlbody(oid), prosrc)";
+
+/// So many names fit into the memory that each client has for itself.
+const READ_MAX: usize = 32;
+const NAME_BYTES_MAX: usize = 128;
+
+/// The custom settings that only a client's own statements name. Dynamic SQL may set them.
+#[derive(Debug, Default)]
+pub(crate) struct UnnamedSettings {
+    read: BTreeSet<String>,
+    /// Whether dynamic SQL has run, and its connection was given up.
+    may_be_lost: bool,
+}
 
 /// What has to be asked before a connection is given back.
 #[derive(Debug)]
@@ -60,6 +74,13 @@ impl Binding<'_> {
         }
     }
 
+    /// The catalogue has changed in the middle of a turn. A statement may have waited for the lock of that very change.
+    pub fn may_have_run_new_code(&mut self, cache: &Cache) {
+        if !self.relay.is_idle() && self.relay.exchange.phase != Phase::Settling {
+            self.leaves(&cache.of_new_code());
+        }
+    }
+
     /// Dynamic SQL may run a statement's literals and parameters.
     pub(crate) fn skim(&mut self, session_effects: &[SessionEffect], bytes: &[u8]) {
         if session_effects
@@ -68,6 +89,35 @@ impl Binding<'_> {
         {
             self.suspect(Suspicion::Opaque, &Code::skim(bytes).settings);
         }
+    }
+
+    /// From now on the setting is asked for. An earlier value may be lost, and the client is warned if there is none.
+    pub(crate) fn reads_setting(&mut self, name: &str, effect: Effect) -> Sent {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.');
+        let unnamed = &self.relay.unnamed;
+        let fits = unnamed.read.len() < READ_MAX && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_plain);
+        if !fits || unnamed.read.contains(name) {
+            return Ok(());
+        }
+        let is_in_doubt = unnamed.may_be_lost && !self.is_bound() && self.relay.settings.get(name).is_none();
+        let goes_alone = is_in_doubt && self.must_come_first(effect);
+        if goes_alone {
+            self.drain()?;
+        }
+        self.relay.unnamed.read.insert(name.to_owned());
+        let warn = format!(
+            "DO $$ BEGIN IF coalesce(pg_catalog.current_setting('{name}', true), '') OPERATOR(pg_catalog.=) '' THEN \
+             RAISE WARNING 'if dynamic SQL has set {name} in an earlier transaction, that value is lost' \
+             USING HINT = 'Connect with options=''-c synapse.pool=session'', or name the setting in a function.'; END IF; END $$"
+        );
+        if goes_alone {
+            self.backend.internal_query(InternalQuery::Warn, &warn);
+            return Err(Stalled);
+        }
+        if is_in_doubt && self.relay.exchange.block != Status::Failed {
+            self.insert(&warn, Answer::Hidden);
+        }
+        Ok(())
     }
 
     /// The transaction is over. A pinned session is inspected only when it may have become free.
@@ -86,7 +136,9 @@ impl Binding<'_> {
             return backend.internal_query(InternalQuery::NewCode, &sql);
         }
         let known = backend.settings.iter().map(|(name, _)| name);
+        relay.unnamed.may_be_lost |= inspection.suspicion == Suspicion::Opaque;
         let named = inspection.settings.iter().chain(relay.transaction.changes.keys());
+        let named = named.chain(&relay.unnamed.read);
         let sql = settings_query(&named.map(String::as_str).chain(known).chain(["role"]).collect());
         let may_hold = inspection.may_hold;
         backend.internal_query(InternalQuery::Inspect, &sql);

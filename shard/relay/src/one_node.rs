@@ -121,6 +121,11 @@ impl Binding<'_> {
         }
         self.drain()?;
         self.relay.transaction.reads_on_writer = true;
+        self.start_over()
+    }
+
+    /// Runs the transaction again on a new connection. The server owes no answer.
+    pub(crate) fn start_over(&mut self) -> Sent {
         self.relay.rewind();
         self.relay.step = Some(Step::Unfit);
         Err(Stalled)

@@ -9,6 +9,7 @@ use synapse_shard_oids::may_differ;
 use crate::backend::{Backend, Taint};
 use crate::defaults::Defaults;
 use crate::handover::LastValues;
+use crate::inspect::UnnamedSettings;
 use crate::loss::Interrupted;
 use crate::memory::out_of_memory;
 use crate::names::{Named, Names};
@@ -51,6 +52,8 @@ pub struct Relay {
     /// That, and what it has set since.
     pub(crate) settings: Settings,
     pub(crate) defaults: Defaults,
+    pub(crate) is_warned_of_reset: bool,
+    pub(crate) unnamed: UnnamedSettings,
     pub(crate) setters: Setters,
     /// The `ParameterStatus` that it has been told.
     pub(crate) told: Settings,

@@ -315,7 +315,7 @@ impl Binding<'_> {
     }
 }
 
-/// Fills in the names of settings that come as parameters.
+/// Fills in the names of settings that come as parameters, and the resets by a NULL.
 fn with_arguments(mut verdict: Arc<Verdict>, arguments: &[u8]) -> Arc<Verdict> {
     for at in 0..verdict.session_effects.len() {
         if let SessionEffect::SetByParameter(number) = verdict.session_effects[at]
@@ -323,6 +323,11 @@ fn with_arguments(mut verdict: Arc<Verdict>, arguments: &[u8]) -> Arc<Verdict> {
         {
             Arc::make_mut(&mut verdict).session_effects[at] =
                 SessionEffect::Set(String::from_utf8_lossy(name).to_lowercase());
+        } else if let SessionEffect::ResetsIfNull(number, setting) = &verdict.session_effects[at]
+            && parameter(arguments, *number).is_none()
+        {
+            let reset = SessionEffect::ResetsMidway(setting.clone());
+            Arc::make_mut(&mut verdict).session_effects[at] = reset;
         }
     }
     verdict

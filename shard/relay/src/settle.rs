@@ -67,6 +67,9 @@ impl Binding<'_> {
                 SessionEffect::Unlocks => self.backend.migration = Migration::None,
                 SessionEffect::TypeByParameter(_)
                 | SessionEffect::ResetsMidway(_)
+                | SessionEffect::ResetsIfNull(..)
+                | SessionEffect::MayReset(_)
+                | SessionEffect::ReadsSetting(_)
                 | SessionEffect::LastValue
                 | SessionEffect::Maintenance
                 | SessionEffect::Begins
@@ -259,6 +262,9 @@ impl Binding<'_> {
                 | SessionEffect::Taint
                 | SessionEffect::TaintsPlans
                 | SessionEffect::ResetsMidway(_)
+                | SessionEffect::ResetsIfNull(..)
+                | SessionEffect::MayReset(_)
+                | SessionEffect::ReadsSetting(_)
                 | SessionEffect::Reinterprets
                 | SessionEffect::BindsTypes
                 | SessionEffect::Inspect(..)
@@ -345,10 +351,16 @@ impl Binding<'_> {
             (FromServer::Notice, InternalQuery::Tell) if message.field(Field::Routine) == b"SyncRepWaitForLSN" => {
                 self.relay.step = Some(Step::Lost(None))
             }
-            (FromServer::Notice, InternalQuery::Tell) => self.relay.output.push(message.tag, message.body),
+            (FromServer::Notice, InternalQuery::Tell | InternalQuery::Warn) => {
+                self.relay.output.push(message.tag, message.body)
+            }
             (
                 FromServer::ReadyForQuery,
-                InternalQuery::Restore | InternalQuery::Confirm | InternalQuery::WatchRoles | InternalQuery::Tell,
+                InternalQuery::Restore
+                | InternalQuery::Confirm
+                | InternalQuery::WatchRoles
+                | InternalQuery::Tell
+                | InternalQuery::Warn,
             ) => {
                 self.backend.expected.pop_front();
                 self.finish_if_settled();
@@ -371,6 +383,7 @@ impl Binding<'_> {
                     | InternalQuery::Confirm
                     | InternalQuery::WatchRoles
                     | InternalQuery::Tell
+                    | InternalQuery::Warn
                     | InternalQuery::Abort => {}
                 }
                 self.finish_if_settled();

@@ -250,6 +250,10 @@ impl Binding<'_> {
                 self.read_on_writer()?;
             } else if let SessionEffect::ResetsMidway(setting) = session_effect {
                 self.resets_midway(setting.as_deref())?;
+            } else if let SessionEffect::MayReset(setting) = session_effect {
+                self.may_reset(setting.as_deref())?;
+            } else if let SessionEffect::ReadsSetting(setting) = session_effect {
+                self.reads_setting(setting, verdict.effect)?;
             }
             if let SessionEffect::Deallocate(name) = session_effect
                 && self.relay.names.get(name.as_bytes()).is_some()
@@ -261,10 +265,13 @@ impl Binding<'_> {
                 self.backend.taint = Taint::Plans;
             }
             if *session_effect == SessionEffect::LastValue {
-                self.reads_last_values();
+                self.reads_last_values()?;
             }
-            if matches!(session_effect, SessionEffect::LastValue | SessionEffect::Draws)
-                && self.relay.last_values == LastValues::Own
+            // A new session has no cached numbers on a server either.
+            let is_first_draw = *session_effect == SessionEffect::Draws && self.relay.draws == 0;
+            if is_first_draw
+                || matches!(session_effect, SessionEffect::LastValue | SessionEffect::Draws)
+                    && self.relay.last_values == LastValues::Own
             {
                 self.own_sequences(verdict.effect)?;
             }

@@ -1,7 +1,8 @@
 //! Applies one transaction piece by piece: a large one, or one that changes the schema.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Instant;
 
 use synapse_engine_change::Part;
 use synapse_engine_local::error::Error;
@@ -30,6 +31,15 @@ struct Attempt<'n> {
     /// Read when it is first needed.
     ahead: Option<Ahead>,
     jobs: u64,
+    refreshes: Refreshes,
+}
+
+/// Where a transaction's `REFRESH` statements run. One may read the view of another, so all run in the same way.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Refreshes {
+    None,
+    InPlace,
+    AsJobs,
 }
 
 /// What has to be known of a whole transaction.
@@ -38,6 +48,10 @@ struct Ahead {
     /// The statements of CREATE TABLE AS that have not run yet.
     tables: VecDeque<Option<Replayed>>,
     has_statements: bool,
+    /// The bodies of its `REFRESH` statements.
+    refreshes: Vec<Vec<u8>>,
+    /// Schema and name of the tables that it writes after the first of them.
+    written_later: BTreeSet<(String, String)>,
 }
 
 impl Drop for Attempt<'_> {
@@ -46,6 +60,9 @@ impl Drop for Attempt<'_> {
         self.shared.schema.work.send_modify(|work| {
             work.replaying = None;
             work.left += self.jobs;
+            if self.refreshes == Refreshes::AsJobs {
+                work.refresh.add(Instant::now());
+            }
         });
     }
 }
@@ -70,6 +87,7 @@ impl Applier {
             looked: orphans::Looked::default(),
             ahead: None,
             jobs: 0,
+            refreshes: Refreshes::None,
         };
         let mut transaction = session.begin(begin).await?;
         self.keep(&mut transaction, span.origin).await?;
@@ -113,11 +131,20 @@ impl Applier {
         if matches!(piece, Piece::Ahead | Piece::Refresh(_)) && attempt.ahead.is_none() {
             attempt.ahead = Some(self.read_ahead(attempt.span).await?);
         }
+        if let (Piece::Refresh(_), Refreshes::None, Some(ahead)) = (&piece, attempt.refreshes, &attempt.ahead) {
+            let is_bound =
+                ahead.has_statements || transaction.views_read(&ahead.refreshes, &ahead.written_later).await?;
+            attempt.refreshes = if is_bound {
+                Refreshes::InPlace
+            } else {
+                Refreshes::AsJobs
+            };
+        }
         let ahead = attempt.ahead.as_mut();
         let statement = match piece {
             Piece::Rows(rows) => return self.rows(transaction, attempt, &rows).await,
             Piece::Roles(changes) => return self.roles(transaction, &changes).await,
-            Piece::Refresh(refresh) if ahead.as_ref().is_some_and(|ahead| ahead.has_statements) => Some(refresh),
+            Piece::Refresh(refresh) if attempt.refreshes == Refreshes::InPlace => Some(refresh),
             Piece::Job(job) | Piece::Refresh(job) => {
                 attempt.jobs = 1;
                 let kind = "later".to_owned();
@@ -231,8 +258,21 @@ impl Applier {
             }
             for piece in cutter.cut(&part, &self.shared.numbers)? {
                 ahead.has_statements |= matches!(piece, Piece::Statement(_) | Piece::Behind(Some(_)));
-                if let Piece::Behind(statement) = piece {
-                    ahead.tables.push_back(statement);
+                match piece {
+                    Piece::Behind(statement) => ahead.tables.push_back(statement),
+                    Piece::Refresh(refresh) => ahead.refreshes.push(refresh.body),
+                    Piece::Rows(rows) if !ahead.refreshes.is_empty() => {
+                        let tables = rows.block.changes_of(rows.at).map(|change| change.relation());
+                        ahead
+                            .written_later
+                            .extend(tables.map(|it| (it.schema.clone(), it.name.clone())));
+                    }
+                    Piece::Rows(_)
+                    | Piece::Settle(_)
+                    | Piece::Statement(_)
+                    | Piece::Roles(_)
+                    | Piece::Job(_)
+                    | Piece::Ahead => {}
                 }
             }
             if !matches!(part.part(), Part::Middle(_)) {

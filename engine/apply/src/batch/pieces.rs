@@ -25,7 +25,7 @@ pub(super) enum Piece {
     Roles(Replayed),
     /// A statement that runs beside the link.
     Job(Replayed),
-    /// A statement if its transaction has others, which may depend on it. Else a job.
+    /// A statement if its transaction has others, or changes what it has read. Else a job.
     Refresh(Replayed),
     /// The rows of CREATE TABLE AS follow. Its statement comes behind them, and has to run now.
     Ahead,

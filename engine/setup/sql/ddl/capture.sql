@@ -209,7 +209,8 @@ BEGIN
     PERFORM synapse.refuse_nested();
     v_body := jsonb_set(v_body, '{settings}', v_body -> 'settings' || synapse.own_settings(s, v_table));
     IF p_tag = 'REFRESH MATERIALIZED VIEW' THEN
-        PERFORM synapse.emit('refresh', v_summary, v_body || jsonb_build_object('text', s.text));
+        PERFORM synapse.emit('refresh', v_summary, v_body || jsonb_build_object('text', s.text, 'view', v_table::regclass));
+        DELETE FROM synapse.stale_views WHERE view = v_table;
         RETURN true;
     END IF;
     PERFORM synapse.secure(p_tag, s, o.objects);

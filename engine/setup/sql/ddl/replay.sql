@@ -122,7 +122,9 @@ BEGIN
         INSERT INTO synapse.ddl_jobs (summary, body) VALUES (p_summary, p_body);
         PERFORM synapse.fence_until_unique(to_regclass(p_body ->> 'unique on')) FROM synapse.node WHERE writer_place IS NOT NULL;
     WHEN 'refresh' THEN
+        PERFORM pg_advisory_xact_lock(1400456200, 7);
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
+        DELETE FROM synapse.stale_views WHERE view = to_regclass(p_body ->> 'view');
     WHEN 'drawn' THEN
         PERFORM synapse.replay_positions(p_body);
     WHEN 'refill' THEN
@@ -151,7 +153,7 @@ LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$ UPDATE synapse.ddl_state SET accepted = concat_ws(' ', accepted, id) $$;
 
 -- No function can run CREATE INDEX CONCURRENTLY, so the daemon's session takes the role. PostgreSQL itself confines the code that
--- this statement and REFRESH run. The membership is granted and revoked in one transaction, so no other session ever has it.
+-- this statement runs. The membership is granted and revoked in one transaction, so no other session ever has it.
 CREATE OR REPLACE FUNCTION synapse.lend_role(p_key bytea, p_role text, p_lend boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -45,6 +45,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         catalog: 0,
         code: synapse_shard_gate::Appended(0),
         reserves: synapse_shard_gate::Appended(false),
+        announcement: synapse_shard_gate::Appended(None),
         passes_signals: synapse_shard_gate::Appended(true),
         prepared: synapse_shard_gate::Appended(None),
         removed: synapse_shard_gate::Appended(Vec::new()),
