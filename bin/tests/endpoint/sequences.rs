@@ -269,6 +269,10 @@ async fn numbers_that_are_meant_to_come_again_do() {
               CREATE TABLE queue (n int DEFAULT nextval('ticket')); INSERT INTO invoice SELECT 1 FROM generate_series(1, 500)").await;
     both.run("ALTER SEQUENCE invoice_n_seq RESTART").await;
     assert_eq!(both.run("INSERT INTO invoice VALUES (2) RETURNING n").await, ["1"; 2]);
+    both.run("INSERT INTO invoice SELECT 3 FROM generate_series(1, 5); SELECT setval('invoice_n_seq', 3)")
+        .await;
+    both.run("ALTER SEQUENCE invoice_n_seq CACHE 1").await;
+    assert_eq!(both.run("INSERT INTO invoice VALUES (4) RETURNING n").await, ["4"; 2]);
     for _ in 0..12 {
         both.run("INSERT INTO queue SELECT FROM generate_series(1, 1000)").await;
     }
@@ -278,4 +282,72 @@ async fn numbers_that_are_meant_to_come_again_do() {
         both.run("INSERT INTO invoice VALUES (2) RETURNING n < 500").await,
         ["t"; 2]
     );
+}
+
+#[tokio::test]
+async fn a_writer_skips_imported_numbers_and_leaves_keys_of_a_cycle_to_the_own_ports() {
+    let cluster = start(&[Server::Own; 2], "").await;
+    let [writer, other] = &cluster.by_role().await;
+    let mut client = cluster.client("n1").await;
+    client
+        .value(
+            "CREATE TABLE line (n bigserial, tenant int, PRIMARY KEY (n, tenant));
+        CREATE SEQUENCE ring MAXVALUE 9999 CYCLE; CREATE TABLE slot (n int PRIMARY KEY DEFAULT nextval('ring'))",
+        )
+        .await;
+    cluster.until_sequences_follow(writer).await;
+    client.value("INSERT INTO line SELECT generate_series(1, 500), 1").await;
+    cluster
+        .until_value(writer, "SELECT last_value >= 500 FROM line_n_seq", "t")
+        .await;
+    cluster.settle().await;
+    cluster.hold(other, writer).await;
+    cluster
+        .sql(
+            other,
+            "SET synchronous_commit = local; INSERT INTO slot SELECT FROM generate_series(1, 20)",
+        )
+        .await;
+    let own = cluster.value(other, "SELECT min(n) FROM slot").await.unwrap();
+    client.value(&format!("SELECT setval('ring', {own})")).await;
+    let meets = format!("INSERT INTO slot DEFAULT VALUES RETURNING n - {own} BETWEEN 0 AND 19");
+    assert_eq!(client.value(&meets).await, "f");
+}
+
+#[tokio::test]
+async fn numbers_that_a_client_of_the_writers_own_port_draws_itself_are_reserved_or_refused() {
+    const FILL: &str = "INSERT INTO event SELECT nextval('stream') FROM generate_series(1, 5000)";
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let [writer, a, b] = &cluster.by_role().await;
+    cluster
+        .ddl(&format!(
+            "SET ROLE app; {SCHEMA}; CREATE TABLE event (at int PRIMARY KEY)"
+        ))
+        .await;
+    cluster.until_sequences_follow(writer).await;
+    cluster
+        .until_value(writer, "SELECT count(*) FROM synapse.unguarded", "0")
+        .await;
+    let port = cluster.node(writer).postgres_port;
+    let (mut own, mut client) = (
+        Raw::connect(port, &[("synchronous_commit", "local")]).await,
+        cluster.client(a).await,
+    );
+    cluster.hold(writer, a).await;
+    cluster.hold(writer, b).await;
+    own.value(FILL).await;
+    cluster.kill(writer, What::Both).await;
+    client.value(FILL).await;
+
+    cluster.start_again(writer, What::Postgres).await;
+    let mut own = Raw::connect(port, &[("synchronous_commit", "local")]).await;
+    own.value("INSERT INTO event VALUES (0)").await;
+    has(&own.query(&FILL.replace("5000", "50000")).await, "E40001");
+    own.value("SELECT max(nextval('post_id_seq')) FROM generate_series(1, 500)")
+        .await;
+    has(&own.query("INSERT INTO post VALUES (500)").await, "E40001");
+    cluster.start_again(writer, What::Engine).await;
+    cluster.resume_all().await;
+    cluster.equal(&["event"]).await;
+    assert_eq!(client.value("SELECT count(*) FROM event").await, "10001");
 }

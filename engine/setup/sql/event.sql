@@ -47,6 +47,9 @@ BEGIN
                 PERFORM synapse.grant_functions(v_object);
                 v_touched := v_touched || v_object;
             END LOOP;
+            -- The writer's part of a CYCLE depends on the tables' keys.
+            PERFORM synapse.adopt_sequence(seqrelid) FROM pg_sequence
+              WHERE CASE WHEN seqcycle THEN EXISTS (SELECT FROM synapse.numbered WHERE sequence = seqrelid AND relation = ANY (v_touched)) END;
             PERFORM synapse.guard_table(oid) FROM pg_class WHERE oid = ANY (v_touched) AND relkind IN ('r', 'p');
             IF v_moved AND tg_tag LIKE 'ALTER %' AND current_query() ~* '\mrestart\s+(with\s+)?-?\d' THEN
                 RAISE WARNING 'synapse: the number after RESTART does not hold, because rows have such numbers, or another node may give them'

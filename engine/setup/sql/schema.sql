@@ -120,6 +120,13 @@ DO $$ BEGIN
     END IF;
 END $$;
 
+-- `reached`: how far the writers had come when the application set it back.
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'reached') THEN
+        ALTER TABLE synapse.reserved ADD reached bigint;
+    END IF;
+END $$;
+
 -- How far a sequence was drawn by the nodes of each place, and by the writers, whose place is -1.
 CREATE TABLE IF NOT EXISTS synapse.drawn (sequence regclass, place integer, upto bigint NOT NULL, PRIMARY KEY (sequence, place));
 

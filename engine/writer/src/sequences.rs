@@ -81,7 +81,7 @@ impl Writer {
         }
     }
 
-    /// No trigger sees `nextval` on the server's own port. So the server itself leaves the writers' numbers if this process dies.
+    /// The triggers refuse numbers that are not reserved. So the server itself leaves the writers' numbers if this process dies.
     pub(crate) async fn keep_watchdog(&self) {
         let mut failing = Failing::default();
         loop {

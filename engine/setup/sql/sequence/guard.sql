@@ -6,6 +6,41 @@ CREATE OR REPLACE FUNCTION synapse.is_node() RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND starts_with(slot_name, 'synapse_')); END $$;
 
+CREATE OR REPLACE FUNCTION synapse.drawn_by_session(p_sequence oid) RETURNS bigint
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN CASE p_sequence WHEN 0 THEN lastval() ELSE currval(p_sequence) END;
+EXCEPTION WHEN object_not_in_prerequisite_state THEN
+    RETURN NULL;
+END $$;
+
+-- The sequences of the cluster that stand beyond their reservation. It keeps no locks.
+CREATE OR REPLACE FUNCTION synapse.unreserved() RETURNS oid[]
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '1ms' SET jit = off
+AS $$
+DECLARE
+    v_found oid[];
+BEGIN
+    v_found := ARRAY(SELECT seqrelid FROM synapse.reserved r JOIN pg_sequence ON seqrelid = r.sequence LEFT JOIN synapse.spans p USING (sequence)
+                      WHERE CASE WHEN counts = 'cluster' THEN (pg_sequence_last_value(seqrelid) BETWEEN p.low AND p.high) IS NOT TRUE
+                                                          AND pg_sequence_last_value(seqrelid) IS NOT NULL END);
+    RAISE SQLSTATE 'SY000';
+EXCEPTION
+    WHEN SQLSTATE 'SY000' THEN RETURN v_found;
+    WHEN lock_not_available THEN RETURN ARRAY(SELECT seqrelid FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence WHERE counts = 'cluster');
+END $$;
+
+-- Sequence 0 stands for any: the table has a key that its defaults do not fill, and the client may have called nextval for it.
+CREATE OR REPLACE FUNCTION synapse.await_any_reserved() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF EXISTS (SELECT FROM synapse.reserved WHERE counts = 'cluster') AND synapse.drawn_by_session(0) IS NOT NULL THEN
+        PERFORM synapse.await_reserved(s, synapse.drawn_by_session(s)) FROM unnest(synapse.unreserved()) AS s;
+    END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.before_insert() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -19,7 +54,8 @@ BEGIN
     IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
         RETURN NULL;
     ELSIF v_noted.counts = 'cluster' AND NOT synapse.is_writer() THEN
-        PERFORM synapse.refuse_own_window(v_sequence), synapse.bring_back(v_sequence) WHERE synapse.is_node();
+        PERFORM synapse.refuse_own_window(v_sequence), synapse.await_reserved(v_sequence, synapse.drawn_by_session(v_sequence)),
+                synapse.bring_back(v_sequence) WHERE synapse.is_node();
         RETURN NULL;
     ELSIF v_noted.counts = 'node' THEN
         PERFORM synapse.refuse_own_window(v_sequence);
@@ -38,6 +74,10 @@ DECLARE
     v_sequence oid := tg_argv[0];
     v_at       bigint := CASE WHEN pg_table_is_visible(v_sequence) IS NOT NULL THEN pg_sequence_last_value(v_sequence) END;
 BEGIN
+    IF v_sequence = 0 THEN
+        PERFORM synapse.await_any_reserved();
+        RETURN NULL;
+    END IF;
     PERFORM FROM synapse.spans WHERE sequence = v_sequence AND v_at BETWEEN low AND high;
     IF NOT FOUND THEN
         PERFORM synapse.await_reserved(v_sequence, v_at);
@@ -45,7 +85,7 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- The triggers that tables lack. Only a cluster with one writer needs the second.
+-- The triggers that tables lack. Only a cluster with one writer needs those after the statement.
 CREATE OR REPLACE VIEW synapse.unguarded AS
     SELECT n.relation, n.sequence, moment, trigger FROM synapse.numbered n
       JOIN pg_catalog.pg_class c ON c.oid = n.relation AND relkind IN ('r', 'p') AND relpersistence = 'p'
@@ -53,7 +93,15 @@ CREATE OR REPLACE VIEW synapse.unguarded AS
      CROSS JOIN LATERAL (SELECT ('synapse_' || moment || '_' || n.sequence)::name) AS t (trigger)
      WHERE (moment = 'before' OR (SELECT writer_place IS NOT NULL FROM synapse.node))
        AND (SELECT true FROM synapse.reserved r WHERE r.sequence = n.sequence)
-       AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = n.relation AND tgname = trigger);
+       AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = n.relation AND tgname = trigger)
+    UNION ALL SELECT c.oid, 0, 'after', 'synapse_after_0' FROM pg_catalog.pg_class c
+     WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND c.oid >= 16384 AND NOT synapse.is_local_schema(relnamespace::regnamespace::name)
+       AND (SELECT writer_place IS NOT NULL FROM synapse.node) AND EXISTS (SELECT FROM synapse.reserved)
+       AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgname = 'synapse_after_0')
+       AND EXISTS (SELECT FROM pg_catalog.pg_index JOIN pg_catalog.pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+                     JOIN pg_catalog.pg_type t ON t.oid = atttypid
+                    WHERE indrelid = c.oid AND indisunique AND typcategory IN ('N', 'S') AND attidentity = ''
+                      AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND adbin::text LIKE '%:funcid 1574 %'));
 
 CREATE OR REPLACE FUNCTION synapse.guard_table(p_table oid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET session_replication_role = replica
@@ -65,7 +113,9 @@ DECLARE
 BEGIN
     FOR t IN SELECT DISTINCT * FROM synapse.unguarded WHERE relation = p_table LOOP
         BEGIN
-            EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s EXECUTE FUNCTION synapse.%2$s_insert(%4$L)', t.trigger, t.moment, p_table::regclass, t.sequence);
+            -- An endpoint sees nextval in its clients' statements.
+            EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s %s EXECUTE FUNCTION synapse.%2$s_insert(%5$L)', t.trigger, t.moment, p_table::regclass,
+                           CASE t.sequence WHEN 0 THEN 'WHEN (current_setting(''synapse.on_writer'', true) IS DISTINCT FROM ''on'')' END, t.sequence);
             UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (p_table, t.trigger);
         EXCEPTION WHEN lock_not_available OR deadlock_detected OR duplicate_object THEN
             -- The daemon tries again, and names the table in status meanwhile.

@@ -200,10 +200,11 @@ BEGIN
          WHERE n.relation = v_root
     LOOP
         v_taken := NULL;
-        IF v_row.indexed AND NOT (v_row.counts = 'cluster' AND synapse.may_repeat(v_root, v_row.name)) THEN
+        IF v_row.indexed THEN
             EXECUTE format('SELECT %1$s(%2$I) FROM %3$s WHERE %2$I BETWEEN %4$s AND %5$s',
                            CASE WHEN v_row.grows THEN 'max' ELSE 'min' END, v_row.name, p_table::regclass,
                            least(v_row.low, v_row.free), least(greatest(v_row.high, v_row.free), v_row.most)) INTO v_taken;
+            v_taken := v_taken WHERE NOT (v_row.counts = 'cluster' AND synapse.may_repeat(v_row.sequence, v_root, v_row.name, v_taken));
         END IF;
         -- Read after the rows: those that this node numbered lie behind it.
         v_last := coalesce(pg_sequence_last_value(v_row.sequence), v_row.before_start);

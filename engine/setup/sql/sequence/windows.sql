@@ -31,6 +31,14 @@ CREATE OR REPLACE VIEW synapse.numbered AS
       JOIN pg_catalog.pg_attribute a ON a.attrelid = u.relation AND a.attnum = u.attnum
       JOIN pg_catalog.pg_type t ON t.oid = a.atttypid;
 
+CREATE OR REPLACE FUNCTION synapse.is_unique(p_table oid, p_column name) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
+                    WHERE (indrelid, attname, indnkeyatts) = (p_table, p_column, 1) AND indisunique);
+END $$;
+
 -- Whether this node's daemon is the writer, and reserves numbers. Its session holds the lock, so a crash ends that.
 CREATE OR REPLACE FUNCTION synapse.is_writer() RETURNS boolean
 LANGUAGE sql
@@ -62,7 +70,9 @@ CREATE OR REPLACE VIEW synapse.counting AS
            CASE WHEN w.writes THEN v.writer_place ELSE v.ordinal END AS ordinal, v.max_nodes AS nodes, v.strided, w.writes,
            CASE WHEN coalesce(k.counts <> 'alone', v.writer_place IS NOT NULL) THEN synapse.writers_end(
                d.sign * s.seqstart::numeric, abs(s.seqincrement::numeric), coalesce(u.fit, 2147483647),
-               least(CASE WHEN d.sign > 0 THEN s.seqmax ELSE -s.seqmin::numeric END, u.fit), v.max_nodes) END AS writers_end
+               least(CASE WHEN d.sign > 0 THEN s.seqmax ELSE -s.seqmin::numeric END, u.fit), v.max_nodes) END AS writers_end,
+           CASE WHEN s.seqcycle THEN NOT EXISTS (SELECT FROM synapse.numbered r WHERE r.sequence = s.seqrelid AND synapse.is_unique(r.relation, r.name))
+                ELSE false END AS is_shared
       FROM pg_catalog.pg_sequence s
       JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid
       JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -90,8 +100,8 @@ DECLARE
     v_count numeric;
     v_index numeric;
 BEGIN
-    -- Numbers of a CYCLE come again anyway. With a part of them, they would come too soon.
-    v_end := CASE WHEN p_of.cycle THEN p_of.high ELSE p_of.writers_end END;
+    -- Numbers of a CYCLE come again anyway, unless they are keys. With a part of them, they would come too soon.
+    v_end := CASE WHEN p_of.is_shared THEN p_of.high ELSE p_of.writers_end END;
     IF p_of.writes AND p_from <= v_end THEN
         low := p_of.low;
         high := v_end;
@@ -127,15 +137,16 @@ CREATE OR REPLACE FUNCTION synapse.stretch(p_of synapse.counting, p_size numeric
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$ SELECT least(10000 * p_of.step, div(p_size, 10)) $$;
 
--- Whether a column may be meant to have a number twice, as that of invoices whose sequence restarts each year. The writer does
--- not skip its numbers. The id of a partitioned table cannot have a unique index of its own.
-CREATE OR REPLACE FUNCTION synapse.may_repeat(p_table oid, p_column name) RETURNS boolean
+-- Whether a number in a column is meant to come again, as in invoices whose sequence restarts each year. The writers have given
+-- it then, so it is no import. The id of a partitioned table cannot have a unique index of its own.
+CREATE OR REPLACE FUNCTION synapse.may_repeat(p_sequence oid, p_table oid, p_column name, p_number numeric) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RETURN (SELECT relkind <> 'p' FROM pg_class WHERE oid = p_table) AND NOT EXISTS (
-        SELECT FROM pg_index JOIN pg_attribute ON (attrelid, attnum) = (indrelid, indkey[0])
-         WHERE (indrelid, attname, indnkeyatts) = (p_table, p_column, 1) AND indisunique);
+    RETURN (SELECT relkind <> 'p' FROM pg_class WHERE oid = p_table) AND NOT synapse.is_unique(p_table, p_column)
+       AND EXISTS (SELECT FROM pg_sequence, (SELECT reached FROM synapse.reserved WHERE sequence = p_sequence
+                                             UNION ALL SELECT upto FROM synapse.drawn WHERE (sequence, place) = (p_sequence, -1)) AS given (upto)
+                    WHERE seqrelid = p_sequence AND sign(seqincrement::numeric) * (upto - p_number) >= 0);
 END $$;
 
 -- The greatest number from p_from to p_to that stands in a column of the sequence; null when there is none.
@@ -151,13 +162,21 @@ BEGIN
     FOR v_column IN SELECT DISTINCT relation::regclass, name, least(p_to, most) AS upto FROM synapse.numbered
                      WHERE sequence = p_of.sequence AND (indexed OR p_scan AND (SELECT relkind IN ('r', 'p') FROM pg_class WHERE oid = relation))
                        AND NOT partition AND most >= p_from LOOP
-        CONTINUE WHEN p_of.writes AND synapse.may_repeat(v_column.relation, v_column.name);
         EXECUTE format(CASE WHEN p_of.sign > 0 THEN 'SELECT max(%1$I) FROM %2$s WHERE %1$I BETWEEN %3$s AND %4$s'
                             ELSE 'SELECT -min(%1$I)::numeric FROM %2$s WHERE %1$I BETWEEN %4$s AND %3$s' END,
                        v_column.name, v_column.relation, p_of.sign * p_from, p_of.sign * v_column.upto) INTO v_found;
+        CONTINUE WHEN p_of.writes AND synapse.may_repeat(p_of.sequence, v_column.relation, v_column.name, p_of.sign * v_found);
         v_taken := greatest(v_taken, v_found);
     END LOOP;
     RETURN v_taken;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.last_row_ahead(p_of synapse.counting, p_at numeric) RETURNS bigint
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    p_of.writes := false;
+    RETURN p_of.sign * synapse.taken(p_of, p_at + 1, p_of.writers_end, false);
 END $$;
 
 -- The first number from p_from on at which this node can go on: nothing that others brought stands in its way, and the window

@@ -65,7 +65,7 @@ BEGIN
             RAISE serialization_failure USING
                 MESSAGE = format('the next writer may give the same numbers of sequence %s', p_sequence::regclass),
                 DETAIL = 'This node was the writer, and could not reserve them with the other nodes.',
-                HINT = 'Retry the transaction. If this lasts, synapsectl status says why.';
+                HINT = 'Retry the transaction. If this lasts, start synapsed on this node, or ask synapsectl status.';
         END IF;
         PERFORM setval('synapse.ids_asked', v_ticket) WHERE coalesce(pg_sequence_last_value('synapse.ids_asked'), 0) < v_ticket;
         PERFORM pg_sleep(0.002);
@@ -123,11 +123,14 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.send_positions() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_positions jsonb;
 BEGIN
-    PERFORM synapse.emit('drawn', 'positions of new sequences', jsonb_object_agg(r.sequence::regclass::text, (synapse.position_of(r.sequence)).at))
+    SELECT jsonb_object_agg(r.sequence::regclass::text, (synapse.position_of(r.sequence)).at) INTO v_positions
       FROM synapse.altered a JOIN synapse.reserved r ON r.sequence = a.sequence JOIN pg_sequence ON seqrelid = a.sequence
-     WHERE pid = pg_backend_pid() AND counts = 'cluster' AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = a.sequence)
-    HAVING count(*) > 0;
+     WHERE pid = pg_backend_pid() AND counts = 'cluster' AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = a.sequence);
+    PERFORM synapse.emit('drawn', 'positions of new sequences', v_positions),
+            synapse.note_drawn(array_agg(key), array_agg(-1), array_agg(value::bigint), false) FROM jsonb_each(v_positions) HAVING count(*) > 0;
 END $$;
 
 -- A peer's side of that. If the commit is late, this node may be the writer already.
@@ -206,6 +209,9 @@ BEGIN
         CONTINUE WHEN v_now.at IS NULL OR q.name = q.seqrelid::regclass::text AND v_now.at BETWEEN q.low AND q.high
                       AND (2 * abs(q.upto::numeric - v_now.at) >= q.ahead OR q.upto IN ((q.s).seqmin, (q.s).seqmax))
                       AND (q.ahead > 0 OR q.seqrelid <> ALL (v_asked)) AND (q.told = q.upto OR q.seqrelid = ANY (v_held));
+        UPDATE synapse.reserved SET reached = q.sign * greatest(q.sign * reached, q.sign * q.told)
+         WHERE sequence = q.seqrelid AND q.sign * v_now.at < q.sign * coalesce(CASE WHEN q.sign > 0 THEN q.low ELSE q.high END, q.told)
+           AND sequence IN (SELECT sequence FROM synapse.reserved WHERE sequence = q.seqrelid FOR UPDATE SKIP LOCKED);
         -- A sequence that nobody draws from gets no gap. A fast one gets enough for a second or more.
         v_ahead := CASE WHEN NOT v_now.called OR q.sequence IS NULL AND q.seqrelid <> ALL (v_asked) THEN 0
                         WHEN q.sign * (q.upto::numeric - v_now.at) > q.ahead / 2 THEN synapse.ahead(q.s, 0)
@@ -273,6 +279,9 @@ BEGIN
     IF (p_scan OR v_known IS NULL) AND NOT p_of.cycle THEN
         v_last := greatest(v_last, synapse.taken(p_of, v_last, CASE WHEN p_scan THEN p_of.high ELSE v_as.writers_end END, false));
     END IF;
+    -- The last writer has passed imported numbers. So rows that are still ahead are of before a restart.
+    UPDATE synapse.reserved SET reached = ahead FROM synapse.last_row_ahead(v_as, v_last) AS ahead
+     WHERE sequence = p_of.sequence AND v_known IS NOT NULL AND reached IS DISTINCT FROM ahead;
     v_next := coalesce(synapse.next_free(v_as, greatest(v_last + p_of.step, p_of.low), false), least(v_last, p_of.high) + p_of.step);
     UPDATE synapse.reserved SET home = synapse.drawn_at_most(p_of, v_noted, v_at) WHERE sequence = p_of.sequence AND counts <> 'cluster';
     -- A session may be drawing from it.
