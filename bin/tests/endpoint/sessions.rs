@@ -158,6 +158,10 @@ async fn a_cached_sequence_gives_no_value_of_another_client(cluster: &Cluster) {
             answer,
         );
     }
+    let mut one = cluster.client("n1").await;
+    one.value("INSERT INTO counted DEFAULT VALUES").await;
+    other.value("INSERT INTO counted DEFAULT VALUES").await;
+    has(&one.query("SELECT run(reverse(')(lavtsal TCELES'))").await, "E55000");
     let mut new = cluster.client("n1").await;
     other.value("INSERT INTO counted DEFAULT VALUES").await;
     new.value("INSERT INTO other DEFAULT VALUES").await;
@@ -165,6 +169,23 @@ async fn a_cached_sequence_gives_no_value_of_another_client(cluster: &Cluster) {
 }
 
 async fn a_setting_that_may_be_lost_gives_a_warning(cluster: &Cluster) {
+    for (name, body) in [
+        ("by.call", "PERFORM set_config(tg_argv[0], '1', false)"),
+        ("by.text", "EXECUTE format('set %s=%L', tg_argv[0], 1)"),
+    ] {
+        let mut client = cluster.client("n1").await;
+        let code = format!(
+            "CREATE FUNCTION named() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {body}; RETURN NULL; END $$;
+             CREATE TRIGGER named AFTER TRUNCATE ON other EXECUTE FUNCTION named('{name}')"
+        );
+        cluster.sql("n1", &code).await;
+        client.value("TRUNCATE other").await;
+        let answer = client.query(&format!("SELECT current_setting('{name}', true)")).await;
+        assert!(answer.contains("(1)") || answer.contains("N01000"), "{answer}");
+        drop(client);
+        cluster.sql("n1", "DROP FUNCTION named CASCADE").await;
+    }
+    cluster.until_catalogue_is_current().await;
     let mut client = cluster.client("n1").await;
     client.value("SELECT run(reverse('1 = tsol.ym TES'))").await;
     cluster.client("n1").await.value("SELECT").await;

@@ -144,6 +144,14 @@ impl Binding<'_> {
         Ok(())
     }
 
+    /// Code that no catalogue shows finds no other client's values. Later draws keep their cached numbers.
+    pub(crate) fn may_read_last_values(&mut self, effect: Effect) -> Sent {
+        if self.relay.last_values == LastValues::Mixed && !self.relay.transaction.wrote {
+            (self.backend.last_draw, self.relay.last_values) = (Some(NO_CLIENT), LastValues::Unread);
+        }
+        self.own_sequences(effect)
+    }
+
     /// Whether nothing of ours may go before the next statement in its transaction. It may commit by itself, or it is a simple
     /// query, after which PostgreSQL 18 would leave that transaction open.
     pub(crate) fn must_come_first(&self, effect: Effect) -> bool {

@@ -167,6 +167,8 @@ impl Binding<'_> {
         let [name, source] = decoded(row);
         let code = Code::scan(&String::from_utf8_lossy(&source));
         self.suspect(Suspicion::Unproven, &code.settings);
+        // A trigger may have called it.
+        self.relay.unnamed.may_be_lost |= code.pins();
         if code.pins() && self.inspection().called.contains(&*String::from_utf8_lossy(&name)) {
             self.backend.pin = Pin::Lasting;
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synapse_shard_classify::{Cache, SessionEffect, Statement, Verdict};
+use synapse_shard_classify::{Cache, SessionEffect, Statement, Suspicion, Verdict};
 
 use crate::backend::{Answer, Prepared, Taint};
 use crate::handover::LastValues;
@@ -266,6 +266,13 @@ impl Binding<'_> {
             }
             if *session_effect == SessionEffect::LastValue {
                 self.reads_last_values()?;
+            }
+            let is_unseen = matches!(
+                session_effect,
+                SessionEffect::NewCode | SessionEffect::Inspect(Suspicion::Opaque, _)
+            );
+            if is_unseen {
+                self.may_read_last_values(verdict.effect)?;
             }
             // A new session has no cached numbers on a server either.
             let is_first_draw = *session_effect == SessionEffect::Draws && self.relay.draws == 0;
