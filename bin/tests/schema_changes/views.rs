@@ -69,3 +69,22 @@ async fn a_blocked_refresh_holds_no_rows_for_good_and_its_node_says_that_it_ran_
     let is_gone = async || (!cluster.status("n2").await["warnings"].to_string().contains(late)).then_some(());
     cluster.until("the warning is gone", is_gone).await;
 }
+
+#[tokio::test]
+async fn a_view_is_computed_with_the_settings_that_its_views_functions_and_policies_read() {
+    let cluster = start(&[Server::Own, Server::Eighteen]).await;
+    let schema = "CREATE VIEW v AS SELECT current_setting('app.view') AS a;
+        CREATE FUNCTION f() RETURNS text LANGUAGE sql AS $$ SELECT current_setting('app.function', true) $$;
+        CREATE TABLE t (b text PRIMARY KEY); INSERT INTO t VALUES ('1'), ('2');
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY p ON t USING (b = current_setting('app.policy', true))";
+    cluster.run("n1", schema).await;
+    for (value, sql) in [
+        (1, "CREATE MATERIALIZED VIEW m AS SELECT concat(a, b, f()) FROM v, t"),
+        (2, "REFRESH MATERIALIZED VIEW m"),
+    ] {
+        let sql = format!("SET app.view = {value}; SET app.function = {value}; SET app.policy = {value}; {sql}");
+        cluster.run("n1", &sql).await;
+        cluster.all_equal().await;
+        assert_eq!(cluster.value("n2", "TABLE m").await, Some(value.to_string().repeat(3)));
+    }
+}

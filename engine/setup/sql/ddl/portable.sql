@@ -22,11 +22,17 @@ BEGIN
 END $$;
 
 -- The application's own settings, like app.tenant, that a statement or its functions read. No catalogue lists such settings.
+-- A materialized view runs a query, which may reach any function, view or policy. 2077 and 3294 are current_setting.
 CREATE OR REPLACE FUNCTION synapse.own_settings(s synapse.statement, p_view oid) RETURNS jsonb
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_text text := concat_ws(' ', s.text, CASE WHEN s.words[1] = 'refresh' THEN pg_get_viewdef(p_view) END, (
+    v_text text := concat_ws(' ', s.text, CASE WHEN (SELECT relkind = 'm' FROM pg_class WHERE oid = p_view) AND s.words[1] IN ('create', 'refresh') THEN (
+        SELECT string_agg(source, ' ') FROM (
+            SELECT concat(prosrc, pg_get_function_sqlbody(oid)) COLLATE "C" FROM pg_proc WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
+               AND (prosrc ILIKE '%current_setting%' COLLATE "C" OR prosqlbody::text ~ ':funcid (2077|3294) ')
+            UNION ALL SELECT pg_get_ruledef(oid) FROM pg_rewrite WHERE CASE WHEN oid >= 16384 THEN ev_action::text ~ ':funcid (2077|3294) ' END
+            UNION ALL SELECT pg_get_expr(polqual, polrelid) FROM pg_policy WHERE polqual::text ~ ':funcid (2077|3294) ') AS reading (source)) END, (
         WITH RECURSIVE called(source) AS (
             SELECT concat(prosrc, pg_get_function_sqlbody(oid)) COLLATE "C" FROM pg_proc WHERE oid >= 16384 AND proname = ANY (ARRAY(
                 SELECT synapse.bare(word) FROM unnest(s.words, s.words[2:]) AS u(word, next) WHERE next = '('))
