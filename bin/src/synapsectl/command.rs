@@ -3,8 +3,8 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::{
-    api, apply, backup, cert, conflict, demo, health, link, node, sandbox, schema, status, table, upgrade, verify,
-    wait, writer,
+    api, apply, backup, cert, conflict, demo, health, link, node, sandbox, schema, shard, status, table, upgrade,
+    verify, wait, writer,
 };
 use synapse_bin_console::Output;
 
@@ -20,6 +20,8 @@ pub(crate) enum Command {
     Schema(schema::Schema),
     #[command(subcommand)]
     Table(table::Table),
+    #[command(subcommand)]
+    Shard(shard::Shard),
     #[command(subcommand)]
     Apply(apply::Apply),
     #[command(subcommand)]
@@ -54,6 +56,7 @@ impl Command {
             Command::Verify(command) => command.run(reach, output).await,
             Command::Schema(command) => command.run(reach, output).await,
             Command::Table(command) => command.run(reach, output),
+            Command::Shard(command) => command.run(reach, output),
             Command::Apply(command) => command.run(reach, output),
             Command::Conflict(command) => command.run(reach, output),
             Command::Link(command) => command.run(reach, output),

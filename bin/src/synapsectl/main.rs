@@ -16,6 +16,7 @@ mod node;
 mod printable;
 mod sandbox;
 mod schema;
+mod shard;
 mod status;
 mod table;
 mod upgrade;

@@ -6,13 +6,15 @@ use clap::{ArgGroup, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
 use synapse_engine_node::PolicyChange;
+use synapse_shard_tables::{Kind, TableKind};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::Exit;
+use crate::shard::Tables;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, row};
 
-/// List tables, and set their conflict policy
+/// List tables, set their conflict policy, and shard them
 #[derive(Subcommand)]
 pub(crate) enum Table {
     /// List every table, and why one is not replicated
@@ -31,6 +33,21 @@ pub(crate) enum Table {
         #[arg(long, value_name = "RULE")]
         foreign_keys: Option<String>,
     },
+    /// Divide tables into shards by a column; without --confirm only print the plan, with every obstacle
+    Shard {
+        #[command(flatten)]
+        tables: Tables,
+        /// The shard key. A table that has it under another name is given as TABLE:COLUMN
+        #[arg(long, value_name = "COLUMN")]
+        by: Option<String>,
+        /// Accept unique and exclusion constraints that hold in each cell only
+        #[arg(long)]
+        per_cell: bool,
+    },
+    /// Keep tables whole in every cell, so that sharded tables may refer to them; without --confirm only print the plan
+    Reference(Tables),
+    /// Make sharded or reference tables ordinary ones again; without --confirm only print the plan
+    Unshard(Tables),
 }
 
 #[derive(Deserialize)]
@@ -41,6 +58,7 @@ struct Listed {
     policy: Option<String>,
     foreign_keys: Option<String>,
     note: Option<String>,
+    sharding: Option<TableKind>,
 }
 
 impl Table {
@@ -51,6 +69,9 @@ impl Table {
                 output.pass(&body, || text(&tables))?;
                 Ok(Exit::Done.into())
             }
+            Table::Shard { tables, by, per_cell } => tables.shard(by.as_deref(), per_cell, reach, output),
+            Table::Reference(tables) => tables.make(Kind::Reference, reach, output),
+            Table::Unshard(tables) => tables.make(Kind::Unsharded, reach, output),
             Table::Set {
                 table,
                 policy,
@@ -82,5 +103,15 @@ fn text(tables: &[Listed]) -> String {
             table.note.as_deref().unwrap_or_default(),
         ])
     }));
+    if tables.iter().any(|table| table.sharding.is_some()) {
+        let kinds = tables.iter().map(|it| {
+            it.sharding
+                .as_ref()
+                .map_or("unsharded".to_owned(), TableKind::to_string)
+        });
+        for (row, kind) in rows.iter_mut().zip(std::iter::once("KIND".to_owned()).chain(kinds)) {
+            row.insert(row.len() - 1, kind);
+        }
+    }
     aligned(&rows)
 }

@@ -15,6 +15,7 @@ mod network;
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod proxy;
 mod rights;
+mod shards;
 mod statements;
 mod tools;
 mod versions;

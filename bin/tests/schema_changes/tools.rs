@@ -94,28 +94,31 @@ impl Tool {
     }
 }
 
+pub(crate) async fn dump(cluster: &Cluster, node: &str, options: &[&str]) -> String {
+    let mut command = Command::new(Server::Own.bin().join("pg_dump"));
+    let done = command
+        .args(options)
+        .args(["--schema-only", &cluster.node(node).dsn])
+        .output()
+        .await
+        .unwrap();
+    assert!(done.status.success(), "{done:?}");
+    let text = String::from_utf8(done.stdout).unwrap();
+    // The key of \restrict is random.
+    text.lines()
+        .filter(|line| !line.starts_with('\\'))
+        .collect::<Vec<_>>()
+        .join("\n")
+}
+
 async fn dumps_are_equal(cluster: &Cluster) {
     cluster.all_equal().await;
-    let dump = async |node: &str| {
-        let mut command = Command::new(Server::Own.bin().join("pg_dump"));
-        let done = command
-            .args(["--schema-only", "--schema=public", &cluster.node(node).dsn])
-            .output()
-            .await
-            .unwrap();
-        let text = String::from_utf8(done.stdout).unwrap();
-        // The key of \restrict is random.
-        text.lines()
-            .filter(|line| !line.starts_with('\\'))
-            .collect::<Vec<_>>()
-            .join("\n")
-    };
-    let first = dump("n1").await;
+    let first = dump(cluster, "n1", &["--schema=public"]).await;
     for table in ["shop_review", "milestone", "articles", "Bookings"] {
         crate::has(&first, table);
     }
-    assert_eq!(first, dump("n2").await);
-    assert_eq!(first, dump("n3").await);
+    assert_eq!(first, dump(cluster, "n2", &["--schema=public"]).await);
+    assert_eq!(first, dump(cluster, "n3", &["--schema=public"]).await);
 }
 
 #[tokio::test]

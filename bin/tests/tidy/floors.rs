@@ -49,6 +49,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-shard-pool", 3),
     ("synapse-shard-gate", 3),
     ("synapse-shard-endpoint", 6),
+    ("synapse-shard-tables", 6),
     ("synapse-engine-node", 9),
     ("synapse-engine-sandbox", 10),
     ("synapse-bin-console", 0),

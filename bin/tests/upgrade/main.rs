@@ -20,6 +20,8 @@ const RELEASED_VERSION: &str = "0.1.0";
 const TABLES: &str = "CREATE TABLE t (id serial PRIMARY KEY, by text, n int NOT NULL DEFAULT 0); \
      CREATE TABLE u (id int PRIMARY KEY, a text UNIQUE); CREATE TABLE gone (id int PRIMARY KEY, a text)";
 
+const SHARD: [&str; 4] = ["table", "shard", "t:id", "--confirm"];
+
 /// The daemon of the release that the test begins with.
 fn released() -> PathBuf {
     let path = std::env::var_os("SYNAPSE_RELEASED").expect("`make upgrade` builds the released programs");
@@ -116,6 +118,14 @@ async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_s
     write(&cluster, &mut rows).await;
     let mut versions = [RELEASED_VERSION; SERVERS.len()];
     for (at, node) in cluster.names().iter().enumerate() {
+        if at > 0 {
+            let refused = cluster.synapsectl("n1", &SHARD);
+            let said = String::from_utf8_lossy(&refused.stderr);
+            assert!(
+                said.contains(&format!("{node} cannot have sharded tables")),
+                "{refused:?}"
+            );
+        }
         upgrade(&mut cluster, node, &mut rows).await;
         versions[at] = env!("CARGO_PKG_VERSION");
         assert_eq!(planned_versions(&cluster).await, versions);
@@ -158,6 +168,10 @@ async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_s
         let grows = "INSERT INTO t (by) VALUES ('writer') RETURNING id - (SELECT max(id) FROM t WHERE id < 1600000000) BETWEEN 1 AND 1000000";
         assert_eq!(cluster.value(&node, grows).await.as_deref(), Some("t"));
     }
+    let sharded = cluster.synapsectl("n1", &SHARD);
+    assert!(sharded.status.success(), "{sharded:?}");
+    rows += 3;
+    write(&cluster, &mut rows).await;
     let diff = cluster.synapsectl("n1", &["schema", "diff", "gone"]);
     assert!(diff.status.success(), "{diff:?}");
 }

@@ -36,7 +36,11 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
         },
     )
     .await?;
-    let Some(Answer::CopyOpened(opened)) = open.next().await? else {
+    let (kinds, answer) = match open.next().await? {
+        Some(Answer::TableKinds(kinds)) => (Some(kinds), open.next().await?),
+        answer => (None, answer),
+    };
+    let Some(Answer::CopyOpened(opened)) = answer else {
         return Err(Error::TryAgain(format!("{from} sent an answer of the wrong kind")));
     };
     let begins = follow_from(shared, &opened)?;
@@ -64,6 +68,7 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
         })
         .collect();
     synapse_engine_setup::pass_sequences(&mut client, &drawn).await?;
+    synapse_shard_tables::import(&client, kinds.as_deref()).await?;
     drop(open);
     stream(shared, &mut client, &begins).await
 }

@@ -258,6 +258,8 @@ pub enum Question {
     Drain(VersionVector),
     /// To answer when this transaction of its own has ended.
     Over(Turn),
+    /// Whether it can have sharded tables. Version 0.1.0 does not know this question.
+    Shards,
 }
 
 /// The reply to a [`Question`].

@@ -14,6 +14,7 @@ mod page;
 mod policies;
 mod queries;
 mod routes;
+mod shards;
 mod stops;
 mod token;
 mod verify;
@@ -94,6 +95,7 @@ fn routes() -> Vec<Route> {
         changes_of_the_data(),
         of_backups(),
         of_the_writer(),
+        of_shards(),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -127,6 +129,18 @@ fn of_the_writer() -> Vec<Route> {
     vec![
         get("/v1/writer", "The current writer, and the candidates", writer::show),
         change("/v1/writer/move", "Makes another node the writer", writer::move_to),
+    ]
+}
+
+fn of_shards() -> Vec<Route> {
+    vec![
+        get("/v1/shards", "The shards, with their cells and sizes", shards::list),
+        ask("/v1/shards/of", "The shard of a key", shards::of).with("key", "a value of a shard key"),
+        change(
+            "/v1/tables/kind",
+            "Plans or changes which tables are sharded",
+            shards::set_kinds,
+        ),
     ]
 }
 

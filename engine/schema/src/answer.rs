@@ -11,6 +11,7 @@ use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_local::schema::{Question, Reply, Role, Turn};
 use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
+use synapse_engine_setup::HAS_KINDS;
 use tokio::time::{sleep, timeout};
 
 use crate::changes::{Changes, PAUSE};
@@ -32,6 +33,7 @@ impl Changes {
         Box::pin(async move {
             match question {
                 Question::Stance => self.stance().await,
+                Question::Shards => self.can_shard().await,
                 Question::Roles(roles) => self.has_roles(&roles).await,
                 Question::Idle(_)
                 | Question::Fence(..)
@@ -59,6 +61,16 @@ impl Changes {
             }
         }
         Ok(Reply::Done(None))
+    }
+
+    async fn can_shard(&self) -> Result<Reply, Error> {
+        Ok(match self.session().await?.query_opt(HAS_KINDS, &[]).await? {
+            Some(_) => Reply::Done(None),
+            None => Reply::Never(obstacle::no_shards(
+                self.shared.me.node,
+                "its schema synapse is of an earlier version",
+            )),
+        })
     }
 
     async fn idle(&self, asker: Option<Turn>) -> Result<Reply, Error> {

@@ -8,6 +8,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{Among, Answer, Fact};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
+use synapse_engine_setup::{HAS_KINDS, all_facts};
 use tokio::sync::mpsc;
 
 /// Compiling the query would take longer than running it. Catalogues often have no statistics after a large migration, and
@@ -25,7 +26,8 @@ pub fn describe<'a>(shared: &'a Shared, parts: &'a mpsc::Sender<Answer>) -> BoxF
             .query_one("SELECT (current_setting('server_version_num')::int / 10000)::int2", &[])
             .await?;
         let major = version.try_get::<_, i16>(0)?.unsigned_abs();
-        let mut rows = pin!(client.query_raw(&synapse_engine_setup::all_facts(), [""; 0]).await?);
+        let query = all_facts(!client.query(HAS_KINDS, &[]).await?.is_empty());
+        let mut rows = pin!(client.query_raw(&query, [""; 0]).await?);
         loop {
             let (mut facts, mut bytes) = (Vec::new(), 0);
             while bytes < PART_BYTES

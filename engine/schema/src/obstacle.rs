@@ -77,6 +77,11 @@ pub(crate) fn no_role(node: NodeId, role: &Role) -> Obstacle {
     )
 }
 
+pub(crate) fn no_shards(node: NodeId, why: &str) -> Obstacle {
+    let hint = format!("Upgrade {node}, and run the script of `synapsed --admin-script` there.");
+    new(UNFIT, format!("{node} cannot have sharded tables: {why}"), hint)
+}
+
 pub(crate) fn in_its_own_way() -> Obstacle {
     let why = "changes of other nodes have to arrive first, and they wait for this transaction".to_owned();
     new(

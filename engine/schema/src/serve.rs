@@ -19,10 +19,11 @@ const LISTEN: &str =
 /// This session sees the names from before the transaction. They are those that peers have.
 const REQUEST: &str = "SELECT digest, pid, xid, first, \
     (SELECT coalesce(json_agg(json_build_object('name', c.oid::regclass, 'readers', c.oid = ANY (readers) IS TRUE) ORDER BY relispartition, c.oid DESC), '[]')::text \
-       FROM pg_class c WHERE c.oid = ANY (writers || readers)), \
+       FROM pg_class c WHERE c.oid = ANY (writers || readers) AND relnamespace <> 'synapse'::regnamespace), \
     (SELECT coalesce(json_agg(json_build_object('digest', role::int8, 'name', rolname, \
                      'statement', 'CREATE ROLE ' || quote_ident(rolname) || CASE WHEN rolcanlogin THEN ' LOGIN;' ELSE ';' END)), '[]')::text \
-       FROM unnest(roles) AS role LEFT JOIN pg_roles ON synapse.role_digest(rolname) = role) FROM synapse.ddl_request() WHERE xid IS NOT NULL";
+       FROM unnest(roles) AS role LEFT JOIN pg_roles ON synapse.role_digest(rolname) = role), \
+    to_regclass('synapse.kinds') = ANY (writers) IS TRUE FROM synapse.ddl_request() WHERE xid IS NOT NULL";
 /// Whether the request still waits, and whether a session of the daemon waits for it, also by way of others.
 /// Two waits mean nothing: a gate's anchor waits for all sessions of the daemon, and a turn does not wait for a job's last step.
 const WATCH: &str = "WITH RECURSIVE waiting AS ( \
@@ -48,6 +49,8 @@ pub(crate) struct Wanted {
     pub(crate) first: bool,
     pub(crate) tables: Vec<Fenced>,
     pub(crate) roles: Vec<Role>,
+    /// Whether it changes the kind of a table.
+    pub(crate) shards: bool,
 }
 
 impl Changes {
@@ -117,6 +120,7 @@ impl Changes {
             first: row.try_get(3)?,
             tables: serde_json::from_str(row.try_get(4)?).map_err(unreadable)?,
             roles: serde_json::from_str(row.try_get(5)?).map_err(unreadable)?,
+            shards: row.try_get(6)?,
         })
     }
 

@@ -84,6 +84,9 @@ impl Changes {
                 patience.bear(node, reply).await?;
             }
         }
+        for node in self.shared.nodes().into_iter().filter(|_| wanted.shards) {
+            self.require_shards(node).await?;
+        }
         if !wanted.tables.is_empty() {
             let mut round = Round::fencing(self.shared.me.node, self.shared.nodes());
             while let Some((node, reply)) = self.advance(&mut round, wanted).await {
@@ -91,6 +94,21 @@ impl Changes {
             }
         }
         Ok(())
+    }
+
+    /// Fails unless the node can have sharded tables.
+    pub fn require_shards(&self, node: NodeId) -> BoxFuture<'_, Result<(), Obstacle>> {
+        Box::pin(async move {
+            let answer = ask_one(&self.shared, node, Request::SchemaChange(Question::Shards));
+            match timeout(ANSWER_MAX, answer).await {
+                Ok(Ok(Answer::SchemaChange(Reply::Done(_)))) => Ok(()),
+                Ok(Ok(Answer::SchemaChange(Reply::Never(obstacle)))) => Err(obstacle),
+                Ok(Ok(_)) => Err(obstacle::unfit(node, "it sent an answer of the wrong kind")),
+                Ok(Err(AskError::Failed { why, .. })) => Err(obstacle::no_shards(node, &why)),
+                Ok(Err(AskError::Unreachable { why, .. })) => Err(obstacle::down(node, &why)),
+                Err(_) => Err(obstacle::down(node, "timed out")),
+            }
+        })
     }
 
     async fn lease(&self) -> Result<Option<Held>, Obstacle> {

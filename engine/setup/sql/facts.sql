@@ -130,6 +130,7 @@ of_objects (object, part, definition, scope) AS (
            LATERAL (VALUES ('', CASE ev_enabled WHEN 'D' THEN 'DISABLED' WHEN 'A' THEN 'ALWAYS' WHEN 'R' THEN 'REPLICA' ELSE '' END, 'all'),
                            (', its text', pg_get_ruledef(w.oid), 'major')) v (suffix, definition, scope)
     UNION ALL SELECT object, 'body', pg_get_functiondef(p.oid), 'major' FROM objects o JOIN pg_proc p ON (p.tableoid, p.oid) = (o.class, o.oid) WHERE prosqlbody IS NOT NULL
+    {kinds}
 ),
 -- No event trigger sees these. Each has the statement that makes it. :"DBNAME" is psql's: the database may have another name on each node.
 of_roles (object, part, definition, statement) AS (

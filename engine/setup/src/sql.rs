@@ -49,6 +49,19 @@ const UNLOGGED: &str = include_str!("../sql/unlogged.sql");
 const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
+/// Sharded and reference tables.
+const SHARDS: [&str; 5] = [
+    include_str!("../sql/shard/placement.sql"),
+    include_str!("../sql/shard/kinds.sql"),
+    include_str!("../sql/shard/foreign_keys.sql"),
+    include_str!("../sql/shard/obstacles.sql"),
+    include_str!("../sql/shard/guard.sql"),
+];
+/// What everybody may use of them.
+const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");
+/// A further part of [`FACTS`].
+const KIND_FACTS: &str = "UNION ALL SELECT object, 'kind', concat_ws(' ', upper(kind), 'BY ' || quote_ident(shard_key), \
+    CASE WHEN per_cell THEN 'PER CELL' END), 'all' FROM relations r JOIN synapse.all_kinds ON relation = r.oid";
 /// Keeps all of this out of `pg_dump`.
 const DUMP: &str = include_str!("../sql/dump.sql");
 /// The publication.
@@ -89,7 +102,8 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
     synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
-    synapse.read_by_view, synapse.begin_refreshes, synapse.await_code, synapse.is_local_schema";
+    synapse.read_by_view, synapse.begin_refreshes, synapse.await_code, synapse.is_local_schema, \
+    synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {
@@ -99,6 +113,7 @@ pub(crate) fn objects() -> String {
             "has_function_privilege(oid, 'synapse.sweep(boolean)'::regprocedure, 'EXECUTE')",
         )
         .replace("{wanted}", "c.oid = ANY (p_objects)")
+        .replace("{kinds}", "")
         .replace("{with roles}", "false");
     let ddl = DDL.join("\n").replace("{facts}", &facts);
     // EVENT takes the functions before it from PUBLIC.
@@ -112,9 +127,10 @@ pub(crate) fn objects() -> String {
         SWEEP,
         FUNCTIONS,
         &ddl,
+        COMMIT,
+        &SHARDS.join("\n"),
         GUARD,
         UNLOGGED,
-        COMMIT,
         CODE,
         EVENT,
         DROP,
@@ -125,6 +141,7 @@ pub(crate) fn objects() -> String {
         CLUSTER,
         &ENDPOINT.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS),
         DDL_TRIGGERS,
+        SHARD_GRANTS,
         DUMP,
     ]
     .join("\n");
@@ -134,14 +151,18 @@ pub(crate) fn objects() -> String {
     all.replace("{names}", &Vec::from_iter(names).join(","))
 }
 
-/// The query for the facts of all objects and roles. It needs nothing to be installed.
+/// The query for the facts of all objects and roles. Without the kinds of tables it needs nothing to be installed.
 #[must_use]
-pub fn all_facts() -> String {
+pub fn all_facts(with_kinds: bool) -> String {
     FACTS
+        .replace("{kinds}", if with_kinds { KIND_FACTS } else { "" })
         .replace("{daemon}", "rolname = session_user")
         .replace("{wanted}", "true")
         .replace("{with roles}", "true")
 }
+
+/// Returns a row if the database can have sharded tables. One that version 0.1.0 has set up cannot.
+pub const HAS_KINDS: &str = "SELECT WHERE to_regclass('synapse.kinds') IS NOT NULL";
 
 /// An identifier for use in SQL.
 pub(crate) fn identifier(name: &str) -> String {

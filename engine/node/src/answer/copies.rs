@@ -46,6 +46,18 @@ impl Drop for Lasting<'_> {
     }
 }
 
+/// No dump has the kinds of tables, and they do not change while a node joins.
+async fn send_kinds(daemon: &Daemon, joiner: Origin, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
+    let kinds = synapse_shard_tables::export(&sql::connect(&daemon.shared, "copy").await?).await?;
+    if let Some(kinds) = kinds {
+        let is_able = daemon.schema.require_shards(joiner.node).await;
+        is_able.map_err(|it| Error::TryAgain(format!("{}; hint: {}", it.why, it.hint)))?;
+        // An error means that the joiner is gone, which the next answer shows too.
+        let _ = parts.send(Answer::TableKinds(kinds)).await;
+    }
+    Ok(())
+}
+
 /// Opens a copy for `joiner`, and keeps it open as long as the request lasts. `members` is how many members the joiner
 /// knows.
 pub(super) async fn open(
@@ -65,6 +77,7 @@ pub(super) async fn open(
     }
     let begins = begins(shared, joiner).await?;
     daemon.schema.require_quiet().await?;
+    send_kinds(daemon, joiner, parts).await?;
     let id: u64 = rand::random();
     let voided = shared.state().voided.clone();
     let (at, sources) = snapshot(shared, id).await?;

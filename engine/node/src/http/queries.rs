@@ -14,6 +14,7 @@ use synapse_engine_local::policy_rows;
 use synapse_engine_local::tables::catalog;
 use synapse_engine_policies as policies;
 use synapse_engine_setup::{ReplicaIdentity, SCHEMA};
+use synapse_shard_tables::TableKind;
 
 use super::Api;
 use super::failure::Failure;
@@ -78,11 +79,14 @@ pub(crate) struct TableStatus {
     foreign_keys: Option<String>,
     /// Why the table is not replicated, or which guarantee it lacks.
     note: Option<String>,
+    /// None if the table is unsharded.
+    sharding: Option<TableKind>,
 }
 
 pub(crate) async fn tables(State(api): State<Arc<Api>>) -> Result<Json<Vec<TableStatus>>, Failure> {
     let catalog = catalog(&api.daemon.shared).await?;
     let rules = policies::foreign_keys::rules(&api.daemon.shared).await?;
+    let kinds = super::shards::kinds(&api).await?;
     let tables = catalog.tables.iter().filter(|table| table.schema != SCHEMA);
     let replicated = tables.map(|table| {
         let key = table.key().map_or_else(Vec::new, |key| key.columns.clone());
@@ -99,6 +103,7 @@ pub(crate) async fn tables(State(api): State<Arc<Api>>) -> Result<Json<Vec<Table
         let rule = rules.get(&(table.schema.clone(), table.name.clone()));
         let table = format!("{}.{}", table.schema, table.name);
         TableStatus {
+            sharding: kinds.get(&table).cloned(),
             table,
             replicated: true,
             key,
@@ -114,6 +119,7 @@ pub(crate) async fn tables(State(api): State<Arc<Api>>) -> Result<Json<Vec<Table
         policy: None,
         foreign_keys: None,
         note: Some(left.reason.to_string()),
+        sharding: kinds.get(&format!("{}.{}", left.schema, left.name)).cloned(),
     });
     let mut tables: Vec<TableStatus> = replicated.chain(left_out).collect();
     tables.sort_by(|a, b| a.table.cmp(&b.table));

@@ -127,6 +127,9 @@ BEGIN
         DELETE FROM synapse.stale_views WHERE view = to_regclass(p_body ->> 'view');
     WHEN 'drawn' THEN
         PERFORM synapse.replay_positions(p_body);
+    WHEN 'declare' THEN
+        UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id() WHERE NOT synapse.has_turn();
+        PERFORM synapse.set_kinds(p_body);
     WHEN 'refill' THEN
         PERFORM synapse.on_all_rows((p_body ->> 'table')::regclass, format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), p_body -> 'settings');
     WHEN 'run' THEN

@@ -129,11 +129,12 @@ CREATE OR REPLACE FUNCTION synapse.on_all_triggers() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_text text;
+    v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key}';
+    v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN
-        UPDATE pg_trigger SET tgisinternal = true, tgenabled = 'O' WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])
-           AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc, 'synapse.not_unique_yet'::regproc);
+        UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE WHEN tgfoid = ANY (v_guards) THEN 'O' ELSE tgenabled END
+         WHERE oid = ANY (synapse.noted('guards', '{}')::oid[]) AND tgfoid = ANY (v_guards || 'synapse.fenced'::regproc);
         PERFORM synapse.note('guards', NULL);
         RETURN;
     END IF;
@@ -142,8 +143,8 @@ BEGIN
     IF strpos(v_text, 'trigger') > 0 AND v_text ~ 'trigger\s+all' THEN
         WITH shown AS (
             UPDATE pg_trigger t SET tgisinternal = false FROM pg_class c
-             WHERE c.oid = tgrelid AND tgfoid IN ('synapse.before_insert'::regproc, 'synapse.after_insert'::regproc, 'synapse.not_unique_yet'::regproc)
-               AND strpos(v_text, lower(relname)) > 0 RETURNING t.oid)
+             WHERE c.oid = tgrelid AND (tgfoid = ANY (v_guards) AND strpos(v_text, lower(relname)) > 0 OR tgfoid = 'synapse.fenced'::regproc)
+            RETURNING t.oid)
         SELECT synapse.note('guards', array_agg(oid)::text) INTO v_text FROM shown;
     END IF;
 END $$;

@@ -1,0 +1,209 @@
+//! `shard`, and the commands of `table` that change a table's kind.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use synapse_bin_console::Output;
+use synapse_bin_console::columns::{aligned, bytes, counted, row};
+use synapse_shard_tables::{Kind, Location, Plan, ShardSize, Sizes, TableKind};
+
+use crate::api::{PATIENCE, Reach, escaped};
+use crate::exit::{Exit, Failure};
+
+/// A plan may join whole tables.
+const SCAN_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
+/// So many shards show whether one tenant outweighs the others.
+const LARGEST: usize = 5;
+
+/// Show the shards, and find the shard of a key
+#[derive(Subcommand)]
+pub(crate) enum Shard {
+    /// Show the cells' shards and sizes, and the largest shards
+    List {
+        /// Show every shard
+        #[arg(long)]
+        all: bool,
+    },
+    /// Show the shard and the cell of a key
+    Of {
+        /// A value of a shard key
+        #[arg(allow_negative_numbers = true)]
+        key: String,
+    },
+}
+
+impl Shard {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        match self {
+            Shard::List { all } => {
+                let (sizes, body) = reach.ask::<Sizes>("/v1/shards", SCAN_PATIENCE)?;
+                output.pass(&body, || format!("{}\n{}", cells(&sizes), shards(&sizes, all)))?;
+            }
+            Shard::Of { key } => {
+                let (found, body) =
+                    reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&key)), PATIENCE)?;
+                let line = |it: &Location| {
+                    let cell = it.cell.as_deref().unwrap_or_default();
+                    row([&it.shard.to_string(), cell, &it.key_type, &it.tables.join(", ")])
+                };
+                let rows = std::iter::once(row(["SHARD", "CELL", "AS", "TABLES"])).chain(found.iter().map(line));
+                output.pass(&body, || aligned(&Vec::from_iter(rows)))?;
+            }
+        }
+        Ok(Exit::Done.into())
+    }
+}
+
+/// Tables that get a new kind.
+#[derive(Args)]
+pub(crate) struct Tables {
+    /// The tables, with or without their schemas
+    #[arg(value_name = "TABLE", required = true)]
+    names: Vec<String>,
+    /// Make the change on all nodes
+    #[arg(long)]
+    confirm: bool,
+}
+
+impl Tables {
+    pub(crate) fn shard(
+        &self,
+        by: Option<&str>,
+        per_cell: bool,
+        reach: &Reach,
+        output: Output,
+    ) -> anyhow::Result<ExitCode> {
+        let sharded = |name: &String| {
+            let (table, key) = name
+                .rsplit_once(':')
+                .or(by.map(|by| (name.as_str(), by)))
+                .ok_or_else(|| {
+                    Failure::new(Exit::Usage, format!("table {name:?} has no shard key"))
+                        .hint("add --by COLUMN, or name it as TABLE:COLUMN")
+                })?;
+            Ok(TableKind {
+                table: table.to_owned(),
+                kind: Kind::Sharded,
+                shard_key: Some(key.to_owned()),
+                per_cell,
+            })
+        };
+        let tables: Result<Vec<_>, Failure> = self.names.iter().map(sharded).collect();
+        self.send(&tables?, reach, output)
+    }
+
+    pub(crate) fn make(&self, kind: Kind, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let tables = self.names.iter().map(|table| TableKind {
+            table: table.clone(),
+            kind,
+            shard_key: None,
+            per_cell: false,
+        });
+        self.send(&Vec::from_iter(tables), reach, output)
+    }
+
+    fn send(&self, tables: &[TableKind], reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let (request, mut body) = (json!({ "tables": tables, "confirm": self.confirm }), String::new());
+        reach
+            .changing("/v1/tables/kind", &request)?
+            .follow(SCAN_PATIENCE, |line| {
+                body.push_str(&line);
+                true
+            })?;
+        let plan: Plan = serde_json::from_str(&body).context("cannot read the daemon's answer")?;
+        output.pass(&body, || text(&plan))?;
+        match plan.obstacles.len() as u64 {
+            0 if plan.done => Ok(Exit::Done.into()),
+            0 => Err(Failure::new(Exit::Refused, "nothing was changed")
+                .hint("add --confirm")
+                .into()),
+            count => Err(Failure::new(
+                Exit::No,
+                format!("nothing was changed, because of {}", counted(count, "obstacle")),
+            )
+            .into()),
+        }
+    }
+}
+
+fn text(plan: &Plan) -> String {
+    let mut rows = vec![row(["TABLE", if plan.done { "IS NOW" } else { "WOULD BE" }])];
+    rows.extend(plan.tables.iter().map(|it| row([&it.table, &it.to_string()])));
+    let mut parts = vec![aligned(&rows)];
+    if plan.tables.iter().any(|it| it.kind == Kind::Sharded) {
+        parts.push(shards(&plan.sizes, false));
+        let notes = plan
+            .checked_foreign_keys
+            .iter()
+            .map(|key| format!("note: foreign key {key} lacks the shard key, so a trigger checks each new row\n"));
+        parts.push(notes.collect());
+    }
+    let obstacles = plan
+        .obstacles
+        .iter()
+        .map(|it| format!("obstacle: {}\n  hint: {}\n", it.why, it.hint));
+    parts.push(obstacles.collect());
+    parts.retain(|part| !part.is_empty());
+    parts.join("\n")
+}
+
+fn cells(sizes: &Sizes) -> String {
+    let mut cells = BTreeMap::<_, Vec<&ShardSize>>::new();
+    for shard in &sizes.shards {
+        cells
+            .entry(shard.cell.as_deref().unwrap_or_default())
+            .or_default()
+            .push(shard);
+    }
+    let mut rows = vec![row(["CELL", "SHARDS", "ROWS", "SIZE"])];
+    rows.extend(cells.iter().map(|(cell, shards)| {
+        let sum = |of: fn(&ShardSize) -> u64| shards.iter().map(|it| of(it)).sum::<u64>();
+        row([
+            cell,
+            &shards.len().to_string(),
+            &sum(|it| it.rows).to_string(),
+            &bytes(sum(|it| it.bytes)),
+        ])
+    }));
+    aligned(&rows)
+}
+
+fn shards(sizes: &Sizes, all: bool) -> String {
+    let total: u64 = sizes.shards.iter().map(|it| it.bytes).sum();
+    let mut shown = Vec::from_iter(sizes.shards.iter().filter(|it| all || it.rows > 0));
+    let heading = match shown.len() {
+        0 => return "No sharded table has rows.\n".to_owned(),
+        _ if all => String::new(),
+        used => {
+            shown.sort_by_key(|it| Reverse(it.bytes));
+            shown.truncate(LARGEST);
+            format!("{used} of {} shards have rows. The largest:\n", sizes.shards.len())
+        }
+    };
+    let mut rows = vec![row(["SHARD", "CELL", "ROWS", "SIZE", "SHARE"])];
+    rows.extend(shown.iter().map(|it| {
+        let tenths = (it.bytes * 1_000 + total / 2) / total.max(1);
+        let (cell, share) = (
+            it.cell.as_deref().unwrap_or_default(),
+            format!("{}.{} %", tenths / 10, tenths % 10),
+        );
+        row([
+            &it.shard.to_string(),
+            cell,
+            &it.rows.to_string(),
+            &bytes(it.bytes),
+            &share,
+        ])
+    }));
+    let method = if sizes.sampled {
+        "The figures are estimated from a sample.\n"
+    } else {
+        ""
+    };
+    format!("{heading}{}{method}", aligned(&rows))
+}

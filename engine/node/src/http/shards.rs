@@ -1,0 +1,161 @@
+//! Sharded tables, and their shards.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::rejection::{JsonRejection, QueryRejection};
+use axum::extract::{Query, State};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use synapse_engine_compare::wait::wait;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql;
+use synapse_engine_setup::HAS_KINDS;
+use synapse_shard_tables::{Kind, Location, Plan, Sizes, TableKind};
+use tokio_postgres::Client;
+
+use super::Api;
+use super::failure::Failure;
+
+/// The other nodes have fenced the tables already, so they only make triggers.
+const APPLY_MAX: Duration = Duration::from_secs(60);
+const KINDS: &str = "SELECT nspname || '.' || relname, json_build_object('table', relation, 'kind', kind, 'shard_key', shard_key, 'per_cell', per_cell)::text \
+    FROM synapse.all_kinds JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace";
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SetKinds {
+    tables: Vec<TableKind>,
+    /// Without it, or with an obstacle, nothing changes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct KeyQuery {
+    key: String,
+}
+
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Sizes>, Failure> {
+    let sizes = synapse_shard_tables::sizes(&connect(&api).await?).await;
+    Ok(Json(sizes.map_err(refusal)?))
+}
+
+pub(crate) async fn of(
+    State(api): State<Arc<Api>>,
+    query: Result<Query<KeyQuery>, QueryRejection>,
+) -> Result<Json<Vec<Location>>, Failure> {
+    let Query(KeyQuery { key }) = query.map_err(Failure::usage)?;
+    let found = synapse_shard_tables::locate(&connect(&api).await?, &key).await?;
+    if found.is_empty() {
+        return Err(Failure::unknown(format!("no sharded table can have the key {key:?}"))
+            .hint("`synapsectl table list` shows the shard keys"));
+    }
+    Ok(Json(found))
+}
+
+pub(crate) async fn set_kinds(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<SetKinds>, JsonRejection>,
+) -> Result<Json<Plan>, Failure> {
+    let Json(SetKinds { tables, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let (shared, client) = (&api.daemon.shared, connect(&api).await?);
+    if !shared.schema.replicates() && tables.iter().any(|it| it.kind != Kind::Unsharded) {
+        return Err(Failure::refused("schema changes are not replicated here")
+            .hint("sharding needs [schema] changes = \"replicate\""));
+    }
+    let tables = resolve(&client, tables).await?;
+    let mut plan = synapse_shard_tables::plan(&client, tables).await.map_err(refusal)?;
+    if confirm && plan.obstacles.is_empty() {
+        let changed = synapse_shard_tables::change(&client, &plan.tables).await;
+        changed.map_err(refusal)?;
+        if let Some(why) = wait(shared, APPLY_MAX).await.detail {
+            return Err(
+                Failure::timed_out(format!("the change is committed, and not all nodes have it yet: {why}"))
+                    .hint("it needs no second attempt: `synapsectl wait` returns when all nodes have it"),
+            );
+        }
+        plan.done = true;
+    }
+    Ok(Json(plan))
+}
+
+/// The kind of each sharded or reference table and partition, by `schema.table`.
+pub(super) async fn kinds(api: &Api) -> Result<BTreeMap<String, TableKind>, Error> {
+    let client = sql::connect(&api.daemon.shared, "shards").await?;
+    if client.query_opt(HAS_KINDS, &[]).await?.is_none() {
+        return Ok(BTreeMap::new());
+    }
+    let read = |row: &tokio_postgres::Row| {
+        let kind = serde_json::from_str(row.try_get(1)?);
+        let kind = kind.map_err(|error| Error::Refused(format!("a table's kind cannot be read: {error}")))?;
+        Ok((row.try_get(0)?, kind))
+    };
+    client.query(KINDS, &[]).await?.iter().map(read).collect()
+}
+
+async fn connect(api: &Api) -> Result<Client, Failure> {
+    let client = sql::connect(&api.daemon.shared, "shards").await?;
+    match client.query_opt(HAS_KINDS, &[]).await.map_err(Error::from)? {
+        Some(_) => Ok(client),
+        None => Err(
+            Failure::refused("the schema synapse of this database is of an earlier version")
+                .hint("run the script of `synapsed --admin-script` as superuser"),
+        ),
+    }
+}
+
+/// Gives each table its full name.
+async fn resolve(client: &Client, wanted: Vec<TableKind>) -> Result<Vec<TableKind>, Failure> {
+    let mut tables: Vec<TableKind> = Vec::new();
+    for it in wanted {
+        let name = &it.table;
+        let is_sharded = it.kind == Kind::Sharded;
+        if it.shard_key.is_some() != is_sharded || it.per_cell && !is_sharded {
+            return Err(Failure::usage(format!(
+                "table {name:?}: a sharded table needs shard_key, and no other takes it or per_cell"
+            )));
+        }
+        let table = match &synapse_shard_tables::named(client, name).await?[..] {
+            [] => {
+                return Err(Failure::unknown(format!("there is no table {name:?}"))
+                    .hint("`synapsectl table list` names the tables"));
+            }
+            [one] if tables.iter().any(|it| it.table == *one) => {
+                return Err(Failure::usage(format!("table {one} is named twice")));
+            }
+            [one] => one.clone(),
+            several => {
+                return Err(Failure::usage(format!(
+                    "table {name:?}: expected one of {}",
+                    several.join(", ")
+                )));
+            }
+        };
+        tables.push(TableKind { table, ..it });
+    }
+    if tables.is_empty() {
+        return Err(Failure::usage("expected at least one table"));
+    }
+    Ok(tables)
+}
+
+/// The server's own words, if it has refused.
+fn refusal(error: Error) -> Failure {
+    let said = if let Error::Sql(sql) = &error {
+        sql.as_db_error()
+    } else {
+        None
+    };
+    let Some(said) = said else {
+        return error.into();
+    };
+    let failure = match &said.code().code()[..2] {
+        "42" => Failure::usage(said.message()),
+        "0A" | "23" | "25" | "40" | "55" => Failure::refused(said.message()),
+        _ => return error.into(),
+    };
+    failure.hint(said.hint().unwrap_or("try again when the tables are less busy"))
+}

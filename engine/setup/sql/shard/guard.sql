@@ -1,0 +1,85 @@
+-- The triggers of sharded tables. They are internal, so no dump has them, and they are rebuilt whenever the schema changes.
+--
+-- The guard does its work in WHEN, so it queues no event. Its function runs only for a changed key.
+
+CREATE OR REPLACE FUNCTION synapse.refuse_new_key() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RAISE feature_not_supported USING HINT = 'Delete the row, and insert it again.',
+        MESSAGE = (SELECT format('%s.%I is a shard key, and cannot be changed', root, shard_key) FROM synapse.all_kinds WHERE relation = tg_relid);
+END $$;
+
+-- An UPDATE that changes a row's partition fires no AFTER UPDATE.
+CREATE OR REPLACE VIEW synapse.shard_triggers AS
+    SELECT relation::oid, ('synapse_shard_' || e.name)::name AS name, e.moment, pg_catalog.format(e.condition, shard_key, key_type) AS condition,
+           'refuse_new_key'::name AS function, form AS argument
+      FROM synapse.all_kinds, (VALUES
+           ('insert', 'AFTER INSERT', 'NOT synapse.may_write_key(new.%1$I::%2$s)'),
+           ('update', 'AFTER UPDATE', 'new.%1$I <> old.%1$I OR NOT synapse.may_write_key(old.%1$I::%2$s)'),
+           ('delete', 'AFTER DELETE', 'NOT synapse.may_write_key(old.%1$I::%2$s)'),
+           ('partition', 'BEFORE UPDATE', 'new.%1$I <> old.%1$I')) AS e (name, moment, condition)
+     WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'partition')
+    UNION ALL
+    SELECT relation, name, 'AFTER ' || event,
+           CASE event WHEN 'UPDATE' THEN (
+               SELECT pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))', pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', '),
+                                        pg_catalog.string_agg(pg_catalog.format('new.%I', attname), ', '))
+                 FROM pg_catalog.pg_attribute WHERE attrelid = relation AND attnum = ANY (columns)) END, name, ''
+      FROM synapse.unpaired;
+
+-- p_changed: the tables whose names, columns or kinds may have changed, or null for all.
+CREATE OR REPLACE FUNCTION synapse.guard_shards(p_changed oid[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET synapse.adopting = 'on' SET session_replication_role = replica
+SET jit = off SET enable_nestloop = off
+AS $$
+DECLARE
+    -- No event names a partition that was detached.
+    v_roots oid[] := ARRAY(SELECT coalesce(pg_partition_root(it), it) FROM unnest(p_changed) AS it
+                           UNION SELECT tgrelid FROM pg_trigger WHERE tgname = 'synapse_shard_partition' AND pg_partition_root(tgrelid) IS NULL);
+    v_oid   oid;
+    t       record;
+BEGIN
+    PERFORM synapse.write_match(u) FROM synapse.unpaired u WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
+    FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
+               FULL JOIN (SELECT * FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_') AND tgisinternal) g
+                 ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
+              WHERE name IS NULL OR tgname IS NULL ORDER BY name IS NOT NULL, coalesce(relation, tgrelid)
+    LOOP
+        IF t.name IS NULL THEN
+            EXECUTE format('DROP TRIGGER %I ON %s', t.tgname, t.tgrelid::regclass);
+            CONTINUE;
+        END IF;
+        EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH ROW %s EXECUTE FUNCTION synapse.%I(%L)', t.name, t.moment, t.relation::regclass,
+                       'WHEN (' || t.condition || ')', t.function, t.argument);
+        UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
+        -- The columns of WHEN could not be altered otherwise.
+        DELETE FROM pg_depend WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass) AND refobjsubid <> 0;
+    END LOOP;
+    PERFORM synapse.tie_to_foreign_keys();
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.on_sharded() RETURNS event_trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF tg_tag !~ 'TABLE|INDEX|SCHEMA|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
+       OR NOT EXISTS (SELECT FROM synapse.kinds) THEN
+        RETURN;
+    -- Without the turn, the statement was about temporary objects.
+    ELSIF synapse.ddl_way() = 'replicate' AND NOT synapse.has_turn() THEN
+        RETURN;
+    ELSIF tg_tag !~ 'INDEX' THEN
+        PERFORM synapse.write_kinds('[]'), synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN
+                    ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass) END);
+    END IF;
+    PERFORM synapse.at_commit('check_kinds') WHERE synapse.ddl_way() <> 'replay' AND synapse.has_slot();
+END $$;
+
+DO $$ BEGIN
+    PERFORM synapse.create_at_commit('check_kinds');
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = 'synapse_shards') THEN
+        CREATE EVENT TRIGGER synapse_shards ON ddl_command_end EXECUTE FUNCTION synapse.on_sharded();
+        ALTER EVENT TRIGGER synapse_shards ENABLE ALWAYS;
+    END IF;
+END $$;

@@ -1,0 +1,114 @@
+-- What keeps the schema from working in several cells. A transaction that leaves an obstacle does not commit.
+
+-- Each cell enforces a key among its own rows. That suffices if equal values lie in one cell, or are not given twice.
+CREATE OR REPLACE FUNCTION synapse.holds_in_all_cells(p_index oid, p_key smallint) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
+SET enable_nestloop = on SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
+AS $$ BEGIN RETURN (
+    WITH columns AS (
+        SELECT a.*, indisunique FROM pg_index x, generate_series(0, indnkeyatts - 1) AS i, pg_attribute a
+         WHERE indexrelid = p_index AND (attrelid, attnum) = (indrelid, indkey[i])
+           AND (attnotnull OR (to_jsonb(x) -> 'indnullsnotdistinct') IS DISTINCT FROM 'true')
+           AND (SELECT collisdeterministic FROM pg_collation WHERE oid = indcollation[i]) IS NOT FALSE
+           AND NOT EXISTS (SELECT FROM pg_constraint JOIN pg_operator o ON o.oid = conexclop[i + 1]
+                            WHERE (conrelid, conindid) = (indrelid, p_index) AND oprname <> '='))
+    SELECT EXISTS (SELECT FROM columns WHERE attnum = p_key OR indisunique
+                       AND NOT EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'f') AND attnum = ANY (conkey)) AND (
+                       attidentity <> '' OR (SELECT typoutput = 'uuid_out'::regproc FROM pg_type WHERE oid = atttypid)
+                       OR (SELECT adbin::text LIKE '%:funcid 1574 %' FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum))))
+        OR EXISTS (SELECT FROM pg_constraint WHERE conrelid = (SELECT attrelid FROM columns LIMIT 1) AND conkey <@ ARRAY(SELECT attnum FROM columns)
+                      AND (SELECT kind FROM synapse.kinds WHERE relation = confrelid) = 'sharded'));
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.has_key(p_table oid) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET enable_nestloop = on SET enable_seqscan = off
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_index WHERE indrelid = p_table AND indisprimary AND indimmediate AND NOT EXISTS (
+                       SELECT FROM pg_attribute WHERE attrelid = p_table AND attnum = ANY (indkey[:indnkeyatts - 1]) AND attgenerated <> ''))
+        OR synapse.unique_key(p_table) IS NOT NULL;
+END $$;
+
+-- The catalogue often has no statistics after a migration, and a nested loop over it takes quadratic time.
+CREATE OR REPLACE FUNCTION synapse.obstacles() RETURNS TABLE (relation regclass, why text, hint text)
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET enable_nestloop = off
+AS $$
+    WITH k AS MATERIALIZED (TABLE synapse.all_kinds),
+    found (relation, why, hint) AS (
+        SELECT root, CASE WHEN shard_key IS NULL THEN format('the shard key of %s cannot be dropped', root)
+                          ELSE format('%s.%I (%s) cannot be a shard key', root, shard_key, concat_ws(' ', format_type(atttypid, atttypmod),
+                                      'COLLATE ' || nullif(nullif(attcollation, 0), 100)::regcollation,
+                                      CASE WHEN attgenerated <> '' THEN 'GENERATED' WHEN NOT attnotnull THEN 'NULL' END)) END,
+               CASE WHEN shard_key IS NULL THEN 'Shard the table by another column first, or unshard it.'
+                    ELSE 'A shard key is a NOT NULL column of an integer type, text, varchar or uuid. It is not generated, and its collation is deterministic.' END
+          FROM k JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE key_type IS NULL
+        UNION SELECT root, format('%s.%I is text, which can be a shard key only in a database with the encoding UTF8', root, shard_key),
+                     'Choose a column of an integer type or uuid.' FROM k WHERE key_type = 'text' AND getdatabaseencoding() <> 'UTF8'
+        UNION SELECT root, format('%s is not replicated, because it is %s', relation, CASE k.relkind WHEN 'f' THEN 'a foreign table' ELSE 'unlogged' END),
+                     format('Make it an ordinary table, or leave %s unsharded.', root)
+                FROM k JOIN pg_class c ON c.oid = relation WHERE k.relkind = 'f' OR relpersistence <> 'p'
+        UNION SELECT root, format('%s has no key, so its rows cannot move', root), 'Add a primary key.' FROM k
+               WHERE CASE WHEN relkind = 'r' THEN NOT synapse.has_key(relation) END
+        UNION SELECT root, format('%s takes part in table inheritance', relation), 'Use declarative partitions.' FROM k
+               WHERE relkind = 'r' AND NOT relispartition AND relation IN (SELECT inhrelid FROM pg_inherits UNION SELECT inhparent FROM pg_inherits)
+        UNION SELECT k.root, format('%s is a partition of %s, and is sharded otherwise', k.relation, k.root), 'Give both the same kind and key before you attach it.'
+                FROM k LEFT JOIN k r ON r.relation = k.root WHERE (k.kind, k.shard_key) IS DISTINCT FROM (r.kind, r.shard_key)
+        UNION SELECT root, format('%s (%s) would hold in each cell only', indexrelid::regclass,
+                                  (SELECT string_agg(pg_get_indexdef(indexrelid, i, true), ', ' ORDER BY i) FROM generate_series(1, indnkeyatts) AS i)),
+                     format('Make %I one of its equal columns, or accept that with --per-cell, or per_cell => true in SQL.', shard_key)
+                FROM k JOIN pg_index ON indrelid = relation JOIN pg_class x ON x.oid = indexrelid
+               WHERE CASE WHEN key_type IS NOT NULL AND NOT per_cell AND (indisunique OR indisexclusion) AND indisvalid AND NOT x.relispartition
+                          THEN NOT synapse.holds_in_all_cells(indexrelid, key) END
+        UNION SELECT conrelid::regclass, why, hint
+                FROM pg_constraint LEFT JOIN k c ON c.relation = conrelid LEFT JOIN k p ON p.relation = confrelid, LATERAL (
+                     SELECT format('%s refers to %s and is not sharded', conrelid::regclass, p.relation),
+                            format('Shard both tables by the same key or neither, or drop the constraint %I.', conname)
+                      WHERE p.kind = 'sharded' AND c.kind IS DISTINCT FROM 'sharded'
+                     UNION ALL SELECT format('%s refers to %s, which only the cell main has', c.relation, confrelid::regclass),
+                                      format('Make %s a reference table%s, unshard both, or drop the constraint %I.', confrelid::regclass,
+                                             CASE c.kind WHEN 'sharded' THEN ', shard it by the same key' END, conname)
+                      WHERE c.kind IS NOT NULL AND p.kind IS NULL
+                     UNION ALL SELECT format('%s refers to %s, and their shard keys have different types', c.relation, p.relation),
+                                      format('Shard both by the same key, or drop the constraint %I.', conname)
+                      WHERE c.key_type <> p.key_type) AS said (why, hint)
+               WHERE contype = 'f' AND conparentid = 0)
+    SELECT * FROM found ORDER BY relation::text COLLATE "C", why COLLATE "C"
+$$;
+
+-- The reads run as the table's owner. Like those of a foreign key, they pass its row security.
+CREATE OR REPLACE FUNCTION synapse.check_rows() RETURNS TABLE (why text, hint text)
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET session_replication_role = replica SET synapse.ddl = 'ignore' SET synapse.adopting = 'on'
+AS $$
+DECLARE
+    r record;
+BEGIN
+    FOR r IN SELECT c.*, relforcerowsecurity AND parent <> relation AS is_forced FROM synapse.row_checks() c JOIN pg_class ON oid = parent LOOP
+        EXECUTE CASE WHEN r.is_forced THEN format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', r.parent) ELSE '' END;
+        PERFORM synapse.note('mixed', NULL), synapse.on_all_rows(r.relation, r.query, '{"row_security": "off"}');
+        EXECUTE CASE WHEN r.is_forced THEN format('ALTER TABLE %s FORCE ROW LEVEL SECURITY', r.parent) ELSE '' END;
+        RETURN QUERY SELECT said, r.hint FROM synapse.noted('mixed', NULL) AS said WHERE said IS NOT NULL;
+    END LOOP;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.check_kinds() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_why  text[];
+    v_hint text[];
+    v_code text := '0A000';
+BEGIN
+    PERFORM synapse.note('check_kinds', NULL);
+    SELECT array_agg(why), array_agg(hint) INTO v_why, v_hint FROM synapse.obstacles();
+    IF v_why IS NULL THEN
+        SELECT array_agg(why), array_agg(hint), '23503' INTO v_why, v_hint, v_code FROM synapse.check_rows();
+    END IF;
+    v_hint[1] := concat_ws(' ', v_hint[1], synapse.noted('left', NULL));
+    IF cardinality(v_why) > 1 THEN
+        RAISE EXCEPTION 'schema change refused: %', v_why[1] USING ERRCODE = v_code, HINT = v_hint[1],
+            DETAIL = format('Also: %s.', array_to_string(v_why[2:20], '; '));
+    ELSIF v_why IS NOT NULL THEN
+        RAISE EXCEPTION 'schema change refused: %', v_why[1] USING ERRCODE = v_code, HINT = v_hint[1];
+    END IF;
+    RETURN NULL;
+END $$;

@@ -1,0 +1,79 @@
+-- Which shards this node's cell reads and writes (decision 27). `Placement` in shard/map has the same rules.
+
+CREATE TABLE IF NOT EXISTS synapse.placement (
+    only_row boolean  PRIMARY KEY DEFAULT true CHECK (only_row),
+    cell     text     NOT NULL,
+    version  bigint   NOT NULL DEFAULT 0,
+    serves   bit(256) NOT NULL,
+    moving   bit(256) NOT NULL DEFAULT 0::bit(256),
+    stage    text     CHECK (stage IN ('sending', 'closed', 'given', 'receiving', 'discarding'))
+);
+INSERT INTO synapse.placement (cell, serves) SELECT 'main', ~0::bit(256) WHERE NOT EXISTS (SELECT FROM synapse.placement);
+
+-- The oldest version of the placement under which this server takes writes. Every snapshot sees a sequence at once.
+CREATE SEQUENCE IF NOT EXISTS synapse.drained MINVALUE 0 START 0;
+
+-- These bodies are parsed here, so they are inlined and no search path changes them.
+CREATE OR REPLACE FUNCTION synapse.shard_of(key bigint) RETURNS integer
+LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.hashint8extended(key, 1::bigint) & 255)::integer;
+CREATE OR REPLACE FUNCTION synapse.shard_of(key text) RETURNS integer
+LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.hashtextextended(key COLLATE pg_catalog."C", 1::bigint) & 255)::integer;
+CREATE OR REPLACE FUNCTION synapse.shard_of(key uuid) RETURNS integer
+LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.uuid_hash_extended(key, 1::bigint) & 255)::integer;
+
+-- A transaction holds a shared advisory lock of class 1400456220 for each shard that it writes. So that the server's lock table
+-- does not fill, lock 256 stands for all shards after the first 16. `synapse.writable` has a 1 for each shard that it may write.
+CREATE OR REPLACE FUNCTION synapse.lock_shard(p_shard integer) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_had     bit(256) := coalesce(nullif(current_setting('synapse.writable', true), ''), '0')::bit(256);
+    v_is_wide boolean := bit_count(v_had) >= 16;
+    v_locked  boolean := pg_advisory_xact_lock_shared(1400456220, CASE WHEN v_is_wide THEN 256 ELSE p_shard END) IS NOT NULL;
+    p         record;
+BEGIN
+    SELECT cell, version, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END AS writes INTO p FROM synapse.placement;
+    IF get_bit(p.writes, p_shard) IS DISTINCT FROM 1 THEN
+        RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not write shard %s', p.cell, p_shard), HINT = 'Connect through an endpoint.';
+    ELSIF p.version < pg_sequence_last_value('synapse.drained') THEN
+        RAISE serialization_failure USING MESSAGE = 'shards have moved since this transaction took its snapshot', HINT = 'Retry the transaction.';
+    END IF;
+    RETURN set_config('synapse.writable', CASE WHEN v_is_wide THEN v_had | p.writes ELSE set_bit(v_had, p_shard, 1) END::text, true) IS NOT NULL;
+END $$;
+
+-- True, or an error. After it the shard does not leave before this transaction has ended.
+CREATE OR REPLACE FUNCTION synapse.may_write(shard integer) RETURNS boolean
+LANGUAGE sql RETURN CASE pg_catalog.substr(pg_catalog.current_setting('synapse.writable', true), shard + 1, 1)
+                    WHEN '1' THEN true ELSE synapse.lock_shard(shard) END;
+
+-- What the guard calls. A statement would spend more on inlining than a hundred rows spend on these calls. They set no search path,
+-- because that costs as much again.
+DO $$
+DECLARE
+    v_type text;
+BEGIN
+    FOREACH v_type IN ARRAY '{bigint, text, uuid}'::text[] LOOP
+        EXECUTE pg_catalog.format('CREATE OR REPLACE FUNCTION synapse.may_write_key(key %s) RETURNS boolean LANGUAGE plpgsql '
+                                  'AS ''BEGIN RETURN synapse.may_write(synapse.shard_of(key)); END''', v_type);
+    END LOOP;
+END $$;
+
+-- Its read leaves a lock on the placement, by which a move finds the transaction. With `alone`, the cell must hold no rows that it
+-- does not serve.
+CREATE OR REPLACE FUNCTION synapse.enter(shards integer[], alone boolean DEFAULT false) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    p       synapse.placement;
+    v_shard integer;
+BEGIN
+    SELECT * INTO p FROM synapse.placement;
+    FOREACH v_shard IN ARRAY shards LOOP
+        IF get_bit(p.serves, v_shard) IS DISTINCT FROM 1 THEN
+            RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not serve shard %s', p.cell, v_shard), HINT = 'Connect through an endpoint.';
+        END IF;
+    END LOOP;
+    IF alone AND p.moving | p.serves <> p.serves THEN
+        RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s holds rows of shards that it does not serve', p.cell), HINT = 'Connect through an endpoint.';
+    END IF;
+END $$;

@@ -1,0 +1,78 @@
+//! Tries new kinds in a transaction that never commits.
+
+use futures_util::future::BoxFuture;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_local::error::Error;
+use tokio_postgres::Client;
+
+use crate::kinds::json;
+use crate::{Sizes, TableKind, sizes};
+
+const TRIGGERS: &str = "SELECT DISTINCT format('%I of %s', conname, root) FROM synapse.unpaired \
+    JOIN synapse.all_kinds USING (relation) WHERE is_child AND roots && $1::text[]::regclass[]::oid[] ORDER BY 1";
+
+/// What new kinds would mean.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Plan {
+    /// The tables, with their new kinds.
+    pub tables: Vec<TableKind>,
+    /// What has to change first.
+    pub obstacles: Vec<Obstacle>,
+    /// Their foreign keys that do not pair the shard keys of their tables. A trigger checks each of their rows.
+    pub checked_foreign_keys: Vec<String>,
+    /// The shards of all sharded tables afterwards.
+    pub sizes: Sizes,
+    /// Whether all nodes have the new kinds now.
+    pub done: bool,
+}
+
+/// Something that several cells could not keep.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Obstacle {
+    /// The table that has it.
+    pub table: String,
+    /// What it is.
+    pub why: String,
+    /// What to do.
+    pub hint: String,
+}
+
+/// Changes nothing, and blocks no write. After an error the session must be dropped.
+pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Plan, Error>> {
+    Box::pin(async move {
+        client.batch_execute("BEGIN; SET LOCAL row_security = off").await?;
+        let write = "SELECT synapse.write_kinds($1::text::jsonb)";
+        client.execute(write, &[&json(&tables)]).await?;
+        let triggers = client
+            .query(TRIGGERS, &[&Vec::from_iter(tables.iter().map(|it| &it.table))])
+            .await?;
+        let plan = Plan {
+            tables,
+            obstacles: obstacles(client).await?,
+            checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
+            sizes: sizes(client).await?,
+            done: false,
+        };
+        client.batch_execute("ROLLBACK").await?;
+        Ok(plan)
+    })
+}
+
+async fn obstacles(client: &Client) -> Result<Vec<Obstacle>, Error> {
+    let sql = "SELECT relation::text, hint, why, NULL FROM synapse.obstacles() \
+        UNION ALL SELECT relation::text, hint, NULL, query FROM synapse.row_checks()";
+    let mut found = Vec::new();
+    for row in client.query(sql, &[]).await? {
+        let why = match row.try_get::<_, Option<&str>>(3)? {
+            None => row.try_get(2)?,
+            Some(query) => match client.query_opt(query, &[]).await? {
+                Some(mixed) => mixed.try_get(0)?,
+                None => continue,
+            },
+        };
+        let (table, hint) = (row.try_get(0)?, row.try_get(1)?);
+        found.push(Obstacle { table, why, hint });
+    }
+    Ok(found)
+}
