@@ -276,3 +276,22 @@ async fn rows_of_a_peer_wait_for_a_change_that_its_own_node_does_not_show_yet() 
     }
     cluster.all_equal().await;
 }
+
+#[tokio::test]
+async fn no_dump_has_a_fence_and_an_owner_may_disable_all_triggers_of_a_fenced_table() {
+    let cluster = start(&[Server::Own; 2]).await;
+    cluster.run("n1", "CREATE TABLE fenced (id int PRIMARY KEY)").await;
+    cluster.all_equal().await;
+    let (plain, migration) = (crate::tools::dump(&cluster, "n2", &[]).await, cluster.app("n1").await);
+    migration
+        .batch_execute("BEGIN; CREATE INDEX ON fenced (id)")
+        .await
+        .unwrap();
+    assert_eq!(cluster.number("n2", "SELECT count(*) FROM synapse.fences()").await, 2);
+    assert_eq!(crate::tools::dump(&cluster, "n2", &[]).await, plain);
+    migration
+        .batch_execute("ALTER TABLE fenced DISABLE TRIGGER ALL; COMMIT")
+        .await
+        .unwrap();
+    cluster.all_equal().await;
+}

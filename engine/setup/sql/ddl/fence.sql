@@ -37,8 +37,11 @@ BEGIN
               WHERE c.oid = ANY (synapse.shared_tables(ARRAY(SELECT unnest(p_tables) EXCEPT SELECT relation FROM synapse.fences() WHERE raised)))
                 AND (c.relkind = 'r' OR level = 'STATEMENT')
     LOOP
+        -- An internal trigger is in no dump, and cannot be replaced.
+        UPDATE pg_trigger SET tgisinternal = false WHERE (tgrelid, tgname) = (t.relation, t.name);
         EXECUTE format('CREATE OR REPLACE TRIGGER %1$s BEFORE %2$s ON %3$s FOR EACH %4$s EXECUTE FUNCTION synapse.fenced(%5$L, %6$L); '
                        'ALTER TABLE ONLY %3$s ENABLE ALWAYS TRIGGER %1$s', t.name, t.events, t.relation, t.level, p_node, p_turn);
+        UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (t.relation, t.name);
     END LOOP;
 END $$;
 
