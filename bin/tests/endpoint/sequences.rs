@@ -268,6 +268,10 @@ async fn numbers_that_are_meant_to_come_again_do() {
     both.run("CREATE SEQUENCE ticket MAXVALUE 9999 CYCLE; CREATE TABLE invoice (year int, n bigserial, PRIMARY KEY (n, year));
               CREATE TABLE queue (n int DEFAULT nextval('ticket')); INSERT INTO invoice SELECT 1 FROM generate_series(1, 500)").await;
     both.run("ALTER SEQUENCE invoice_n_seq RESTART").await;
+    let at_once = "CREATE TABLE bill (year int, n serial, PRIMARY KEY (n, year));
+        INSERT INTO bill SELECT 1 FROM generate_series(1, 500); ALTER SEQUENCE bill_n_seq RESTART";
+    both.run(at_once).await;
+    assert_eq!(both.run("INSERT INTO bill VALUES (2) RETURNING n").await, ["1"; 2]);
     assert_eq!(both.run("INSERT INTO invoice VALUES (2) RETURNING n").await, ["1"; 2]);
     both.run("INSERT INTO invoice SELECT 3 FROM generate_series(1, 5); SELECT setval('invoice_n_seq', 3)")
         .await;

@@ -120,7 +120,7 @@ DO $$ BEGIN
     END IF;
 END $$;
 
--- `reached`: how far the writers had come when the application set it back.
+-- `reached`: how far the writers have come before, in case the application sets it back.
 DO $$ BEGIN
     IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'reached') THEN
         ALTER TABLE synapse.reserved ADD reached bigint;

@@ -111,6 +111,10 @@ BEGIN
     IF EXISTS (SELECT FROM synapse.altered WHERE (sequence, pid) = (p_sequence, pg_backend_pid())) THEN
         v_upto := p_at + sign(s.seqincrement::numeric) * synapse.ahead(s, 2 * (upper(v_span) - lower(v_span)));
         PERFORM synapse.ask_to_reserve(p_sequence, greatest(least(v_upto, s.seqmax), s.seqmin)::bigint);
+        -- It may be set back before the daemon has first seen it.
+        UPDATE synapse.reserved SET reached = greatest(least(v_upto, s.seqmax), s.seqmin)
+         WHERE sequence = p_sequence AND (reached IS NULL OR (v_upto > reached) = (s.seqincrement > 0))
+           AND NOT EXISTS (SELECT FROM synapse.spans WHERE sequence = p_sequence);
     ELSE
         PERFORM synapse.ask_to_reserve(p_sequence, NULL);
         v_upto := p_at + sign(s.seqincrement::numeric) * div(synapse.ahead(s, 0), 2) WHERE pg_sequence_last_value(p_sequence) IS NOT NULL;
@@ -123,14 +127,11 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.send_positions() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
-DECLARE
-    v_positions jsonb;
 BEGIN
-    SELECT jsonb_object_agg(r.sequence::regclass::text, (synapse.position_of(r.sequence)).at) INTO v_positions
+    PERFORM synapse.emit('drawn', 'positions of new sequences', jsonb_object_agg(r.sequence::regclass::text, (synapse.position_of(r.sequence)).at))
       FROM synapse.altered a JOIN synapse.reserved r ON r.sequence = a.sequence JOIN pg_sequence ON seqrelid = a.sequence
-     WHERE pid = pg_backend_pid() AND counts = 'cluster' AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = a.sequence);
-    PERFORM synapse.emit('drawn', 'positions of new sequences', v_positions),
-            synapse.note_drawn(array_agg(key), array_agg(-1), array_agg(value::bigint), false) FROM jsonb_each(v_positions) HAVING count(*) > 0;
+     WHERE pid = pg_backend_pid() AND counts = 'cluster' AND NOT EXISTS (SELECT FROM synapse.spans p WHERE p.sequence = a.sequence)
+    HAVING count(*) > 0;
 END $$;
 
 -- A peer's side of that. If the commit is late, this node may be the writer already.
