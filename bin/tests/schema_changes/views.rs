@@ -3,6 +3,7 @@
 use crate::cluster::{Cluster, Server, What};
 use crate::start;
 
+/// The sleep waits for nothing. It makes a refresh slow, so that later rows could overtake it.
 const SCHEMA: &str = "CREATE TABLE sale (n int PRIMARY KEY) PARTITION BY RANGE (n); CREATE TABLE recent PARTITION OF sale DEFAULT;
     CREATE TABLE log (at serial PRIMARY KEY);
     CREATE FUNCTION sales() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.1); RETURN (SELECT count(*) FROM public.Sale); END';

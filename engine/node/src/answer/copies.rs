@@ -52,8 +52,8 @@ async fn send_kinds(daemon: &Daemon, joiner: Origin, parts: &mpsc::Sender<Answer
     if let Some(kinds) = kinds {
         let is_able = daemon.schema.require_shards(joiner.node).await;
         is_able.map_err(|it| Error::TryAgain(format!("{}; hint: {}", it.why, it.hint)))?;
-        // An error means that the joiner is gone, which the next answer shows too.
-        let _ = parts.send(Answer::TableKinds(kinds)).await;
+        let sent = parts.send(Answer::TableKinds(kinds)).await;
+        sent.map_err(|_| Error::TryAgain(format!("{joiner} no longer waits for the copy")))?;
     }
     Ok(())
 }
