@@ -98,6 +98,13 @@ impl Cluster {
         false
     }
 
+    /// Waits until a field of the status has this text, and returns the field. The status follows the server's tables a
+    /// moment later, so a test that has seen a row there waits here too.
+    pub(crate) async fn until_status(&self, node: &str, field: &str, wanted: &str) -> String {
+        let look = async || Some(self.status(node).await[field].to_string()).filter(|said| said.contains(wanted));
+        self.until(&format!("{node} has {wanted:?} in {field}"), look).await
+    }
+
     /// Waits until a node's view of a peer satisfies the condition, and returns that view.
     pub(crate) async fn until_peer(
         &self,

@@ -161,8 +161,8 @@ async fn what_was_written_alone_by_a_wrong_clock_waits_for_its_time_and_holds_up
     // Transactions of other nodes are not held up.
     cluster.sql("n1", "UPDATE t SET a = 'n1' WHERE id = 2").await;
     cluster.until_value("n2", "SELECT a FROM t WHERE id = 2", "n1").await;
+    cluster.until_status("n1", "state", "degraded").await;
     let status = cluster.status("n1").await;
-    assert_eq!(status["state"], "degraded");
     let problem = status["problems"][0].as_str().unwrap();
     assert!(
         problem.starts_with("the clock of n3 was too far ahead: its transactions wait for another "),

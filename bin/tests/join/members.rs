@@ -112,11 +112,8 @@ async fn one_of_two_nodes_is_removed_while_it_is_dead() {
     done(&cluster, "n1", &["node", "remove", "n2", "--confirm"]);
     until_members(&cluster, "n1", &["n1"]).await;
     until_nothing_is_left(&cluster, &["n1"]).await;
-    let status = cluster.status("n1").await;
-    assert_eq!(
-        (&status["state"], &status["peers"]),
-        (&"streaming".into(), &serde_json::json!([]))
-    );
+    cluster.until_status("n1", "state", "streaming").await;
+    assert_eq!(cluster.status("n1").await["peers"], serde_json::json!([]));
 }
 
 /// One of two voters is gone for good, so no majority is left. The node itself shows that its earlier life is over.

@@ -86,10 +86,4 @@ impl Cluster {
         let verified = self.synapsectl("n1", &["verify"]);
         assert!(verified.status.success(), "{verified:?}");
     }
-
-    /// Waits until a field of the status has this text, and returns the field.
-    async fn until_status(&self, node: &str, field: &str, wanted: &str) -> String {
-        let look = async || Some(self.status(node).await[field].to_string()).filter(|said| said.contains(wanted));
-        self.until(&format!("{node} has {wanted:?} in {field}"), look).await
-    }
 }

@@ -67,13 +67,12 @@ async fn a_child_that_others_refer_to_is_not_deleted_but_where_they_go_with_it()
         "{3,4,100}"
     );
     assert_eq!(everywhere(&cluster, "SELECT array_agg(id) FROM mark").await, "{1}");
-    let status = cluster.status("n1").await;
-    assert_eq!(status["state"], "degraded", "{status}");
-    let problem = status["problems"].to_string();
+    let problems = cluster.until_status("n1", "problems", "public.note").await;
     assert!(
-        problem.contains("public.child refer to a row of public.parent") && problem.contains("public.note"),
-        "{status}"
+        problems.contains("public.child refer to a row of public.parent"),
+        "{problems}"
     );
+    assert_eq!(cluster.status("n1").await["state"], "degraded");
     let logged = "SELECT string_agg(concat_ws(' ', key ->> 'id', verdict), ', ' ORDER BY id) FROM synapse.conflict_log \
          WHERE kind = 'foreign_key_orphan'";
     assert_eq!(

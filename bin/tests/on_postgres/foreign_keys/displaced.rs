@@ -76,14 +76,11 @@ async fn rows_that_refer_to_a_displaced_row_are_shown_and_left_until_it_comes_ba
             assert_eq!(logged(&cluster, &node, table).await, expected, "{table} on {node}");
         }
     }
+    let warned = "displaced rows are referred to in 4 places";
+    cluster.until_status("n1", "warnings", warned).await;
     let status = cluster.status("n1").await;
     assert_eq!(status["orphans"]["displaced"], 4, "{status}");
     assert_eq!(status["state"], "streaming", "{status}");
-    let warned = status["warnings"].to_string();
-    assert!(
-        warned.contains("displaced rows are referred to in 4 places"),
-        "{status}"
-    );
     // The rows that displaced them go: an application deletes one, and the other gets another value.
     cluster
         .sql("n3", "DELETE FROM child WHERE id = 20; DELETE FROM parent WHERE id = 2")
@@ -92,8 +89,7 @@ async fn rows_that_refer_to_a_displaced_row_are_shown_and_left_until_it_comes_ba
     come_to_be(&cluster, ["none"; 3]).await;
     assert_eq!(everywhere(&cluster, STANDING).await, "1 3 4");
     assert_eq!(everywhere(&cluster, left).await, "{10} {30} 1 2 1");
-    let status = cluster.status("n1").await;
-    assert_eq!(status["warnings"].as_array().map(Vec::len), Some(0), "{status}");
+    cluster.until_status("n1", "warnings", "[]").await;
     // The row is displaced again.
     cluster.hold_all().await;
     cluster
@@ -132,12 +128,11 @@ async fn a_displaced_row_that_is_given_up_is_not_restored_and_not_forgotten() {
     );
     assert_eq!(logged(&cluster, "n1", "child").await, "10 restore-parent both n1 n2");
     for node in ["n1", "n3"] {
-        let status = cluster.status(node).await;
-        assert_eq!(status["state"], "degraded", "{status}");
-        let problems = status["problems"].to_string();
         let table = if node == "n1" { "child" } else { "third" };
         let says = format!("public.{table} refer to a row of public.parent");
-        assert!(problems.contains(&says) && problems.contains("discarded"), "{status}");
+        let problems = cluster.until_status(node, "problems", &says).await;
+        assert!(problems.contains("discarded"), "{problems}");
+        assert_eq!(cluster.status(node).await["state"], "degraded");
     }
     assert_eq!(cluster.status("n2").await["state"], "streaming");
     // The row does not come back even if nothing is in its way any more. A person decides: with the rule, with another
@@ -155,7 +150,7 @@ async fn a_displaced_row_that_is_given_up_is_not_restored_and_not_forgotten() {
     let left = "SELECT (SELECT count(*) FROM child) + (SELECT count(*) FROM third)";
     assert_eq!(everywhere(&cluster, left).await, "0");
     for node in cluster.names() {
-        assert_eq!(cluster.status(&node).await["state"], "streaming");
+        cluster.until_status(&node, "state", "streaming").await;
     }
 }
 
@@ -178,8 +173,7 @@ async fn a_restored_row_waits_for_what_it_refers_to_while_that_is_displaced() {
     cluster.resume_all().await;
     settled(&cluster).await;
     cluster.until_value("n1", ENTRIES, "leaf 1 stuck").await;
-    let problems = cluster.status("n1").await["problems"].to_string();
-    assert!(problems.contains("that is displaced"), "{problems}");
+    cluster.until_status("n1", "problems", "that is displaced").await;
     assert_eq!(everywhere(&cluster, "SELECT count(*) FROM mid").await, "0");
     cluster.sql("n3", "DELETE FROM great WHERE id = 2").await;
     cluster.until_value("n1", ENTRIES, "none").await;

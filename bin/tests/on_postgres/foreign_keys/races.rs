@@ -138,8 +138,7 @@ async fn a_child_that_a_later_update_brings_back_has_its_parent_again() {
     let left = "SELECT string_agg(concat_ws(' ', d.id, n, a), ', ') FROM d LEFT JOIN p ON p.id = d.p";
     assert_eq!(everywhere(&cluster, left).await, "2 3 was 2");
     for node in cluster.names() {
-        let problems = cluster.status(&node).await["problems"].to_string();
-        assert_eq!(problems, "[]", "{node}");
+        cluster.until_status(&node, "problems", "[]").await;
     }
 }
 
@@ -275,9 +274,12 @@ async fn a_row_that_comes_back_without_what_it_was_given_is_not_left_alone() {
     let left = "SELECT concat_ws(' ', (SELECT count(*) FROM d), (SELECT string_agg(p || ' ' || n, ', ') FROM r), \
                 (SELECT count(*) FROM p WHERE id = 900))";
     assert_eq!(everywhere(&cluster, left).await, "0 900 0 0");
-    let mut reported = 0;
-    for node in cluster.names() {
-        reported += cluster.status(&node).await["orphans"]["reported"].as_u64().unwrap();
-    }
-    assert!(reported > 0, "a node tells of it");
+    let is_reported = async || {
+        let mut reported = 0;
+        for node in cluster.names() {
+            reported += cluster.status(&node).await["orphans"]["reported"].as_u64().unwrap();
+        }
+        (reported > 0).then_some(())
+    };
+    cluster.until("a node tells of it", is_reported).await;
 }

@@ -95,6 +95,7 @@ async fn it_is_told(cluster: &Cluster) {
             assert_eq!(logged(cluster, &node, table).await, expected, "{table} on {node}");
         }
     }
+    cluster.until_status("n1", "warnings", "referred to in 1 place,").await;
     let status = cluster.status("n1").await;
     let orphans = &status["orphans"];
     assert_eq!(
@@ -102,8 +103,6 @@ async fn it_is_told(cluster: &Cluster) {
         (&1.into(), &2.into(), &1.into()),
         "{status}"
     );
-    let warned = status["warnings"].to_string();
-    assert!(warned.contains("referred to in 1 place,"), "{status}");
     assert_eq!(status["conflicts"]["by_kind"]["foreign_key_orphan"], 4, "{status}");
     let restored = cluster
         .metric("n3", "synapse_orphans_total", "outcome=\"restored\"")

@@ -53,7 +53,7 @@ async fn a_missing_table_stops_its_link_alone_until_it_is_made() {
             .await;
     }
     cluster.equal(&["t", "late"]).await;
-    assert_eq!(cluster.status("n2").await["state"], "streaming");
+    cluster.until_status("n2", "state", "streaming").await;
 }
 
 #[tokio::test]
