@@ -158,10 +158,26 @@ async fn a_cached_sequence_gives_no_value_of_another_client(cluster: &Cluster) {
             answer,
         );
     }
-    let mut one = cluster.client("n1").await;
-    one.value("INSERT INTO counted DEFAULT VALUES").await;
-    other.value("INSERT INTO counted DEFAULT VALUES").await;
-    has(&one.query("SELECT run(reverse(')(lavtsal TCELES'))").await, "E55000");
+    let hidden = "SELECT run(reverse($$)'qes_di_detnuoc'(lavrruc TCELES$$))";
+    let writes = "Q INSERT INTO other DEFAULT VALUES";
+    for (script, answer) in [
+        ("Q SELECT run(reverse(')(lavtsal TCELES'))".to_owned(), "E55000"),
+        (format!("Q BEGIN|{writes}|Q {hidden}|Q END"), "E55000"),
+        // A transaction that `AND CHAIN` has begun cannot be retried.
+        (
+            format!("Q BEGIN|Q END AND CHAIN|{writes}|Q SELECT currval('counted_id_seq')|Q END"),
+            "E55000",
+        ),
+        (
+            format!("Q BEGIN|{writes}|Q SELECT run('SELECT 1')|Q SELECT lastval() = max(id) FROM other|Q END"),
+            "(t)",
+        ),
+    ] {
+        let mut one = cluster.client("n1").await;
+        one.value("INSERT INTO counted DEFAULT VALUES").await;
+        other.value("INSERT INTO counted DEFAULT VALUES").await;
+        has(&one.run(&script).await, answer);
+    }
     let mut new = cluster.client("n1").await;
     other.value("INSERT INTO counted DEFAULT VALUES").await;
     new.value("INSERT INTO other DEFAULT VALUES").await;

@@ -26,6 +26,8 @@ pub(crate) enum LastValues {
     Unread,
     /// The same, and another client's values may have replaced its earlier ones.
     Mixed,
+    /// They were mixed, and have been discarded together with what its transaction had drawn.
+    Discarded,
     /// It draws only on a connection without other clients' values.
     Own,
 }
@@ -123,16 +125,16 @@ impl Binding<'_> {
         relay.draws += 1;
         backend.last_draw = Some(match relay.last_values {
             LastValues::Own if is_mixed => NO_CLIENT,
-            LastValues::Own | LastValues::Mixed | LastValues::Unread => (relay.id, relay.draws),
+            LastValues::Own | LastValues::Mixed | LastValues::Discarded | LastValues::Unread => (relay.id, relay.draws),
         });
-        if is_mixed && relay.last_values == LastValues::Unread {
+        if is_mixed && relay.last_values != LastValues::Own {
             relay.last_values = LastValues::Mixed;
         }
     }
 
     /// A transaction that has written may ask for a value that it has just drawn. It draws again, among its own values.
     pub(crate) fn reads_last_values(&mut self) -> Sent {
-        if self.relay.last_values == LastValues::Mixed {
+        if matches!(self.relay.last_values, LastValues::Mixed | LastValues::Discarded) {
             self.backend.last_draw = Some(NO_CLIENT);
             if self.relay.transaction.wrote && self.can_start_over() {
                 self.drain()?;
@@ -146,8 +148,13 @@ impl Binding<'_> {
 
     /// Code that no catalogue shows finds no other client's values. Later draws keep their cached numbers.
     pub(crate) fn may_read_last_values(&mut self, effect: Effect) -> Sent {
-        if self.relay.last_values == LastValues::Mixed && !self.relay.transaction.wrote {
-            (self.backend.last_draw, self.relay.last_values) = (Some(NO_CLIENT), LastValues::Unread);
+        if self.relay.last_values == LastValues::Mixed {
+            self.backend.last_draw = Some(NO_CLIENT);
+            self.relay.last_values = if self.relay.transaction.wrote {
+                LastValues::Discarded
+            } else {
+                LastValues::Unread
+            };
         }
         self.own_sequences(effect)
     }
