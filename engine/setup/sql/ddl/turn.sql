@@ -208,15 +208,19 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN EXISTS (SELECT FROM pg_snapshot_xip(pg_current_snapshot()) AS x WHERE x::xid::text::bigint = p_xid); END $$;
 
 -- For the daemon: returns when a request waits, when a transaction has ended, or after a quarter of a second, because this holds a
--- snapshot. Says whether that transaction is open.
+-- snapshot. Says whether that transaction is open. A second after the last request it begins to look less often.
 CREATE OR REPLACE FUNCTION synapse.await_ddl(p_xid bigint) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_now    numeric := extract(epoch FROM now());
+    v_rounds integer := CASE WHEN p_xid IS NOT NULL THEN 80 WHEN v_now < synapse.noted('busy', '0')::numeric + 1 THEN 25 ELSE 5 END;
 BEGIN
-    FOR v_round IN 1 .. CASE WHEN p_xid IS NULL THEN 25 ELSE 60 END LOOP
+    PERFORM set_config('synapse.ddl_busy', v_now::text, false) WHERE p_xid IS NOT NULL;
+    FOR v_round IN 1 .. v_rounds LOOP
         EXIT WHEN pg_sequence_last_value('synapse.ddl_asked') <> coalesce(abs(pg_sequence_last_value('synapse.ddl_answered')), 0);
         EXIT WHEN p_xid IS NOT NULL AND NOT synapse.is_open(p_xid);
-        PERFORM pg_sleep(CASE WHEN p_xid IS NULL THEN 0.01 ELSE 0.003 END);
+        PERFORM pg_sleep(0.24 / v_rounds);
     END LOOP;
     RETURN synapse.is_open(p_xid);
 END $$;
