@@ -1,9 +1,7 @@
 use crate::{Law, Options, Report, Table, run};
 
-/// Number of seeds of a test for a single feature.
+/// Number of seeds of a test for a single feature. `make sim` runs as many as wanted.
 const SEEDS: u64 = 250;
-/// Number of seeds of one of the long parts, which run in parallel. `make sim` runs as many as wanted.
-const LONG: u64 = 2_000;
 
 fn all(from: u64, options: &Options) -> Report {
     some(from, SEEDS, options)
@@ -236,19 +234,4 @@ fn the_flags_of_a_replay_make_the_same_world() {
         }
         assert_eq!(again, options, "{text}");
     }
-}
-
-macro_rules! long_parts {
-    ($($name:ident: $part:literal,)*) => {$(
-        #[test]
-        fn $name() {
-            let from = 10_000 + $part * LONG;
-            assert_eq!(some(from, LONG, &Options::default()).seeds, LONG);
-        }
-    )*};
-}
-
-long_parts! {
-    every_law_holds_in_seeds_10_000_to_11_999: 0,
-    every_law_holds_in_seeds_12_000_to_13_999: 1,
 }

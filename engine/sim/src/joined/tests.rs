@@ -58,15 +58,20 @@ fn a_seed_determines_a_joined_run() {
 
 #[test]
 fn the_joined_world_finds_each_fault_that_a_release_had() {
-    for (mutant, law) in [
-        (Mutant::ResentAsWrite, Law::Convergence),
-        (Mutant::SealWithoutOwnTerm, Law::Writer(failover::Law::WritesResume)),
-        (Mutant::UndoTakesAnotherRow, Law::Convergence),
-        (Mutant::PositionWithoutLease, Law::Writer(failover::Law::NoReadIsStale)),
-        (Mutant::ReadersStay, Law::Writer(failover::Law::NoReadIsVoid)),
+    // The search begins at a seed that has shown the fault. A change of the world can make it longer.
+    for (mutant, law, from) in [
+        (Mutant::ResentAsWrite, Law::Convergence, 9),
+        (Mutant::SealWithoutOwnTerm, Law::Writer(failover::Law::WritesResume), 68),
+        (Mutant::UndoTakesAnotherRow, Law::Convergence, 780),
+        (
+            Mutant::PositionWithoutLease,
+            Law::Writer(failover::Law::NoReadIsStale),
+            195,
+        ),
+        (Mutant::ReadersStay, Law::Writer(failover::Law::NoReadIsVoid), 13),
     ] {
         let breaks = |seed: &u64| run(*seed, &options(Some(mutant))).is_err_and(|violation| violation.law == law);
-        let seed = (0..10 * SEEDS)
+        let seed = (from..from + 10 * SEEDS)
             .find(breaks)
             .unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));
         println!("{mutant:?} breaks {law} in seed {seed}");
