@@ -100,3 +100,10 @@ CREATE EXTENSION tablefunc; ALTER TABLE t DROP k CASCADE
 BEGIN; SAVEPOINT s; CREATE TABLE streamed AS SELECT repeat(md5(g::text), 55) FROM generate_series(1, 6000) g;
 INSERT INTO streamed TABLE streamed; ROLLBACK TO s; CREATE TABLE large AS SELECT g, random(), repeat('x', 1500) FROM generate_series(1, 4000) g;
 ALTER TABLE large ADD PRIMARY KEY (g); COMMIT
+
+CREATE TABLE json_value (json json, merge_action int PRIMARY KEY, "system_user" text UNIQUE);
+CREATE INDEX json_table ON json_value ("system_user", merge_action); INSERT INTO json_value VALUES ('{}', 1, 'a')
+
+ALTER TABLE json_value ADD json_query int REFERENCES json_value; INSERT INTO json_value VALUES ('{}', 2, 'b', 1)
+
+COMMENT ON COLUMN json_value.json IS 'Later versions print these names with quotes.'; UPDATE json_value SET json = '[]'

@@ -75,6 +75,8 @@ pub(crate) const SERVER: &str = include_str!("../sql/server.sql");
 
 /// What the catalogue says of objects and roles. Its braces are filled in below.
 const FACTS: &str = include_str!("../sql/facts.sql");
+/// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
+const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
 const DDL: [&str; 17] = [
     include_str!("../sql/ddl/state.sql"),
@@ -102,7 +104,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.await_ddl, synapse.is_open, synapse.fences, synapse.raise_fences, synapse.take_over_gates, \
     synapse.lower_fences, synapse.gate, synapse.let_daemon_pass, synapse.role_digest, synapse.follow_password, \
     synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
-    synapse.read_by_view, synapse.begin_refreshes, synapse.await_code, synapse.is_local_schema, \
+    synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks";
 
 /// All that only a superuser can create, but for the publication.
@@ -116,6 +118,7 @@ pub(crate) fn objects() -> String {
         .replace("{kinds}", "")
         .replace("{with roles}", "false");
     let ddl = DDL.join("\n").replace("{facts}", &facts);
+    let ddl = ddl.replace("{new keyword}", NEW_KEYWORD);
     // EVENT takes the functions before it from PUBLIC.
     let all = [
         SCHEMA,
@@ -154,11 +157,18 @@ pub(crate) fn objects() -> String {
 /// The query for the facts of all objects and roles. Without the kinds of tables it needs nothing to be installed.
 #[must_use]
 pub fn all_facts(with_kinds: bool) -> String {
-    FACTS
+    let facts = FACTS
         .replace("{kinds}", if with_kinds { KIND_FACTS } else { "" })
         .replace("{daemon}", "rolname = session_user")
         .replace("{wanted}", "true")
-        .replace("{with roles}", "true")
+        .replace("{with roles}", "true");
+    let [object, part, definition] =
+        ["object", "part", "definition"].map(|text| format!(r"regexp_replace({text}, '{NEW_KEYWORD}', E'\\1', 'g')"));
+    format!(
+        "SELECT {object}, {part}, {definition}, scope, statement FROM (\n{facts}) \
+         AS facts (object, part, definition, scope, statement) \
+         ORDER BY convert_to({object}, 'UTF8'), convert_to({part}, 'UTF8')"
+    )
 }
 
 /// Returns a row if the database can have sharded tables. One that version 0.1.0 has set up cannot.

@@ -89,6 +89,11 @@ EXCEPTION WHEN syntax_error_or_access_rule_violation OR invalid_schema_name THEN
     RETURN NULL;
 END $$;
 
+-- A text as servers print it that have fewer keywords.
+CREATE OR REPLACE FUNCTION synapse.unquoted(p_text text) RETURNS text
+LANGUAGE sql IMMUTABLE
+AS $$ SELECT pg_catalog.regexp_replace(p_text, '{new keyword}', E'\\1', 'g') $$;
+
 -- Where this node differs from a peer's fingerprint. Major versions print expressions in their own ways, and ship other versions of
 -- extensions: between two of them a definition counts up to there.
 CREATE OR REPLACE FUNCTION synapse.mismatches(p_print jsonb) RETURNS SETOF text
@@ -102,13 +107,17 @@ DECLARE
 BEGIN
     IF v_objects <> '{}' THEN
         RETURN QUERY
-            SELECT format('%s is "%s" there and %s here', concat_ws(': ', t ->> 0, nullif(t ->> 1, '')), left(t ->> 2, 300),
-                          coalesce('"' || left(definition, 300) || '"', 'missing'))
-              FROM jsonb_array_elements(p_print -> 'facts') AS t
-              LEFT JOIN synapse.facts(v_objects) AS f(object text, part text, definition text, scope text, statement text)
-                     ON object = t ->> 0 AND part = t ->> 1
-             WHERE definition IS DISTINCT FROM t ->> 2
-               AND (v_same OR t ->> 3 <> 'major' AND regexp_replace(definition, c_varying, '') IS DISTINCT FROM regexp_replace(t ->> 2, c_varying, ''));
+            WITH there (object, part, definition, scope) AS MATERIALIZED (
+                SELECT synapse.unquoted(t ->> 0), synapse.unquoted(t ->> 1), t ->> 2, t ->> 3 FROM jsonb_array_elements(p_print -> 'facts') AS t),
+            here (object, part, definition) AS MATERIALIZED (
+                SELECT synapse.unquoted(object), synapse.unquoted(part), definition
+                  FROM synapse.facts(v_objects) AS f(object text, part text, definition text, scope text, statement text))
+            SELECT format('%s is "%s" there and %s here', concat_ws(': ', object, nullif(part, '')), left(there.definition, 300),
+                          coalesce('"' || left(here.definition, 300) || '"', 'missing'))
+              FROM there LEFT JOIN here USING (object, part)
+             WHERE here.definition IS DISTINCT FROM there.definition
+               AND (v_same OR scope <> 'major' AND regexp_replace(synapse.unquoted(here.definition), c_varying, '')
+                                  IS DISTINCT FROM regexp_replace(synapse.unquoted(there.definition), c_varying, ''));
     END IF;
     RETURN QUERY SELECT format('%s would be dropped here, and was not there', name)
                    FROM (SELECT d ->> 'name' FROM jsonb_array_elements(synapse.noted('dropped', '[]')::jsonb) AS d
