@@ -257,3 +257,39 @@ async fn a_schema_change_under_an_old_snapshot_succeeds_as_on_one_server() {
         );
     }
 }
+
+#[tokio::test]
+async fn a_new_writer_names_the_views_that_it_has_computed_with_other_rows() {
+    let cluster = start(&[Server::Own, Server::Eighteen], "").await;
+    let [first, second] = &cluster.by_role().await;
+    let (mut client, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    let schema =
+        "SET TimeZone = 'Asia/Tokyo'; CREATE TABLE sale (v int PRIMARY KEY); CREATE UNLOGGED TABLE scratch AS SELECT 1;
+        INSERT INTO scratch VALUES (2); CREATE MATERIALIZED VIEW of_scratch AS SELECT count(*) FROM scratch;
+        CREATE MATERIALIZED VIEW of_sales AS SELECT count(*) FROM sale;
+        CREATE MATERIALIZED VIEW same AS SELECT v, v / 7.0::float8 AS f, to_timestamp(v), json '{}' FROM t;
+        CREATE UNIQUE INDEX ON same (v); CREATE MATERIALIZED VIEW unfilled AS SELECT now() WITH NO DATA;
+        CREATE MATERIALIZED VIEW large AS SELECT repeat('x', 1000) FROM generate_series(1, 20000)";
+    client.value(schema).await;
+    client.value("INSERT INTO t VALUES (1, 1), (2, 2)").await;
+    client.value("REFRESH MATERIALIZED VIEW CONCURRENTLY same").await;
+    client.value("BEGIN; REFRESH MATERIALIZED VIEW of_sales").await;
+    other.value("INSERT INTO sale VALUES (1)").await;
+    client.value("COMMIT").await;
+    cluster.settle().await;
+    let stale = "SELECT string_agg(view || ' ' || why, ', ' ORDER BY view::text) FROM synapse.stale_views";
+    let listed = "large not compared, of_sales differs, of_scratch differs";
+    cluster.until_value(second, stale, listed).await;
+    assert_eq!(cluster.value(first, stale).await, None);
+    assert!(!cluster.status(second).await["warnings"].to_string().contains("refresh"));
+
+    cluster.move_to(second).await;
+    let changed = "refresh of public.of_sales gave other rows here";
+    let warnings = cluster.until_status(second, "warnings", changed).await;
+    has(&warnings, "refresh of public.large was not compared");
+    for view in ["large", "of_sales", "of_scratch"] {
+        client.value(&format!("REFRESH MATERIALIZED VIEW {view}")).await;
+    }
+    let is_gone = async || (!cluster.status(second).await["warnings"].to_string().contains("refresh")).then_some(());
+    cluster.until("the warnings are gone", is_gone).await;
+}

@@ -13,22 +13,26 @@ use crate::changes::{Changes, PAUSE, is_installed};
 use crate::jobs::SET_UP;
 
 /// Of a REFRESH that waits several times only the last one runs.
-const JOBS: &str = "SELECT max(id), summary, body::text FROM synapse.ddl_jobs WHERE NOT body ? 'index' \
-    GROUP BY summary, body ORDER BY 1";
+const JOBS: &str = "SELECT array_agg(id ORDER BY id), summary, (array_agg(body::text ORDER BY id DESC))[1] \
+    FROM synapse.ddl_jobs WHERE NOT body ? 'index' GROUP BY summary, body - 'contents' ORDER BY max(id)";
 /// An index of the view comes first: `CONCURRENTLY` may need it, and the two would deadlock. Version 0.1.0 does not name the view.
 const AWAITS_INDEX: &str = "SELECT FROM synapse.ddl_jobs i, synapse.ddl_jobs r WHERE i.body ? 'index' AND NOT r.body ? 'index' \
     AND i.id < r.id AND strpos(i.body ->> 'text', ' ON ' || (r.body ->> 'view') || ' ') IS DISTINCT FROM 0 LIMIT 1";
 /// A database that version 0.1.0 has set up lacks `refresh.sql`.
 const IS_CURRENT: &str = "SELECT WHERE to_regclass('synapse.stale_views') IS NOT NULL";
-const NOTE: &str = "INSERT INTO synapse.stale_views SELECT view, $2 FROM to_regclass($1::jsonb ->> 'view') AS view \
-    WHERE view IS NOT NULL ON CONFLICT (view) DO UPDATE SET has_failed = $2";
-const STALE: &str = "SELECT view::text, has_failed FROM synapse.stale_views JOIN pg_class c ON c.oid = view ORDER BY 1";
+const NOTE_FAILED: &str = "INSERT INTO synapse.stale_views SELECT view, 'failed' FROM to_regclass($1::jsonb ->> 'view') AS view \
+    WHERE view IS NOT NULL ON CONFLICT (view) DO UPDATE SET why = 'failed'";
+/// A late refresh that has given the same rows has no entry.
+const NOTE_LATE: &str = "UPDATE synapse.stale_views SET why = 'late' WHERE view = to_regclass($1::jsonb ->> 'view')";
+const STALE: &str =
+    "SELECT view::text, why, synapse.is_writer() FROM synapse.stale_views JOIN pg_class c ON c.oid = view ORDER BY 1";
 /// A refresh on this node ends a warning, and does not tell the daemon.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
-/// A row of `synapse.ddl_jobs`.
+/// The last of the rows of `synapse.ddl_jobs` that have one statement.
 struct Job {
-    id: i64,
+    /// Of all these rows.
+    ids: Vec<i64>,
     summary: String,
     body: String,
 }
@@ -50,16 +54,14 @@ impl Changes {
             self.notes().refresh = None;
             return done.inspect_err(|_| work.send_modify(|work| work.refresh = Refresh::Overtaken));
         }
-        if is_current {
-            self.notes().stale = warnings(&session).await?;
-        }
+        let has_stale_views = is_current && self.look_at_views(&session).await?;
         drop(session);
         work.send_if_modified(|work| {
             work.left == left && std::mem::replace(&mut work.refresh, Refresh::Idle) != Refresh::Idle
         });
         self.shared.wake_applier();
-        let (mut changes, has_warnings) = (work.subscribe(), !self.notes().stale.is_empty());
-        let patience = if has_warnings { LOOK_AGAIN } else { Duration::MAX };
+        let mut changes = work.subscribe();
+        let patience = if has_stale_views { LOOK_AGAIN } else { Duration::MAX };
         match timeout(patience, changes.wait_for(|work| work.refresh != Refresh::Idle)).await {
             Ok(Err(_)) => Err(Error::Stopping),
             Ok(Ok(_)) | Err(_) => Ok(()),
@@ -99,25 +101,35 @@ impl Changes {
                 );
             }
             if is_current && (failure.is_some() || !is_exact) {
-                let note = [(&job.body as _, Type::TEXT), (&failure.is_some() as _, Type::BOOL)];
-                client.query_typed(NOTE, &note).await?;
+                let note = if failure.is_some() { NOTE_FAILED } else { NOTE_LATE };
+                client.query_typed(note, &[(&job.body, Type::TEXT)]).await?;
             }
         }
         client.batch_execute("COMMIT").await?;
-        for job in jobs {
-            self.end_job(job.id).await?;
-        }
         if is_current {
-            self.notes().stale = warnings(&client).await?;
+            self.look_at_views(&client).await?;
+        }
+        for id in jobs.into_iter().flat_map(|job| job.ids) {
+            self.end_job(id).await?;
         }
         Ok(())
+    }
+
+    /// Notes the warnings. Returns whether any view may differ from a peer's.
+    async fn look_at_views(&self, client: &Client) -> Result<bool, Error> {
+        let (rows, mut warnings) = (client.query_typed(STALE, &[]).await?, Vec::new());
+        for row in &rows {
+            warnings.extend(warning(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
+        }
+        self.notes().stale = warnings;
+        Ok(!rows.is_empty())
     }
 }
 
 async fn jobs(client: &Client) -> Result<Vec<Job>, Error> {
     let job = |row: &tokio_postgres::Row| {
         Ok(Job {
-            id: row.try_get(0)?,
+            ids: row.try_get(0)?,
             summary: row.try_get(1)?,
             body: row.try_get(2)?,
         })
@@ -125,17 +137,17 @@ async fn jobs(client: &Client) -> Result<Vec<Job>, Error> {
     client.query_typed(JOBS, &[]).await?.iter().map(job).collect()
 }
 
-async fn warnings(client: &Client) -> Result<Vec<String>, Error> {
-    let warning = |row: &tokio_postgres::Row| {
-        let view: &str = row.try_get(0)?;
-        let (what, hint) = if row.try_get(1)? {
-            ("has failed here, so the view is stale", "the log says why; ")
-        } else {
-            ("ran late here, so the view may show later rows than on that peer", "")
-        };
-        Ok(format!(
-            "a peer's refresh of {view} {what}; hint: {hint}run REFRESH MATERIALIZED VIEW {view} again"
-        ))
+/// Under load a view differs after nearly each refresh. That matters to applications when this node becomes their writer,
+/// and only then does another refresh end it.
+fn warning(view: &str, why: &str, is_writer: bool) -> Option<String> {
+    let (what, hint) = match why {
+        "failed" => ("has failed here, so the view is stale", "the log says why; "),
+        "late" => ("ran late here, so the view may show later rows than on that peer", ""),
+        _ if !is_writer => return None,
+        "differs" => ("gave other rows here, so the view has changed with the writer", ""),
+        _ => ("was not compared, so the view may have changed with the writer", ""),
     };
-    client.query_typed(STALE, &[]).await?.iter().map(warning).collect()
+    Some(format!(
+        "a peer's refresh of {view} {what}; hint: {hint}run REFRESH MATERIALIZED VIEW {view} again"
+    ))
 }

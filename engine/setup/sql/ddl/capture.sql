@@ -6,6 +6,9 @@ CREATE OR REPLACE FUNCTION synapse.note_caller() RETURNS event_trigger
 LANGUAGE plpgsql
 AS $$
 BEGIN
+    IF tg_event OPERATOR(pg_catalog.=) 'ddl_command_end' AND tg_tag OPERATOR(pg_catalog.~) '^(CREATE|REFRESH) MATERIALIZED VIEW$' THEN
+        PERFORM synapse.note_contents();
+    END IF;
     IF pg_catalog.current_setting('synapse.ddl', true) OPERATOR(pg_catalog.=) ANY ('{ignore, replay}'::pg_catalog.text[]) THEN
         RETURN;
     END IF;
@@ -208,8 +211,11 @@ BEGIN
     END IF;
     PERFORM synapse.refuse_nested();
     v_body := jsonb_set(v_body, '{settings}', v_body -> 'settings' || synapse.own_settings(s, v_table));
+    IF p_tag IN ('CREATE MATERIALIZED VIEW', 'REFRESH MATERIALIZED VIEW') THEN
+        v_body := v_body || jsonb_build_object('view', v_table::regclass, 'contents', synapse.noted('contents', NULL));
+    END IF;
     IF p_tag = 'REFRESH MATERIALIZED VIEW' THEN
-        PERFORM synapse.emit('refresh', v_summary, v_body || jsonb_build_object('text', s.text, 'view', v_table::regclass));
+        PERFORM synapse.emit('refresh', v_summary, v_body || jsonb_build_object('text', s.text));
         DELETE FROM synapse.stale_views WHERE view = v_table;
         RETURN true;
     END IF;

@@ -124,7 +124,7 @@ BEGIN
     WHEN 'refresh' THEN
         PERFORM pg_advisory_xact_lock(1400456200, 7);
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
-        DELETE FROM synapse.stale_views WHERE view = to_regclass(p_body ->> 'view');
+        PERFORM synapse.compare_contents(p_body);
     WHEN 'drawn' THEN
         PERFORM synapse.replay_positions(p_body);
     WHEN 'declare' THEN
@@ -141,6 +141,7 @@ BEGIN
         UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id() WHERE NOT synapse.has_turn();
         PERFORM synapse.note('dropped', NULL), synapse.note('replaying', p_body ->> 'tag'), synapse.fit_sequences(p_body -> 'sequences');
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
+        PERFORM synapse.compare_contents(p_body) WHERE p_body ? 'view';
         SELECT string_agg(m, '; ') INTO v_said FROM (SELECT synapse.mismatches(p_body -> 'print') LIMIT 5) AS first(m);
         IF v_said IS NOT NULL THEN
             v_id := to_hex(jsonb_hash(p_body));
