@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use synapse_engine_identity::CellName;
 use synapse_engine_node::{Config, Detached, Discard, detach};
 
 use crate::add;
@@ -95,7 +96,11 @@ struct Removed {
 pub(crate) struct Members {
     agreed: bool,
     leader: Option<String>,
+    #[serde(default)]
+    cell: CellName,
     members: Vec<Member>,
+    #[serde(default)]
+    other_cells: BTreeMap<CellName, Vec<Member>>,
     leaving: Vec<String>,
     #[serde(default)]
     left: BTreeMap<String, u32>,
@@ -200,14 +205,23 @@ impl Members {
     }
 
     fn text(&self) -> String {
-        let mut rows = vec![row(["NODE", "STATE", "ADDRESS", "PLACE"])];
-        rows.extend(self.members.iter().map(|member| {
-            let place = member.place.map_or_else(|| "-".to_owned(), |place| place.to_string());
-            let address = member.address.as_deref().unwrap_or("-");
-            let state = if member.drained { "drained" } else { &member.state };
-            row([member.node.as_str(), state, address, &place])
-        }));
-        rows.extend(self.left.keys().map(|node| row([node.as_str(), "left", "-", "-"])));
+        let mut cells: BTreeMap<_, _> = self.other_cells.iter().collect();
+        cells.insert(&self.cell, &self.members);
+        let with_cell = |mut row: Vec<String>, cell: &str| {
+            row.extend((cells.len() > 1).then(|| cell.to_owned()));
+            row
+        };
+        let mut rows = vec![with_cell(row(["NODE", "STATE", "ADDRESS", "PLACE"]), "CELL")];
+        for (cell, members) in &cells {
+            rows.extend(members.iter().map(|member| {
+                let place = member.place.map_or_else(|| "-".to_owned(), |place| place.to_string());
+                let address = member.address.as_deref().unwrap_or("-");
+                let state = if member.drained { "drained" } else { &member.state };
+                with_cell(row([member.node.as_str(), state, address, &place]), cell.as_str())
+            }));
+        }
+        let left = self.left.keys().map(|node| row([node.as_str(), "left", "-", "-"]));
+        rows.extend(left.map(|row| with_cell(row, self.cell.as_str())));
         let mut text = aligned(&rows);
         for node in &self.leaving {
             text += &format!("{node} was removed; its last transactions are still on their way\n");

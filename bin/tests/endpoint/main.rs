@@ -1,6 +1,7 @@
 //! Applications behind one address.
 #![cfg(test)]
 
+mod cells;
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
 mod cluster;

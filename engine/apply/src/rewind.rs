@@ -47,7 +47,7 @@ impl Applier {
         while let Some(term) = shared.state().term.filter(|_| shared.is_in_doubt()) {
             let step = {
                 let fates = shared.fates.borrow();
-                term.next(fates.epoch, fates.agreed.terms().end(shared.me, term.epoch))
+                term.next(fates.epoch, fates.terms().end(shared.me, term.epoch))
             };
             let done = match step {
                 UndoStep::Wait => {

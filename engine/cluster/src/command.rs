@@ -1,7 +1,7 @@
 //! The commands of the metadata log.
 
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{Fingerprint, NodeId, Origin};
+use synapse_engine_identity::{CellName, Fingerprint, NodeId, Origin};
 use synapse_engine_replication::MemberChange;
 use synapse_wal_types::Lsn;
 
@@ -16,7 +16,7 @@ use crate::{Authority, Certified, LeaseName, Token, TokenDigest};
 pub enum Command {
     /// The cluster begins with these members.
     Found(Founding),
-    /// Members join and leave.
+    /// Members join and leave. Each change counts in the cell of the nodes that it names, and a join in `main`.
     Member(MemberChange),
     /// A member is removed because it was away for too long: the others cannot keep what it lacks any more. It is filled
     /// again when it comes back.
@@ -127,15 +127,34 @@ pub enum Command {
         /// How far it has inherited the stream of the writer before it.
         inherited: Lsn,
     },
+    /// A node joins another cell than `main`. The first one begins that cell. Since version 4.
+    JoinCell {
+        /// The node.
+        node: Origin,
+        /// The cell.
+        cell: CellName,
+    },
 }
 
 impl Command {
     /// The version of the commands that this program knows. All members must know a command before it is proposed.
-    pub const VERSION: u16 = 3;
+    pub const VERSION: u16 = 4;
+    /// The version from which on members know cells.
+    pub const CELLS: u16 = 4;
     /// The version from which on members know terms, and provisional commits in blocks.
     pub const TERMS: u16 = 3;
     /// The version from which on members know authorities and certificates.
     pub const TRUST: u16 = 2;
+
+    /// The command by which a node joins a cell. Members of all versions know the one for `main`.
+    #[must_use]
+    pub const fn join(node: Origin, cell: CellName) -> Self {
+        if cell.is_main() {
+            Command::Member(MemberChange::Join(node))
+        } else {
+            Command::JoinCell { node, cell }
+        }
+    }
 }
 
 /// The beginning of a cluster's metadata.

@@ -8,24 +8,57 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{CellName, Origin};
 use synapse_engine_replication::Monotonic;
 
-/// The name of a lease: 1 to 32 of `a-z` and `-`.
+/// The name of a lease: 1 to 32 of `a-z` and `-`. Each cell has its own leases. Those of a cell `b` end in `@b`, and those of
+/// `main` in nothing.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub struct LeaseName(String);
+pub struct LeaseName {
+    purpose: String,
+    cell: CellName,
+}
 
 /// The text is not the name of a lease.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid lease {0:?}: expected 1 to 32 of a-z and -")]
+#[error("invalid lease {0:?}: expected 1 to 32 of a-z and -, and perhaps @ and a cell")]
 pub struct InvalidLeaseName(String);
+
+impl LeaseName {
+    /// The lease of a cell's writer.
+    #[must_use]
+    pub fn writer(cell: CellName) -> Self {
+        let purpose = "writer".to_owned();
+        LeaseName { purpose, cell }
+    }
+
+    /// The lease of the node that changes a cell's schema.
+    #[must_use]
+    pub fn schema(cell: CellName) -> Self {
+        let purpose = "schema".to_owned();
+        LeaseName { purpose, cell }
+    }
+
+    /// The cell whose members may hold it.
+    #[must_use]
+    pub const fn cell(&self) -> CellName {
+        self.cell
+    }
+}
 
 impl FromStr for LeaseName {
     type Err = InvalidLeaseName;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        text.to_owned().try_into()
+        let (purpose, cell) = match text.split_once('@') {
+            Some((purpose, cell)) => (purpose, cell.parse().ok().filter(|cell: &CellName| !cell.is_main())),
+            None => (text, Some(CellName::MAIN)),
+        };
+        let fits = (1..=32).contains(&purpose.len()) && purpose.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
+        let cell = cell.filter(|_| fits).ok_or_else(|| InvalidLeaseName(text.to_owned()))?;
+        let purpose = purpose.to_owned();
+        Ok(LeaseName { purpose, cell })
     }
 }
 
@@ -33,24 +66,23 @@ impl TryFrom<String> for LeaseName {
     type Error = InvalidLeaseName;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let fits = (1..=32).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_lowercase() || b == b'-');
-        if fits {
-            Ok(LeaseName(text))
-        } else {
-            Err(InvalidLeaseName(text))
-        }
+        text.parse()
     }
 }
 
 impl From<LeaseName> for String {
     fn from(name: LeaseName) -> Self {
-        name.0
+        name.to_string()
     }
 }
 
 impl fmt::Display for LeaseName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
+        f.write_str(&self.purpose)?;
+        if self.cell.is_main() {
+            return Ok(());
+        }
+        write!(f, "@{}", self.cell)
     }
 }
 

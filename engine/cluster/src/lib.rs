@@ -1,13 +1,14 @@
 //! What the nodes of a cluster agree on.
 //!
-//! *What it is.* [`State`] is the state machine of the metadata log: members, leases, join tokens, certificates and
+//! *What it is.* [`State`] is the state machine of the metadata log: each cell's members and leases, join tokens, certificates and
 //! settings. Each [`Command`] changes it in the same way on every node.
 //!
 //! *The picture.* Floor 3. `engine/metadata` orders the commands by Raft and stores the state.
 //!
 //! *The laws.* A command that is applied twice has no effect the second time, because a proposer that does not learn the
 //! result repeats it. One node holds a lease at a time, and each holder has an epoch of its own. Two nodes never have the
-//! same place, by which sequences are divided.
+//! same place, by which sequences are divided. **Cells are apart**: a cell's leases and terms belong to its own members, and
+//! only these confirm a join or a removal.
 //!
 //! *What it is not.* It has no clock: what depends on time is proposed by a node that has measured it. It holds no data
 //! and no table policies: the replication streams order these.

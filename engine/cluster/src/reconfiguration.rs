@@ -27,6 +27,13 @@ pub fn meets_old_quorums(members: &Members, sealed: &[NodeId]) -> bool {
     is_enough(sealed.len(), members.count()) && is_enough(old.count(), counted(members))
 }
 
+/// Whether the members that answer may give up one that does not. A majority of the metadata log is not enough: its voters
+/// may be of other cells, and have none of this cell's commits.
+#[must_use]
+pub fn may_give_up(members: &Members, answers: impl Fn(NodeId) -> bool) -> bool {
+    members.iter().filter(|(node, _)| answers(*node)).count() >= majority(members.count())
+}
+
 /// The transactions of this node from before the last change of the members.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Carryover {

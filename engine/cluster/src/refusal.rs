@@ -1,5 +1,5 @@
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 
 use crate::LeaseName;
 
@@ -60,4 +60,10 @@ pub enum Refusal {
         /// Its holder.
         holder: Option<Origin>,
     },
+    /// The last member of the cell was removed, and its rows with it.
+    #[error("the last node of cell {0} was removed, and no name is used twice; hint: choose another [node] cell")]
+    CellEnded(CellName),
+    /// A member would not understand the command.
+    #[error("not all members know cells; hint: upgrade every node first")]
+    CellsUnknown,
 }

@@ -1,19 +1,22 @@
 //! The state that the commands lead to.
 
+mod members;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_replication::{MemberChange, Members};
+use synapse_engine_identity::{CellName, NodeId, Origin};
+use synapse_engine_replication::Members;
 use synapse_wal_types::Lsn;
 
 use crate::terms::Terms;
-use crate::{Command, Founding, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
+use crate::{Command, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
 
 /// What the nodes of a cluster agree on. It is a function of the commands alone.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct State {
+    /// Of `main`, like `terms`.
     members: Members,
     places: u16,
     profiles: BTreeMap<NodeId, Profile>,
@@ -27,6 +30,17 @@ pub struct State {
     trust: Trust,
     // The same holds for version 2.
     #[serde(default, skip_serializing_if = "Terms::is_empty")]
+    terms: Terms,
+    // And for version 3.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    cells: BTreeMap<CellName, Cell>,
+}
+
+/// Another cell than `main`.
+#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Cell {
+    members: Members,
     terms: Terms,
 }
 
@@ -47,12 +61,6 @@ impl State {
     #[must_use]
     pub fn is_founded(&self) -> bool {
         self.members.count() > 0
-    }
-
-    /// The members.
-    #[must_use]
-    pub const fn members(&self) -> &Members {
-        &self.members
     }
 
     /// How a member describes itself.
@@ -96,12 +104,6 @@ impl State {
         &self.trust
     }
 
-    /// The terms of the writers.
-    #[must_use]
-    pub const fn terms(&self) -> &Terms {
-        &self.terms
-    }
-
     /// The version of the commands that every member knows.
     #[must_use]
     pub fn commands(&self) -> u16 {
@@ -123,9 +125,9 @@ impl State {
             Command::Found(founding) => self.found(founding),
             Command::Member(change) => self.change_members(change),
             Command::Describe { node, profile } => {
-                self.member(*node)?;
+                let cell = self.member(*node)?;
                 let before = self.profiles.insert(*node, profile.clone());
-                self.members.locate(*node, &profile.address);
+                self.cell_mut(cell).0.locate(*node, &profile.address);
                 Ok(before.as_ref() != Some(profile))
             }
             Command::GiveUp(node) => {
@@ -185,6 +187,7 @@ impl State {
                 epoch,
                 inherited,
             } => self.begin_term(lease, *epoch, *inherited),
+            Command::JoinCell { node, cell } => self.join(*node, *cell),
         }
     }
 
@@ -196,128 +199,13 @@ impl State {
         before.as_ref() != value
     }
 
-    /// The names of the members.
-    #[must_use]
-    pub fn names(&self) -> BTreeSet<NodeId> {
-        self.members.iter().map(|(name, _)| name).collect()
-    }
-
-    fn member(&self, node: NodeId) -> Result<(), Refusal> {
-        self.members.get(node).map(|_| ()).ok_or(Refusal::NotMember(node))
-    }
-}
-
-/// Members.
-impl State {
-    fn found(&mut self, founding: &Founding) -> Result<bool, Refusal> {
-        let founded = State::founded(founding)?;
-        if self.is_founded() {
-            // The proposer may have missed the answer, and asks again.
-            let same = self.members.origins().eq(founded.members.origins());
-            return if same { Ok(false) } else { Err(Refusal::Founded) };
-        }
-        let State {
-            members,
-            places,
-            profiles,
-            ..
-        } = founded;
-        (self.members, self.places, self.profiles) = (members, places, profiles);
-        Ok(true)
-    }
-
-    fn founded(founding: &Founding) -> Result<State, Refusal> {
-        let bad = |why: &str| Err(Refusal::BadFounding(why.to_owned()));
-        let list = &founding.members;
-        let names: BTreeSet<NodeId> = list.iter().map(|(origin, ..)| origin.node).collect();
-        let taken: BTreeSet<u16> = list.iter().map(|(_, place, _)| *place).collect();
-        if list.is_empty() {
-            return bad("it is empty");
-        }
-        if names.len() < list.len() {
-            return bad("two nodes have the same name");
-        }
-        if taken.len() < list.len() || taken.iter().any(|place| *place >= founding.places) {
-            return bad("each member needs a place of its own, below the number of places");
-        }
-        let mut members: Members = list.iter().map(|(origin, ..)| *origin).collect();
-        for (origin, place, profile) in list {
-            members.place(origin.node, *place);
-            members.locate(origin.node, &profile.address);
-        }
-        let profiles = list
-            .iter()
-            .map(|(origin, _, profile)| (origin.node, profile.clone()))
-            .collect();
-        Ok(State {
-            members,
-            profiles,
-            places: founding.places,
-            ..State::default()
-        })
-    }
-
-    fn change_members(&mut self, change: &MemberChange) -> Result<bool, Refusal> {
-        match *change {
-            MemberChange::Join(origin) => self.join(origin),
-            MemberChange::Remove(origin) => self.remove(origin),
-            MemberChange::Count { .. } | MemberChange::Hold { .. } | MemberChange::Complete { .. } => {
-                Ok(self.members.apply(change))
-            }
-        }
-    }
-
-    fn join(&mut self, origin: Origin) -> Result<bool, Refusal> {
-        if self.members.contains(origin) {
-            return Ok(false);
-        }
-        if self.members.get(origin.node).is_some() {
-            return Err(Refusal::NameTaken(origin.node));
-        }
-        if self.members.was_removed(origin) {
-            return Err(Refusal::Removed(origin));
-        }
-        let taken = self.members.ordinals();
-        let Some(place) = (0..self.places).find(|place| !taken.contains(place)) else {
-            return Err(Refusal::NoPlace(self.places));
-        };
-        self.members.apply(&MemberChange::Join(origin));
-        self.given_up.retain(|given_up| given_up.node != origin.node);
-        self.members.place(origin.node, place);
-        Ok(true)
-    }
-
-    fn remove(&mut self, origin: Origin) -> Result<bool, Refusal> {
-        if !self.members.contains(origin) {
-            // The proposer may have missed the answer, and asks again.
-            return if self.members.was_removed(origin) {
-                Ok(false)
-            } else {
-                Err(Refusal::NotMember(origin.node))
-            };
-        }
-        if self.members.count() == 1 {
-            return Err(Refusal::LastMember(origin.node));
-        }
-        self.members.apply(&MemberChange::Remove(origin));
-        self.profiles.remove(&origin.node);
-        self.drained.remove(&origin.node);
-        self.terms.remove(origin);
-        self.trust.forget(origin.node);
-        // The others may have waited for its new certificate only.
-        let names = self.names();
-        self.trust.retire(&names);
-        // It may still act under its leases for a while. Others wait until they have run out, as they do for a dead
-        // holder, so the leases stay as they are.
-        Ok(true)
-    }
-
     fn enroll(&mut self, digest: &TokenDigest, node: Origin, at: u64) -> Result<bool, Refusal> {
         // Expired tokens are of no use to anybody.
         let expired = self.tokens.get(digest).is_some_and(|token| token.expires_at <= at);
         if expired {
             return Err(Refusal::TokenExpired);
         }
+        let is_taken = self.cell_of(node.node).is_some();
         let token = self.tokens.get_mut(digest).ok_or(Refusal::NoToken)?;
         if let Some(name) = token.node.filter(|name| *name != node.node) {
             return Err(Refusal::TokenFor(name));
@@ -328,7 +216,7 @@ impl State {
             None => {}
         }
         // With a token for the name of a member, that member is replaced.
-        if token.node.is_none() && self.members.get(node.node).is_some() {
+        if token.node.is_none() && is_taken {
             return Err(Refusal::NameTaken(node.node));
         }
         token.used_by = Some(node);
@@ -345,7 +233,7 @@ impl State {
         seen: Option<(u64, u64)>,
         valid_ms: u32,
     ) -> Result<bool, Refusal> {
-        if !self.members.contains(by) {
+        if !self.members(name.cell()).contains(by) {
             return Err(Refusal::NotMember(by.node));
         }
         let now = self.leases.get(name);
@@ -371,10 +259,10 @@ impl State {
             .held(name, epoch)?
             .holder
             .expect("a lease that is held has a holder");
-        if !self.members.contains(writer) {
+        if !self.members(name.cell()).contains(writer) {
             return Err(Refusal::NotMember(writer.node));
         }
-        Ok(self.terms.begin(epoch, writer, inherited))
+        Ok(self.cell_mut(name.cell()).1.begin(epoch, writer, inherited))
     }
 
     /// The lease, if the holder with this epoch still has it.

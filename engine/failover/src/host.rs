@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{Command, State};
-use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_engine_replication::{Members, Monotonic};
 use synapse_wal_types::Lsn;
 
@@ -22,6 +22,8 @@ const TICK_MAX: Duration = Duration::from_millis(200);
 pub trait Host: Clock + Network + Journal + Server {
     /// Who it is.
     fn me(&self) -> Origin;
+    /// Its cell. Lease, terms, quorum and members are that cell's.
+    fn cell(&self) -> CellName;
     /// Its configuration.
     fn settings(&self) -> Settings;
     /// The protocol's state. It is lost at a restart.

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use synapse_engine_cluster::Command;
 use synapse_engine_cluster::reconfiguration::meets_old_quorums;
 use synapse_engine_cluster::succession::{half, inheritance, majority};
 use synapse_engine_cluster::terms::Term;
+use synapse_engine_cluster::{Command, LeaseName};
 use synapse_engine_identity::{NodeId, TxnId, VersionVector};
 use synapse_engine_replication::Members;
 use synapse_wal_types::Lsn;
 
 use crate::messages::Call;
 use crate::time::timeout;
-use crate::witness::lease_name;
 use crate::{DISK_TIMEOUT, Error, Host, Reply, Request, Sealed};
 
 type Seals = BTreeMap<NodeId, Sealed>;
@@ -21,8 +20,8 @@ type Seals = BTreeMap<NodeId, Sealed>;
 /// members' part of that.
 pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVector, Error> {
     let (members, agreed) = (host.members(), host.agreed().ok_or(Error::LogClosed)?);
-    let open = agreed.terms().last().copied();
-    let open = open.filter(|last| last.end.is_none() && last.epoch < epoch);
+    let last_term = agreed.terms(host.cell()).last().copied();
+    let open = last_term.filter(|last| last.end.is_none() && last.epoch < epoch);
     let judge = |seals: &Seals| {
         let wanted = judge(seals, members.count(), open)?;
         require_old_quorums(seals, &members, open).map(|()| wanted)
@@ -44,15 +43,11 @@ pub(crate) async fn inherit(host: &impl Host, epoch: u64) -> Result<VersionVecto
     }
     wanted.join(&host.holds());
     // Before the term begins: after a crash in between, the last writer would be this node.
-    if agreed
-        .terms()
-        .last()
-        .is_some_and(|last| last.writer.node != host.me().node)
-    {
+    if last_term.is_some_and(|last| last.writer.node != host.me().node) {
         host.discard_outdated().await?;
     }
     // A member of the first release knows no terms.
-    let has_terms = agreed.commands() >= Command::TERMS || agreed.terms().last().is_some();
+    let has_terms = agreed.commands() >= Command::TERMS || last_term.is_some();
     if has_terms {
         begin_term(host, epoch, open, &wanted).await?;
     }
@@ -107,7 +102,7 @@ async fn begin_term(host: &impl Host, epoch: u64, open: Option<Term>, inherited:
         end = lsn.max(host.pruned(origin)?);
     }
     host.agree(Command::BeginTerm {
-        lease: lease_name(),
+        lease: LeaseName::writer(host.cell()),
         epoch,
         inherited: end,
     })

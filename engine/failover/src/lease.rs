@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use synapse_engine_cluster::succession::{half, majority};
-use synapse_engine_cluster::{Command, Lease};
+use synapse_engine_cluster::{Command, Lease, LeaseName};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_replication::Monotonic;
 
 use crate::inherit::inherit;
 use crate::messages::Call;
 use crate::time::{POLL_INTERVAL, after, between, first, timeout};
-use crate::witness::{self, lease_name, misses_writer};
+use crate::witness::{self, misses_writer};
 use crate::{Candidate, DISK_TIMEOUT, Error, Fence, Fitness, GIVE_UP, Host, Reply, Request};
 
 /// Runs for ever on each node that may write.
@@ -89,7 +89,7 @@ pub(crate) fn best(host: &impl Host, nodes: &BTreeMap<NodeId, Candidate>) -> Opt
 
 pub(crate) async fn give(host: &impl Host, seen: Option<&Lease>, to: Origin) -> Result<(), Error> {
     host.agree(Command::TakeLease {
-        lease: lease_name(),
+        lease: LeaseName::writer(host.cell()),
         by: to,
         seen: seen.map(|lease| (lease.epoch, lease.renewals)),
         valid_ms: u32::try_from(host.settings().failover_after.as_millis()).unwrap_or(u32::MAX),

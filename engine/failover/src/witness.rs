@@ -8,10 +8,6 @@ use synapse_engine_identity::{Origin, TxnId, VersionVector};
 use crate::time::{after, timeout};
 use crate::{Answer, Candidate, DISK_TIMEOUT, Error, Host, POLL_TIMEOUT, Reply, Request, Sealed};
 
-pub(crate) fn lease_name() -> LeaseName {
-    "writer".parse().expect("it is a word")
-}
-
 /// A new epoch ends this node's term.
 pub fn learn(host: &impl Host, epoch: u64) {
     let mut memory = host.memory().lock();
@@ -32,7 +28,7 @@ pub fn learn(host: &impl Host, epoch: u64) {
 
 /// The lease as this node's metadata log has it. A new holder gets the time to renew it.
 pub fn lease(host: &impl Host) -> Option<Lease> {
-    let lease = host.agreed()?.lease(&lease_name())?.clone();
+    let lease = host.agreed()?.lease(&LeaseName::writer(host.cell()))?.clone();
     learn(host, lease.epoch);
     let (mut memory, now) = (host.memory().lock(), host.now());
     if memory.seen.0 < lease.epoch {

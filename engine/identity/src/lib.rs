@@ -13,6 +13,7 @@
 //!
 //! *Where to start.* [`Stamp`].
 
+mod cell;
 mod fingerprint;
 mod node;
 mod origin;
@@ -20,6 +21,7 @@ mod stamp;
 mod version_vector;
 mod write;
 
+pub use cell::{CellName, InvalidCellName};
 pub use fingerprint::{Fingerprint, InvalidFingerprint};
 pub use node::{InvalidNodeId, NodeId};
 pub use origin::{Incarnation, Origin, ParseOriginError, TxnId};

@@ -37,26 +37,17 @@ pub fn run(shared: Arc<Shared>, post: Arc<Post>, endpoint: Endpoint) -> BoxFutur
             if !shared.members_are_agreed() {
                 continue;
             }
-            let members = shared.members();
+            let addresses = addresses(&shared);
             dialled.retain(|node, (address, stop)| {
-                let stays = members
-                    .get(*node)
-                    .is_some_and(|member| member.address.as_deref() == Some(address));
+                let stays = addresses.get(node) == Some(address);
                 if !stays {
                     stop.cancel();
                 }
                 stays
             });
-            for (node, member) in members.iter().filter(|(node, _)| *node != shared.me.node) {
-                let linked = shared.peers().get(&node).is_some_and(|peer| peer.link.is_some());
-                let Some(address) = member
-                    .address
-                    .clone()
-                    .filter(|_| !linked && !dialled.contains_key(&node))
-                else {
-                    continue;
-                };
-                if !shared.config.cluster.join.contains(&address) {
+            for (node, address) in addresses {
+                let is_dialled = dialled.contains_key(&node) || shared.config.cluster.join.contains(&address);
+                if !is_dialled && !is_linked(&shared, &post, node) {
                     let stop = CancellationToken::new();
                     dial(address.clone(), stop.clone());
                     dialled.insert(node, (address, stop));
@@ -66,4 +57,20 @@ pub fn run(shared: Arc<Shared>, post: Arc<Post>, endpoint: Endpoint) -> BoxFutur
         tasks.close();
         tasks.wait().await;
     })
+}
+
+/// Where the other members of all cells are reached.
+fn addresses(shared: &Shared) -> BTreeMap<NodeId, String> {
+    let (members, mut addresses) = (shared.members(), shared.other_cells.borrow().clone());
+    let peers = members.iter().filter(|(node, _)| *node != shared.me.node);
+    addresses.extend(peers.filter_map(|(node, member)| Some((node, member.address.clone()?))));
+    addresses
+}
+
+/// A peer's blocks come over the link that this node has dialled. For the messages of another cell, either link will do.
+fn is_linked(shared: &Shared, post: &Post, node: NodeId) -> bool {
+    if shared.other_cells.borrow().contains_key(&node) {
+        return post.linked().iter().any(|linked| linked.node == node);
+    }
+    shared.peers().get(&node).is_some_and(|peer| peer.link.is_some())
 }

@@ -77,6 +77,10 @@ async fn once(
         incarnation: link.peer.incarnation,
     };
     let messages = post.link(&link.peer, Way::Dialled(link.receiver.clone()));
+    if link.peer.cell != shared.cell() {
+        backoff.reset();
+        return talk(link, messages).await;
+    }
     if shared.members().was_removed(origin) {
         return talk(link, messages).await;
     }
@@ -142,7 +146,7 @@ struct Link {
     followed: Vec<Origin>,
 }
 
-/// Exchanges messages with a node that was removed, and no data. So that node learns that it was removed.
+/// Exchanges messages, and no data: with a node of another cell, or with one that has to learn that it was removed.
 async fn talk(mut link: OutgoingLink, mut messages: Option<Linked>) -> Result<(), Error> {
     loop {
         if let (FromSender::Ack(payload), Some(messages)) = (link.events.recv().await?, &mut messages) {

@@ -45,7 +45,11 @@ pub fn run(
                 Ok(None) => break,
                 Ok(Some(Accepted::Link(link))) => {
                     tracing::debug!(peer = %link.peer.node, address = %link.address, "a peer linked");
-                    links.spawn(serve(Arc::clone(&shared), Arc::clone(&post), *link));
+                    if link.peer.cell == shared.cell() {
+                        links.spawn(serve(Arc::clone(&shared), Arc::clone(&post), *link));
+                    } else {
+                        links.spawn(talk(Arc::clone(&post), *link));
+                    }
                 }
                 Ok(Some(Accepted::Applicant(applicant))) => {
                     tracing::info!(address = %applicant.address, "a node asks for a certificate");
@@ -70,6 +74,18 @@ pub fn run(
         links.wait().await;
         Ok(())
     })
+}
+
+/// Serves a node of another cell. The law **cells are apart**: it gets no block, and its requests get no answer.
+async fn talk(post: Arc<Post>, mut link: IncomingLink) {
+    let mut messages = post.link(&link.peer, Way::Accepted(link.sender.clone()));
+    while let Ok(event) = link.events.recv().await {
+        if let (FromReceiver::Ack(payload), Some(messages)) = (event, &mut messages)
+            && let Err(error) = messages.take(&payload)
+        {
+            tracing::warn!(peer = %link.peer.node, %error, "cannot read a peer's message");
+        }
+    }
 }
 
 /// Serves one peer's link.

@@ -11,7 +11,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_transport::ClusterName;
 use synapse_wal_client::Dsn;
 
@@ -59,6 +59,9 @@ pub struct NodeSection {
     pub name: NodeId,
     /// The directory for journals and state. It is created if it does not exist.
     pub data_dir: PathBuf,
+    /// The cell that the node joins. It holds the rows of that cell only.
+    #[serde(default)]
+    pub cell: CellName,
 }
 
 /// `[postgres]`: the node's server.

@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synapse_engine_change::{Block, Transaction};
 use synapse_engine_cluster::State as Agreed;
-use synapse_engine_cluster::terms::{Certain, Fate};
+use synapse_engine_cluster::terms::{Certain, Fate, Terms};
 pub use synapse_engine_cluster::terms::{OwnTerm, UndoStep};
-use synapse_engine_identity::{Origin, TxnId};
+use synapse_engine_identity::{CellName, Origin, TxnId};
 use synapse_engine_journal::EncodedBlock;
 use synapse_wal_types::Lsn;
 use tokio_postgres::Client;
@@ -55,6 +55,8 @@ impl Voided {
 pub struct Fates {
     /// The state of the metadata log.
     pub agreed: Arc<Agreed>,
+    /// This node's cell.
+    pub cell: CellName,
     /// The latest epoch of the writer lease. The log may not have it yet.
     pub epoch: u64,
     /// The latest word of each writer.
@@ -66,13 +68,19 @@ pub struct Fates {
 }
 
 impl Fates {
+    /// The terms of this cell's writers.
+    #[must_use]
+    pub fn terms(&self) -> &Terms {
+        self.agreed.terms(self.cell)
+    }
+
     /// The fate of a provisional commit.
     #[must_use]
     pub fn of(&self, txn: TxnId, epoch: u64) -> Fate {
         let certain = self.certain.get(&txn.origin).copied().unwrap_or_default();
-        match self.agreed.terms().fate(txn, epoch, certain) {
+        match self.terms().fate(txn, epoch, certain) {
             // The log can lose a term when a majority is removed.
-            Fate::Open if self.agreed.members().was_removed(txn.origin) => Fate::Stands,
+            Fate::Open if self.agreed.members(self.cell).was_removed(txn.origin) => Fate::Stands,
             fate @ (Fate::Open | Fate::Stands | Fate::Void) => fate,
         }
     }
@@ -81,8 +89,7 @@ impl Fates {
     #[must_use]
     pub fn standing(&self, writer: Origin, epoch: u64) -> Lsn {
         let certain = self.certain.get(&writer).filter(|certain| certain.epoch == epoch);
-        self.agreed
-            .terms()
+        self.terms()
             .end(writer, epoch)
             .or(certain.map(|certain| certain.until))
             .unwrap_or_default()
@@ -108,7 +115,7 @@ impl Shared {
 
     /// Whether the fate of all provisional commits of this node is known.
     pub fn has_term_ended(&self) -> bool {
-        let end = |epoch| self.fates.borrow().agreed.terms().end(self.me, epoch);
+        let end = |epoch| self.fates.borrow().terms().end(self.me, epoch);
         self.state().term.is_none_or(|term| end(term.epoch).is_some())
     }
 

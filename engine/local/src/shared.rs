@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, RwLock, Weak};
 
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_journal::Journal;
 use synapse_engine_replication::{Members, PREFIX};
 use synapse_wal_types::SlotName;
@@ -45,6 +45,8 @@ pub struct Shared {
     agreed: AtomicBool,
     /// Members that take no writes, and may be stopped.
     pub drained: watch::Sender<BTreeSet<NodeId>>,
+    /// Where the members of other cells are reached. They get messages, and no rows.
+    pub other_cells: watch::Sender<BTreeMap<NodeId, String>>,
     /// The journal.
     pub logs: Logs,
     /// This node's own stream, and the kernel that it feeds.
@@ -106,12 +108,16 @@ impl Shared {
             members: watch::Sender::new(Arc::new(Members::listed(parts.me, parts.config.cluster.join.len()))),
             agreed: AtomicBool::new(false),
             drained: watch::Sender::default(),
+            other_cells: watch::Sender::default(),
             logs: Logs::new(parts.journal, parts.me)?,
             stream: Stream::new(),
             numbers: parts.numbers,
             joining: Joining::new(&parts.state.join),
             schema: Schema::open(&parts.config.node.data_dir)?,
-            fates: watch::Sender::default(),
+            fates: watch::Sender::new(Fates {
+                cell: parts.state.cell,
+                ..Fates::default()
+            }),
             counters: Counters::default(),
             shutdown: parts.shutdown,
             applier_wakeup: watch::Sender::new(0),
@@ -166,7 +172,12 @@ impl Shared {
         Ordered::take(Level::Peers, || self.peers.lock().expect(UNPOISONED))
     }
 
-    /// The members of the cluster, as far as this node knows them.
+    /// This node's cell.
+    pub const fn cell(&self) -> CellName {
+        self.config.node.cell
+    }
+
+    /// The members of that cell, as far as this node knows them.
     pub fn members(&self) -> Arc<Members> {
         Arc::clone(&self.members.borrow())
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{Incarnation, NodeId, Origin, VersionVector};
+use synapse_engine_identity::{CellName, Incarnation, NodeId, Origin, VersionVector};
 use synapse_wal_types::Lsn;
 
 use crate::config::Config;
@@ -23,6 +23,9 @@ pub struct State {
     pub cluster: String,
     /// This node.
     pub node: NodeId,
+    /// The cell whose rows it holds.
+    #[serde(default, skip_serializing_if = "CellName::is_main")]
+    pub cell: CellName,
     /// This node's incarnation. A new data directory begins a new one.
     pub incarnation: Incarnation,
     /// The secret in the prefix of the applier's markers. Whoever knows it and may write messages into the WAL can keep
@@ -150,6 +153,15 @@ impl State {
                     state.cluster
                 )));
             }
+            if state.cell != config.node.cell {
+                return Err(Error::Refused(format!(
+                    "{} has the rows of cell {cell}, and [node] cell is {}; hint: set it to \"{cell}\". To change its \
+                     cell, remove the node, and let it join with a new data directory and an empty database",
+                    state.node,
+                    config.node.cell,
+                    cell = state.cell
+                )));
+            }
             return Ok(state);
         }
         if dir.join("PG_VERSION").exists() {
@@ -165,6 +177,7 @@ impl State {
         let state = State {
             cluster: config.cluster.name.to_string(),
             node: config.node.name,
+            cell: config.node.cell,
             incarnation: Incarnation(u32::try_from(now).unwrap_or(u32::MAX)),
             marker_secret: format!("{:032x}", rand::random::<u128>()),
             ordinal: ordinal(config),

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
-use synapse_engine_cluster::{Command, Refusal, State, Token};
+use synapse_engine_cluster::{Command, Refusal, Token};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_transport::cert::{Authority, Issued, Request};
 use synapse_engine_transport::{PeerName, Trust, apply};
@@ -13,7 +13,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::certificates::seconds;
 use crate::founding::founding;
-use crate::membership::{Membership, PATIENCE, own_address};
+use crate::membership::{Membership, PATIENCE, addresses, own_address};
 use crate::messages::{decode, encode};
 use crate::removing::NotChanged;
 use crate::token::{JoinToken, digest};
@@ -163,7 +163,7 @@ impl Membership {
             })?;
             let me = self.shared.me.node;
             if let Some(node) = node.filter(|node| *node == me || self.is_alive(*node))
-                && state.members().get(node).is_some()
+                && state.cell_of(node).is_some()
             {
                 return Err(NotChanged::Refused(format!(
                     "{node} is a member, and runs; hint: choose another name, or stop it first if the new node takes its place"
@@ -176,7 +176,7 @@ impl Membership {
             authorities.retain(|authority| *authority != issuing.id);
             authorities.insert(0, issuing.id);
             // A lost node may be among the members, so this one is asked first.
-            let mut addresses = addresses(&state);
+            let mut addresses: Vec<String> = addresses(&state).into_values().collect();
             let own = own_address(&self.shared.config);
             addresses.sort_by_key(|address| Some(address) != own.as_ref());
             let token = JoinToken::new(cluster, addresses, &authorities);
@@ -200,7 +200,8 @@ impl Membership {
     /// A node that knows no other agrees with itself, so that others can join it.
     pub(crate) async fn found_alone(&self) -> Result<(), NotChanged> {
         let is_alone = self.shared.config.cluster.join.is_empty() && self.shared.peers().is_empty();
-        let Some(log) = self.open_log().filter(|_| is_alone && self.state().is_none()) else {
+        let may_found = is_alone && self.shared.cell().is_main() && self.state().is_none();
+        let Some(log) = self.open_log().filter(|_| may_found) else {
             return Ok(());
         };
         let founding = founding(&[self.standing(self.shared.me)]).map_err(NotChanged::NotNow)?;
@@ -279,13 +280,7 @@ impl Membership {
         Ok(Admission::Admitted {
             certificate: certificate.map_err(|error| NotChanged::Refused(error.to_string()))?,
             authorities: self.keys.current().authorities_pem(),
-            peers: addresses(&state),
+            peers: addresses(&state).into_values().collect(),
         })
     }
-}
-
-/// Where the members are reached.
-fn addresses(state: &State) -> Vec<String> {
-    let members = state.members().iter();
-    members.filter_map(|(_, member)| member.address.clone()).collect()
 }

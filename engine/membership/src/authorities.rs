@@ -164,7 +164,7 @@ impl Membership {
     pub fn renew(self: Arc<Self>, node: NodeId) -> BoxFuture<'static, Result<(), NotChanged>> {
         Box::pin(async move {
             let state = self.trusting().await?;
-            if state.members().get(node).is_none() {
+            if state.cell_of(node).is_none() {
                 return Err(NotChanged::Unknown(node));
             }
             if state.trust().issuing(&state.names()).is_none() {
@@ -204,7 +204,7 @@ impl Membership {
                 }
                 Revoked::Node(node) => {
                     let Record { now, before, .. } = trust.nodes().get(&node).ok_or(NotChanged::Unknown(node))?;
-                    let is_member = state.members().get(node).is_some();
+                    let is_member = state.cell_of(node).is_some();
                     if is_member && trust.issuing(&state.names()).is_none() {
                         return Err(NotChanged::Refused(format!(
                             "{node} could not get another certificate: {NO_KEY}"

@@ -14,7 +14,9 @@ use crate::membership::own_address;
 /// How this node describes itself, if the others know something else: its program or its address has changed.
 fn description(shared: &Shared, state: &State) -> Option<Command> {
     let node = shared.me.node;
-    let known = state.profile(node).filter(|_| state.members().contains(shared.me))?;
+    let known = state
+        .profile(node)
+        .filter(|_| state.members(shared.cell()).contains(shared.me))?;
     let profile = Profile {
         address: own_address(&shared.config).unwrap_or_else(|| known.address.clone()),
         commands: Command::VERSION,
@@ -31,13 +33,13 @@ fn has_carried_over(shared: &Shared, state: &State, carryover: &mut Carryover) -
         let beat = peers.get(&peer.node).and_then(|peer| peer.beat.as_ref());
         beat.map(|(beat, _)| beat.durable.get(shared.me)).unwrap_or_default()
     };
-    log.is_none_or(|log| carryover.is_done(state.members(), shared.me, log.end(), stored))
+    log.is_none_or(|log| carryover.is_done(state.members(shared.cell()), shared.me, log.end(), stored))
 }
 
 /// What can be said now.
 pub(crate) fn due(shared: &Shared, state: &State, carryover: &mut Carryover) -> Vec<Command> {
-    let by = shared.me.node;
-    let said = state.members().duties(by).filter_map(|duty| match duty {
+    let (by, members) = (shared.me.node, state.members(shared.cell()));
+    let said = members.duties(by).filter_map(|duty| match duty {
         Duty::Count(_) | Duty::Complete { .. } if !has_carried_over(shared, state, carryover) => None,
         // The kernel knows the members of the state already.
         Duty::Count(joiner) => Some(MemberChange::Count { joiner, by }),
@@ -63,9 +65,9 @@ pub(crate) fn due(shared: &Shared, state: &State, carryover: &mut Carryover) -> 
                 .is_some_and(|kernel| lock(&kernel).stability().is_complete());
             let held = |removed| {
                 let log = shared.logs.journal.log(removed).ok();
-                log.map(|log| log.durable()) >= state.members().cut(removed)
+                log.map(|log| log.durable()) >= members.cut(removed)
             };
-            (applied && state.members().removed().all(held)).then_some(MemberChange::Complete { asked, by })
+            (applied && members.removed().all(held)).then_some(MemberChange::Complete { asked, by })
         }
     });
     said.map(Command::Member).chain(description(shared, state)).collect()

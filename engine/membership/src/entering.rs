@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_cluster::{Command, Profile, Reply as Agreed, State};
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_cluster::{Command, Profile, Refusal, Reply as Agreed, State};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_metadata::{Error, Metadata, go_on_with};
 use synapse_engine_replication::MemberChange;
 
@@ -17,9 +17,10 @@ impl Membership {
     /// its copy. It may be called again and again. All configured peers must be linked.
     pub fn enter(&self) -> BoxFuture<'_, Option<String>> {
         Box::pin(async move {
-            let me = self.shared.me;
-            if let Some(state) = self.state().filter(|state| state.members().contains(me)) {
-                let awaited: Vec<String> = state.members().uncounted_by(me.node).map(|n| n.to_string()).collect();
+            let (me, cell) = (self.shared.me, self.shared.cell());
+            if let Some(state) = self.state().filter(|state| state.members(cell).contains(me)) {
+                let awaited = state.members(cell).uncounted_by(me.node);
+                let awaited: Vec<String> = awaited.map(|n| n.to_string()).collect();
                 return (!awaited.is_empty()).then(|| {
                     let names = awaited.join(" and ");
                     format!(
@@ -28,7 +29,9 @@ impl Membership {
                     )
                 });
             }
-            let mut why = None;
+            // Only `main` begins without a metadata log.
+            let no_log = "no linked node has a metadata log; hint: name a running member in [cluster] join";
+            let mut why = (!cell.is_main()).then(|| no_log.to_owned());
             for peer in self.post.linked() {
                 let Some(standing) = self.ask_standing(peer).await else {
                     return Some(format!("waits for {} to answer", peer.node));
@@ -40,7 +43,12 @@ impl Membership {
                     address: own_address(&self.shared.config),
                     commands: Command::VERSION,
                 };
-                match self.ask(peer, &Question::Enter(entrant), 4 * PATIENCE).await {
+                let question = if cell.is_main() {
+                    Question::Enter(entrant)
+                } else {
+                    Question::EnterCell(cell, entrant)
+                };
+                match self.ask(peer, &question, 4 * PATIENCE).await {
                     Ok(Reply::Entered) => return Some("waits for the metadata log".to_owned()),
                     Ok(Reply::NotNow(reason)) | Err(reason) => why = Some(format!("{}: {reason}", peer.node)),
                     Ok(reply) => why = Some(format!("{} gave an unexpected answer: {reply:?}", peer.node)),
@@ -63,7 +71,7 @@ impl Membership {
     }
 
     /// Makes another node a member. Its certificate names it, so its earlier incarnations are lost.
-    pub(crate) async fn admit(self: &Arc<Self>, node: Origin, entrant: Entrant) -> Reply {
+    pub(crate) async fn admit(self: &Arc<Self>, node: Origin, cell: CellName, entrant: Entrant) -> Reply {
         if self.removed.borrow().is_some() {
             return Reply::NotNow("it was removed from the cluster itself".to_owned());
         }
@@ -88,7 +96,7 @@ impl Membership {
             address,
             commands: entrant.commands,
         };
-        let steps = match entry(&state, &self.post.linked(), node, profile) {
+        let steps = match entry(&state, &self.post.linked(), (node, cell), profile) {
             Ok(steps) => steps,
             Err(why) => return Reply::NotNow(why),
         };
@@ -99,7 +107,7 @@ impl Membership {
             },
             Err(Error::NoMajority { why, .. }) => {
                 // The others have all that was agreed, as long as they are at least half of the members.
-                let count = state.members().count();
+                let count = state.origins().count();
                 if 2 * (count - 1) < count {
                     return Reply::NotNow(format!("no majority agrees: {why}"));
                 }
@@ -119,14 +127,13 @@ impl Membership {
         state: &State,
         lost: &BTreeSet<NodeId>,
     ) -> Result<(), String> {
-        let rest: BTreeSet<Origin> = state
-            .members()
-            .origins()
-            .filter(|member| !lost.contains(&member.node))
-            .collect();
+        let rest: BTreeSet<Origin> = state.origins().filter(|member| !lost.contains(&member.node)).collect();
         let furthest = log.furthest(&rest, PATIENCE).await.map_err(|error| error.to_string())?;
         if furthest != self.shared.me {
-            return Err(format!("{} knows more", furthest.node));
+            return Err(format!(
+                "only {} can go on without them, so ask that node",
+                furthest.node
+            ));
         }
         tracing::warn!(
             ?lost,
@@ -142,10 +149,25 @@ impl Membership {
 }
 
 /// The steps that make a node a member. `linked` are the nodes that have a link now. The error says why it cannot be one.
-fn entry(state: &State, linked: &[Origin], node: Origin, profile: Profile) -> Result<Vec<Command>, String> {
+fn entry(
+    state: &State,
+    linked: &[Origin],
+    (node, cell): (Origin, CellName),
+    profile: Profile,
+) -> Result<Vec<Command>, String> {
     let name = node.node;
+    if let Some(other) = state.cell_of(name).filter(|other| *other != cell) {
+        return Err(format!(
+            "{name} is a member of cell {other}; hint: set [node] cell = \"{other}\", or remove that member first"
+        ));
+    }
+    // The log would refuse it too, but a member that knows no cells cannot even read the command.
+    let has_cells = state.cells().count() > 1;
+    if (has_cells || !cell.is_main()) && state.commands().min(profile.commands) < Command::CELLS {
+        return Err(Refusal::CellsUnknown.to_string());
+    }
     let earlier = state
-        .members()
+        .members(cell)
         .origins()
         .find(|member| member.node == name && *member != node);
     if let Some(earlier) = earlier {
@@ -161,7 +183,7 @@ fn entry(state: &State, linked: &[Origin], node: Origin, profile: Profile) -> Re
         }
     }
     let remove = earlier.map(|earlier| Command::Member(MemberChange::Remove(earlier)));
-    let join = Command::Member(MemberChange::Join(node));
+    let join = Command::join(node, cell);
     let describe = Command::Describe { node: name, profile };
     Ok(remove.into_iter().chain([join, describe]).collect())
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use synapse_engine_cluster::reconfiguration::may_give_up;
 use synapse_engine_cluster::{Command, Reply, State};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_local::shared::UNPOISONED;
@@ -34,7 +35,7 @@ impl Membership {
         let away = self.away.lock().expect(UNPOISONED);
         let patience = self.shared.config.replication.give_up_after;
         let is_long = |member: &Origin| away.get(&member.node).is_some_and(|since| since.elapsed() >= patience);
-        state.members().origins().filter(is_long).collect()
+        state.members(self.shared.cell()).origins().filter(is_long).collect()
     }
 
     /// Whether the journal is full mainly of what this member lacks.
@@ -58,6 +59,10 @@ impl Membership {
     pub(crate) async fn give_up(&self, log: &Metadata, state: &State) {
         let journal = &self.shared.logs.journal;
         if journal.bytes().saturating_mul(100) < journal.limit_bytes().saturating_mul(FULL_PERCENT) {
+            return;
+        }
+        let answers = |node| node == self.shared.me.node || self.is_alive(node);
+        if !may_give_up(state.members(self.shared.cell()), answers) {
             return;
         }
         let long_away = self.long_away(state).into_iter();

@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synapse_engine_cluster::reconfiguration::Carryover;
 use synapse_engine_cluster::{Command, State};
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_links::post::{Addressee, Post};
 use synapse_engine_local::config::Config;
 use synapse_engine_local::error::Error;
@@ -214,16 +214,21 @@ impl Membership {
     /// Lets the other parts of the daemon know the agreed members.
     fn follow(&self, state: &State) {
         self.follow_trust(state);
-        let drained = state.names().into_iter().filter(|node| state.is_drained(*node));
+        let (me, members) = (self.shared.me, state.members(self.shared.cell()));
+        let names = members.iter().map(|(node, _)| node);
+        let drained = names.filter(|node| state.is_drained(*node));
         self.shared.drained.send_replace(drained.collect());
-        let me = self.shared.me;
-        if state.members().contains(me) {
-            self.remember_addresses(state);
-            self.shared.agree_on_members(state.members());
+        if members.contains(me) {
+            let mut addresses = addresses(state);
+            addresses.remove(&me.node);
+            self.remember_addresses(addresses.values().cloned().collect());
+            addresses.retain(|node, _| members.get(*node).is_none());
+            self.shared.other_cells.send_replace(addresses);
+            self.shared.agree_on_members(members);
             let drained = state.is_drained(me.node);
             self.drained
                 .send_if_modified(|before| std::mem::replace(before, drained) != drained);
-            let stays = |node: &NodeId, linked| linked || state.members().get(*node).is_some();
+            let stays = |node: &NodeId, linked| linked || members.get(*node).is_some();
             self.shared
                 .peers()
                 .retain(|node, peer| stays(node, peer.link.is_some()));
@@ -232,9 +237,7 @@ impl Membership {
 
     /// Keeps the members' addresses beside the certificate. A node that is copied again begins without its metadata log,
     /// and its configuration may name nobody.
-    fn remember_addresses(&self, state: &State) {
-        let others = state.members().iter().filter(|(node, _)| *node != self.shared.me.node);
-        let addresses: Vec<String> = others.filter_map(|(_, member)| member.address.clone()).collect();
+    fn remember_addresses(&self, addresses: Vec<String>) {
         let issued = self.keys.issued();
         if !issued.peers().is_ok_and(|known| known == addresses)
             && let Err(error) = issued.store_peers(&addresses)
@@ -308,8 +311,12 @@ impl Membership {
 
     /// Founds the log if it is up to this node.
     async fn look_for_others(&self, log: &Metadata) {
-        let mut nodes = vec![self.standing(self.shared.me)];
-        for peer in self.post.linked() {
+        if !self.shared.cell().is_main() {
+            return;
+        }
+        let (mut nodes, members) = (vec![self.standing(self.shared.me)], self.shared.members());
+        // Nodes of other cells wait for the log, and have no part in its beginning.
+        for peer in self.post.linked().into_iter().filter(|peer| members.contains(*peer)) {
             if let Some(standing) = self.ask_standing(peer).await {
                 nodes.push(standing);
             }
@@ -370,13 +377,7 @@ impl Membership {
             address: own_address(&shared.config),
             peers: peers.map(|peer| (peer, address(peer.node))).collect(),
             commands: Command::VERSION,
-            removed: state.and_then(|state| {
-                state.members().was_removed(asker).then(|| Removal {
-                    given_up: state.was_given_up(asker),
-                    cut: state.members().cut(asker),
-                    by: shared.me.node,
-                })
-            }),
+            removed: state.and_then(|state| self.removal_of(&state, asker)),
         }
     }
 
@@ -431,6 +432,13 @@ pub fn own_address(config: &Config) -> Option<String> {
         .or_else(|| listen.map(|listen| listen.to_string()))
 }
 
+/// Where the members of all cells are reached.
+pub(crate) fn addresses(state: &State) -> BTreeMap<NodeId, String> {
+    let members = state.cells().flat_map(|(_, members)| members.iter());
+    let reached = members.filter_map(|(node, member)| Some((node, member.address.clone()?)));
+    reached.collect()
+}
+
 impl Addressee for Membership {
     fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         Box::pin(async move {
@@ -443,7 +451,8 @@ impl Addressee for Membership {
                     None => Reply::NotNow("its metadata log is not open yet".to_owned()),
                 },
                 Some(Question::Standing) => Reply::Standing(self.standing(from)),
-                Some(Question::Enter(entrant)) => self.admit(from, entrant).await,
+                Some(Question::Enter(entrant)) => self.admit(from, CellName::MAIN, entrant).await,
+                Some(Question::EnterCell(cell, entrant)) => self.admit(from, cell, entrant).await,
                 Some(Question::Writer(question)) => self.answer_about_writer(from, question).await,
                 None => Reply::Unknown,
             };

@@ -2,7 +2,7 @@
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_wal_types::Lsn;
 
 /// A question. Later versions of the program add some: a node that does not know one answers [`Reply::Unknown`].
@@ -16,6 +16,8 @@ pub(crate) enum Question {
     Enter(Entrant),
     /// A question about the writer. It is answered with [`Reply::Log`].
     Writer(Vec<u8>),
+    /// [`Question::Enter`] for another cell than `main`.
+    EnterCell(CellName, Entrant),
 }
 
 /// The answer to a question.

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synapse_engine_cluster::State;
 use synapse_engine_identity::Origin;
 use synapse_engine_metadata::Metadata;
 use tokio::time::{Instant, sleep};
 
 use crate::founding::removal;
 use crate::membership::Membership;
+use crate::messages::Removal;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// While this node knows a leader, a peer's word that it is a member counts for so long.
@@ -25,7 +27,7 @@ impl Membership {
             let valid = CONFIRMED_FOR / if self.leader().is_some() { 1 } else { 5 };
             confirmed.retain(|peer, at| peers.contains(peer) && at.elapsed() < valid);
             // If two parts of a cluster have removed each other, both go on.
-            let has_say = |peer: Origin| state.as_ref().is_none_or(|state| !state.members().was_removed(peer));
+            let has_say = |peer: Origin| state.as_ref().is_none_or(|state| state.removed_from(peer).is_none());
             peers.retain(|peer| has_say(*peer) && !confirmed.contains_key(peer));
             let answers = join_all(peers.into_iter().map(|peer| self.ask_standing(peer))).await;
             let answers: Vec<_> = answers.into_iter().flatten().collect();
@@ -39,6 +41,17 @@ impl Membership {
 
     /// Whether a node has no part in the log any more. One that is being removed is a voter for a moment longer.
     pub(crate) fn has_left(&self, log: &Metadata, node: Origin) -> bool {
-        self.shared.members().was_removed(node) && !log.progress().voters.contains(&node)
+        let was_removed = self.shared.members().was_removed(node) || log.watch().borrow().removed_from(node).is_some();
+        was_removed && !log.progress().voters.contains(&node)
+    }
+
+    /// How a node was removed, if it was. One that was given up copies the node that tells it so: only its own cell does.
+    pub(crate) fn removal_of(&self, state: &State, node: Origin) -> Option<Removal> {
+        let (cell, given_up) = (state.removed_from(node)?, state.was_given_up(node));
+        (!given_up || cell == self.shared.cell()).then(|| Removal {
+            given_up,
+            cut: state.members(cell).cut(node),
+            by: self.shared.me.node,
+        })
     }
 }

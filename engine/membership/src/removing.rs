@@ -59,10 +59,13 @@ impl Membership {
                     "{me} cannot remove itself; hint: ask another node"
                 )));
             }
-            if let Some(unknown) = nodes.iter().find(|node| state.members().get(**node).is_none()) {
+            if let Some(unknown) = nodes.iter().find(|node| state.cell_of(**node).is_none()) {
                 return Err(NotChanged::Unknown(*unknown));
             }
-            let members: Vec<Origin> = state.members().origins().filter(|m| nodes.contains(&m.node)).collect();
+            for running in self.post.linked().iter().filter(|it| nodes.contains(&it.node)) {
+                self.require_own_cell(&state, running.node, ", or stop its daemon first")?;
+            }
+            let members: Vec<Origin> = state.origins().filter(|m| nodes.contains(&m.node)).collect();
             let linked = |node| self.shared.peers().get(&node).is_some_and(|peer| peer.link.is_some());
             let (running, lost): (Vec<Origin>, Vec<Origin>) = members.iter().partition(|member| linked(member.node));
             for (emptied, member) in running.iter().enumerate() {
@@ -86,8 +89,9 @@ impl Membership {
     /// [`NotChanged`].
     pub fn drain(self: Arc<Self>, node: NodeId, drained: bool) -> BoxFuture<'static, Result<(), NotChanged>> {
         Box::pin(async move {
-            let log = self.open_log().filter(|_| self.state().is_some());
-            let log = log.ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
+            let open = self.open_log().zip(self.state());
+            let (log, state) = open.ok_or_else(|| NotChanged::Refused(NOT_AGREED.to_owned()))?;
+            self.require_own_cell(&state, node, "")?;
             let proposed = log.propose(vec![Command::Drain { node, drained }], PATIENCE).await;
             let replies = proposed.map_err(|error| NotChanged::NotNow(error.to_string()))?;
             match replies.into_iter().next() {
@@ -95,6 +99,16 @@ impl Membership {
                 Some(Agreed::Changed | Agreed::Unchanged) | None => Ok(()),
             }
         })
+    }
+
+    /// Only its own cell can take over a node's last transactions.
+    fn require_own_cell(&self, state: &State, node: NodeId, or_else: &str) -> Result<(), NotChanged> {
+        match state.cell_of(node).filter(|cell| *cell != self.shared.cell()) {
+            Some(cell) => Err(NotChanged::Refused(format!(
+                "{node} is in cell {cell}; hint: ask a node of that cell{or_else}"
+            ))),
+            None => Ok(()),
+        }
     }
 
     async fn propose_removal(

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 
 use crate::membership::Membership;
 use crate::presence::Health;
@@ -16,8 +16,12 @@ pub struct View {
     pub agreed: bool,
     /// The node that orders the decisions of the cluster.
     pub leader: Option<NodeId>,
-    /// The members.
+    /// This node's cell.
+    pub cell: CellName,
+    /// The members of that cell.
     pub members: Vec<MemberView>,
+    /// The members of each other cell.
+    pub other_cells: BTreeMap<CellName, Vec<MemberView>>,
     /// Nodes that were removed, while others may still lack transactions of them.
     pub leaving: Vec<String>,
     /// Nodes that were removed and have not come back, each with its last incarnation.
@@ -95,7 +99,13 @@ impl Membership {
         };
         let gone = members.past().map(|(origin, _)| origin).chain(members.removed());
         let left = gone.filter(|origin| members.get(origin.node).is_none());
+        let cells = state.iter().flat_map(|state| state.cells());
+        let others = cells.filter(|(cell, members)| *cell != self.shared.cell() && members.count() > 0);
         View {
+            cell: self.shared.cell(),
+            other_cells: others
+                .map(|(cell, members)| (cell, members.iter().map(view).collect()))
+                .collect(),
             left: left.map(|origin| (origin.node, origin.incarnation.0)).collect(),
             agreed: state.is_some(),
             leader: self.leader().map(|leader| leader.node),

@@ -54,6 +54,11 @@ pub(crate) fn load(config: &mut Config) -> Result<Keys, Error> {
 /// [`Error::Refused`] if the node belongs to a cluster already.
 pub fn begin_cluster(config: &Config) -> Result<(), Error> {
     refuse_known(config)?;
+    if !config.node.cell.is_main() {
+        return Err(Error::Refused(
+            "a cluster begins with the cell main; hint: leave [node] cell out".to_owned(),
+        ));
+    }
     if let Some(peer) = config.cluster.join.first() {
         return Err(Error::Refused(format!(
             "[cluster] join names {peer}, and a new cluster has no other members; hint: leave it out, and add the others with `synapsectl node add`"

@@ -348,6 +348,7 @@ async fn links(daemon: &Daemon, keys: &Arc<Keys>, tasks: &TaskTracker, pg_major:
         software: env!("CARGO_PKG_VERSION").to_owned(),
         protocols: synapse_engine_transport::PROTOCOLS,
         cluster: shared.config.cluster.name.clone(),
+        cell: shared.cell(),
         node: shared.me.node,
         incarnation: shared.me.incarnation,
         pg_major,

@@ -254,6 +254,13 @@ fn warnings(
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
+    if !view.cell.is_main() {
+        warnings.push(format!(
+            "cell {} holds no shards, and shares no rows and no schema changes with main; hint: send applications to the \
+             nodes of main",
+            view.cell
+        ));
+    }
     if view.agreed && view.leader.is_none() {
         warnings.push(
             "no majority of the members is connected: replication continues, and membership changes wait; hint: \

@@ -1,5 +1,7 @@
 //! `add`, `stop`, `start` and `kill`, and the steps that they share with `up`.
 
+use synapse_engine_identity::CellName;
+
 use crate::Narrator;
 use crate::engine::Health;
 use crate::error::{Error, Result};
@@ -96,6 +98,11 @@ impl Sandbox {
     /// or until it reports which tables have to be created first. If another node is down, it waits only until the new
     /// daemon is alive. A node that fails is removed again.
     pub async fn add(&mut self, name: &str, pg_bin: &PgBin, narrate: Narrator<'_>) -> Result<()> {
+        self.add_to(CellName::MAIN, name, pg_bin, narrate).await
+    }
+
+    /// The same for any cell. A node of another cell than `main` becomes known by the metadata log alone.
+    pub async fn add_to(&mut self, cell: CellName, name: &str, pg_bin: &PgBin, narrate: Narrator<'_>) -> Result<()> {
         if self.record.node(name).is_ok() {
             return Err(Error::Refused {
                 what: format!("the sandbox has a node {name} already"),
@@ -107,7 +114,7 @@ impl Sandbox {
         self.owner.check_can_enter(&server.bin.join("postgres"))?;
         ports.check_free(name)?;
         let record = node_record(&self.dir, name, ports, &server, &self.record.database)?;
-        self.record.nodes.push(record);
+        self.record.nodes.push(NodeRecord { cell, ..record });
         let outcome = self.bring_in(name, narrate).await;
         if let Err(error) = outcome {
             narrate("failed; removing the node again");
@@ -122,7 +129,7 @@ impl Sandbox {
         let database = self.node(self.record.node(name)?).prepare().await?;
         self.launch_postgres(name).await?;
         self.wait_for_postgres(name, database).await?;
-        let others_run = self.restart_others(name, narrate).await?;
+        let others_run = !self.record.node(name)?.cell.is_main() || self.restart_others(name, narrate).await?;
         self.launch_engine(name)?;
         self.wait_for_engine(name, if others_run { Health::Joins } else { Health::Lives })
             .await

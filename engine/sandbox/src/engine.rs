@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
 use tokio::time::Instant;
 
 use crate::error::{Error, Result};
@@ -178,6 +179,8 @@ pub(crate) struct SchemaSection<'a> {
 pub(crate) struct NodeSection<'a> {
     pub(crate) name: &'a str,
     pub(crate) data_dir: &'a Path,
+    #[serde(skip_serializing_if = "CellName::is_main")]
+    pub(crate) cell: CellName,
 }
 
 #[derive(Serialize)]

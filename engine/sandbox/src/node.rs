@@ -56,6 +56,7 @@ impl Node<'_> {
             node: NodeSection {
                 name: &self.record.name,
                 data_dir: &self.dir().join("data"),
+                cell: self.record.cell,
             },
             postgres: PostgresSection {
                 dsn: socket_dsn(

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
 
 use crate::error::{Error, Result};
 use crate::files;
@@ -48,6 +49,9 @@ pub struct NodeRecord {
     /// The daemon's role.
     #[serde(default = "crate::role::superuser")]
     pub role: String,
+    /// Its cell.
+    #[serde(default, skip_serializing_if = "CellName::is_main")]
+    pub cell: CellName,
     /// The daemon's link address.
     pub link: String,
     /// The daemon's HTTP API.

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use futures_util::future::try_join_all;
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 
 use crate::Narrator;
 use crate::certificates;
@@ -276,6 +276,7 @@ pub(crate) fn node_record(
         dsn: format!("host=127.0.0.1 port={} user=postgres dbname={database}", ports.postgres),
         postgres_port: ports.postgres,
         role: role::of(server.major()),
+        cell: CellName::MAIN,
         link: format!("127.0.0.1:{}", ports.link),
         api: format!("http://127.0.0.1:{}", ports.api),
         config: node_dir.join("synapse.toml"),

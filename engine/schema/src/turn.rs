@@ -112,7 +112,7 @@ impl Changes {
     }
 
     async fn lease(&self) -> Result<Option<Held>, Obstacle> {
-        let name: LeaseName = "schema".parse().expect("a word is the name of a lease");
+        let name = LeaseName::schema(self.shared.cell());
         timeout(TURN_MAX, self.membership.lease(name.clone()))
             .await
             .map_err(|_| {

@@ -8,6 +8,7 @@ mod clients;
 mod daemon;
 mod faults;
 mod host;
+mod other_cell;
 mod sequence;
 mod world;
 
@@ -49,6 +50,8 @@ pub enum Mutant {
     OlderReservationKept,
     /// A server gives numbers that are not reserved yet.
     DrawsBeyondReservation,
+    /// The nodes of another cell count as members.
+    QuorumOfStrangers,
     /// A start takes any later write for a conflict with a key change, and resends the row as an ordinary write.
     ResentAsWrite,
     /// An undo takes the row that has a key now for the one that had it.
@@ -75,8 +78,12 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
     world
         .tasks
         .spawn(crate::tasks::Owner::World, clients::run(world.clone()));
+    if !world.cell.is_main() {
+        let main = other_cell::change_writers(world.clone());
+        world.tasks.spawn(crate::tasks::Owner::World, main);
+    }
     world.tasks.run_until(faults::run(world.clone()));
-    let terms = world.agreed().terms().clone();
+    let terms = world.agreed().terms(world.cell).clone();
     world.history.borrow().judge(&terms, &world.journalled())
 }
 

@@ -17,7 +17,7 @@ mod undo;
 use std::collections::BTreeMap;
 
 use synapse_engine_cluster::terms::{Certain, Fate};
-use synapse_engine_identity::TxnId;
+use synapse_engine_identity::{CellName, TxnId};
 
 use crate::failover::Mutant;
 use crate::history::History;
@@ -93,7 +93,12 @@ impl World {
 
     /// Whether the metadata log has made a commit void.
     pub(crate) fn is_void(&self, txn: TxnId) -> bool {
-        let fate = |epoch: &u64| self.metadata.state().terms().fate(txn, *epoch, Certain::default());
+        let fate = |epoch: &u64| {
+            self.metadata
+                .state()
+                .terms(CellName::MAIN)
+                .fate(txn, *epoch, Certain::default())
+        };
         self.joined.provisional.get(&txn).map(fate) == Some(Fate::Void)
     }
 
@@ -104,16 +109,19 @@ impl World {
         let (state, history) = (self.metadata.state(), &self.joined.history);
         // A writer that is removed in its term leaves what the others have. What no client was told of may come late.
         let counts = |(txn, epoch): &(&TxnId, &u64)| {
-            state.terms().end(txn.origin, **epoch) != Some(synapse_wal_types::Lsn::MAX)
+            state.terms(CellName::MAIN).end(txn.origin, **epoch) != Some(synapse_wal_types::Lsn::MAX)
                 || history.acknowledged.covers(**txn)
         };
         let provisional = self.joined.provisional.iter().filter(counts);
-        match history.judge(state.terms(), &provisional.map(|(txn, epoch)| (*txn, *epoch)).collect()) {
+        match history.judge(
+            state.terms(CellName::MAIN),
+            &provisional.map(|(txn, epoch)| (*txn, *epoch)).collect(),
+        ) {
             Ok(counts) => {
                 self.report.add("writers", counts.terms);
                 self.report.add("commits acknowledged", counts.acknowledged);
             }
-            Err(law) => self.violate(Law::Writer(law), format!("{:?}", state.terms())),
+            Err(law) => self.violate(Law::Writer(law), format!("{:?}", state.terms(CellName::MAIN))),
         }
     }
 }

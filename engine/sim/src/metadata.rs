@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use synapse_engine_cluster::{Command, Founding, Profile, Reply, State};
+use synapse_engine_identity::CellName;
 use synapse_engine_replication::{MemberChange, Members};
 
 use crate::mutation;
@@ -43,8 +44,8 @@ impl Metadata {
         &self.state
     }
 
-    pub(crate) const fn members(&self) -> &Members {
-        self.state.members()
+    pub(crate) fn members(&self) -> &Members {
+        self.state.members(CellName::MAIN)
     }
 
     /// Gives a node with an empty disk a snapshot.
@@ -115,7 +116,7 @@ impl World {
             return;
         };
         learn(n, command);
-        n.members = Arc::new(n.agreed.members().clone());
+        n.members = Arc::new(n.agreed.members(CellName::MAIN).clone());
         if let Some(daemon) = n.daemon.as_mut() {
             daemon.kernel.follow(Arc::clone(&n.members));
         }

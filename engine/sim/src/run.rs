@@ -180,6 +180,6 @@ fn state(world: &World) -> String {
         "{nodes}\n  {:?}\n  {:?}\n  {:?}",
         world.steward,
         world.metadata.members(),
-        world.metadata.state().terms()
+        world.metadata.state().terms(synapse_engine_identity::CellName::MAIN)
     )
 }

@@ -177,7 +177,7 @@ impl Writer {
     /// A node whose term is still open may become the writer: that ends the term.
     fn cannot_rewind(&self) -> Option<String> {
         let (term, fates) = (self.shared.state().term?, self.shared.fates.borrow());
-        fates.agreed.terms().end(self.shared.me, term.epoch)?;
+        fates.terms().end(self.shared.me, term.epoch)?;
         fates
             .rewinding
             .as_ref()

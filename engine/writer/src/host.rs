@@ -10,7 +10,7 @@ use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, Request, Server, Settings, Unfinished,
 };
-use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_engine_local::config::endpoint::Quorum;
 use synapse_engine_local::server::Phase;
 use synapse_engine_local::stream::{AtQuorum, lock};
@@ -28,6 +28,10 @@ pub(crate) fn failed(error: impl std::fmt::Display) -> Error {
 impl Host for Writer {
     fn me(&self) -> Origin {
         self.shared.me
+    }
+
+    fn cell(&self) -> CellName {
+        self.shared.cell()
     }
 
     fn settings(&self) -> Settings {

@@ -35,7 +35,7 @@ impl Writer {
         let (end, standing) = {
             let fates = self.shared.fates.borrow();
             (
-                fates.agreed.terms().end(doubt.origin, epoch),
+                fates.terms().end(doubt.origin, epoch),
                 fates.standing(doubt.origin, epoch),
             )
         };

@@ -182,6 +182,7 @@ impl Writer {
             passes_signals: Appended(true),
             reserves: Appended(state.reserves),
             announcement: Appended(Some(state.announcements.open())),
+            cell: Appended(shared.cell()),
             applied,
             durable,
             prepared: Appended(

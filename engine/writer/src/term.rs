@@ -38,7 +38,7 @@ impl Writer {
     /// The writer says only once what is certain. A node that has restarted, or gets its blocks through a third one, asks.
     pub(crate) async fn ask_for_certainty(&self) {
         loop {
-            let (holds, term) = (self.holds(), self.shared.fates.borrow().agreed.terms().last().copied());
+            let (holds, term) = (self.holds(), self.shared.fates.borrow().terms().last().copied());
             sleep(POLL_INTERVAL).await;
             if let Some(writer) = term
                 .map(|term| term.writer)

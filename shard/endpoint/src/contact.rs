@@ -152,6 +152,11 @@ impl Contact {
                     .await
                     .map_err(|_| io::Error::other("it is silent"))??
                 {
+                    // A configured address may lead to any member of the cluster.
+                    FromNode::Report(report) if report.cell.0 != endpoint.cluster.cell => {
+                        let address = self.address().unwrap_or_default();
+                        lock(&endpoint.directory).unreachable.remove(address);
+                    }
                     FromNode::Report(report) => {
                         if report.passes_signals.0 && !self.is_subscribed() {
                             self.is_subscribed

@@ -41,6 +41,8 @@ const TOLD_FOR: Duration = Duration::from_secs(300);
 pub struct Cluster {
     /// Its certificate of the cluster.
     pub keys: Arc<Keys>,
+    /// The cell to which it sends its clients.
+    pub cell: synapse_engine_identity::CellName,
     /// Link addresses to begin with.
     pub addresses: Vec<String>,
     /// The node in this process.

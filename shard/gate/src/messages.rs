@@ -1,7 +1,7 @@
 //! The messages of tunnel protocol 1.
 
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_classify::Catalog;
 use synapse_shard_oids::Types;
 use synapse_wal_types::Lsn;
@@ -95,6 +95,8 @@ pub struct Report {
     pub reserves: Appended<bool>,
     /// Not 0 while new code may commit on its server. The node waits for [`NodeRequest::Heard`] with this number.
     pub announcement: Appended<Option<u64>>,
+    /// Its cell. Peers, epoch and positions are that cell's.
+    pub cell: Appended<CellName>,
 }
 
 impl Report {

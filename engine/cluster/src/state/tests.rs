@@ -1,9 +1,12 @@
 use proptest::prelude::*;
 use synapse_engine_identity::{Fingerprint, Incarnation};
+use synapse_engine_replication::MemberChange;
 use synapse_wal_types::Lsn;
 
 use super::*;
-use crate::{Authority, Certified, Secret};
+use crate::{Authority, Certified, Founding, Secret};
+
+mod cells;
 
 fn life(node: &str, incarnation: u32) -> Origin {
     let (node, incarnation) = (node.parse().unwrap(), Incarnation(incarnation));
@@ -42,7 +45,7 @@ fn remove(node: &str, incarnation: u32) -> Command {
 #[test]
 fn a_cluster_is_founded_once_with_the_places_that_its_members_have() {
     let mut state = founded(3);
-    let n2 = state.members().get("n2".parse().unwrap()).unwrap();
+    let n2 = state.members(CellName::MAIN).get("n2".parse().unwrap()).unwrap();
     assert_eq!((n2.ordinal, n2.address.as_deref()), (Some(1), Some("10.0.0.1:2")));
     assert_eq!(state.apply(&Command::Found(founding(3))), Reply::Unchanged);
     assert_eq!(
@@ -76,7 +79,14 @@ fn a_node_that_joins_gets_a_place_that_nobody_has_or_had() {
     let mut state = founded(3);
     assert_eq!(state.apply(&remove("n1", 1)), Reply::Changed);
     assert_eq!(state.apply(&join("n4", 1)), Reply::Changed);
-    assert_eq!(state.members().get("n4".parse().unwrap()).unwrap().ordinal, Some(3));
+    assert_eq!(
+        state
+            .members(CellName::MAIN)
+            .get("n4".parse().unwrap())
+            .unwrap()
+            .ordinal,
+        Some(3)
+    );
     // What n1 wrote may still arrive, with numbers of its place.
     assert_eq!(state.apply(&join("n5", 1)), Reply::Refused(Refusal::NoPlace(4)));
 }
@@ -230,6 +240,14 @@ fn what_version_3_wrote_is_read_and_written_the_same() {
 }
 
 #[test]
+fn what_version_4_wrote_is_read_and_written_the_same() {
+    golden(
+        include_str!("golden-v4.commands.json"),
+        include_str!("golden-v4.state.json"),
+    );
+}
+
+#[test]
 fn only_the_present_holder_of_the_lease_begins_a_term() {
     let list: Vec<Command> = serde_json::from_str(include_str!("golden-v3.commands.json")).unwrap();
     let mut state = State::default();
@@ -345,7 +363,7 @@ proptest! {
             prop_assert_ne!(state.apply(&command), Reply::Changed, "{:?}", &command);
             prop_assert_eq!(&state, &once);
             // Two nodes never have the same place.
-            let places: Vec<u16> = state.members().iter().map(|(_, member)| member.ordinal.unwrap()).collect();
+            let places: Vec<u16> = state.cells().flat_map(|(_, members)| members.iter()).map(|(_, member)| member.ordinal.unwrap()).collect();
             let distinct: BTreeSet<u16> = places.iter().copied().collect();
             prop_assert_eq!(distinct.len(), places.len());
             // An epoch of a lease has one holder.

@@ -29,6 +29,7 @@ fn endpoint(ca: &std::path::Path, name: &str, shutdown: &CancellationToken) -> E
     let hello = Hello {
         software: "test".to_owned(),
         protocols: PROTOCOLS,
+        cell: synapse_engine_identity::CellName::MAIN,
         cluster: "c".parse().unwrap(),
         node: name.parse().unwrap(),
         incarnation: Incarnation(1),

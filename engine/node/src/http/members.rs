@@ -49,8 +49,9 @@ pub(crate) async fn remove(
 ) -> Result<Json<Removed>, Failure> {
     let Json(RemoveRequest { nodes, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     let membership = &api.daemon.membership;
-    let members = api.daemon.shared.members();
-    let all_known = !nodes.is_empty() && nodes.iter().all(|node| members.get(*node).is_some());
+    let (members, state) = (api.daemon.shared.members(), membership.state());
+    let is_known = |node| members.get(node).is_some() || state.as_ref().is_some_and(|it| it.cell_of(node).is_some());
+    let all_known = !nodes.is_empty() && nodes.iter().copied().all(is_known);
     if all_known && !confirm {
         let loss = |node: &NodeId| {
             if membership.is_alive(*node) {

@@ -82,6 +82,8 @@ fn sample() -> Status {
         warnings: Vec::new(),
         peers: vec![peer()],
         membership: View {
+            cell: synapse_engine_identity::CellName::MAIN,
+            other_cells: BTreeMap::new(),
             agreed: false,
             leader: None,
             members: Vec::new(),

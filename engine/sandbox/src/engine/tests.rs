@@ -4,6 +4,7 @@ use super::*;
 fn the_configuration_has_the_documented_keys() {
     let configuration = Configuration {
         node: NodeSection {
+            cell: CellName::MAIN,
             name: "n1",
             data_dir: Path::new("/d/n1/data"),
         },

@@ -3,6 +3,7 @@ use super::*;
 pub(crate) fn sample() -> Record {
     let dir = PathBuf::from("/d");
     let node = NodeRecord {
+        cell: CellName::MAIN,
         name: "n1".to_owned(),
         dsn: "host=127.0.0.1 port=7400 user=postgres dbname=app".to_owned(),
         postgres_port: 7400,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synapse_engine_cluster::State;
 use synapse_engine_cluster::terms::{Certain, Fate, OwnTerm, UndoStep};
-use synapse_engine_failover::{Clock, Host, Journal, Memory, handover, lease, quorum, witness};
+use synapse_engine_failover::{Clock, Host, Journal, Memory, Network, handover, lease, quorum, witness};
 use synapse_engine_identity::{Origin, TxnId};
 use synapse_engine_replication::Monotonic;
 use synapse_wal_types::Lsn;
@@ -59,7 +59,7 @@ impl Daemon {
         tasks.spawn(owner, async move { handover::give_way(&*two).await });
         tasks.spawn(owner, async move { three.replicate().await });
         tasks.spawn(owner, super::sequence::reserve_ahead(Rc::clone(&daemon)));
-        for peer in world.nodes.iter().map(|it| it.origin).filter(|it| *it != daemon.me()) {
+        for peer in daemon.members().origins().filter(|it| *it != daemon.me()) {
             let daemon = Rc::clone(&daemon);
             tasks.spawn(owner, async move { daemon.ask_for_quorum(peer).await });
         }
@@ -109,7 +109,7 @@ impl Daemon {
     fn is_in_doubt(&self) -> bool {
         self.own_term().is_some_and(|term| {
             let certain = Some(self.certain_of(self.me())).filter(|it| it.epoch == term.epoch);
-            let end = self.state().terms().end(self.me(), term.epoch);
+            let end = self.state().terms(self.cell()).end(self.me(), term.epoch);
             let standing = end.or(certain.map(|it| it.until)).unwrap_or_default();
             term.is_in_doubt(self.epoch.get(), self.resumed.get().map(|(_, last)| last), standing)
         })
@@ -195,7 +195,7 @@ impl Daemon {
                     } else if world.has(Mutant::AppliedBeforeCertain) {
                         certain = Certain { epoch, until: lsn };
                     }
-                    state.terms().fate(txn, epoch, certain)
+                    state.terms(self.cell()).fate(txn, epoch, certain)
                 });
                 match fate {
                     Fate::Open => break,
@@ -208,7 +208,7 @@ impl Daemon {
     }
 
     fn undo(&self, term: OwnTerm) {
-        let end = self.state().terms().end(self.me(), term.epoch);
+        let end = self.state().terms(self.cell()).end(self.me(), term.epoch);
         let known = self.epoch.get() * u64::from(!self.world.has(Mutant::NoEarlyClose));
         let (node, last) = (self.node(), self.last_captured());
         let is_quiet = {

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use synapse_engine_cluster::Command;
 use synapse_engine_cluster::succession::majority;
+use synapse_engine_cluster::{Command, LeaseName};
 use synapse_engine_failover::handover::{Move, hand_over};
 
 use super::Law;
@@ -61,7 +61,7 @@ async fn resumes(world: &World) -> bool {
 }
 
 fn holder(world: &World) -> Option<usize> {
-    let lease = world.agreed().lease(&"writer".parse().ok()?)?.clone();
+    let lease = world.agreed().lease(&LeaseName::writer(world.cell))?.clone();
     Some(world.index_of(lease.holder?))
 }
 
@@ -119,7 +119,10 @@ async fn isolate_successor(world: Rc<World>, successor: usize) {
     if !world.links.borrow().is_empty() {
         usurp(&world, successor);
     }
-    let (last, faults) = (|| world.agreed().terms().last().copied(), world.links.borrow().clone());
+    let (last, faults) = (
+        || world.agreed().terms(world.cell).last().copied(),
+        world.links.borrow().clone(),
+    );
     let before = last();
     while !faults.is_empty() && *world.links.borrow() == faults {
         if let Some(term) = last().filter(|_| last() != before) {
@@ -162,7 +165,7 @@ fn repair(world: &Rc<World>, at: usize) {
 }
 
 fn usurp(world: &World, at: usize) {
-    let lease = "writer".parse().expect("it is a word");
+    let lease = LeaseName::writer(world.cell);
     let seen = world.agreed().lease(&lease).map(|it| (it.epoch, it.renewals));
     world.decide(&Command::TakeLease {
         lease,

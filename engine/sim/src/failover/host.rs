@@ -13,7 +13,7 @@ use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, POLL_TIMEOUT, Reply, Request, Server, Settings,
     Unfinished, witness,
 };
-use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
+use synapse_engine_identity::{CellName, NodeId, Origin, TxnId, VersionVector};
 use synapse_engine_replication::{Members, Monotonic};
 use synapse_wal_types::Lsn;
 
@@ -30,6 +30,10 @@ fn failed(why: &str) -> Error {
 impl Host for Daemon {
     fn me(&self) -> Origin {
         self.node().origin
+    }
+
+    fn cell(&self) -> CellName {
+        self.world.cell
     }
 
     fn settings(&self) -> Settings {
@@ -90,7 +94,10 @@ async fn carry(from: usize, to: Rc<Daemon>, mut request: Request) -> Option<Resu
 
 impl Network for Daemon {
     fn members(&self) -> Arc<Members> {
-        Arc::new(self.state().members().clone())
+        if self.world.has(Mutant::QuorumOfStrangers) {
+            return Arc::new(self.state().origins().collect());
+        }
+        Arc::new(self.state().members(self.cell()).clone())
     }
 
     fn joining(&self) -> usize {
@@ -103,6 +110,10 @@ impl Network for Daemon {
 
     async fn send(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         let (world, from) = (&self.world, self.at);
+        if !self.state().members(self.cell()).contains(to) {
+            self.sleep(world.up_to_ms(5)).await;
+            return Ok(super::other_cell::agree_to(request));
+        }
         let Some(peer) = world.daemon(world.index_of(to)) else {
             self.sleep(world.up_to_ms(5)).await;
             return Err(Error::NoAnswer(to.node));

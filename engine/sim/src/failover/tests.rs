@@ -20,27 +20,28 @@ fn a_seed_determines_its_run() {
 
 #[test]
 fn each_rule_of_the_writer_protocol_is_needed() {
-    for (mutant, law) in [
-        (Mutant::AcknowledgementWithoutEpoch, Law::NoReadIsVoid),
-        (Mutant::SealNotDurable, Law::NoReadIsVoid),
-        (Mutant::SealWithoutPositions, Law::NothingIsMissing),
-        (Mutant::RenewalWithoutGrant, Law::OneWriter),
-        (Mutant::GrantsEndAtRestart, Law::OneWriter),
-        (Mutant::AppliedBeforeCertain, Law::WhatWasSeenStands),
-        (Mutant::CertainWithoutEpoch, Law::WhatWasSeenStands),
-        (Mutant::EndNotKept, Law::NothingArrivesLate),
-        (Mutant::SealWithoutOwnTerm, Law::WritesResume),
-        (Mutant::NoEarlyClose, Law::WritesResume),
-        (Mutant::PositionWithoutLease, Law::NoReadIsStale),
-        (Mutant::SealWithoutReservation, Law::IdsOnlyGrow),
-        (Mutant::ReservedWithoutEpoch, Law::IdsOnlyGrow),
-        (Mutant::OlderReservationKept, Law::IdsOnlyGrow),
-        (Mutant::DrawsBeyondReservation, Law::IdsOnlyGrow),
-        (Mutant::ReadersStay, Law::NoReadIsVoid),
+    // The search begins at a seed that has shown the fault. A change of the world can make it longer.
+    for (mutant, law, from) in [
+        (Mutant::AcknowledgementWithoutEpoch, Law::NoReadIsVoid, 62),
+        (Mutant::SealNotDurable, Law::NoReadIsVoid, 601),
+        (Mutant::SealWithoutPositions, Law::NothingIsMissing, 16),
+        (Mutant::RenewalWithoutGrant, Law::OneWriter, 6),
+        (Mutant::GrantsEndAtRestart, Law::OneWriter, 106),
+        (Mutant::AppliedBeforeCertain, Law::WhatWasSeenStands, 1),
+        (Mutant::CertainWithoutEpoch, Law::WhatWasSeenStands, 44),
+        (Mutant::EndNotKept, Law::NothingArrivesLate, 252),
+        (Mutant::SealWithoutOwnTerm, Law::WritesResume, 206),
+        (Mutant::NoEarlyClose, Law::WritesResume, 3),
+        (Mutant::PositionWithoutLease, Law::NoReadIsStale, 8),
+        (Mutant::SealWithoutReservation, Law::IdsOnlyGrow, 14),
+        (Mutant::ReservedWithoutEpoch, Law::IdsOnlyGrow, 317),
+        (Mutant::OlderReservationKept, Law::IdsOnlyGrow, 14),
+        (Mutant::DrawsBeyondReservation, Law::IdsOnlyGrow, 0),
+        (Mutant::ReadersStay, Law::NoReadIsVoid, 3),
+        (Mutant::QuorumOfStrangers, Law::NothingIsMissing, 7),
     ] {
-        assert!(
-            (0..10 * SEEDS).any(|seed| run(seed, Some(mutant)) == Err(law)),
-            "{mutant:?} does not break: {law}"
-        );
+        let seed = (from..from + 10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
+        let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));
+        println!("{mutant:?} breaks {law} in seed {seed}");
     }
 }

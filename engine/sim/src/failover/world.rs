@@ -10,7 +10,7 @@ use synapse_engine_cluster::succession::majority;
 use synapse_engine_cluster::terms::OwnTerm;
 use synapse_engine_cluster::{Command, Founding, Profile, Reply, State};
 use synapse_engine_failover::sequences::Reservation;
-use synapse_engine_identity::{Incarnation, Origin, TxnId, VersionVector};
+use synapse_engine_identity::{CellName, Incarnation, Origin, TxnId, VersionVector};
 use synapse_wal_types::Lsn;
 
 use super::Mutant;
@@ -27,6 +27,8 @@ pub(super) struct World {
     pub(super) mutant: Option<Mutant>,
     pub(super) tasks: Tasks,
     pub(super) rng: RefCell<Rng>,
+    /// The cell of `nodes`. If that is not `main`, [`other_cell`](super::other_cell) stands for `main`.
+    pub(super) cell: CellName,
     pub(super) nodes: Vec<Node>,
     /// The state after each command.
     pub(super) log: RefCell<Vec<Arc<State>>>,
@@ -86,6 +88,22 @@ pub(super) struct Disk {
     pub(super) remembered: usize,
 }
 
+/// A cluster of these members.
+pub(super) fn founded(origins: impl Iterator<Item = Origin>) -> State {
+    let profile = Profile {
+        address: String::new(),
+        commands: Command::VERSION,
+    };
+    let members = origins.zip(0..).map(|(origin, place)| (origin, place, profile.clone()));
+    let founding = Founding {
+        members: members.collect(),
+        places: 8,
+    };
+    let mut state = State::default();
+    assert_eq!(state.apply(&Command::Found(founding)), Reply::Changed);
+    state
+}
+
 impl World {
     pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> Rc<World> {
         let node = |n| Node {
@@ -101,24 +119,17 @@ impl World {
         };
         let mut rng = Rng::new(seed);
         let nodes: Vec<Node> = (0..[2, 3, 3, 3, 4, 5, 5][rng.index(7)]).map(node).collect();
-        let profile = Profile {
-            address: String::new(),
-            commands: Command::VERSION,
+        let origins = nodes.iter().map(|node| node.origin);
+        let (cell, state) = if seed % 4 == 3 {
+            super::other_cell::beside_main(origins)
+        } else {
+            (CellName::MAIN, founded(origins))
         };
-        let members = nodes
-            .iter()
-            .zip(0..)
-            .map(|(it, place)| (it.origin, place, profile.clone()));
-        let mut state = State::default();
-        let founding = Founding {
-            members: members.collect(),
-            places: 8,
-        };
-        assert_eq!(state.apply(&Command::Found(founding)), Reply::Changed);
         Rc::new(World {
             mutant,
             tasks: Tasks::default(),
             rng: RefCell::new(rng),
+            cell,
             nodes,
             log: RefCell::new(vec![Arc::new(state)]),
             links: RefCell::default(),
@@ -173,8 +184,9 @@ impl World {
         linked.filter_map(|other| self.daemon(other)).collect()
     }
 
+    /// Of the metadata log. The voters of another cell give one to a node that reaches none of its own.
     pub(super) fn reaches_majority(&self, at: usize) -> bool {
-        self.peers(at).len() + 1 >= majority(self.nodes.len())
+        !self.cell.is_main() || self.peers(at).len() + 1 >= majority(self.nodes.len())
     }
 
     pub(super) fn agreed(&self) -> Arc<State> {

@@ -13,7 +13,7 @@ use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, POLL_TIMEOUT, Reply, Request, Server, Settings,
     Unfinished, witness,
 };
-use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_engine_replication::{Members, Monotonic};
 use synapse_wal_types::Lsn;
 
@@ -36,6 +36,10 @@ fn failed(why: &str) -> Error {
 impl Host for Daemon {
     fn me(&self) -> Origin {
         self.origin
+    }
+
+    fn cell(&self) -> CellName {
+        CellName::MAIN
     }
 
     fn settings(&self) -> Settings {

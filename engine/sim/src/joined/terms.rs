@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use synapse_engine_change::Block;
 use synapse_engine_cluster::terms::{Certain, Fate, OwnTerm};
-use synapse_engine_identity::{Origin, TxnId};
+use synapse_engine_identity::{CellName, Origin, TxnId};
 use synapse_wal_types::Lsn;
 
 use super::schema::Turn;
@@ -61,14 +61,14 @@ impl Node {
     pub(crate) fn standing(&self) -> Lsn {
         self.terms.own.map_or(Lsn::MAX, |OwnTerm { epoch, .. }| {
             let certain = Some(self.certain(self.origin)).filter(|certain| certain.epoch == epoch);
-            let end = self.agreed.terms().end(self.origin, epoch);
+            let end = self.agreed.terms(CellName::MAIN).end(self.origin, epoch);
             end.or(certain.map(|certain| certain.until)).unwrap_or_default()
         })
     }
 
     /// Whether the fate of all provisional commits of this node is known.
     pub(crate) fn has_term_ended(&self) -> bool {
-        let end = |epoch| self.agreed.terms().end(self.origin, epoch);
+        let end = |epoch| self.agreed.terms(CellName::MAIN).end(self.origin, epoch);
         self.terms.own.is_none_or(|term| end(term.epoch).is_some())
     }
 
@@ -116,7 +116,7 @@ impl Node {
         while let Some(block) = self.disk.logs.get(&origin).and_then(|log| log.next(decided)) {
             let (lsn, term) = (block.transactions[0].lsn, block.transactions[0].term);
             let txn = TxnId { origin, lsn };
-            match term.map(|epoch| self.agreed.terms().fate(txn, epoch, self.certain(origin))) {
+            match term.map(|epoch| self.agreed.terms(CellName::MAIN).fate(txn, epoch, self.certain(origin))) {
                 Some(Fate::Open) => break,
                 Some(Fate::Void) => drop(self.terms.voided.insert(txn)),
                 Some(Fate::Stands) | None => {}

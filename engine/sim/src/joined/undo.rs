@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use synapse_engine_cluster::terms::{OwnTerm, UndoStep};
-use synapse_engine_identity::{ColumnId, Hlc, TxnId, VersionVector};
+use synapse_engine_identity::{CellName, ColumnId, Hlc, TxnId, VersionVector};
 use synapse_engine_plan::undo::{Touched, Undo, Without};
 use synapse_engine_plan::{Batch, Removal, Whole};
 use synapse_engine_replication::{Marker, MarkerKind};
@@ -230,8 +230,11 @@ impl World {
             .own
             .filter(|_| n.is_in_doubt() && n.daemon.as_ref().is_some_and(|it| it.job.is_none()))?;
         let known = n.process.epoch * u64::from(!self.has(Mutant::NoEarlyClose));
-        Some((term, term.next(known, n.agreed.terms().end(n.origin, term.epoch))))
-            .filter(|(_, step)| *step != UndoStep::Wait)
+        Some((
+            term,
+            term.next(known, n.agreed.terms(CellName::MAIN).end(n.origin, term.epoch)),
+        ))
+        .filter(|(_, step)| *step != UndoStep::Wait)
     }
 
     /// The void commits of a term, and how to undo them.

@@ -3,14 +3,14 @@
 //! On the wire: magic (8 bytes), protocol version (u16 little-endian), then the rest in postcard. The first ten bytes
 //! never change, so that nodes with incompatible versions can report that. The version there is the lowest that the node
 //! speaks, because nodes of version 1 accept no other. All versions stand behind the version of the program:
-//! `0.2.0+protocols.1-2`.
+//! `0.2.0+protocols.1-2`. A node of another cell than `main` appends its cell, so programs that know no cells refuse it.
 
 use std::fmt;
 use std::str::FromStr;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::{Incarnation, NodeId};
+use synapse_engine_identity::{CellName, Incarnation, NodeId};
 
 use crate::cert::{ClusterName, PeerName};
 use crate::{Error, ErrorClass};
@@ -74,6 +74,8 @@ pub struct Hello {
     pub protocols: Protocols,
     /// Its cluster.
     pub cluster: ClusterName,
+    /// Its cell. Blocks go only to nodes of the same one.
+    pub cell: CellName,
     /// Its name.
     pub node: NodeId,
     /// Its incarnation.
@@ -111,6 +113,9 @@ impl Hello {
         out.put_slice(&MAGIC);
         out.put_u16_le(self.protocols.first);
         out.put_slice(&postcard::to_stdvec(&body).expect("strings and numbers always encode"));
+        if !self.cell.is_main() {
+            out.put_slice(&postcard::to_stdvec(&self.cell).expect("a string always encodes"));
+        }
         out.freeze()
     }
 
@@ -136,9 +141,11 @@ impl Hello {
         }
         let (body, trailing) =
             postcard::take_from_bytes::<HelloV1>(body).map_err(|e| Refusal::malformed(e.to_string()))?;
-        if !trailing.is_empty() {
-            return Err(Refusal::malformed("bytes follow it"));
-        }
+        let cell = match postcard::take_from_bytes::<CellName>(trailing) {
+            Ok((cell, [])) if !cell.is_main() => cell,
+            Err(_) if trailing.is_empty() => CellName::MAIN,
+            Ok(_) | Err(_) => return Err(Refusal::malformed("bytes follow it")),
+        };
         let software = clip(&body.software, SOFTWARE_MAX.1);
         let (software, protocols) = match software.split_once(PROTOCOLS_MARK) {
             Some((software, protocols)) => (software.to_owned(), protocols.parse().ok()),
@@ -157,6 +164,7 @@ impl Hello {
             software,
             protocols,
             cluster: body.cluster.parse().map_err(Refusal::malformed)?,
+            cell,
             node: body.node.parse().map_err(Refusal::malformed)?,
             incarnation: Incarnation(body.incarnation),
             pg_major: body.pg_major,

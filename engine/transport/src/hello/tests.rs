@@ -5,6 +5,7 @@ fn hello(cluster: &str, node: &str) -> Hello {
         software: "0.1.0".to_owned(),
         protocols: PROTOCOLS,
         cluster: cluster.parse().unwrap(),
+        cell: CellName::MAIN,
         node: node.parse().unwrap(),
         incarnation: Incarnation(7),
         pg_major: 15,
@@ -22,6 +23,21 @@ fn certificate(cluster: &str, node: &str) -> PeerName {
 fn hello_survives_the_wire() {
     let sent = hello("prod-1", "n1");
     assert_eq!(Hello::decode(&sent.encode()).unwrap(), sent);
+}
+
+#[test]
+fn a_cell_follows_what_nodes_of_main_send() {
+    let of_main = hello("c", "n1");
+    let sent = Hello {
+        cell: "b".parse().unwrap(),
+        ..of_main.clone()
+    };
+    let with = |rest: &[u8]| [&of_main.encode()[..], rest].concat();
+    assert_eq!(sent.encode(), with(b"\x01b"));
+    assert_eq!(Hello::decode(&sent.encode()), Ok(sent));
+    for rest in [&b"\x04main"[..], b"\x01b\0", b"\x02b", b"\x01B"] {
+        assert!(matches!(Hello::decode(&with(rest)), Err(Refusal::Malformed(_))));
+    }
 }
 
 #[test]

@@ -49,6 +49,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         passes_signals: synapse_shard_gate::Appended(true),
         prepared: synapse_shard_gate::Appended(None),
         removed: synapse_shard_gate::Appended(Vec::new()),
+        cell: synapse_shard_gate::Appended::default(),
     };
     directory.hear(contact, report, at);
     directory.review();

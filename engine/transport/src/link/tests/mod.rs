@@ -90,6 +90,7 @@ impl World {
         Hello {
             software: "test".to_owned(),
             protocols: crate::PROTOCOLS,
+            cell: synapse_engine_identity::CellName::MAIN,
             cluster: self.cluster.parse().unwrap(),
             node: node.parse().unwrap(),
             incarnation: Incarnation(1),

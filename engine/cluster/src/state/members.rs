@@ -1,0 +1,189 @@
+//! The members of each cell. A name and a place belong to one node of the whole cluster.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use synapse_engine_identity::{CellName, NodeId, Origin};
+use synapse_engine_replication::{MemberChange, Members};
+
+use super::{Cell, State};
+use crate::terms::Terms;
+use crate::{Command, Founding, Refusal};
+
+/// Stands for a cell that has not begun.
+static NO_CELL: LazyLock<Cell> = LazyLock::new(Cell::default);
+
+impl State {
+    /// The members of one cell.
+    #[must_use]
+    pub fn members(&self, cell: CellName) -> &Members {
+        if cell.is_main() {
+            return &self.members;
+        }
+        &self.cells.get(&cell).unwrap_or(&NO_CELL).members
+    }
+
+    /// The terms of one cell's writers.
+    #[must_use]
+    pub fn terms(&self, cell: CellName) -> &Terms {
+        if cell.is_main() {
+            return &self.terms;
+        }
+        &self.cells.get(&cell).unwrap_or(&NO_CELL).terms
+    }
+
+    /// All cells with their members, `main` first. One that has ended has none.
+    pub fn cells(&self) -> impl Iterator<Item = (CellName, &Members)> {
+        let others = self.cells.iter().map(|(name, cell)| (*name, &cell.members));
+        [(CellName::MAIN, &self.members)].into_iter().chain(others)
+    }
+
+    /// The members of all cells.
+    pub fn origins(&self) -> impl Iterator<Item = Origin> {
+        self.cells().flat_map(|(_, members)| members.origins())
+    }
+
+    /// Their names.
+    #[must_use]
+    pub fn names(&self) -> BTreeSet<NodeId> {
+        self.origins().map(|origin| origin.node).collect()
+    }
+
+    /// The cell of a member.
+    #[must_use]
+    pub fn cell_of(&self, node: NodeId) -> Option<CellName> {
+        self.find_cell(|members| members.get(node).is_some())
+    }
+
+    /// The cell from which this incarnation was removed.
+    #[must_use]
+    pub fn removed_from(&self, origin: Origin) -> Option<CellName> {
+        self.find_cell(|members| members.was_removed(origin))
+    }
+
+    fn find_cell(&self, fits: impl Fn(&Members) -> bool) -> Option<CellName> {
+        self.cells().find(|(_, members)| fits(members)).map(|(cell, _)| cell)
+    }
+
+    pub(super) fn member(&self, node: NodeId) -> Result<CellName, Refusal> {
+        self.cell_of(node).ok_or(Refusal::NotMember(node))
+    }
+
+    /// Begins the cell, if it is new.
+    pub(super) fn cell_mut(&mut self, cell: CellName) -> (&mut Members, &mut Terms) {
+        if cell.is_main() {
+            return (&mut self.members, &mut self.terms);
+        }
+        let Cell { members, terms } = self.cells.entry(cell).or_default();
+        (members, terms)
+    }
+
+    pub(super) fn found(&mut self, founding: &Founding) -> Result<bool, Refusal> {
+        let founded = State::founded(founding)?;
+        if self.is_founded() {
+            // The proposer may have missed the answer, and asks again.
+            let same = self.members.origins().eq(founded.members.origins());
+            return if same { Ok(false) } else { Err(Refusal::Founded) };
+        }
+        let State {
+            members,
+            places,
+            profiles,
+            ..
+        } = founded;
+        (self.members, self.places, self.profiles) = (members, places, profiles);
+        Ok(true)
+    }
+
+    fn founded(founding: &Founding) -> Result<State, Refusal> {
+        let bad = |why: &str| Err(Refusal::BadFounding(why.to_owned()));
+        let list = &founding.members;
+        let names: BTreeSet<NodeId> = list.iter().map(|(origin, ..)| origin.node).collect();
+        let taken: BTreeSet<u16> = list.iter().map(|(_, place, _)| *place).collect();
+        if list.is_empty() {
+            return bad("it is empty");
+        }
+        if names.len() < list.len() {
+            return bad("two nodes have the same name");
+        }
+        if taken.len() < list.len() || taken.iter().any(|place| *place >= founding.places) {
+            return bad("each member needs a place of its own, below the number of places");
+        }
+        let mut members: Members = list.iter().map(|(origin, ..)| *origin).collect();
+        for (origin, place, profile) in list {
+            members.place(origin.node, *place);
+            members.locate(origin.node, &profile.address);
+        }
+        let profiles = list
+            .iter()
+            .map(|(origin, _, profile)| (origin.node, profile.clone()))
+            .collect();
+        Ok(State {
+            members,
+            profiles,
+            places: founding.places,
+            ..State::default()
+        })
+    }
+
+    pub(super) fn change_members(&mut self, change: &MemberChange) -> Result<bool, Refusal> {
+        match *change {
+            MemberChange::Join(origin) => self.join(origin, CellName::MAIN),
+            MemberChange::Remove(origin) => self.remove(origin),
+            MemberChange::Count { by, .. } | MemberChange::Hold { by, .. } | MemberChange::Complete { by, .. } => {
+                let cell = self.cell_of(by);
+                Ok(cell.is_some_and(|cell| self.cell_mut(cell).0.apply(change)))
+            }
+        }
+    }
+
+    pub(super) fn join(&mut self, origin: Origin, cell: CellName) -> Result<bool, Refusal> {
+        if self.members(cell).contains(origin) {
+            return Ok(false);
+        }
+        if self.cell_of(origin.node).is_some() {
+            return Err(Refusal::NameTaken(origin.node));
+        }
+        if self.removed_from(origin).is_some() {
+            return Err(Refusal::Removed(origin));
+        }
+        if self.cells.get(&cell).is_some_and(|it| it.members.count() == 0) {
+            return Err(Refusal::CellEnded(cell));
+        }
+        if !cell.is_main() && self.cells.is_empty() && self.commands() < Command::CELLS {
+            return Err(Refusal::CellsUnknown);
+        }
+        let taken: BTreeSet<u16> = self.cells().flat_map(|(_, members)| members.ordinals()).collect();
+        let Some(place) = (0..self.places).find(|place| !taken.contains(place)) else {
+            return Err(Refusal::NoPlace(self.places));
+        };
+        let (members, _) = self.cell_mut(cell);
+        members.apply(&MemberChange::Join(origin));
+        members.place(origin.node, place);
+        self.given_up.retain(|given_up| given_up.node != origin.node);
+        Ok(true)
+    }
+
+    pub(super) fn remove(&mut self, origin: Origin) -> Result<bool, Refusal> {
+        let Some(cell) = self.find_cell(|members| members.contains(origin)) else {
+            // The proposer may have missed the answer, and asks again.
+            let was_removed = self.removed_from(origin).is_some();
+            return was_removed.then_some(false).ok_or(Refusal::NotMember(origin.node));
+        };
+        if cell.is_main() && self.members.count() == 1 {
+            return Err(Refusal::LastMember(origin.node));
+        }
+        let (members, terms) = self.cell_mut(cell);
+        members.apply(&MemberChange::Remove(origin));
+        terms.remove(origin);
+        self.profiles.remove(&origin.node);
+        self.drained.remove(&origin.node);
+        self.trust.forget(origin.node);
+        // The others may have waited for its new certificate only.
+        let names = self.names();
+        self.trust.retire(&names);
+        // It may still act under its leases for a while. Others wait until they have run out, as they do for a dead
+        // holder, so the leases stay as they are.
+        Ok(true)
+    }
+}
