@@ -60,13 +60,14 @@ fn spread(
     let in_cell = |voters: &BTreeSet<Voter>, of: Voter| voters.iter().filter(|it| cell_of(**it) == cell_of(of)).count();
     let others = voters.iter().copied().filter(|voter| *voter != leader);
     let crowded = others.min_by_key(|voter| Reverse(in_cell(&voters, *voter)));
-    if voters.len() > VOTERS_MAX {
+    // A majority of eight leaves one of seven. A cluster that was founded with more keeps them: some may be down.
+    if voters.len() == VOTERS_MAX + 1 {
         return crowded.map(|voter| ChangeMembers::RemoveVoters([voter].into()));
     }
     let most = crowded.map_or(0, |voter| in_cell(&voters, voter));
     let mut promoted = BTreeSet::new();
     while let Some(next) = near.iter().copied().min_by_key(|voter| in_cell(&voters, *voter)) {
-        let replaces = promoted.is_empty() && in_cell(&voters, next) + 1 < most;
+        let replaces = promoted.is_empty() && voters.len() == VOTERS_MAX && in_cell(&voters, next) + 1 < most;
         if voters.len() >= VOTERS_MAX && !replaces {
             break;
         }
