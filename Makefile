@@ -4,7 +4,7 @@
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites applications soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-long test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites applications soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -18,6 +18,11 @@ MAJORS ?= 15 16 17 18
 # The releases that users have. Each has a test of its own in bin/tests/upgrade.
 RELEASES ?= f56b5d0 2613dd2
 RELEASED := target/released
+# Tests of size and of long series, whose laws have shorter tests too. With them, CI exceeds its limit on a slow machine.
+LONG := test(/a_transaction_larger_than_their_memory|a_large_table_is_never_read_through|a_large_cascade_takes/) \
+  | test(/from_one_node_to_three_to_five|a_copy_goes_on_when_joiner_or_donor|a_node_that_is_being_copied_holds_up/) \
+  | test(/a_journal_that_is_full_after_a_conflict|four_tools_migrate_one_node_of_three|wal_of_16_is_read/) \
+  | test(every_law_holds_while_nodes_join_and_leave)
 export SYNAPSE_DEMO_DIR
 # Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
 soak soak-schema soak-failover: export SYNAPSE_TEST_DIR ?= /tmp
@@ -49,13 +54,13 @@ lint: ## Python, the scripts of the gate, licences and sources of dependencies
 	@.ci/prerequisites test
 	@.ci/lint
 
-test: ## Check, lint, all tests with real PostgreSQL, a short demo
+test: ## Check, lint, all but the long tests with real PostgreSQL, a short demo
 	@.ci/prerequisites test
 	@$(MAKE) --no-print-directory lint check
 	@# The demo runs the programs that the tests have built, and is a separate end: keep the tests' own summary for the last line.
 	@# Tests that do not say which server they want get PostgreSQL 15, wherever it is on this machine.
 	@fifteen=$$(cd .servers/15/bin && pwd -P); export PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen; \
-	  set +e; log=$$(mktemp); cargo nextest run --workspace 2>&1 | tee "$$log"; outcome=$$?; set -e; \
+	  set +e; log=$$(mktemp); cargo nextest run --workspace -E 'not ($(LONG))' 2>&1 | tee "$$log"; outcome=$$?; set -e; \
 	  $(MAKE) --no-print-directory rings || true; \
 	  echo 'the slowest tests:'; .ci/slowest "$$log" || true; \
 	  export SYNAPSE_DEMO_DIR=$$(mktemp -d /tmp/synapse-test-demo.XXXXXX)/demo; chmod 755 "$${SYNAPSE_DEMO_DIR%/demo}"; \
@@ -64,6 +69,11 @@ test: ## Check, lint, all tests with real PostgreSQL, a short demo
 	  [ $$demo = 0 ] && echo 'demo: passed' || echo 'demo: FAILED'; \
 	  grep -E 'tests? run:' "$$log" | tail -1 | sed 's/^ *Summary *//' || true; rm -f "$$log"; \
 	  [ $$outcome = 0 ] && [ $$demo = 0 ]
+
+test-long: ## The ten long tests that make test leaves out
+	@.ci/prerequisites test
+	@fifteen=$$(cd .servers/15/bin && pwd -P); PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen \
+	  cargo nextest run --workspace -E '$(LONG)'
 
 test-install: ## Image, Compose files, chart, package, page and alerts on a real Docker engine (Debian, as root)
 	@.ci/install-prerequisites
