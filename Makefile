@@ -1,6 +1,6 @@
 # `make help` lists the targets. Variables: DURATION and NODES for demo; SEEDS and FROM for sim;
 # MINUTES, ROUNDS and SEED for soak; KILLS for soak-archive; TARGETS, LIVES and SEED for soak-pitr;
-# PROGRAMS, a directory, for test-install.
+# PROGRAMS, a directory, for test-install; PART for test-long.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
@@ -18,11 +18,7 @@ MAJORS ?= 15 16 17 18
 # The releases that users have. Each has a test of its own in bin/tests/upgrade.
 RELEASES ?= f56b5d0 2613dd2
 RELEASED := target/released
-# Tests of size and of long series, whose laws have shorter tests too. With them, CI exceeds its limit on a slow machine.
-LONG := test(/a_transaction_larger_than_their_memory|a_large_table_is_never_read_through|a_large_cascade_takes/) \
-  | test(/from_one_node_to_three_to_five|a_copy_goes_on_when_joiner_or_donor|a_node_that_is_being_copied_holds_up/) \
-  | test(/a_journal_that_is_full_after_a_conflict|four_tools_migrate_one_node_of_three|wal_of_16_is_read/) \
-  | test(every_law_holds_while_nodes_join_and_leave)
+LONG = $(shell sed -n 's/^[a-z].*/test(=&) |/p' .config/long-tests) none()
 export SYNAPSE_DEMO_DIR
 # Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
 soak soak-schema soak-failover: export SYNAPSE_TEST_DIR ?= /tmp
@@ -70,10 +66,10 @@ test: ## Check, lint, all but the long tests with real PostgreSQL, a short demo
 	  grep -E 'tests? run:' "$$log" | tail -1 | sed 's/^ *Summary *//' || true; rm -f "$$log"; \
 	  [ $$outcome = 0 ] && [ $$demo = 0 ]
 
-test-long: ## The ten long tests that make test leaves out
+test-long: ## The long tests that make test leaves out (PART=3/8 runs an eighth of them)
 	@.ci/prerequisites test
 	@fifteen=$$(cd .servers/15/bin && pwd -P); PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen \
-	  cargo nextest run --workspace -E '$(LONG)'
+	  cargo nextest run --workspace -E '$(LONG)' $(if $(PART),--partition slice:$(PART))
 
 test-install: ## Image, Compose files, chart, package, page and alerts on a real Docker engine (Debian, as root)
 	@.ci/install-prerequisites
