@@ -42,6 +42,8 @@ pub struct State {
 struct Cell {
     members: Members,
     terms: Terms,
+    /// Its writers draw ids in the windows of this place. It is never given again, because their rows may have moved.
+    place: u16,
 }
 
 /// What became of a command.

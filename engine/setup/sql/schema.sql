@@ -127,6 +127,12 @@ DO $$ BEGIN
     END IF;
 END $$;
 
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.node'::regclass AND attname = 'cell') THEN
+        ALTER TABLE synapse.node ADD cell text NOT NULL DEFAULT 'main';
+    END IF;
+END $$;
+
 -- How far a sequence was drawn by the nodes of each place, and by the writers, whose place is -1.
 CREATE TABLE IF NOT EXISTS synapse.drawn (sequence regclass, place integer, upto bigint NOT NULL, PRIMARY KEY (sequence, place));
 

@@ -115,7 +115,9 @@ impl Writer {
 
     async fn begin_reserving(&self, slot: &mut Option<Reserver>, epoch: u64, patience: Duration) -> Result<(), Error> {
         let (reservation, members) = (self.reservation().await.map_err(try_again)?, self.shared.members());
-        if self.config.writes != Writes::One || members.count() == 1 && !reservation.exists() {
+        // In another cell, a node's first windows would lie within that of the writers of `main`.
+        let is_alone = members.count() == 1 && self.shared.cell().is_main();
+        if self.config.writes != Writes::One || is_alone && !reservation.exists() {
             return Ok(());
         }
         let is_ready = if reservation.exists() {
@@ -156,11 +158,15 @@ impl Writer {
         Ok(())
     }
 
-    /// The last place, which a member gets last. If one has it, each writer takes its own windows, and ids leap.
+    /// The cell's own place, which a member gets last. If one has it, each writer takes its own windows, and ids leap.
     fn writers_place(&self) -> u16 {
         let (members, last) = (self.shared.members(), self.shared.config.replication.max_nodes - 1);
-        let is_taken = members.iter().any(|(_, member)| member.ordinal == Some(last));
-        if is_taken { self.shared.state().ordinal } else { last }
+        let agreed = self.membership.state();
+        let place = agreed
+            .and_then(|it| it.writers_place(self.shared.cell()))
+            .unwrap_or(last);
+        let is_taken = members.iter().any(|(_, member)| member.ordinal == Some(place));
+        if is_taken { self.shared.state().ordinal } else { place }
     }
 
     async fn serve_draws(&self, it: &mut Reserver) -> Result<(), Error> {

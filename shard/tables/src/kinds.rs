@@ -5,6 +5,7 @@ use std::fmt;
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
 use synapse_engine_setup::HAS_KINDS;
 use tokio_postgres::Client;
@@ -96,6 +97,21 @@ pub fn import<'a>(client: &'a Client, kinds: Option<&'a str>) -> BoxFuture<'a, R
         if kinds.is_some() || export(client).await?.is_some() {
             let sql = "SELECT synapse.copy_kinds($1::text::jsonb)";
             client.execute(sql, &[&kinds.unwrap_or("[]")]).await?;
+        }
+        Ok(())
+    })
+}
+
+/// Tells the server which cell it is in. Until its first move, a cell other than `main` serves no shard.
+pub fn record_cell(client: &Client, cell: CellName) -> BoxFuture<'_, Result<(), Error>> {
+    Box::pin(async move {
+        if client.query_opt(HAS_KINDS, &[]).await?.is_some() {
+            let sql = "UPDATE synapse.node SET cell = $1 WHERE cell <> $1";
+            client.execute(sql, &[&cell.as_str()]).await?;
+        } else if !cell.is_main() {
+            return Err(Error::Refused(format!(
+                "the schema synapse is too old for cell {cell}; hint: run the script of `synapsed --admin-script` as superuser"
+            )));
         }
         Ok(())
     })

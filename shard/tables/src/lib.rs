@@ -16,6 +16,6 @@ mod kinds;
 mod plan;
 mod sizes;
 
-pub use kinds::{Kind, TableKind, change, export, import, named};
+pub use kinds::{Kind, TableKind, change, export, import, named, record_cell};
 pub use plan::{Obstacle, Plan, plan};
 pub use sizes::{Location, ShardSize, Sizes, locate, sizes};

@@ -32,6 +32,15 @@ impl State {
         &self.cells.get(&cell).unwrap_or(&NO_CELL).terms
     }
 
+    /// The place in whose windows the writers of a cell draw ids. `main` has the last one, unless a member had that first.
+    #[must_use]
+    pub fn writers_place(&self, cell: CellName) -> Option<u16> {
+        match cell.is_main() {
+            true => self.places.checked_sub(1),
+            false => self.cells.get(&cell).map(|it| it.place),
+        }
+    }
+
     /// All cells with their members, `main` first. One that has ended has none.
     pub fn cells(&self) -> impl Iterator<Item = (CellName, &Members)> {
         let others = self.cells.iter().map(|(name, cell)| (*name, &cell.members));
@@ -74,7 +83,7 @@ impl State {
         if cell.is_main() {
             return (&mut self.members, &mut self.terms);
         }
-        let Cell { members, terms } = self.cells.entry(cell).or_default();
+        let Cell { members, terms, .. } = self.cells.entry(cell).or_default();
         (members, terms)
     }
 
@@ -153,10 +162,16 @@ impl State {
         if !cell.is_main() && self.cells.is_empty() && self.commands() < Command::CELLS {
             return Err(Refusal::CellsUnknown);
         }
-        let taken: BTreeSet<u16> = self.cells().flat_map(|(_, members)| members.ordinals()).collect();
-        let Some(place) = (0..self.places).find(|place| !taken.contains(place)) else {
-            return Err(Refusal::NoPlace(self.places));
-        };
+        let mut taken: BTreeSet<u16> = self.cells().flat_map(|(_, members)| members.ordinals()).collect();
+        if !cell.is_main() || !self.cells.is_empty() {
+            taken.extend(self.cells().filter_map(|(cell, _)| self.writers_place(cell)));
+        }
+        let mut free = (0..self.places).filter(|place| !taken.contains(place));
+        let place = free.next().ok_or(Refusal::NoPlace(self.places))?;
+        if !cell.is_main() && !self.cells.contains_key(&cell) {
+            let place = free.next_back().ok_or(Refusal::NoPlace(self.places))?;
+            self.cells.entry(cell).or_default().place = place;
+        }
         let (members, _) = self.cell_mut(cell);
         members.apply(&MemberChange::Join(origin));
         members.place(origin.node, place);

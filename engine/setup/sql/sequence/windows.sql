@@ -48,7 +48,7 @@ AS $$
                 ELSE true END
 $$;
 
--- Where the first window of the writers ends, which no node draws from for itself. It has three quarters of an integer, half of
+-- Where the first window ends, which only the writers of the cell main draw from. It has three quarters of an integer, half of
 -- a smaller range, and 10^12 numbers at most. A range that is too small to divide is all theirs.
 CREATE OR REPLACE FUNCTION synapse.writers_end(p_start numeric, p_step numeric, p_fit numeric, p_high numeric, p_nodes integer) RETURNS numeric
 LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
@@ -72,7 +72,7 @@ CREATE OR REPLACE VIEW synapse.counting AS
                d.sign * s.seqstart::numeric, abs(s.seqincrement::numeric), coalesce(u.fit, 2147483647),
                least(CASE WHEN d.sign > 0 THEN s.seqmax ELSE -s.seqmin::numeric END, u.fit), v.max_nodes) END AS writers_end,
            CASE WHEN s.seqcycle THEN NOT EXISTS (SELECT FROM synapse.numbered r WHERE r.sequence = s.seqrelid AND synapse.is_unique(r.relation, r.name))
-                ELSE false END AS is_shared
+                ELSE false END AS is_shared, v.cell = 'main' AS in_main
       FROM pg_catalog.pg_sequence s
       JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid
       JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
@@ -102,7 +102,7 @@ DECLARE
 BEGIN
     -- Numbers of a CYCLE come again anyway, unless they are keys. With a part of them, they would come too soon.
     v_end := CASE WHEN p_of.is_shared THEN p_of.high ELSE p_of.writers_end END;
-    IF p_of.writes AND p_from <= v_end THEN
+    IF p_of.writes AND (p_of.in_main OR p_of.is_shared) AND p_from <= v_end THEN
         low := p_of.low;
         high := v_end;
         RETURN;

@@ -354,7 +354,7 @@ fn ways() -> impl Strategy<Value = (i64, i64, i64, i64, [u16; 3], [u64; 3])> {
 #[tokio::test]
 async fn no_number_lies_in_the_windows_of_two_nodes() {
     let mut runner = TestRunner::deterministic();
-    let sql = "WITH way AS (SELECT k, ROW(0, 1, $3::int8, $1::int8, $1::int8, $2::int8, $4::int8, false, false, k, $5::int4, false, false, NULL, false)::synapse.counting AS way \
+    let sql = "WITH way AS (SELECT k, ROW(0, 1, $3::int8, $1::int8, $1::int8, $2::int8, $4::int8, false, false, k, $5::int4, false, false, NULL, false, true)::synapse.counting AS way \
                               FROM unnest($6::int4[]) k) \
         SELECT k, low::int8, high::int8, low = (synapse.own_window(way, low)).low AND low = (synapse.own_window(way, high)).low \
           FROM way, unnest($7::int8[]) AS place, synapse.own_window(way, place) WHERE low IS NOT NULL AND high >= place";

@@ -125,7 +125,12 @@ proptest! {
                 prop_assert_eq!(state.terms(other), before.terms(other), "{:?}", &command);
                 prop_assert_eq!(state.lease(&writer), before.lease(&writer), "{:?}", &command);
             }
-            let places: Vec<u16> = state.cells().flat_map(|(_, members)| members.ordinals()).collect();
+            // The law **ids never meet**.
+            let mut places: Vec<u16> = state.cells().flat_map(|(_, members)| members.ordinals()).collect();
+            places.extend(state.cells().filter_map(|(cell, _)| state.writers_place(cell)));
+            for (cell, _) in before.cells() {
+                prop_assert_eq!(state.writers_place(cell), before.writers_place(cell));
+            }
             prop_assert_eq!(BTreeSet::from_iter(&places).len(), places.len());
             prop_assert_eq!(state.names().len(), state.origins().count());
             let text = serde_json::to_string(&state).unwrap();
