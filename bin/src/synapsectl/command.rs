@@ -3,7 +3,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::{
-    api, apply, backup, cert, conflict, demo, health, link, node, sandbox, schema, shard, status, table, upgrade,
+    api, apply, backup, cell, cert, conflict, demo, health, link, node, sandbox, schema, shard, status, table, upgrade,
     verify, wait, writer,
 };
 use synapse_bin_console::Output;
@@ -22,6 +22,8 @@ pub(crate) enum Command {
     Table(table::Table),
     #[command(subcommand)]
     Shard(shard::Shard),
+    #[command(subcommand)]
+    Cell(cell::Cell),
     #[command(subcommand)]
     Apply(apply::Apply),
     #[command(subcommand)]
@@ -56,7 +58,8 @@ impl Command {
             Command::Verify(command) => command.run(reach, output).await,
             Command::Schema(command) => command.run(reach, output).await,
             Command::Table(command) => command.run(reach, output),
-            Command::Shard(command) => command.run(reach, output),
+            Command::Shard(command) => command.run(reach, output).await,
+            Command::Cell(command) => command.run(reach, output),
             Command::Apply(command) => command.run(reach, output),
             Command::Conflict(command) => command.run(reach, output),
             Command::Link(command) => command.run(reach, output),

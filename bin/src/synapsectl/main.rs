@@ -4,6 +4,7 @@ mod add;
 mod api;
 mod apply;
 mod backup;
+mod cell;
 mod cert;
 mod command;
 mod conflict;

@@ -1,5 +1,7 @@
 //! `shard`, and the commands of `table` that change a table's kind.
 
+mod moving;
+
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -20,7 +22,7 @@ const SCAN_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
 /// So many shards show whether one tenant outweighs the others.
 const LARGEST: usize = 5;
 
-/// Show the shards, and find the shard of a key
+/// Show the shards, find the shard of a key, and move shards
 #[derive(Subcommand)]
 pub(crate) enum Shard {
     /// Show the cells' shards and sizes, and the largest shards
@@ -35,15 +37,20 @@ pub(crate) enum Shard {
         #[arg(allow_negative_numbers = true)]
         key: String,
     },
+    Move(moving::Move),
+    /// Undo the moves that are running, unless they have switched already
+    Cancel,
 }
 
 impl Shard {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         match self {
             Shard::List { all } => {
                 let (sizes, body) = reach.ask::<Sizes>("/v1/shards", SCAN_PATIENCE)?;
                 output.pass(&body, || format!("{}\n{}", cells(&sizes), shards(&sizes, all)))?;
             }
+            Shard::Move(command) => return command.run(reach, output).await,
+            Shard::Cancel => moving::cancel(reach, output)?,
             Shard::Of { key } => {
                 let (found, body) =
                     reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&key)), PATIENCE)?;

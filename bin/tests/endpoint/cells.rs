@@ -1,5 +1,9 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
+mod failures;
+mod moves;
+mod shop;
+
 use std::collections::BTreeSet;
 
 use synapse_engine_sandbox::PgBin;
@@ -9,22 +13,26 @@ use crate::{has, start_with};
 
 const MAIN: [&str; 3] = ["n1", "n2", "n3"];
 const B: [&str; 3] = ["b1", "b2", "b3"];
+const FAILS_OVER: &str = "wait-timeout = '3m', failover-after = '10s'";
 const ROWS: &str = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM t";
 
-/// Each cell has a table `t`. The nodes of `b` name all earlier nodes in `[cluster] join`, and those of `main` their own.
-async fn two_cells() -> Cluster {
-    let mut cluster = start_with(&[Server::Own; 3], "wait-timeout = '3m', failover-after = '10s'").await;
-    cluster.client("n1").await.value("INSERT INTO t VALUES (1)").await;
-    let (cell, server) = ("b".parse().unwrap(), PgBin::All(Server::Own.bin()));
-    for node in B {
-        if let Err(error) = cluster.sandbox_mut().add_to(cell, node, &server, &|_| {}).await {
-            panic!("{node} is not added: {error}\n{}", cluster.report().await);
-        }
+/// The nodes of `b` name all earlier nodes in `[cluster] join`, and those of `main` their own.
+async fn start_cells(main: &[Server], b: &[Server], keys: &str) -> Cluster {
+    let mut cluster = start_with(main, keys).await;
+    for (node, server) in B.into_iter().zip(b) {
+        cluster.add_to("b", node, *server).await;
         let role = "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app";
         cluster.sql_alone(node, role).await;
     }
     cluster.until_mode("replicate").await;
-    cluster.writer_of(&B).await;
+    cluster.writer_of(&B[..b.len()]).await;
+    cluster
+}
+
+/// Each cell has a table `t`.
+async fn two_cells() -> Cluster {
+    let cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
+    cluster.client("n1").await.value("INSERT INTO t VALUES (1)").await;
     let mut client = cluster.client("b3").await;
     client.value("CREATE TABLE t (id bigint PRIMARY KEY, v int)").await;
     client.value("INSERT INTO t VALUES (-1)").await;
@@ -32,6 +40,13 @@ async fn two_cells() -> Cluster {
 }
 
 impl Cluster {
+    async fn add_to(&mut self, cell: &str, node: &str, server: Server) {
+        let (cell, server) = (cell.parse().unwrap(), PgBin::All(server.bin()));
+        if let Err(error) = self.sandbox_mut().add_to(cell, node, &server, &|_| {}).await {
+            panic!("{node} is not added: {error}\n{}", self.report().await);
+        }
+    }
+
     /// Waits until all these nodes can write, and one does. Returns that one, with its epoch.
     async fn writer_of(&self, nodes: &[&str]) -> (String, u64) {
         let look = async || {

@@ -50,12 +50,13 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-shard-gate", 3),
     ("synapse-shard-endpoint", 6),
     ("synapse-shard-tables", 6),
-    ("synapse-engine-node", 9),
-    ("synapse-engine-sandbox", 10),
+    ("synapse-shard-mover", 9),
+    ("synapse-engine-node", 10),
+    ("synapse-engine-sandbox", 11),
     ("synapse-bin-console", 0),
-    ("synapse-bin-backup", 11),
-    ("synapse-bin", 11),
-    ("synapse-benchmarks", 11),
+    ("synapse-bin-backup", 12),
+    ("synapse-bin", 12),
+    ("synapse-benchmarks", 12),
 ];
 
 /// Packages without runtime, clock and randomness.

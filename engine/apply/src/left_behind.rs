@@ -195,6 +195,7 @@ async fn send(shared: &Shared, client: &mut Client, unsent: &Unsent) -> Result<S
     };
     let transaction = client.transaction().await?;
     message.announce(shared, transaction.client()).await?;
+    sql::keep_shards(shared, transaction.client()).await?;
     act_as_owner(&transaction, &table, Until::Commit).await?;
     let exists = send_again(transaction.client(), &table, &unsent.key.row(), &columns).await?;
     if shared.is_in_doubt() {

@@ -2,6 +2,7 @@
 
 use futures_util::future::BoxFuture;
 use synapse_engine_session::{Options, SynchronousCommit};
+use synapse_engine_setup::{PLACEMENT, SCHEMA};
 use synapse_wal_client::Dsn;
 pub use synapse_wal_sql::{Server, Tls};
 use synapse_wal_types::Lsn;
@@ -30,6 +31,14 @@ pub fn options(application: &str, synchronous_commit: SynchronousCommit) -> Opti
 /// Connects an ordinary session whose commits are flushed.
 pub fn connect<'a>(shared: &'a Shared, application: &'a str) -> BoxFuture<'a, Result<Client, Error>> {
     Box::pin(async move { open(&shared.config.postgres.dsn, application).await })
+}
+
+/// For a transaction that writes [`WITHOUT_TRIGGERS`]: a move waits for it. It fails while shards leave the cell.
+pub async fn keep_shards(shared: &Shared, client: &Client) -> Result<(), Error> {
+    if shared.directory().get(SCHEMA, PLACEMENT).is_some() {
+        client.batch_execute("SELECT synapse.keep_shards()").await?;
+    }
+    Ok(())
 }
 
 /// The end of the server's WAL. It fails while the server is a standby.

@@ -27,6 +27,7 @@ use crate::duties;
 use crate::founding::{founding, removal};
 use crate::messages::{Question, Removal, Reply, Standing, decode, encode};
 use crate::presence::{Health, Presence, TICK};
+use crate::respondents::{Respondent, respond};
 
 /// How long a decision of the cluster may take. A new leader is chosen within that time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
@@ -61,7 +62,8 @@ pub struct Membership {
     pub(crate) complaints: Mutex<BTreeMap<&'static str, String>>,
     /// Since when members do not answer anybody.
     pub(crate) away: Mutex<BTreeMap<NodeId, Instant>>,
-    pub(crate) writer: OnceLock<Weak<dyn crate::WriterAnswers>>,
+    pub(crate) writer: OnceLock<Weak<dyn Respondent>>,
+    pub(crate) shards: OnceLock<Weak<dyn Respondent>>,
 }
 
 impl fmt::Debug for Membership {
@@ -100,6 +102,7 @@ impl Membership {
             complaints: Mutex::default(),
             away: Mutex::default(),
             writer: OnceLock::new(),
+            shards: OnceLock::new(),
             shared,
             keys,
         })
@@ -453,7 +456,8 @@ impl Addressee for Membership {
                 Some(Question::Standing) => Reply::Standing(self.standing(from)),
                 Some(Question::Enter(entrant)) => self.admit(from, CellName::MAIN, entrant).await,
                 Some(Question::EnterCell(cell, entrant)) => self.admit(from, cell, entrant).await,
-                Some(Question::Writer(question)) => self.answer_about_writer(from, question).await,
+                Some(Question::Writer(question)) => respond(&self.writer, from, question).await,
+                Some(Question::Shards(question)) => respond(&self.shards, from, question.into()).await,
                 None => Reply::Unknown,
             };
             encode(&reply)

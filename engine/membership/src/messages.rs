@@ -1,5 +1,6 @@
 //! What nodes ask of each other about the cluster.
 
+use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId, Origin};
@@ -18,12 +19,14 @@ pub(crate) enum Question {
     Writer(Vec<u8>),
     /// [`Question::Enter`] for another cell than `main`.
     EnterCell(CellName, Entrant),
+    /// A question about shards, from a member of any cell. It is answered with [`Reply::Log`].
+    Shards(Bytes),
 }
 
 /// The answer to a question.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// The answer of the metadata log, or about the writer.
+    /// The answer of the metadata log, about the writer, or about shards.
     Log(Vec<u8>),
     /// Its place in the cluster.
     Standing(Standing),

@@ -46,7 +46,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::MemberStatus => Answer::MemberStatus(join::member_status(shared)?),
         Request::CopyTables => {
             refresh(shared, &mut sql::connect(shared, "tables").await?).await?;
-            Answer::Tables(copies::to_copy(shared))
+            Answer::Tables(copies::to_copy(daemon))
         }
         Request::CopyOpen { joiner, members } => return copies::open(daemon, joiner, members, parts).await,
         Request::CopyTable { copy, table } => return copies::table(daemon, copy, &table, parts).await,

@@ -13,6 +13,7 @@ use synapse_engine_policies::sequences::Sequences;
 use synapse_engine_transport::Keys;
 use synapse_engine_writer::Writer;
 use synapse_shard_endpoint::{Cluster, Endpoint};
+use synapse_shard_mover::Moves;
 use tokio::sync::watch;
 
 use crate::answer::OpenCopy;
@@ -29,6 +30,7 @@ pub(crate) struct Daemon {
     pub(crate) membership: Arc<Membership>,
     pub(crate) schema: Arc<synapse_engine_schema::Changes>,
     pub(crate) writer: Arc<Writer>,
+    pub(crate) moves: Arc<Moves>,
     /// The address for applications, if this node has one.
     pub(crate) endpoint: Option<Arc<Endpoint>>,
     /// The certificates and the key for the links.
@@ -60,6 +62,7 @@ impl Daemon {
             .filter(|it| it.listen.or(it.read_listen).is_some());
         let daemon = Arc::new(Daemon {
             endpoint: listens.map(|config| Endpoint::new(config, cluster)),
+            moves: Moves::new(Arc::clone(&shared), Arc::clone(&membership), Arc::clone(&writer)),
             writer,
             applying: Arc::new(Applying::new(Arc::clone(&shared))),
             sequences: Arc::new(Sequences::new(Arc::clone(&shared), Arc::clone(&heard))),

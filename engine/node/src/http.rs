@@ -10,6 +10,7 @@ mod links;
 mod members;
 mod metrics;
 pub(crate) mod monitoring;
+mod moves;
 mod page;
 mod policies;
 mod queries;
@@ -140,6 +141,13 @@ fn of_shards() -> Vec<Route> {
             "/v1/tables/kind",
             "Plans or changes which tables are sharded",
             shards::set_kinds,
+        ),
+        get("/v1/cells", "The cells, with their shards and moves", moves::cells),
+        change("/v1/shards/move", "Plans or begins a move of shards", moves::begin),
+        change(
+            "/v1/shards/cancel",
+            "Undoes the moves that can be undone",
+            moves::cancel,
         ),
     ]
 }

@@ -240,6 +240,7 @@ async fn live(
         tokio::spawn(archive::run(Arc::clone(daemon))),
         tokio::spawn(Arc::clone(membership).run()),
         tokio::spawn(Arc::clone(&daemon.schema).run()),
+        tokio::spawn(Arc::clone(&daemon.moves).run()),
         tokio::spawn(removed::run(Arc::clone(daemon))),
         tokio::spawn(members_table::run(Arc::clone(daemon))),
     ] {

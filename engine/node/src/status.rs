@@ -254,10 +254,10 @@ fn warnings(
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
-    if !view.cell.is_main() {
+    if !view.cell.is_main() || !view.other_cells.is_empty() {
         warnings.push(format!(
-            "cell {} holds no shards, and shares no rows and no schema changes with main; hint: send applications to the \
-             nodes of main",
+            "this cluster has several cells, and this node's endpoint and schema changes reach only cell {}; hint: \
+             `synapsectl cell list` shows which shards that has",
             view.cell
         ));
     }

@@ -68,18 +68,50 @@ pub struct OrphanRow {
 }
 
 impl Transaction<'_> {
-    /// Returns those of these references that rows have and that refer to nothing.
+    /// Returns those of these references that rows have and that refer to nothing. Rows of shards that the cell does not serve
+    /// do not count: a move writes and deletes them in any order.
     ///
     /// # Errors
     /// What the server says.
     pub async fn orphaned(&mut self, key: &ForeignKey, references: &[Reference]) -> Result<Vec<Orphaned>> {
+        let found = self.orphaned_among(key, references, "true").await?;
+        if !found.is_empty()
+            && let Some(served) = self.served(key).await?
+        {
+            return self.orphaned_among(key, references, &served).await;
+        }
+        Ok(found)
+    }
+
+    /// The condition that the cell serves the row `c`. `None` if it serves all rows of the referring table.
+    async fn served(&mut self, key: &ForeignKey) -> Result<Option<String>> {
+        let doing = Error::doing("read which shards the cell serves");
+        let (client, mut served) = (self.enter().await?, None);
+        let exists = "SELECT WHERE to_regproc('synapse.spell_served') IS NOT NULL";
+        if !client.query_typed(exists, &[]).await.map_err(doing)?.is_empty() {
+            let table = [(&key.child.schema as _, Type::TEXT), (&key.child.name as _, Type::TEXT)];
+            let row = client
+                .query_typed_one("SELECT synapse.spell_served($1, $2)", &table)
+                .await;
+            served = row.and_then(|row| row.try_get(0)).map_err(doing)?;
+        }
+        self.leave();
+        Ok(served)
+    }
+
+    async fn orphaned_among(
+        &mut self,
+        key: &ForeignKey,
+        references: &[Reference],
+        among: &str,
+    ) -> Result<Vec<Orphaned>> {
         // References to existing rows are left out first, because millions of rows may have them.
         let sql = format!(
             "WITH gone AS MATERIALIZED (SELECT u.* FROM {sent} WHERE NOT EXISTS (SELECT FROM {parent} AS p WHERE {is})) \
              SELECT u.ord, bool_or(c.xmin <> own.xid AND w.roident <> ALL (${ours})), \
              bool_or(c.xmin <> own.xid AND w.roident IS NULL), bool_or(c.xmin = own.xid) \
              FROM (SELECT pg_current_xact_id()::xid AS xid) AS own, gone AS u JOIN {child} AS c ON {refers} \
-             CROSS JOIN LATERAL pg_xact_commit_timestamp_origin(c.xmin) AS w GROUP BY u.ord ORDER BY u.ord",
+             CROSS JOIN LATERAL pg_xact_commit_timestamp_origin(c.xmin) AS w WHERE {among} GROUP BY u.ord ORDER BY u.ord",
             ours = key.columns.len() + 1,
             sent = key.sent(1),
             child = key.child.rows(),
@@ -133,8 +165,9 @@ impl Transaction<'_> {
     /// # Errors
     /// What the server says.
     pub async fn dangling(&mut self, key: &ForeignKey) -> Result<Vec<Reference>> {
+        let served = self.served(key).await?.unwrap_or_else(|| "true".to_owned());
         let sql = format!(
-            "SELECT DISTINCT {} FROM {} AS c WHERE {} AND NOT EXISTS (SELECT FROM {} AS p WHERE {})",
+            "SELECT DISTINCT {} FROM {} AS c WHERE {served} AND {} AND NOT EXISTS (SELECT FROM {} AS p WHERE {})",
             key.child_texts().join(", "),
             key.child.rows(),
             key.child_refers(),

@@ -190,7 +190,7 @@ fn insert(table: &Table, columns: &[ColumnId], arbiter: Arbiter) -> String {
 }
 
 /// The rows sent.
-fn rows(columns: usize, numbered: bool) -> String {
+pub(crate) fn rows(columns: usize, numbered: bool) -> String {
     let join = |each: &dyn Fn(usize) -> String| (0..columns).map(each).collect::<Vec<_>>().join(", ");
     let (parameters, names) = (join(&|at| format!("${}", at + 1)), join(&|at| format!("c{at}")));
     match numbered {
@@ -204,7 +204,7 @@ fn value(table: &Table, column: ColumnId, at: usize) -> String {
 }
 
 /// The condition that `t` has the key of the sent row. The values of `columns` stand in the sent rows from `first` on.
-fn key_equals(table: &Table, columns: &[ColumnId], shape: &Shape, first: usize) -> String {
+pub(crate) fn key_equals(table: &Table, columns: &[ColumnId], shape: &Shape, first: usize) -> String {
     key_equals_of("t", table, columns, shape, first)
 }
 

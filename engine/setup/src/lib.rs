@@ -69,6 +69,8 @@ pub const SCHEMA: &str = "synapse";
 pub const POLICIES: &str = "policies";
 /// The table of versioned migrations in it. It is replicated.
 pub const VERSIONS: &str = "schema_versions";
+/// The table that says which shards the cell serves, in [`SCHEMA`]. It is replicated.
+pub const PLACEMENT: &str = "placement";
 /// The table in it whose inserted rows carry schema changes to peers.
 pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].

@@ -9,7 +9,7 @@ use synapse_engine_failover::{Answer, Candidate, Error, Journal, POLL_TIMEOUT, R
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_membership::WriterAnswers;
+use synapse_engine_membership::Respondent;
 use synapse_shard_gate::Appended;
 use synapse_wal_types::Lsn;
 
@@ -17,7 +17,7 @@ use crate::host::failed;
 use crate::messages::WriterRequest;
 use crate::{NodeStatus, Writer};
 
-impl WriterAnswers for Writer {
+impl Respondent for Writer {
     fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
         Box::pin(async move {
             let question = decode(&question).map_err(|_| "it runs an older program")?;

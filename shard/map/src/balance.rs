@@ -3,7 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use crate::{CellId, Error, Move, Shard, ShardSet};
+use synapse_engine_identity::CellName;
+
+use crate::{Error, Move, Shard, ShardSet};
 
 /// Weights are parts of this. With it, all products below fit into 128 bits.
 const WHOLE: u128 = 1 << 32;
@@ -25,20 +27,20 @@ pub struct Usage {
 #[derive(Clone, Debug)]
 pub struct Layout {
     /// The cell and the usage of each shard.
-    pub shards: [(CellId, Usage); Shard::COUNT],
+    pub shards: [(CellName, Usage); Shard::COUNT],
     /// The cells' relative sizes. One with 0 keeps only the shards that are pinned to it.
-    pub capacities: BTreeMap<CellId, u16>,
+    pub capacities: BTreeMap<CellName, u16>,
     /// Shards that belong in one cell, whatever they weigh.
-    pub pins: BTreeMap<Shard, CellId>,
+    pub pins: BTreeMap<Shard, CellName>,
 }
 
 /// A move that has not begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Planned {
     /// The cell that has the shards.
-    pub source: CellId,
+    pub source: CellName,
     /// The cell that should.
-    pub target: CellId,
+    pub target: CellName,
     /// At most [`Move::SHARDS_MAX`].
     pub shards: ShardSet,
 }
@@ -96,7 +98,7 @@ impl Layout {
         std::array::from_fn(|at| bytes[at].max(transactions[at]).max(WEIGHT_MIN))
     }
 
-    fn moves_to(&self, owners: &[CellId; Shard::COUNT]) -> Vec<Planned> {
+    fn moves_to(&self, owners: &[CellName; Shard::COUNT]) -> Vec<Planned> {
         let mut ways = BTreeMap::<_, Vec<Shard>>::new();
         for shard in ShardSet::ALL.iter() {
             ways.entry((self.shards[shard.index()].0, owners[shard.index()]))
@@ -129,14 +131,14 @@ impl Load {
 }
 
 struct Draft {
-    owners: [CellId; Shard::COUNT],
+    owners: [CellName; Shard::COUNT],
     weights: [u128; Shard::COUNT],
     /// Of the cells that have a capacity.
-    loads: BTreeMap<CellId, Load>,
+    loads: BTreeMap<CellName, Load>,
 }
 
 impl Draft {
-    fn put(&mut self, shard: Shard, cell: CellId) {
+    fn put(&mut self, shard: Shard, cell: CellName) {
         let (before, weight) = (
             std::mem::replace(&mut self.owners[shard.index()], cell),
             self.weights[shard.index()],
@@ -145,13 +147,13 @@ impl Draft {
         self.loads.entry(cell).and_modify(|load| load.weight += weight);
     }
 
-    fn best_for(&self, shard: Shard) -> Option<CellId> {
-        let halfway = |(_, load): &(&CellId, &Load)| load.level(2 * load.weight + self.weights[shard.index()]);
+    fn best_for(&self, shard: Shard) -> Option<CellName> {
+        let halfway = |(_, load): &(&CellName, &Load)| load.level(2 * load.weight + self.weights[shard.index()]);
         self.loads.iter().min_by_key(halfway).map(|(cell, _)| *cell)
     }
 
     /// The shard that should leave the fullest cell that can give one. Each lowers the sum of weight² / capacity, so this ends.
-    fn improvement(&self, heaviest_first: &[Shard]) -> Option<(Shard, CellId)> {
+    fn improvement(&self, heaviest_first: &[Shard]) -> Option<(Shard, CellName)> {
         let sum = |of: fn(&Load) -> u128| self.loads.values().map(of).sum::<u128>();
         let (total, room) = (sum(|it| it.weight), sum(|it| it.capacity));
         let share = |load: &Load| total * load.capacity / room;

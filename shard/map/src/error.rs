@@ -1,6 +1,8 @@
 //! Why shards cannot be named, planned or moved.
 
-use crate::{CellId, Move, Shard, ShardSet};
+use synapse_engine_identity::CellName;
+
+use crate::{Move, Shard, ShardSet};
 
 /// Why shards cannot be named, planned or moved.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,29 +15,29 @@ pub enum Error {
     Size(usize),
     /// The source lacks some of a move's shards.
     #[error("cell {0} does not serve the shards {1}")]
-    NotServed(CellId, ShardSet),
+    NotServed(CellName, ShardSet),
     /// The target has some of them.
     #[error("cell {0} serves the shards {1} already")]
-    Served(CellId, ShardSet),
+    Served(CellName, ShardSet),
     /// A cell has one move at a time.
     #[error("cell {0} has another move; hint: try again when that has ended")]
-    Busy(CellId),
+    Busy(CellName),
     /// A step has come too late.
     #[error("the move has ended or was undone in cell {0}")]
-    Over(CellId),
+    Over(CellName),
     /// The stream does not catch up.
     #[error("the shards are written faster than cell {0} takes their changes; hint: move fewer at a time")]
-    Behind(CellId),
+    Behind(CellName),
     /// The pause would be too long.
     #[error("long transactions keep writing to the shards in cell {0}; hint: end them, and try again")]
-    NotDrained(CellId),
+    NotDrained(CellName),
     /// The digests differ.
     #[error("the copy in cell {0} differs from its source; hint: synapsectl verify")]
-    Differs(CellId),
+    Differs(CellName),
     /// A plan has nowhere to put a shard.
     #[error("no cell can take shard {0}; hint: give a cell a capacity above 0, or pin the shard to a cell that exists")]
     NoRoom(Shard),
     /// A server or a link has failed. What was asked for may still happen.
-    #[error("cell {0} has failed: {1}")]
-    Host(CellId, String),
+    #[error("in cell {0}: {1}")]
+    Host(CellName, String),
 }

@@ -1,6 +1,9 @@
 //! What a move needs from a cell's writer, and what two writers say to each other.
 
-use crate::{CellId, Error, Move, MoveId, Placement, ShardSet, Stage, Version};
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+
+use crate::{Error, Move, MoveId, Placement, ShardSet, Stage, Version};
 
 /// A cell's writer in one term. Its commits are provisional: they are void unless they reach a quorum in that term.
 ///
@@ -16,7 +19,7 @@ pub trait Host {
     /// Writes the placement if it still has this version. Returns when a quorum has that.
     fn replace(&self, version: Version, new: &Placement) -> impl Future<Output = Result<(), Error>>;
     /// Has [`answer`](crate::answer) run at most once, on a present or former writer of that cell.
-    fn ask(&self, cell: CellId, request: Request<Self::Rows>) -> impl Future<Output = Result<Reply, Error>>;
+    fn ask(&self, cell: CellName, request: Request<Self::Rows>) -> impl Future<Output = Result<Reply, Error>>;
 
     /// Returns when each member has applied the placement, and has ended the transactions that saw an earlier one.
     fn await_readers(&self) -> impl Future<Output = Result<(), Error>>;
@@ -42,7 +45,7 @@ pub trait Host {
 }
 
 /// What one cell asks of the other cell of a move.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Request<Rows> {
     /// The target notes the move, and gets ready for rows.
     Begin(Move),

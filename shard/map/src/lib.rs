@@ -34,6 +34,6 @@ pub use error::Error;
 pub use hash::Key;
 pub use host::{Host, Reply, Request};
 pub use mover::Mover;
-pub use placement::{CellId, Move, MoveId, Placement, Stage, Version};
+pub use placement::{Move, MoveId, Placement, Stage, Version};
 pub use shard::{Shard, ShardSet};
 pub use target::answer;

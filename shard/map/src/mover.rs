@@ -1,7 +1,9 @@
 //! The source's steps of a move, and the rules by which either cell ends one that nobody runs.
 
+use synapse_engine_identity::CellName;
+
 use crate::host::step;
-use crate::{CellId, Error, Host, Move, MoveId, Placement, Request, ShardSet, Stage};
+use crate::{Error, Host, Move, MoveId, Placement, Request, ShardSet, Stage};
 
 /// The pause begins when the changes of one round fit into so many transactions.
 const BACKLOG_MAX: usize = 2;
@@ -26,7 +28,7 @@ impl<'h, H: Host> Mover<'h, H> {
     ///
     /// # Errors
     /// Writes may still be paused then, so [`Mover::recover`] must follow at once. So it must if the future is dropped.
-    pub async fn send(&mut self, shards: ShardSet, target: CellId) -> Result<(), Error> {
+    pub async fn send(&mut self, shards: ShardSet, target: CellName) -> Result<(), Error> {
         let (host, before) = (self.host, self.host.placement().await?);
         let id = MoveId {
             source: before.cell,

@@ -1,41 +1,30 @@
 //! A cell's own part of the map. It is one row, which commits, fails over and is restored with the rows that it describes.
 
-use std::fmt;
-
-use synapse_engine_identity::NodeId;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
 
 use crate::{Error, Shard, ShardSet};
 
-/// The name of a cell. It has the form of a node's name, and is never used twice.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CellId(pub NodeId);
-
-impl fmt::Display for CellId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// Counts the changes of one cell's placement.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version(pub u64);
 
 /// No two moves that a target hears of have the same id, because it hears only when the source's quorum has the move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveId {
     /// The cell that gives the shards.
-    pub source: CellId,
+    pub source: CellName,
     /// Its placement before the move.
     pub after: Version,
 }
 
 /// Shards on their way from one cell to another.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     /// Its id, with its source.
     pub id: MoveId,
     /// The cell that takes the shards.
-    pub target: CellId,
+    pub target: CellName,
     /// The shards.
     pub shards: ShardSet,
 }
@@ -46,7 +35,7 @@ impl Move {
 }
 
 /// How far a move has come in one of its two cells.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
     /// The source copies and streams the shards.
     Sending,
@@ -61,10 +50,10 @@ pub enum Stage {
 }
 
 /// Which shards a cell serves, and its move.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// The cell.
-    pub cell: CellId,
+    pub cell: CellName,
     /// Each change raises it.
     pub version: Version,
     /// The shards that are read here.

@@ -4,6 +4,8 @@ use std::fmt;
 use std::ops::{BitAnd, BitOr, Sub};
 use std::str::FromStr;
 
+use serde::{Deserialize, Serialize};
+
 use crate::Error;
 
 /// One of the 256 parts of all sharded tables. A key never changes its shard.
@@ -26,7 +28,7 @@ impl fmt::Display for Shard {
 }
 
 /// A set of shards. Its text is like `0-15,32`.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShardSet([u64; 4]);
 
 impl ShardSet {
@@ -50,6 +52,20 @@ impl ShardSet {
     #[must_use]
     pub fn count(self) -> usize {
         self.0.iter().map(|word| word.count_ones() as usize).sum()
+    }
+
+    /// The text of the `bit(256)` that a server stores it as.
+    #[must_use]
+    pub fn bits(self) -> String {
+        let bit = |shard| if self.contains(Shard(shard)) { '1' } else { '0' };
+        (0..=u8::MAX).map(bit).collect()
+    }
+
+    /// The inverse of [`ShardSet::bits`].
+    #[must_use]
+    pub fn of_bits(bits: &str) -> Self {
+        let ones = bits.bytes().zip(0..=u8::MAX).filter(|(bit, _)| *bit == b'1');
+        ones.map(|(_, shard)| Shard(shard)).collect()
     }
 
     fn combine(self, other: Self, by: impl Fn(u64, u64) -> u64) -> Self {

@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_local::error::Error;
 use tokio_postgres::Client;
 
-const CELLS: &str =
-    "SELECT s::int2, CASE get_bit(serves, s) WHEN 1 THEN cell END FROM synapse.placement, generate_series(0, 255) AS s";
+const CELLS: &str = "SELECT s::int2, CASE get_bit(serves, s) WHEN 1 THEN cell END FROM synapse.present_placement, generate_series(0, 255) AS s";
 /// A query for each table. Together they read about 128 MB, and each at least 256 kB.
 const SAMPLES: &str = "SELECT format('SELECT synapse.shard_of(%I::%s), (count(*) / %s::numeric)::int8, (count(*) * %s::numeric / sum(count(*)) OVER ())::int8 \
            FROM ONLY %s TABLESAMPLE SYSTEM (100 * %3$s) GROUP BY 1', shard_key, key_type, share, pg_total_relation_size(relation), relation), share < 1 \

@@ -1,6 +1,7 @@
 //! The server's side of `shard/map`. The tests write the placement as a move would.
 
-use synapse_shard_map::{CellId, Key, Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
+use synapse_engine_identity::CellName;
+use synapse_shard_map::{Key, Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
 use tokio_postgres::Client;
 
 use crate::cluster::{Cluster, Server};
@@ -15,16 +16,10 @@ async fn with_table(server: Server) -> Cluster {
     cluster
 }
 
-fn bits(set: ShardSet) -> String {
-    (0..=u8::MAX)
-        .map(|shard| if set.contains(Shard(shard)) { '1' } else { '0' })
-        .collect()
-}
-
 async fn close(cluster: &Cluster, key: i64) {
-    let moving = bits(ShardSet::from_iter([Key::Integer(key).shard()]));
+    let moving = ShardSet::from_iter([Key::Integer(key).shard()]).bits();
     let sql = format!(
-        "UPDATE synapse.placement SET version = 1, moving = '{moving}', stage = 'closed'; SELECT setval('synapse.drained', 1)"
+        "INSERT INTO synapse.placement VALUES (true, 'main', 1, ~0::bit(256), '{moving}', 'closed'); SELECT setval('synapse.drained', 1)"
     );
     cluster.sql("n1", &sql).await;
 }
@@ -40,7 +35,7 @@ async fn succeeds(session: &Client, sql: &str) -> bool {
 #[tokio::test]
 async fn the_server_admits_what_the_map_admits() {
     let cluster = with_table(Server::Own).await;
-    let (session, cell) = (cluster.app("n1").await, CellId("main".parse().unwrap()));
+    let (session, cell) = (cluster.app("n1").await, CellName::MAIN);
     let keys =
         "SELECT synapse.shard_of(-7), synapse.shard_of('über'::varchar), synapse.shard_of(repeat('ab', 16)::uuid)";
     let row = session.query_one(keys, &[]).await.unwrap();
@@ -72,9 +67,10 @@ async fn the_server_admits_what_the_map_admits() {
             serves: serves.parse().unwrap(),
             moving: Some((it, stage)),
         };
-        let (serves, moving) = (bits(placement.serves), bits(it.shards));
+        let (serves, moving) = (placement.serves.bits(), it.shards.bits());
         let set = format!(
-            "UPDATE synapse.placement SET version = 5, serves = '{serves}', moving = '{moving}', stage = lower('{stage:?}');
+            "DELETE FROM synapse.placement;
+             INSERT INTO synapse.placement VALUES (true, 'main', 5, '{serves}', '{moving}', lower('{stage:?}'));
              SELECT setval('synapse.drained', {drained})"
         );
         cluster.sql("n1", &set).await;
@@ -99,7 +95,10 @@ async fn the_server_admits_what_the_map_admits() {
             }
         }
     }
+    // Before its first move, only `main` has shards.
     cluster.sql("n1", "DELETE FROM synapse.placement").await;
+    assert!(succeeds(&session, "INSERT INTO t VALUES (2)").await);
+    cluster.sql("n1", "UPDATE synapse.node SET cell = 'b'").await;
     assert!(!succeeds(&session, "INSERT INTO t VALUES (1)").await);
 }
 

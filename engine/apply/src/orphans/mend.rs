@@ -256,6 +256,7 @@ async fn attempt(
     if rule == Rule::Report && entry.told {
         return Ok((Mended::Reported, Met::default()));
     }
+    sql::keep_shards(&applying.shared, transaction.client()).await?;
     let met = note::note(applying, transaction, key, entry, (rule, rule.outcome())).await?;
     let mended = match rule {
         Rule::RestoreParent => restore::restore(transaction, keys, key, entry).await?,

@@ -41,6 +41,7 @@ pub fn execute<'a>(shared: &'a Arc<Shared>, wanted: &'a RepairRows) -> BoxFuture
         let catalog = catalog(shared).await?;
         let mut client = connect(shared).await?;
         let transaction = client.transaction().await?;
+        sql::keep_shards(shared, transaction.client()).await?;
         let compared: BTreeMap<&RowKey, &Readings> =
             wanted.rows.iter().map(|(key, readings)| (key, readings)).collect();
         if let Some(table) = shared.directory().get(&wanted.part.schema, &wanted.part.table) {

@@ -114,11 +114,10 @@ async fn empty(shared: &Shared, client: &Client) -> Result<(), Error> {
         .batch_execute("DELETE FROM synapse.displaced; DELETE FROM synapse.rivals")
         .await?;
     let directory = shared.directory();
-    if directory
-        .get(synapse_engine_setup::SCHEMA, synapse_engine_setup::VERSIONS)
-        .is_some()
-    {
-        client.batch_execute("DELETE FROM synapse.schema_versions").await?;
+    for table in [synapse_engine_setup::VERSIONS, synapse_engine_setup::PLACEMENT] {
+        if directory.get(synapse_engine_setup::SCHEMA, table).is_some() {
+            client.batch_execute(&format!("DELETE FROM synapse.{table}")).await?;
+        }
     }
     let tables = directory.catalog.tables.iter();
     let tables: Vec<(String, String)> = tables.map(|t| (t.schema.clone(), t.name.clone())).collect();

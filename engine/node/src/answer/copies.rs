@@ -16,7 +16,7 @@ use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
 use synapse_engine_local::tables::refresh;
 use synapse_engine_session::{CopySource, DisplacedTable, SynchronousCommit};
-use synapse_engine_setup::{DISPLACED, Generated, RIVALS, SCHEMA};
+use synapse_engine_setup::{DISPLACED, Generated, PLACEMENT, RIVALS, SCHEMA};
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 use synapse_wal_types::{Lsn, SlotName};
 use tokio::sync::mpsc;
@@ -112,7 +112,7 @@ pub(super) async fn open(
         context,
         target,
         begins,
-        tables: to_copy(shared),
+        tables: to_copy(daemon),
         sequences,
     };
     if parts.send(Answer::CopyOpened(Box::new(opened))).await.is_ok() {
@@ -180,7 +180,8 @@ async fn snapshot(shared: &Shared, id: u64) -> Result<(Lsn, Vec<CopySource>), Er
 
 /// The replicated tables with all columns that are not generated. The displaced rows of each table are copied together
 /// with it.
-pub(crate) fn to_copy(shared: &Shared) -> Vec<TableShape> {
+pub(crate) fn to_copy(daemon: &Daemon) -> Vec<TableShape> {
+    let shared = &daemon.shared;
     let directory = shared.directory();
     let shape = |table: &synapse_engine_setup::Table| TableShape {
         schema: table.schema.clone(),
@@ -196,7 +197,9 @@ pub(crate) fn to_copy(shared: &Shared) -> Vec<TableShape> {
     let of_others = |table: &&synapse_engine_setup::Table| {
         // Until the members are agreed, a node of version 0.1.0 may join. It has no table of migrations.
         let unknown = table.name == synapse_engine_setup::VERSIONS && !shared.members_are_agreed();
-        table.schema == SCHEMA && (unknown || [DISPLACED, RIVALS].contains(&table.name.as_str()))
+        // Nor has it a placement, which is empty without a second cell.
+        let unused = table.name == PLACEMENT && !daemon.moves.has_cells();
+        table.schema == SCHEMA && (unknown || unused || [DISPLACED, RIVALS].contains(&table.name.as_str()))
     };
     let tables = directory.catalog.tables.iter().filter(|table| !of_others(table));
     tables.map(shape).collect()

@@ -63,7 +63,8 @@ pub(crate) async fn remove(
                 )
             }
         };
-        let losses: Vec<String> = nodes.iter().map(loss).collect();
+        let mut losses: Vec<String> = nodes.iter().map(loss).collect();
+        losses.extend(super::moves::lost_with(&api, &nodes).await);
         return Err(Failure::refused(losses.join("; ")).hint("add --confirm"));
     }
     // A task of its own goes on to its end when the client gives up. Otherwise a node might go on refusing writes.

@@ -13,6 +13,7 @@ use synapse_engine_compare::wait::wait;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_setup::HAS_KINDS;
+use synapse_shard_map::ShardSet;
 use synapse_shard_tables::{Kind, Location, Plan, Sizes, TableKind};
 use tokio_postgres::Client;
 
@@ -40,7 +41,13 @@ pub(crate) struct KeyQuery {
 
 pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Sizes>, Failure> {
     let sizes = synapse_shard_tables::sizes(&connect(&api).await?).await;
-    Ok(Json(sizes.map_err(refusal)?))
+    let mut sizes = sizes.map_err(refusal)?;
+    api.daemon
+        .moves
+        .complete(&mut sizes)
+        .await
+        .map_err(Failure::unreachable)?;
+    Ok(Json(sizes))
 }
 
 pub(crate) async fn of(
@@ -48,10 +55,20 @@ pub(crate) async fn of(
     query: Result<Query<KeyQuery>, QueryRejection>,
 ) -> Result<Json<Vec<Location>>, Failure> {
     let Query(KeyQuery { key }) = query.map_err(Failure::usage)?;
-    let found = synapse_shard_tables::locate(&connect(&api).await?, &key).await?;
+    let mut found = synapse_shard_tables::locate(&connect(&api).await?, &key).await?;
     if found.is_empty() {
         return Err(Failure::unknown(format!("no sharded table can have the key {key:?}"))
             .hint("`synapsectl table list` shows the shard keys"));
+    }
+    if found.iter().any(|it| it.cell.is_none()) {
+        for cell in api.daemon.moves.cells().await {
+            let shards: ShardSet = cell.shards.and_then(|it| it.parse().ok()).unwrap_or_default();
+            let is_there = |it: &&mut Location| shards.iter().any(|shard| u16::from(shard.0) == it.shard);
+            found
+                .iter_mut()
+                .filter(is_there)
+                .for_each(|it| it.cell = Some(cell.name.to_string()));
+        }
     }
     Ok(Json(found))
 }

@@ -112,6 +112,10 @@ DECLARE
                                             || synapse.ddl_items(5, ARRAY(SELECT synapse.role_digest(pg_get_userbyid(unnest(p_roles))))))
                               EXCEPT SELECT unnest(v_done));
 BEGIN
+    IF EXISTS (SELECT FROM synapse.kinds WHERE relation = ANY (p_writers || p_readers) AND kind = 'sharded')
+       OR 'synapse.kinds'::regclass = ANY (p_writers) THEN
+        PERFORM synapse.refuse_during_move();
+    END IF;
     IF v_had AND v_items = '{}' THEN
         RETURN;
     ELSIF NOT v_had THEN

@@ -83,9 +83,9 @@ BEGIN
     END IF;
 END $$;
 
--- For each such foreign key that this transaction has made, validated or given a shard key: a query that returns a row if the
--- tables' present rows break the rule, and that notes the same.
-CREATE OR REPLACE FUNCTION synapse.row_checks() RETURNS TABLE (relation regclass, parent regclass, query text, hint text)
+-- For all such foreign keys, or for each that this transaction has made, validated or given a shard key: a query that returns a row
+-- if the tables' present rows break the rule, and that notes the same.
+CREATE OR REPLACE FUNCTION synapse.row_checks(p_all boolean DEFAULT false) RETURNS TABLE (relation regclass, parent regclass, query text, hint text)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT u.relation::regclass, f.parent,
@@ -96,9 +96,9 @@ AS $$
       FROM synapse.unpaired u, synapse.spell_foreign_key(foreign_key) f
      WHERE event = 'INSERT' AND convalidated AND pg_relation_size(u.relation) > 0
        -- Subtransactions have later ids. So has a very old row, once the ids have wrapped around.
-       AND EXISTS (SELECT FROM (SELECT xmin FROM pg_constraint WHERE oid = foreign_key
+       AND (p_all OR EXISTS (SELECT FROM (SELECT xmin FROM pg_constraint WHERE oid = foreign_key
                                 UNION ALL SELECT unnest(ARRAY[k.xmin, a.xmin]) FROM synapse.kinds k JOIN pg_attribute a ON (attrelid, attnum) = (k.relation, key)
-                                           WHERE k.relation IN (conrelid, confrelid)) AS written (id) WHERE age(id) BETWEEN -1000000 AND 0)
+                                           WHERE k.relation IN (conrelid, confrelid)) AS written (id) WHERE age(id) BETWEEN -1000000 AND 0))
      ORDER BY 1, 3
 $$;
 

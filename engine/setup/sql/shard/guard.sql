@@ -21,6 +21,8 @@ CREATE OR REPLACE VIEW synapse.shard_triggers AS
            ('partition', 'BEFORE UPDATE', 'new.%1$I <> old.%1$I')) AS e (name, moment, condition)
      WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'partition')
     UNION ALL
+    SELECT relation, 'synapse_shard_truncate', 'BEFORE TRUNCATE', NULL, 'refuse_truncate', '' FROM synapse.all_kinds WHERE relkind = 'r' AND key_type IS NOT NULL
+    UNION ALL
     SELECT relation, name, 'AFTER ' || event,
            CASE event WHEN 'UPDATE' THEN (
                SELECT pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))', pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', '),
@@ -50,8 +52,8 @@ BEGIN
             EXECUTE format('DROP TRIGGER %I ON %s', t.tgname, t.tgrelid::regclass);
             CONTINUE;
         END IF;
-        EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH ROW %s EXECUTE FUNCTION synapse.%I(%L)', t.name, t.moment, t.relation::regclass,
-                       'WHEN (' || t.condition || ')', t.function, t.argument);
+        EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)', t.name, t.moment, t.relation::regclass,
+                       CASE t.moment WHEN 'BEFORE TRUNCATE' THEN 'STATEMENT' ELSE 'ROW' END, 'WHEN (' || t.condition || ')', t.function, t.argument);
         UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
         -- The columns of WHEN could not be altered otherwise.
         DELETE FROM pg_depend WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass) AND refobjsubid <> 0;

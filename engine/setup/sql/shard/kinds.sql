@@ -60,13 +60,13 @@ BEGIN
     PERFORM synapse.write_kinds(p_tables), synapse.guard_shards(ARRAY(SELECT (t ->> 'table')::regclass::oid FROM jsonb_array_elements(p_tables) AS t));
 END $$;
 
--- For a node that joins: it gets these kinds, and no others.
+-- For a node that joins: it gets these kinds, and no others. It may have had the placement of another cell.
 CREATE OR REPLACE FUNCTION synapse.copy_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     DELETE FROM synapse.kinds;
-    PERFORM synapse.set_kinds(p_tables);
+    PERFORM synapse.set_kinds(p_tables), setval('synapse.drained', 0), setval('synapse.awaited', 0);
 END $$;
 
 -- Changes the kinds on all nodes. The obstacles count at the commit, so tables that refer to each other can come one by one.
@@ -86,7 +86,7 @@ BEGIN
     ELSIF synapse.ddl_way() <> 'alone' AND p_tables @? '$[*] ? (@.kind != "unsharded")' THEN
         PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Sharding needs [schema] changes = "replicate".', '55000');
     END IF;
-    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds');
+    PERFORM synapse.refuse_misplaced(p_tables), synapse.set_kinds(p_tables), synapse.at_commit('check_kinds');
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_kind text, p_key name, p_per_cell boolean) RETURNS void

@@ -1,17 +1,27 @@
 -- Which shards this node's cell reads and writes (decision 27). `Placement` in shard/map has the same rules.
 
+-- It is replicated within the cell, and only the writer's daemon changes it. It is empty until the cell's first move.
 CREATE TABLE IF NOT EXISTS synapse.placement (
     only_row boolean  PRIMARY KEY DEFAULT true CHECK (only_row),
     cell     text     NOT NULL,
-    version  bigint   NOT NULL DEFAULT 0,
+    version  bigint   NOT NULL,
     serves   bit(256) NOT NULL,
-    moving   bit(256) NOT NULL DEFAULT 0::bit(256),
-    stage    text     CHECK (stage IN ('sending', 'closed', 'given', 'receiving', 'discarding'))
+    moving   bit(256) NOT NULL,
+    stage    text     CHECK (stage IN ('sending', 'closed', 'given', 'receiving', 'discarding')),
+    source   text,
+    after    bigint,
+    target   text
 );
-INSERT INTO synapse.placement (cell, serves) SELECT 'main', ~0::bit(256) WHERE NOT EXISTS (SELECT FROM synapse.placement);
 
--- The oldest version of the placement under which this server takes writes. Every snapshot sees a sequence at once.
+CREATE OR REPLACE VIEW synapse.present_placement AS
+    SELECT cell, version, serves, moving, stage, source, after, target FROM synapse.placement
+    UNION ALL SELECT cell, 0, CASE cell WHEN 'main' THEN ~0::bit(256) ELSE 0::bit(256) END, 0::bit(256), NULL, NULL, NULL, NULL
+      FROM synapse.node WHERE NOT EXISTS (SELECT FROM synapse.placement);
+
+-- The oldest versions of the placement under which this server takes writes, and changes of sharded tables. Every snapshot sees a
+-- sequence at once.
 CREATE SEQUENCE IF NOT EXISTS synapse.drained MINVALUE 0 START 0;
+CREATE SEQUENCE IF NOT EXISTS synapse.awaited MINVALUE 0 START 0;
 
 -- These bodies are parsed here, so they are inlined and no search path changes them.
 CREATE OR REPLACE FUNCTION synapse.shard_of(key bigint) RETURNS integer
@@ -32,7 +42,7 @@ DECLARE
     v_locked  boolean := pg_advisory_xact_lock_shared(1400456220, CASE WHEN v_is_wide THEN 256 ELSE p_shard END) IS NOT NULL;
     p         record;
 BEGIN
-    SELECT cell, version, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END AS writes INTO p FROM synapse.placement;
+    SELECT cell, version, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END AS writes INTO p FROM synapse.present_placement LIMIT 1;
     IF get_bit(p.writes, p_shard) IS DISTINCT FROM 1 THEN
         RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not write shard %s', p.cell, p_shard), HINT = 'Connect through an endpoint.';
     ELSIF p.version < pg_sequence_last_value('synapse.drained') THEN
@@ -64,10 +74,10 @@ CREATE OR REPLACE FUNCTION synapse.enter(shards integer[], alone boolean DEFAULT
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    p       synapse.placement;
+    p       record;
     v_shard integer;
 BEGIN
-    SELECT * INTO p FROM synapse.placement;
+    SELECT cell, serves, moving INTO p FROM synapse.present_placement LIMIT 1;
     FOREACH v_shard IN ARRAY shards LOOP
         IF get_bit(p.serves, v_shard) IS DISTINCT FROM 1 THEN
             RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not serve shard %s', p.cell, v_shard), HINT = 'Connect through an endpoint.';

@@ -59,6 +59,7 @@ async fn every_table_is_replicated_or_says_why_not() {
                 "parts_1_a",
                 "refers",
                 "displaced",
+                "placement",
                 "policies",
                 "rivals",
                 "schema_versions",

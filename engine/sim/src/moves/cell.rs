@@ -4,7 +4,8 @@ use std::cell::{Cell as Shared, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use synapse_shard_map::{CellId, Placement, Shard, ShardSet, Version};
+use synapse_engine_identity::CellName;
+use synapse_shard_map::{Placement, Shard, ShardSet, Version};
 
 const SHARDS: u8 = 3;
 pub(super) const KEYS: usize = 2 * SHARDS as usize;
@@ -84,7 +85,7 @@ impl Term {
 }
 
 pub(super) struct Cell {
-    pub(super) id: CellId,
+    pub(super) id: CellName,
     pub(super) terms: RefCell<Vec<Rc<Term>>>,
     pub(super) peer: Server,
     /// The last commit that the peer has applied. It applies only certain ones.
@@ -96,7 +97,7 @@ pub(super) struct Cell {
 impl Cell {
     /// The first cell begins with all rows.
     pub(super) fn new(number: usize) -> Self {
-        let id = CellId(format!("c{number}").parse().expect("it is a name"));
+        let id = format!("c{number}").parse().expect("it is a name");
         let placement = Placement {
             cell: id,
             version: Version(0),

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::rc::Rc;
 
-use synapse_shard_map::{CellId, Error, Host, Placement, Reply, Request, ShardSet, Stage, Version, answer};
+use synapse_engine_identity::CellName;
+use synapse_shard_map::{Error, Host, Placement, Reply, Request, ShardSet, Stage, Version, answer};
 
 use super::Mutant;
 use super::cell::{Cell, Database, Row, Server, Term, keys_of};
@@ -105,7 +106,7 @@ impl Host for Writer {
         self.until(|| self.term.certain.get() >= commit).await
     }
 
-    async fn ask(&self, cell: CellId, request: Request<Rows>) -> Result<Reply, Error> {
+    async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, Error> {
         let world = Rc::clone(&self.world);
         let guesses = matches!(request, Request::Stage(id)
             if world.has(if id.source == cell { Mutant::GivenUpAlone } else { Mutant::DeletedBeforeTaken }));

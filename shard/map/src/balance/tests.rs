@@ -1,10 +1,12 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::{CellId, Error, Layout, Move, Planned, Shard, ShardSet, Usage};
+use synapse_engine_identity::CellName;
 
-fn cell(number: usize) -> CellId {
-    CellId(format!("c{number}").parse().unwrap())
+use crate::{Error, Layout, Move, Planned, Shard, ShardSet, Usage};
+
+fn cell(number: usize) -> CellName {
+    format!("c{number}").parse().unwrap()
 }
 
 fn one_cell() -> Layout {
@@ -87,7 +89,7 @@ proptest! {
         for (shard, (owner, _)) in ShardSet::ALL.iter().zip(shards) {
             prop_assert!(pins.get(&shard).map_or(capacities[owner] > 0, |pin| pin == owner));
         }
-        let bytes = |of: &CellId| shards.iter().filter(|(it, _)| it == of).map(|(_, it)| it.bytes).sum::<u64>();
+        let bytes = |of: &CellName| shards.iter().filter(|(it, _)| it == of).map(|(_, it)| it.bytes).sum::<u64>();
         let levels = Vec::from_iter(capacities.iter().filter_map(|(of, it)| bytes(of).checked_div((*it).into())));
         prop_assert!(levels.iter().max().unwrap() * 94 <= levels.iter().min().unwrap() * 105, "{levels:?}");
     }

@@ -1,0 +1,183 @@
+//! `shard move` and `shard cancel`.
+
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use synapse_bin_console::columns::{aligned, bytes, counted, row};
+use synapse_bin_console::{Output, narrate};
+use synapse_shard_map::ShardSet;
+use synapse_shard_mover::{Cell, Plan, PlannedMove};
+
+use super::SCAN_PATIENCE;
+use crate::api::{PATIENCE, Reach};
+use crate::cell::doing;
+use crate::exit::{Exit, Failure};
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// Progress is told at most so often.
+const TELL_EVERY: Duration = Duration::from_secs(2);
+
+/// Move shards to another cell while they are written. After ^C the present move goes on, and no further one begins
+#[derive(Args)]
+pub(crate) struct Move {
+    /// The shards, like 0-15,32
+    shards: String,
+    /// The cell that gets them
+    #[arg(long, value_name = "CELL")]
+    to: String,
+    /// The application connects to the cell of each row by itself
+    #[arg(long)]
+    unrouted: bool,
+    /// Move them
+    #[arg(long)]
+    confirm: bool,
+}
+
+#[derive(Serialize)]
+struct Moved {
+    #[serde(flatten)]
+    it: PlannedMove,
+    /// Null if the source has had another writer since.
+    pause_ms: Option<u64>,
+}
+
+impl Move {
+    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let mut moved = Vec::new();
+        let (plan, body) = loop {
+            let (plan, body) = self.ask(reach)?;
+            let Some(it) = plan.moves.first().filter(|_| plan.begun).cloned() else {
+                break (plan, body);
+            };
+            narrate(&format!(
+                "moving shards {} from {} to {}",
+                it.shards, it.source, it.target
+            ));
+            let pause_ms = follow(reach, &it).await?;
+            moved.push(Moved { it, pause_ms });
+        };
+        if plan.moves.is_empty() && plan.obstacles.is_empty() {
+            let done = format!("Cell {} serves the shards {}.\n", self.to, self.shards);
+            output.print(&json!({ "moved": moved }), || {
+                String::from_iter(moved.iter().map(line)) + &done
+            })?;
+            return Ok(Exit::Done.into());
+        }
+        output.pass(&body, || text(&plan))?;
+        let rest = if moved.is_empty() {
+            "nothing was moved"
+        } else {
+            "the other shards were not moved"
+        };
+        Err(match plan.obstacles.len() as u64 {
+            0 => Failure::new(Exit::Refused, rest).hint("add --confirm"),
+            count => Failure::new(Exit::No, format!("{rest}, because of {}", counted(count, "obstacle"))),
+        }
+        .into())
+    }
+
+    fn ask(&self, reach: &Reach) -> anyhow::Result<(Plan, String)> {
+        let request =
+            json!({ "shards": self.shards, "to": self.to, "unrouted": self.unrouted, "confirm": self.confirm });
+        let mut body = String::new();
+        reach
+            .changing("/v1/shards/move", &request)?
+            .follow(SCAN_PATIENCE, |line| {
+                body.push_str(&line);
+                true
+            })?;
+        Ok((
+            serde_json::from_str(&body).context("cannot read the daemon's answer")?,
+            body,
+        ))
+    }
+}
+
+/// Waits until both cells have ended a move, and returns its pause. Only their placements say how it has ended.
+async fn follow(reach: &Reach, it: &PlannedMove) -> anyhow::Result<Option<u64>> {
+    let (shards, mut told): (ShardSet, _) = (it.shards.parse()?, (String::new(), Instant::now()));
+    let has_all = |text: &str| text.parse().is_ok_and(|set| shards - set == ShardSet::EMPTY);
+    let is_over =
+        |cell: &&Cell| cell.error.is_none() && cell.moving.as_ref().is_none_or(|other| other.shards != it.shards);
+    // The cells answer at different moments, so one look can miss the move in both.
+    let mut was_over = false;
+    loop {
+        let (cells, _) = reach
+            .ask::<Vec<Cell>>("/v1/cells", PATIENCE)
+            .context("the move goes on unseen")?;
+        let find = |name| {
+            cells
+                .iter()
+                .find(|cell| cell.name == name)
+                .context("a cell of the move was removed")
+        };
+        let (source, target) = (find(it.source)?, find(it.target)?);
+        let has_ended = [source, target].iter().all(is_over) && !source.progress.sends;
+        if std::mem::replace(&mut was_over, has_ended) && has_ended {
+            if target.shards.as_deref().is_some_and(has_all) {
+                return Ok(source.progress.pause_ms);
+            }
+            let why = source
+                .progress
+                .failure
+                .as_deref()
+                .unwrap_or("its cell has got another writer; hint: move again");
+            return Err(Failure::new(Exit::No, format!("the move of shards {} was undone: {why}", it.shards)).into());
+        }
+        let said = [source, target].map(|cell| Some(format!("cell {}: {}", cell.name, doing(cell)?)));
+        let said = Vec::from_iter(said.into_iter().flatten()).join("\n");
+        if !said.is_empty() && said != told.0 && told.1.elapsed() > TELL_EVERY {
+            narrate(&said);
+            told = (said, Instant::now());
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+fn line(Moved { it, pause_ms }: &Moved) -> String {
+    let pause = pause_ms.map(|it| format!(" Their writes paused for {it} ms."));
+    format!(
+        "Shards {} have moved from {}.{}\n",
+        it.shards,
+        it.source,
+        pause.unwrap_or_default()
+    )
+}
+
+fn text(plan: &Plan) -> String {
+    let mut rows = vec![row(["FROM", "TO", "SHARDS", "ROWS", "SIZE"])];
+    rows.extend(plan.moves.iter().map(|it| {
+        row([
+            it.source.as_str(),
+            it.target.as_str(),
+            &it.shards,
+            &it.rows.to_string(),
+            &bytes(it.bytes),
+        ])
+    }));
+    let obstacles = plan
+        .obstacles
+        .iter()
+        .map(|it| format!("obstacle: {}\n", it.replace("; hint: ", "\n  hint: ")));
+    aligned(&rows) + &String::from_iter(obstacles)
+}
+
+#[derive(Deserialize)]
+struct Cancelled {
+    cells: Vec<String>,
+}
+
+pub(super) fn cancel(reach: &Reach, output: Output) -> anyhow::Result<()> {
+    let (Cancelled { cells }, body) = reach.change("/v1/shards/cancel", &json!({}))?;
+    output.pass(&body, || match cells.is_empty() {
+        true => "No cell sends shards.\n".to_owned(),
+        false => format!(
+            "Stopped sending: {}. `synapsectl cell list` shows when all is undone.\n",
+            cells.join(", ")
+        ),
+    })
+}

@@ -1,0 +1,93 @@
+//! Cells, and the moves of shards between them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::extract::rejection::JsonRejection;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::{CellName, NodeId};
+use synapse_shard_mover::{Cell, Plan};
+
+use super::Api;
+use super::failure::Failure;
+
+const UNROUTED: &str = "endpoints do not route statements to other cells, so applications would miss the rows that have moved; \
+    hint: add --unrouted if yours connects to each cell, and calls synapse.enter in each transaction";
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MoveRequest {
+    /// Like `0-15,32`.
+    shards: String,
+    to: CellName,
+    /// Whether the application finds the cell of a row by itself.
+    #[serde(default)]
+    unrouted: bool,
+    /// Without it, or with an obstacle, nothing changes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CancelRequest {}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Cancelled {
+    /// The cells that were sending shards.
+    cells: Vec<CellName>,
+}
+
+pub(crate) async fn cells(State(api): State<Arc<Api>>) -> Json<Vec<Cell>> {
+    Json(api.daemon.moves.cells().await)
+}
+
+pub(crate) async fn begin(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<MoveRequest>, JsonRejection>,
+) -> Result<Json<Plan>, Failure> {
+    let Json(request) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let (moves, to) = (&api.daemon.moves, request.to);
+    let shards: synapse_shard_map::ShardSet = request.shards.parse().map_err(Failure::usage)?;
+    let plan = moves.plan(shards, to).await.map_err(Failure::unreachable)?;
+    let unknown = || Failure::unknown(format!("there is no cell {to}")).hint("`synapsectl cell list` names the cells");
+    let mut plan = plan.ok_or_else(unknown)?;
+    if !plan.moves.is_empty() && !to.is_main() && !request.unrouted {
+        plan.obstacles.push(UNROUTED.to_owned());
+    }
+    if let Some(first) = plan
+        .moves
+        .first()
+        .filter(|_| request.confirm && plan.obstacles.is_empty())
+    {
+        moves.begin(first).await.map_err(Failure::refused)?;
+        plan.begun = true;
+    }
+    Ok(Json(plan))
+}
+
+pub(crate) async fn cancel(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<CancelRequest>, JsonRejection>,
+) -> Result<Json<Cancelled>, Failure> {
+    let Json(CancelRequest {}) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let cells = api.daemon.moves.cancel().await.map_err(Failure::unreachable)?;
+    Ok(Json(Cancelled { cells }))
+}
+
+/// Says which shards would be lost with these nodes: those of a cell that would have none left.
+pub(super) async fn lost_with(api: &Api, nodes: &BTreeSet<NodeId>) -> Option<String> {
+    let agreed = api.daemon.membership.state()?;
+    let ends = |cell| agreed.members(cell).origins().all(|it| nodes.contains(&it.node));
+    let cell = nodes
+        .iter()
+        .filter_map(|node| agreed.cell_of(*node))
+        .find(|cell| !cell.is_main() && ends(*cell))?;
+    let others = api.daemon.moves.cells().await.into_iter().filter(|it| !ends(it.name));
+    let served = others.filter_map(|it| it.shards?.parse().ok());
+    let lost = served.fold(synapse_shard_map::ShardSet::ALL, |lost, served| lost - served);
+    (lost.count() > 0).then(|| format!("cell {cell} would end, and no other cell serves the shards {lost}"))
+}

@@ -1,0 +1,101 @@
+//! Lets the daemon commit as a client of the writer does: through the gate, provisionally, and with a quorum.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_local::error::Error;
+use synapse_shard_gate::Gate;
+use tokio_postgres::Client;
+
+use crate::Writer;
+
+/// How often a commit looks whether a lapsed lease has been renewed.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const MARK: &str =
+    "SELECT synapse.provisional(false) WHERE set_config('synchronous_commit', 'remote_write', true) IS NOT NULL";
+
+/// This node as the writer, until its gate shuts.
+#[derive(Clone, Debug)]
+pub struct Tenure {
+    writer: Arc<Writer>,
+    gate: Arc<Gate>,
+}
+
+impl Writer {
+    /// Waits until this node writes.
+    pub async fn tenure(self: &Arc<Self>) -> Tenure {
+        let mut changed = self.changed.subscribe();
+        loop {
+            if let Some(gate) = self.write_gate().filter(|gate| gate.state().is_some()) {
+                let writer = Arc::clone(self);
+                return Tenure { writer, gate };
+            }
+            changed.changed().await.expect("the writer has the sender");
+        }
+    }
+}
+
+impl Tenure {
+    /// Runs `work`, unless the gate shuts first.
+    ///
+    /// # Errors
+    /// When it has shut.
+    pub async fn during<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        tokio::select! {
+            biased;
+            () = self.gate.until_shut() => Err(self.over()),
+            done = work => Ok(done),
+        }
+    }
+
+    /// Fails unless a failover keeps every commit that was acknowledged, and makes the others void.
+    ///
+    /// # Errors
+    /// With what the configuration lacks.
+    pub fn require_quorum_commit(&self) -> Result<(), Error> {
+        let shared = &self.writer.shared;
+        if shared.state().term.is_some_and(|term| term.marks) && self.writer.is_synchronous() {
+            return Ok(());
+        }
+        Err(Error::TryAgain(format!(
+            "commits on {} do not wait for a quorum; hint: [endpoint] needs writes = \"one\" and a quorum, and no quorum-degrade-after",
+            shared.me.node
+        )))
+    }
+
+    /// Commits the session's transaction, which has written. Returns when no failover can make it void.
+    ///
+    /// # Errors
+    /// The transaction may then have committed, or may still be open.
+    pub fn commit<'a>(&'a self, session: &'a Client) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            self.require_quorum_commit()?;
+            self.during(self.commit_with_quorum(session)).await??;
+            // A peer's answer shuts the gate before it counts.
+            self.gate.state().map(drop).ok_or_else(|| self.over())
+        })
+    }
+
+    async fn commit_with_quorum(&self, session: &Client) -> Result<(), Error> {
+        let writer = &self.writer;
+        // A handover waits for it as for a connection.
+        let admitted = Arc::clone(&self.gate).admit(Box::new(tokio::io::empty()));
+        let _admitted = admitted.ok_or_else(|| self.over())?;
+        if writer.wants_marks() && !session.query_typed_one(MARK, &[]).await?.try_get::<_, bool>(0)? {
+            return Err(self.over());
+        }
+        while !self.gate.is_held() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        session.batch_execute("COMMIT").await?;
+        // The server's own wait proves nothing: a cancel ends it with a mere warning.
+        let (last, mut held) = (writer.committed().await?.get(writer.shared.me), writer.held.subscribe());
+        let reached = held.wait_for(|held| *held >= last).await.map(drop);
+        reached.map_err(|_| Error::Stopping)
+    }
+
+    fn over(&self) -> Error {
+        Error::TryAgain(format!("{} is no longer the writer", self.writer.shared.me.node))
+    }
+}

@@ -1,0 +1,42 @@
+//! Moves shards between cells while they are written.
+//!
+//! *What it is.* [`Moves`] runs on every node. On a cell's writer it is the host of [`synapse_shard_map`]'s protocol. On each
+//! member it waits for transactions when the writer asks.
+//!
+//! *The picture.* Floor 9.
+//!
+//! ```text
+//! source   snapshot, slot -> stream -> changes -> Rows ==messages==> rows -> commit   target
+//!          members: apply, await transactions                        members: the same
+//! ```
+//!
+//! *The laws.* Those of the protocol. And: **one schema**: both cells have equal sharded tables, and these do not change during a
+//! move. An insert never replaces a row, and a delete takes only rows of the moving shards.
+//!
+//! *What it is not.* It decides no step, routes no statement, and stores nothing but the placement: its slots are temporary.
+//!
+//! *Where to start.* `term`, then `engine/setup/sql/shard/moves.sql`.
+
+mod changes;
+mod members;
+mod messages;
+mod moves;
+mod node;
+mod placement;
+mod plan;
+mod rows;
+mod status;
+mod stream;
+mod tables;
+mod term;
+
+pub use moves::Moves;
+pub use plan::{Plan, PlannedMove};
+pub use status::{Cell, Moving, Progress};
+
+use synapse_engine_local::error::Error;
+
+/// The reason why a move cannot go on, in words for an operator.
+fn failure(why: impl ToString) -> Error {
+    Error::TryAgain(why.to_string())
+}

@@ -1,0 +1,94 @@
+//! What a move uses of this node: its sessions, and the way to other nodes.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use synapse_engine_cluster::LeaseName;
+use synapse_engine_identity::{CellName, Origin};
+use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::{decode, encode};
+use synapse_engine_local::shared::{Shared, UNPOISONED};
+use synapse_engine_local::sql;
+use synapse_engine_membership::Membership;
+use synapse_engine_writer::Writer;
+use tokio::time::Instant;
+use tokio_postgres::Client;
+
+use crate::failure;
+use crate::messages::{PART_BYTES, Question};
+
+/// A lock on the placement is held for as long as a commit waits for its quorum.
+const SETTINGS: &str = "SET lock_timeout = '30s'; SET jit = off";
+/// Sessions are kept because a new one would take longer than the rest of a pause.
+const IDLE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) struct Node {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) writer: Arc<Writer>,
+    idle: Mutex<Vec<(Client, Instant)>>,
+}
+
+impl Node {
+    pub(crate) fn new(shared: Arc<Shared>, membership: Arc<Membership>, writer: Arc<Writer>) -> Self {
+        Node {
+            shared,
+            membership,
+            writer,
+            idle: Mutex::default(),
+        }
+    }
+
+    /// A session in which no trigger fires. If it is dropped, that ends its transaction.
+    pub(crate) async fn session(&self) -> Result<Client, Error> {
+        let kept = self.idle.lock().expect(UNPOISONED).pop();
+        if let Some((session, _)) = kept.filter(|(session, _)| !session.is_closed()) {
+            return Ok(session);
+        }
+        let session = sql::connect(&self.shared, "move").await?;
+        let settings = format!("{}; {SETTINGS}", sql::WITHOUT_TRIGGERS);
+        session.batch_execute(&settings).await?;
+        Ok(session)
+    }
+
+    /// Takes back a session that has no open transaction.
+    pub(crate) fn keep(&self, session: Client) {
+        self.idle.lock().expect(UNPOISONED).push((session, Instant::now()));
+    }
+
+    pub(crate) fn close_idle_sessions(&self) {
+        let mut idle = self.idle.lock().expect(UNPOISONED);
+        idle.retain(|(_, since)| since.elapsed() < IDLE_MAX);
+    }
+
+    /// The holder of a cell's writer lease.
+    pub(crate) fn writer_of(&self, cell: CellName) -> Result<Origin, Error> {
+        let agreed = self.membership.state();
+        let holder = agreed.and_then(|agreed| agreed.lease(&LeaseName::writer(cell))?.holder);
+        holder.ok_or_else(|| failure("no node writes; hint: `synapsectl writer show` on a node of that cell"))
+    }
+
+    /// Asks another node.
+    pub(crate) async fn ask<T: DeserializeOwned>(
+        &self,
+        to: Origin,
+        question: &Question,
+        patience: Duration,
+    ) -> Result<T, Error> {
+        let send = async |message| {
+            let answer = self.membership.ask_about_shards(to, message, patience).await;
+            answer.map_err(failure)
+        };
+        let mut message = encode(question);
+        if message.len() > PART_BYTES {
+            let number = rand::random();
+            while message.len() > PART_BYTES {
+                send(encode(&Question::Part(number, message.split_to(PART_BYTES)))).await?;
+            }
+            message = encode(&Question::LastPart(number, message));
+        }
+        Ok(decode(&send(message).await?)?)
+    }
+}

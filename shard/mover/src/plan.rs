@@ -1,0 +1,211 @@
+//! What an operator asks of all cells, through any node.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_shard_map::{Move, Placement, ShardSet};
+use synapse_shard_tables::Sizes;
+
+use crate::messages::OfWriter;
+use crate::status::{Cell, Moving, Progress};
+use crate::tables::{Readiness, difference};
+use crate::{Moves, failure};
+
+const PATIENCE: Duration = Duration::from_secs(10);
+/// A sample reads 128 MB, and the catalogue may be large.
+const SCAN_PATIENCE: Duration = Duration::from_secs(600);
+
+/// The moves that would bring shards into a cell.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Plan {
+    /// In their order. It is empty if the cell serves the shards.
+    pub moves: Vec<PlannedMove>,
+    /// What has to change first.
+    pub obstacles: Vec<String>,
+    /// Whether the first move has begun. Each further one needs another request.
+    pub begun: bool,
+}
+
+/// Up to 64 shards of one cell.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedMove {
+    /// The cell that has them.
+    pub source: CellName,
+    /// The cell that gets them.
+    pub target: CellName,
+    /// The shards, like `0-15,32`.
+    pub shards: String,
+    /// Their rows, perhaps from a sample.
+    pub rows: u64,
+    /// Their size with indexes.
+    pub bytes: u64,
+}
+
+impl Moves {
+    /// The cells that have members. It is empty in a cluster that has never had a second one.
+    fn names(&self) -> Vec<CellName> {
+        let agreed = self.node.membership.state().filter(|_| self.has_cells());
+        let cells = agreed.iter().flat_map(|agreed| agreed.cells());
+        cells
+            .filter(|(_, members)| members.count() > 0)
+            .map(|(cell, _)| cell)
+            .collect()
+    }
+
+    async fn status(&self, cell: CellName) -> Result<(Placement, Progress), Error> {
+        self.ask(cell, OfWriter::Status, PATIENCE).await
+    }
+
+    /// Asks the writers of all cells.
+    pub fn cells(&self) -> BoxFuture<'_, Vec<Cell>> {
+        let cell = async |name| {
+            let agreed = self.node.membership.state().unwrap_or_default();
+            let (status, writer) = (self.status(name).await, self.node.writer_of(name));
+            let placement = status.as_ref().ok().map(|(placement, _)| *placement);
+            Cell {
+                name,
+                nodes: agreed.members(name).origins().map(|it| it.node).collect(),
+                writer: placement.and(writer.ok()).map(|it| it.node),
+                error: status.as_ref().err().map(ToString::to_string),
+                shards: placement.map(|it| it.serves.to_string()),
+                moving: placement.as_ref().and_then(Moving::of),
+                progress: status.map(|(_, progress)| progress).unwrap_or_default(),
+            }
+        };
+        let only = || Cell {
+            name: CellName::MAIN,
+            nodes: self.node.shared.nodes().into_iter().collect(),
+            writer: self.node.writer.status().and_then(|it| it.node),
+            error: None,
+            shards: Some(ShardSet::ALL.to_string()),
+            moving: None,
+            progress: Progress::default(),
+        };
+        Box::pin(async move {
+            match self.has_cells() {
+                true => join_all(self.names().into_iter().map(cell)).await,
+                false => vec![only()],
+            }
+        })
+    }
+
+    /// Gives each shard that another cell serves its cell and its size there.
+    ///
+    /// # Errors
+    /// When such a cell does not answer.
+    pub fn complete<'a>(&'a self, sizes: &'a mut Sizes) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            for cell in self.names().into_iter().filter(|it| *it != self.node.shared.cell()) {
+                if sizes.shards.iter().any(|it| it.cell.is_none()) {
+                    let theirs: Sizes = in_cell(cell, self.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+                    sizes.sampled |= theirs.sampled;
+                    let pairs = sizes.shards.iter_mut().zip(theirs.shards);
+                    pairs
+                        .filter(|(_, it)| it.cell.is_some())
+                        .for_each(|(ours, it)| *ours = it);
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Changes nothing. `None` if there is no such cell.
+    ///
+    /// # Errors
+    /// When a cell that takes part does not answer.
+    pub fn plan(&self, shards: ShardSet, target: CellName) -> BoxFuture<'_, Result<Option<Plan>, Error>> {
+        Box::pin(async move {
+            if !self.names().contains(&target) {
+                return Ok((target.is_main()).then(Plan::default));
+            }
+            let (to, _) = in_cell(target, self.status(target).await)?;
+            let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
+            let mut silent = Vec::new();
+            for source in self.names().into_iter().filter(|it| *it != target) {
+                match in_cell(source, self.status(source).await) {
+                    Ok((from, _)) if from.serves & left != ShardSet::EMPTY => {
+                        plan.moves.extend(self.cut(from.serves & left, source, target).await?);
+                        left = left - from.serves;
+                        involved.push(from);
+                    }
+                    Ok(_) => {}
+                    Err(error) => silent.push(error),
+                }
+            }
+            if left != ShardSet::EMPTY {
+                silent.into_iter().next().map_or(Ok(()), Err)?;
+                plan.obstacles
+                    .push(format!("no cell serves the shards {left}; hint: synapsectl cell list"));
+            }
+            if !plan.moves.is_empty() {
+                plan.obstacles.extend(self.obstacles(&involved).await?);
+            }
+            Ok(Some(plan))
+        })
+    }
+
+    /// Has the source's writer begin a move. It goes on without the caller.
+    ///
+    /// # Errors
+    /// When that writer has another move, or does not answer.
+    pub fn begin<'a>(&'a self, it: &'a PlannedMove) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let order = OfWriter::Send(it.shards.parse().map_err(failure)?, it.target);
+            in_cell(it.source, self.ask(it.source, order, PATIENCE).await)
+        })
+    }
+
+    /// Has all cells stop sending, and returns those that were. A move whose shards were given goes on.
+    ///
+    /// # Errors
+    /// When a cell does not answer. The others were told all the same.
+    pub fn cancel(&self) -> BoxFuture<'_, Result<Vec<CellName>, Error>> {
+        let cancel = async |cell| {
+            let was_sending: bool = in_cell(cell, self.ask(cell, OfWriter::Cancel, PATIENCE).await)?;
+            Ok(was_sending.then_some(cell))
+        };
+        Box::pin(async move {
+            let answers = join_all(self.names().into_iter().map(cancel)).await;
+            answers.into_iter().filter_map(Result::transpose).collect()
+        })
+    }
+
+    async fn cut(&self, shards: ShardSet, source: CellName, target: CellName) -> Result<Vec<PlannedMove>, Error> {
+        let sizes: Sizes = in_cell(source, self.ask(source, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+        let sized = ShardSet::ALL
+            .iter()
+            .zip(&sizes.shards)
+            .filter(|(shard, _)| shards.contains(*shard));
+        let planned = |part: &[(_, &synapse_shard_tables::ShardSize)]| PlannedMove {
+            source,
+            target,
+            shards: ShardSet::from_iter(part.iter().map(|(shard, _)| *shard)).to_string(),
+            rows: part.iter().map(|(_, it)| it.rows).sum(),
+            bytes: part.iter().map(|(_, it)| it.bytes).sum(),
+        };
+        Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
+    }
+
+    /// The first of `cells` is the target.
+    async fn obstacles(&self, cells: &[Placement]) -> Result<BTreeSet<String>, Error> {
+        let (mut found, mut wanted) = (BTreeSet::new(), None);
+        for &Placement { cell, moving, .. } in cells {
+            let Readiness { definitions, obstacles } =
+                in_cell(cell, self.ask(cell, OfWriter::Readiness, SCAN_PATIENCE).await)?;
+            let (target, tables) = wanted.get_or_insert_with(|| (cell, definitions.clone()));
+            found.extend(difference([(*target, tables), (cell, &definitions)]));
+            found.extend(obstacles.iter().map(|it| format!("in cell {cell}: {it}")));
+            found.extend(moving.map(|_| synapse_shard_map::Error::Busy(cell).to_string()));
+        }
+        Ok(found)
+    }
+}
+
+fn in_cell<T>(cell: CellName, outcome: Result<T, Error>) -> Result<T, Error> {
+    outcome.map_err(|error| failure(format!("in cell {cell}: {error}")))
+}

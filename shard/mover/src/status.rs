@@ -1,0 +1,70 @@
+//! What operators see of cells and their moves.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::{CellName, NodeId};
+use synapse_shard_map::Placement;
+
+use crate::placement::name;
+
+/// A cell, as its writer sees it.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Cell {
+    /// Its name.
+    pub name: CellName,
+    /// Its members.
+    pub nodes: Vec<NodeId>,
+    /// The node that has answered.
+    pub writer: Option<NodeId>,
+    /// Why none has. Nothing more is known then.
+    pub error: Option<String>,
+    /// The shards that it serves, like `0-15,32`.
+    pub shards: Option<String>,
+    /// The move that it takes part in.
+    pub moving: Option<Moving>,
+    /// How far that has come.
+    pub progress: Progress,
+}
+
+/// A move, in one of its two cells.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Moving {
+    /// The cell that gives the shards.
+    pub source: CellName,
+    /// The cell that takes them.
+    pub target: CellName,
+    /// The shards.
+    pub shards: String,
+    /// `sending`, `closed` or `given` in the source. `receiving` or `discarding` in the target.
+    pub stage: String,
+}
+
+/// What a writer knows of its present or last move. A new writer knows nothing of it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Progress {
+    /// Whether it sends shards, or is about to.
+    pub sends: bool,
+    /// Its present step.
+    pub doing: Option<String>,
+    /// What holds that step up.
+    pub waits_for: Option<String>,
+    /// How much it has sent.
+    pub bytes: u64,
+    /// For how long the shards took no writes at the switch, in milliseconds.
+    pub pause_ms: Option<u64>,
+    /// Why it has stopped sending.
+    pub failure: Option<String>,
+    /// Why it cannot end or undo the move yet.
+    pub problem: Option<String>,
+}
+
+impl Moving {
+    pub(crate) fn of(placement: &Placement) -> Option<Self> {
+        placement.moving.map(|(it, stage)| Moving {
+            source: it.id.source,
+            target: it.target,
+            shards: it.shards.to_string(),
+            stage: name(stage).to_owned(),
+        })
+    }
+}

@@ -1,0 +1,159 @@
+//! The sharded tables of a cell, and what keeps their rows from moving.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::Shared;
+use synapse_engine_local::tables::{TableCatalog, exclusions};
+use synapse_engine_session::Subset;
+use synapse_engine_setup::TABLE_VERSION;
+use synapse_shard_map::ShardSet;
+use tokio_postgres::{Client, Row};
+
+use crate::changes::{KeyType, Layout};
+use crate::failure;
+
+const SHARDED: &str = "FROM synapse.all_kinds k JOIN pg_class rel ON rel.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
+    WHERE kind = 'sharded' AND k.relkind = 'r'";
+const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles() \
+    UNION SELECT format('%s refers to the reference table %s, whose rows other cells do not get; hint: drop the constraint %I', \
+                        c.root, p.root, conname) \
+      FROM pg_constraint JOIN synapse.all_kinds c ON c.relation = conrelid JOIN synapse.all_kinds p ON p.relation = confrelid \
+     WHERE conparentid = 0 AND (c.kind, p.kind) = ('sharded', 'reference') ORDER BY 1";
+
+/// A table that holds rows: a sharded one without partitions, or a partition.
+#[derive(Debug)]
+pub(crate) struct Sharded {
+    pub(crate) oid: u32,
+    pub(crate) layout: Arc<Layout>,
+    /// Its rows of the moving shards.
+    pub(crate) rows: Subset,
+    definition: String,
+}
+
+/// By their names in SQL, so that both cells have them in one order.
+#[derive(Debug)]
+pub(crate) struct Tables(pub(crate) BTreeMap<String, Sharded>);
+
+/// What a cell says before a move.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Readiness {
+    pub(crate) definitions: Vec<String>,
+    pub(crate) obstacles: Vec<String>,
+}
+
+impl Tables {
+    pub(crate) async fn read(shared: &Shared, session: &mut Client, shards: ShardSet) -> Result<Self, Error> {
+        let catalog = TableCatalog::read(session, &exclusions(shared), &shared.numbers).await?;
+        let sql = format!(
+            "SELECT relation::text, rel.oid, nspname::text, relname::text, shard_key::text, key_type, quote_ident(shard_key) {SHARDED}"
+        );
+        let rows = session.query_typed(&sql, &[]).await?;
+        let tables = rows
+            .iter()
+            .map(|row| Ok((row.try_get(0)?, Sharded::of(row, &catalog, shards)?)));
+        tables.collect::<Result<_, Error>>().map(Tables)
+    }
+
+    /// One line for each table, which is equal in cells that can exchange its rows.
+    pub(crate) fn definitions(&self) -> Vec<String> {
+        self.0.values().map(|table| table.definition.clone()).collect()
+    }
+
+    /// The digest of the shards' rows, as the open transaction sees them.
+    pub(crate) async fn digest(&self, session: &Client) -> Result<u128, Error> {
+        /// FNV's prime for 128 bits.
+        const PRIME: u128 = (1 << 88) + 0x13b;
+        let mut digest = 0_u128;
+        for table in self.0.values() {
+            for part in table.rows.digest(session).await? {
+                digest = (digest ^ u128::from(part.cast_unsigned())).wrapping_mul(PRIME);
+            }
+        }
+        Ok(digest)
+    }
+}
+
+impl Sharded {
+    fn of(row: &Row, catalog: &TableCatalog, shards: ShardSet) -> Result<Self, Error> {
+        let name: String = row.try_get(0)?;
+        let unfit = || {
+            failure(format!(
+                "{name} is not replicated, or has no fit key; hint: `synapsectl table list` says why"
+            ))
+        };
+        let table = catalog.get(row.try_get(2)?, row.try_get(3)?).ok_or_else(unfit)?;
+        let writable = table.columns.iter().filter(|it| it.writable && !it.dropped);
+        let types = BTreeMap::from_iter(writable.map(|it| (it.name.as_str(), it.type_sql.as_str())));
+        let place = |name: &str| types.keys().position(|it| *it == name).ok_or_else(unfit);
+        let key = Vec::from_iter(table.key.iter().map(|id| table.at(*id).name.as_str()));
+        let (shard_key, key_type): (&str, Option<&str>) = (row.try_get(4)?, row.try_get(5)?);
+        let key_type = key_type.filter(|_| !key.is_empty()).ok_or_else(unfit)?;
+        let layout = Layout {
+            columns: types.keys().map(ToString::to_string).collect(),
+            key: key.iter().map(|name| place(name)).collect::<Result<_, _>>()?,
+            shard_key: place(shard_key)?,
+            key_type: KeyType::named(key_type).ok_or_else(unfit)?,
+            name: name.clone(),
+        };
+        let columns = Vec::from_iter(types.iter().map(|(name, of)| format!("{name} {of}"))).join(", ");
+        // With `= 1` the planner would expect half a percent of the rows.
+        let condition = format!(
+            "get_bit(B'{}', synapse.shard_of(t.{}::pg_catalog.{})) <> 0",
+            shards.bits(),
+            row.try_get::<_, &str>(6)?,
+            key_type.replace("bigint", "int8")
+        );
+        let ids = types.keys().filter_map(|name| table.column(name));
+        Ok(Sharded {
+            oid: row.try_get(1)?,
+            layout: Arc::new(layout),
+            rows: Subset::new(Arc::clone(table), ids.collect(), condition),
+            definition: format!(
+                "{name} ({columns}) with the key ({}), sharded by {shard_key}",
+                key.join(", ")
+            ),
+        })
+    }
+}
+
+/// Changes with each change of a sharded table's columns or indexes, and with which tables are sharded.
+pub(crate) async fn version(session: &Client) -> Result<Option<String>, Error> {
+    let sql = format!("SELECT string_agg(form || ' ' || (\n{TABLE_VERSION}), ' ' ORDER BY rel.oid) {SHARDED}");
+    Ok(session.query_typed_one(&sql, &[]).await?.try_get(0)?)
+}
+
+/// What the schema of this cell has in the way of a move.
+pub(crate) async fn obstacles(session: &Client) -> Result<Vec<String>, Error> {
+    let rows = session.query_typed(OBSTACLES, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+/// Fails if a foreign key joins rows of two shards. Its trigger does not see what another node writes at the same time.
+pub(crate) async fn check_foreign_keys(session: &Client) -> Result<(), Error> {
+    let checks = "SELECT query, hint FROM synapse.row_checks(true)";
+    for check in session.query_typed(checks, &[]).await? {
+        if let Some(found) = session.query_typed(check.try_get(0)?, &[]).await?.first() {
+            let (why, hint): (&str, &str) = (found.try_get(0)?, check.try_get(1)?);
+            return Err(failure(format!("{why}; hint: {hint}")));
+        }
+    }
+    Ok(())
+}
+
+/// The first difference between the definitions of two cells.
+pub(crate) fn difference(cells: [(CellName, &[String]); 2]) -> Option<String> {
+    let [(one, first), (other, second)] = cells.map(|(cell, tables)| (cell, BTreeSet::from_iter(tables)));
+    let table = first.symmetric_difference(&second).next()?;
+    let (has, lacks) = if first.contains(table) {
+        (one, other)
+    } else {
+        (other, one)
+    };
+    Some(format!(
+        "cell {has} has the table {table}, and cell {lacks} has not; hint: create and shard the same tables in both"
+    ))
+}

@@ -1,0 +1,303 @@
+//! Gives the protocol of moves this cell's servers, for one term of its writer. Nothing is decided here.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synapse_engine_compare::wait::applied_everywhere;
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_engine_writer::Tenure;
+use synapse_shard_map::{Error as MoveError, Host, Placement, Reply, Request, ShardSet, Stage, Version};
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
+use tokio_postgres::Client;
+
+use crate::changes::Rows;
+use crate::members::{Awaited, settle};
+use crate::messages::{OfWriter, Question};
+use crate::node::Node;
+use crate::status::Progress;
+use crate::stream::Stream;
+use crate::tables::{Sharded, Tables};
+use crate::{failure, placement, rows};
+
+/// How long a pause waits for the transactions that write its shards.
+const DRAIN_MAX: Duration = Duration::from_millis(250);
+/// Outside of a pause, a member first waits this long, and then for as long as all waits before. In between the status says for what.
+const WAIT_MIN: Duration = Duration::from_secs(1);
+/// No wait begins after this time.
+const WAITS_MAX: Duration = Duration::from_secs(300);
+/// A digest reads whole tables. The link to a node that is lost ends much sooner.
+const STEP_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// How long the other cell may take to say how far it has come.
+const STAGE_MAX: Duration = Duration::from_secs(10);
+/// One transaction deletes the strays of so many pages.
+const DELETE_PAGES: u32 = 256;
+/// After so many transactions of a copy or a deletion, peers get this long to apply them.
+const PACE: (u32, Duration) = (8, Duration::from_secs(2));
+
+#[derive(Debug)]
+pub(crate) struct Term {
+    pub(crate) node: Arc<Node>,
+    pub(crate) tenure: Tenure,
+    pub(crate) progress: watch::Sender<Progress>,
+    /// Since when shards of this cell take no writes.
+    pub(crate) closed: watch::Sender<Option<Instant>>,
+    /// The tables of the move that this cell receives, and how many pieces of its copy it has written.
+    receiving: Mutex<Option<(Version, Tables, u32)>>,
+}
+
+impl Term {
+    pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
+        Term {
+            node,
+            tenure,
+            progress: watch::Sender::default(),
+            closed: watch::Sender::default(),
+            receiving: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn tables(&self, shards: ShardSet) -> Result<Tables, Error> {
+        let mut session = self.node.session().await?;
+        let tables = Tables::read(&self.node.shared, &mut session, shards).await?;
+        self.node.keep(session);
+        Ok(tables)
+    }
+
+    pub(crate) async fn read_placement(&self) -> Result<Placement, Error> {
+        let session = self.node.session().await?;
+        let now = placement::read(&session).await?;
+        self.node.keep(session);
+        let cell = self.node.shared.cell();
+        (now.cell == cell).then_some(now).ok_or_else(|| {
+            failure(format!(
+                "its database has the placement of cell {}; hint: copy this node from another one of cell {cell}",
+                now.cell
+            ))
+        })
+    }
+
+    /// `None` if the table has no row of its shards.
+    pub(crate) async fn pages(&self, table: &Sharded) -> Result<Option<u32>, Error> {
+        let session = self.node.session().await?;
+        session.batch_execute("BEGIN READ ONLY").await?;
+        let pages = table.rows.pages(&session).await?;
+        session.batch_execute("COMMIT").await?;
+        self.node.keep(session);
+        Ok(pages)
+    }
+
+    fn here<T>(&self, outcome: Result<T, Error>) -> Result<T, MoveError> {
+        outcome.map_err(|error| MoveError::Host(self.node.shared.cell(), error.to_string()))
+    }
+
+    fn doing(&self, what: &str) {
+        self.progress.send_modify(|it| it.doing = Some(what.to_owned()));
+    }
+
+    /// Waits for as long as transactions may reasonably take.
+    async fn settle(&self, awaited: Awaited) -> Result<(), Error> {
+        let began = Instant::now();
+        loop {
+            let what = settle(&self.node, awaited, began.elapsed().max(WAIT_MIN)).await?;
+            self.progress.send_modify(|it| {
+                if let Some(what) = what.as_ref().filter(|_| what != it.waits_for) {
+                    tracing::info!("a move of shards waits for {what}");
+                }
+                it.waits_for.clone_from(&what);
+            });
+            match what {
+                None => return Ok(()),
+                Some(what) if began.elapsed() > WAITS_MAX => {
+                    return Err(failure(format!("it has waited too long for {what}")));
+                }
+                Some(_) => tokio::time::sleep(WAIT_MIN).await,
+            }
+        }
+    }
+
+    /// A transaction that keeps the placement at this version, and the shards that move.
+    async fn begin(&self, version: Version) -> Result<(Client, ShardSet), Error> {
+        let session = self.node.session().await?;
+        session.batch_execute("BEGIN").await?;
+        let shards = placement::hold(&session, version).await?;
+        Ok((
+            session,
+            shards.ok_or_else(|| failure(MoveError::Over(self.node.shared.cell())))?,
+        ))
+    }
+
+    async fn commit(&self, session: Client) -> Result<(), Error> {
+        self.tenure.commit(&session).await?;
+        self.node.keep(session);
+        Ok(())
+    }
+
+    /// A peer that is down does not hold it up for long: the next step that needs every member finds that.
+    async fn pace(&self, transactions: &mut u32) {
+        *transactions += 1;
+        if transactions.is_multiple_of(PACE.0) {
+            applied_everywhere(&self.node.shared, self.node.shared.me.node, PACE.1).await;
+        }
+    }
+
+    async fn replace_placement(&self, version: Version, new: &Placement) -> Result<bool, Error> {
+        let session = self.node.session().await?;
+        session.batch_execute("BEGIN").await?;
+        if !placement::replace(&session, version, new).await? {
+            return Ok(false);
+        }
+        let (began, stage) = (Instant::now(), new.moving.map(|(_, stage)| stage));
+        self.commit(session).await?;
+        match stage {
+            _ if new.version == version => {}
+            Some(Stage::Closed) => drop(self.closed.send_replace(Some(began))),
+            Some(Stage::Given | Stage::Receiving) => {}
+            Some(Stage::Sending) => drop(self.closed.send_replace(None)),
+            Some(Stage::Discarding) | None => {
+                let clear = |it: &mut Progress| (it.doing, it.waits_for, it.problem) = (None, None, None);
+                self.progress.send_modify(clear);
+            }
+        }
+        Ok(true)
+    }
+
+    async fn ask_cell(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, Error> {
+        let (compares, patience) = match request {
+            Request::Begin(_) | Request::Verify(..) => (true, STEP_MAX),
+            Request::Write(..) => (false, STEP_MAX),
+            Request::Take(_) | Request::Stage(_) => (false, STAGE_MAX),
+        };
+        let definitions = match compares {
+            true => Some(self.tables(ShardSet::EMPTY).await?.definitions()),
+            false => None,
+        };
+        let question = Question::Writer(OfWriter::Step(request, definitions));
+        self.node.ask(self.node.writer_of(cell)?, &question, patience).await
+    }
+
+    async fn catch_up(&self, stream: &mut Stream) -> Result<(), Error> {
+        // A pause would not outlast a member that lags, or a long transaction. So these are awaited before it.
+        if self.closed.borrow().is_none() {
+            self.doing("catching up");
+            let now = self.read_placement().await?;
+            let shards = now.moving.map_or(ShardSet::EMPTY, |(it, _)| it.shards);
+            self.settle(Awaited::Writers(shards, Version(0))).await?;
+        }
+        stream.extend(&self.node).await
+    }
+
+    async fn write_rows(&self, version: Version, rows: Rows) -> Result<(), Error> {
+        let mut receiving = self.receiving.lock().await;
+        let (session, shards) = self.begin(version).await?;
+        let known = match receiving.take().filter(|(of, ..)| *of == version) {
+            Some(known) => known,
+            None => (version, self.tables(shards).await?, 0),
+        };
+        let ((_, tables, pieces), is_copy) = (receiving.insert(known), rows.is_copy);
+        rows::write(&session, tables, rows).await?;
+        self.commit(session).await?;
+        if is_copy {
+            self.pace(pieces).await;
+        }
+        Ok(())
+    }
+
+    async fn digest_rows(&self, shards: ShardSet) -> Result<u128, Error> {
+        let (tables, session) = (self.tables(shards).await?, self.node.session().await?);
+        session.batch_execute("BEGIN READ ONLY").await?;
+        tables.digest(&session).await
+    }
+
+    /// One pass over all tables.
+    async fn delete_rows(&self, version: Version, shards: ShardSet) -> Result<bool, Error> {
+        self.doing("deleting rows");
+        // A source that has missed the target's last answer has not failed.
+        self.progress.send_modify(|it| it.failure = None);
+        let (mut has_found, mut transactions) = (false, 0);
+        for table in self.tables(shards).await?.0.values() {
+            let pages = self.pages(table).await?;
+            has_found |= pages.is_some();
+            for first in (0..pages.unwrap_or(0)).step_by(DELETE_PAGES as usize) {
+                let (session, _) = self.begin(version).await?;
+                table
+                    .rows
+                    .delete_on(&session, first..first.saturating_add(DELETE_PAGES))
+                    .await?;
+                self.commit(session).await?;
+                self.pace(&mut transactions).await;
+            }
+        }
+        Ok(has_found)
+    }
+}
+
+impl Host for Term {
+    type Rows = Rows;
+    type Stream = Stream;
+
+    async fn placement(&self) -> Result<Placement, MoveError> {
+        self.here(self.read_placement().await)
+    }
+
+    async fn replace(&self, version: Version, new: &Placement) -> Result<(), MoveError> {
+        let replaced = self.here(self.replace_placement(version, new).await)?;
+        replaced.then_some(()).ok_or(MoveError::Over(new.cell))
+    }
+
+    async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, MoveError> {
+        let reply = self.ask_cell(cell, request).await;
+        reply.map_err(|error| MoveError::Host(cell, error.to_string()))
+    }
+
+    async fn await_readers(&self) -> Result<(), MoveError> {
+        let version = self.placement().await?.version;
+        self.here(self.settle(Awaited::Readers(version)).await)
+    }
+
+    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, MoveError> {
+        self.doing("switching");
+        let what = self.here(settle(&self.node, Awaited::Writers(shards, version), DRAIN_MAX).await)?;
+        what.iter()
+            .for_each(|what| tracing::info!("shards take writes again, because the move has to wait for {what}"));
+        Ok(what.is_none())
+    }
+
+    /// A schema change that has begun before the move is among the readers.
+    async fn open(&self, shards: ShardSet) -> Result<Stream, MoveError> {
+        self.await_readers().await?;
+        self.doing("waiting for open transactions, to take a snapshot");
+        let stream = self.here(Stream::open(&self.node, shards).await)?;
+        self.doing("copying");
+        Ok(stream)
+    }
+
+    async fn read(&self, stream: &mut Stream) -> Result<Option<Rows>, MoveError> {
+        let rows = self.here(stream.read().await)?;
+        let bytes = rows.as_ref().map_or(0, |rows| rows.bytes as u64);
+        self.progress.send_modify(|it| it.bytes += bytes);
+        Ok(rows)
+    }
+
+    async fn extend(&self, stream: &mut Stream) -> Result<(), MoveError> {
+        self.here(self.catch_up(stream).await)
+    }
+
+    async fn extend_with_digest(&self, stream: &mut Stream) -> Result<u128, MoveError> {
+        self.doing("verifying");
+        self.here(stream.extend_with_digest(&self.node).await)
+    }
+
+    async fn write(&self, version: Version, rows: Rows) -> Result<(), MoveError> {
+        self.here(self.write_rows(version, rows).await)
+    }
+
+    async fn digest(&self, shards: ShardSet) -> Result<u128, MoveError> {
+        self.here(self.digest_rows(shards).await)
+    }
+
+    async fn delete(&self, version: Version, shards: ShardSet) -> Result<bool, MoveError> {
+        self.here(self.delete_rows(version, shards).await)
+    }
+}
