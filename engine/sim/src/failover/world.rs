@@ -97,7 +97,7 @@ pub(super) fn founded(origins: impl Iterator<Item = Origin>) -> State {
     let members = origins.zip(0..).map(|(origin, place)| (origin, place, profile.clone()));
     let founding = Founding {
         members: members.collect(),
-        places: 8,
+        places: 16,
     };
     let mut state = State::default();
     assert_eq!(state.apply(&Command::Found(founding)), Reply::Changed);
