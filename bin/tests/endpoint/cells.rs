@@ -2,6 +2,7 @@
 
 mod failures;
 mod moves;
+mod routes;
 mod shop;
 
 use std::collections::BTreeSet;
@@ -9,6 +10,7 @@ use std::collections::BTreeSet;
 use synapse_engine_sandbox::PgBin;
 
 use crate::cluster::{Cluster, Server, What};
+use crate::raw::Raw;
 use crate::{has, start_with};
 
 const MAIN: [&str; 3] = ["n1", "n2", "n3"];
@@ -32,14 +34,21 @@ async fn start_cells(main: &[Server], b: &[Server], keys: &str) -> Cluster {
 /// Each cell has a table `t`.
 async fn two_cells() -> Cluster {
     let cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
-    cluster.client("n1").await.value("INSERT INTO t VALUES (1)").await;
-    let mut client = cluster.client("b3").await;
+    cluster.cell_client("n1").await.value("INSERT INTO t VALUES (1)").await;
+    let mut client = cluster.cell_client("b3").await;
     client.value("CREATE TABLE t (id bigint PRIMARY KEY, v int)").await;
     client.value("INSERT INTO t VALUES (-1)").await;
     cluster
 }
 
 impl Cluster {
+    /// A client whose statements all go to the cell of this node.
+    async fn cell_client(&self, node: &str) -> Raw {
+        let cell = if B.contains(&node) { "b" } else { "main" };
+        let connect = async || Raw::try_connect(self.port(node), &[("synapse.cell", cell)]).await.ok();
+        self.until(&format!("{node} serves cell {cell}"), connect).await
+    }
+
     async fn add_to(&mut self, cell: &str, node: &str, server: Server) {
         let (cell, server) = (cell.parse().unwrap(), PgBin::All(server.bin()));
         if let Err(error) = self.sandbox_mut().add_to(cell, node, &server, &|_| {}).await {
@@ -61,6 +70,7 @@ impl Cluster {
 
     async fn until_rows(&self, nodes: &[&str], rows: &str) {
         for node in nodes {
+            self.until_value(node, "SELECT to_regclass('t')", "t").await;
             self.until_value(node, ROWS, rows).await;
         }
     }
@@ -104,7 +114,7 @@ async fn each_cell_has_its_own_rows_writer_and_quorum_and_fails_over_alone() {
         let ((lost, epoch), stays) = (cluster.writer_of(&cell).await, cluster.writer_of(&other).await);
         cluster.kill(&lost, What::Both).await;
         let rest = without(&cell, &lost);
-        let mut client = cluster.client(rest[0]).await;
+        let mut client = cluster.cell_client(rest[0]).await;
         client.value(&format!("INSERT INTO t VALUES ({id})")).await;
         assert!(cluster.writer_of(&rest).await.1 > epoch);
         cluster.start_again(&lost, What::Both).await;
@@ -124,7 +134,7 @@ async fn each_cell_has_its_own_rows_writer_and_quorum_and_fails_over_alone() {
 async fn main_outlives_the_other_cell(mut cluster: Cluster) {
     // With `main`, the writer of `b` has a majority of the metadata log. It has no quorum.
     let (last, _) = cluster.writer_of(&B).await;
-    let mut client = cluster.client(&last).await;
+    let mut client = cluster.cell_client(&last).await;
     for node in without(&B, &last) {
         cluster.kill(node, What::Engine).await;
     }
@@ -136,7 +146,7 @@ async fn main_outlives_the_other_cell(mut cluster: Cluster) {
         answer = client.query("INSERT INTO t VALUES (-3)") => assert!(answer.starts_with('E'), "{answer}"),
         () = cluster.until("b takes no commit", is_stuck) => {}
     }
-    cluster.client("n1").await.value("INSERT INTO t VALUES (3)").await;
+    cluster.cell_client("n1").await.value("INSERT INTO t VALUES (3)").await;
 
     // Without the votes of `b` it has to remove those nodes before it can fail over.
     cluster.kill(&last, What::Engine).await;
@@ -164,7 +174,7 @@ async fn main_outlives_the_other_cell(mut cluster: Cluster) {
     };
     cluster.until("only main votes", has_three_voters).await;
     cluster.kill(&lost, What::Both).await;
-    let mut client = cluster.client(without(&MAIN, &lost)[0]).await;
+    let mut client = cluster.cell_client(without(&MAIN, &lost)[0]).await;
     client.value("INSERT INTO t VALUES (4)").await;
     assert_eq!(client.value(ROWS).await, "1 2 3 4");
 }

@@ -80,7 +80,7 @@ impl Raw {
                 "B" if rest.is_empty() => format!("\0{name}\0\0\0\0\0\0\0"),
                 "B" if rest == "NULL" => format!("\0{name}\0\0\0\0\x01\\xff\\xff\\xff\\xff\0\0"),
                 "B" => {
-                    let length = char::from(u8::try_from(rest.len()).unwrap());
+                    let length = char::from(u8::try_from(bytes(rest).len()).unwrap());
                     format!("\0{name}\0\0\x01\0\x01\0\x01\0\0\0{length}{rest}\0\0")
                 }
                 "D" | "C" => format!("{name}\0"),

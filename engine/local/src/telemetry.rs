@@ -109,6 +109,8 @@ pub const ENDPOINT_READY: &str = "synapse_endpoint_ready";
 pub const ENDPOINT_INTERRUPTED: &str = "synapse_endpoint_interrupted_total";
 /// Clients that waited in vain.
 pub const ENDPOINT_TIMEOUTS: &str = "synapse_endpoint_timeouts_total";
+/// Transactions that were repeated to reach their shards.
+pub const ENDPOINT_REROUTED: &str = "synapse_endpoint_rerouted_total";
 /// Logins that were refused.
 pub const ENDPOINT_REFUSED: &str = "synapse_endpoint_refused_total";
 /// Texts that the grammar has read.

@@ -51,7 +51,6 @@ impl Daemon {
         let writer = Writer::new(Arc::clone(&shared), Arc::clone(&membership));
         let cluster = Cluster {
             keys: Arc::clone(&keys),
-            cell: shared.cell(),
             addresses: shared.config.cluster.join.clone(),
             own: Some(Arc::clone(&writer) as _),
         };

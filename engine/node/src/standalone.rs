@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_identity::{CellName, Incarnation, Origin};
+use synapse_engine_identity::{Incarnation, Origin};
 use synapse_engine_local::config::endpoint::Standalone;
 use synapse_engine_local::error::Error;
 use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate};
@@ -37,7 +37,6 @@ pub fn run_endpoint(
             config.endpoint,
             Cluster {
                 keys: Arc::clone(&keys),
-                cell: CellName::MAIN,
                 addresses: config.cluster.join,
                 own: None,
             },

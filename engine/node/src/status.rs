@@ -254,13 +254,6 @@ fn warnings(
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
-    if !view.cell.is_main() || !view.other_cells.is_empty() {
-        warnings.push(format!(
-            "this cluster has several cells, and this node's endpoint and schema changes reach only cell {}; hint: \
-             `synapsectl cell list` shows which shards that has",
-            view.cell
-        ));
-    }
     if view.agreed && view.leader.is_none() {
         warnings.push(
             "no majority of the members is connected: replication continues, and membership changes wait; hint: \

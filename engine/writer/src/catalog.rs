@@ -12,10 +12,10 @@ use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
 use synapse_shard_oids::{Form, Type, Types};
 use tokio::time::{Instant, sleep_until};
 
-use crate::Writer;
 use crate::announce::Announcer;
 use crate::failing::Failing;
 use crate::roles::digest;
+use crate::{Writer, reach, routes};
 
 /// How soon any change is noticed. New code is announced before it commits.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -91,6 +91,15 @@ impl Writer {
         Ok(digest(&sum))
     }
 
+    /// With several cells no statement has a route until the endpoint knows of a changed table.
+    async fn version_of_code(&self) -> Result<u64, Error> {
+        let code = self.version(CODE_VERSION).await?;
+        Ok(match self.cells_report() {
+            Some(_) => digest(&(code, self.version(routes::VERSION).await?)),
+            None => code,
+        })
+    }
+
     async fn version_of_rest(&self) -> Result<u64, Error> {
         Ok(digest(&(
             self.version(VERSION).await?,
@@ -138,7 +147,10 @@ impl Writer {
         if now != rest.0 {
             *rest = (now, self.version(EXPRESSIONS_VERSION).await?);
         }
-        let code = digest(&(self.version(CODE_VERSION).await?, rest.1));
+        if self.knows_other_cells() {
+            self.look_at_placement(&*self.session().await?).await?;
+        }
+        let code = digest(&(self.version_of_code().await?, rest.1));
         let mut state = self.state();
         state.catalog = digest(&(code, now));
         if std::mem::replace(&mut state.code, code) != code {
@@ -162,13 +174,14 @@ impl Writer {
     }
 
     pub(crate) async fn catalog(&self) -> Result<Catalog, Error> {
-        let version = [self.version(CODE_VERSION).await?, self.version_of_rest().await?];
+        let version = [self.version_of_code().await?, self.version_of_rest().await?];
+        let has_cells = self.cells_report().is_some();
         let reading = {
             let (mut state, shared) = (self.state(), Arc::clone(&self.shared));
             state
                 .reading
                 .take_if(|(of, reading)| *of != version || matches!(reading.peek(), Some(Err(_))));
-            let new = async move { read(&shared).await.map_err(|error| error.to_string()) };
+            let new = async move { read(&shared, has_cells).await.map_err(|error| error.to_string()) };
             state
                 .reading
                 .get_or_insert_with(|| (version, new.boxed().shared()))
@@ -180,7 +193,7 @@ impl Writer {
 }
 
 /// It takes seconds with ten thousand tables. So it has its own session, and logins do not wait for it.
-async fn read(shared: &Arc<Shared>) -> Result<Catalog, Error> {
+async fn read(shared: &Arc<Shared>, has_cells: bool) -> Result<Catalog, Error> {
     let (session, mut catalog) = (sql::connect(shared, "catalogue").await?, Catalog::default());
     session.batch_execute("SET jit = off").await?;
     for row in session.query(FUNCTIONS, &[]).await? {
@@ -201,7 +214,11 @@ async fn read(shared: &Arc<Shared>) -> Result<Catalog, Error> {
             if row.try_get(1)? { Effect::Write } else { Effect::Local },
         );
     }
-    catalog.set_reach(crate::reach::read(&session).await?);
+    let code = reach::rows(&session).await?;
+    if has_cells {
+        catalog.tables = Some(routes::read(&session, code.clone()).await?);
+    }
+    catalog.set_reach(reach::read(&session, code).await?);
     let mut readers = Vec::new();
     for row in session.query(READERS, &[]).await? {
         let used: Option<&str> = row.try_get(2)?;

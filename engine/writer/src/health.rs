@@ -94,6 +94,8 @@ impl Writer {
             run if run != self.server_run() => return Err(not_captured()),
             run => run,
         };
+        // No gate opens before the endpoints can know that they have to route.
+        self.look_at_placement(&client).await?;
         client.batch_execute("SET lock_timeout = 0").await?;
         let ping = PING.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
         let (ping, slot) = (client.prepare(&ping).await?, shared.server.slot.to_string());

@@ -19,6 +19,7 @@
 mod alike;
 mod announce;
 mod catalog;
+mod cells;
 mod deadlock;
 mod drawn;
 mod exposed;
@@ -37,6 +38,7 @@ mod reach;
 mod read_only;
 mod reservation;
 mod roles;
+mod routes;
 mod sequences;
 mod serve;
 mod stall;
@@ -47,6 +49,7 @@ mod unlogged;
 mod witness;
 mod writer;
 
+pub use cells::read_placement;
 pub use handover::NotMoved;
 pub use messages::NodeStatus;
 pub use status::{Overview, WriterStatus};

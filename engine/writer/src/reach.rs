@@ -13,8 +13,11 @@ const HAS_CACHED_SEQUENCE: &str = "SELECT EXISTS (SELECT FROM pg_sequence WHERE 
 const IS_CUSTOM: &str =
     "SELECT current_setting($1, true) IS NULL OR NOT EXISTS (SELECT FROM pg_settings WHERE lower(name) = $1)";
 
-pub(crate) async fn read(session: &Client) -> Result<Reach, Error> {
-    let rows = session.query(REACH, &[]).await?;
+pub(crate) async fn rows(session: &Client) -> Result<Vec<Row>, Error> {
+    Ok(session.query(REACH, &[]).await?)
+}
+
+pub(crate) async fn read(session: &Client, rows: Vec<Row>) -> Result<Reach, Error> {
     let mut all = off_thread(move || rows.iter().map(code).collect::<Result<Vec<_>, _>>()).await??;
     for name in BTreeSet::from_iter(all.iter().flat_map(|(.., code)| code.settings.clone())) {
         if !is_custom(session, &name).await? {
@@ -29,7 +32,7 @@ pub(crate) async fn read(session: &Client) -> Result<Reach, Error> {
 }
 
 /// Megabytes of sources must not hold up the renewal of the lease.
-async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| Error::TryAgain(error.to_string()))
@@ -43,7 +46,7 @@ async fn is_custom(session: &Client, setting: &str) -> Result<bool, Error> {
     }
 }
 
-fn code(row: &Row) -> Result<(Use, String, Code), Error> {
+pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
     let way = |word| match word {
         "call" => Use::Call,
         "read" => Use::Read,

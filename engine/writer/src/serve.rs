@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::Writer;
+use crate::cells::Listener;
 
 /// Questions of one endpoint that are answered at once.
 const ANSWERING_MAX: usize = 256;
@@ -115,7 +116,12 @@ impl Writer {
         });
         let (is_subscribed, mut signals) = (&AtomicBool::new(false), self.signals.subscribe());
         let heard = &self.state().announcements.listener();
+        let listener = &self.new_listener();
         let answer = |(number, question)| async move {
+            if let NodeRequest::Routes = question {
+                listener.begins_to_route();
+                self.changed.send_replace(());
+            }
             if let NodeRequest::Heard(announcement) = question {
                 heard.send_replace(announcement);
             }
@@ -134,12 +140,12 @@ impl Writer {
             let message = tokio::select! {
                 Some(answer) = answers.next() => answer?,
                 signal = signals.recv() => signal.ok().filter(|_| is_subscribed.load(Ordering::Relaxed)).map(FromNode::Signal),
-                _ = changed.changed() => Some(self.report()),
-                _ = ticks.tick() => Some(self.report()),
+                _ = changed.changed() => Some(self.report(listener)),
+                _ = ticks.tick() => Some(self.report(listener)),
             };
             // An answer that was made after this node's term has ended must not pass the report of that.
             if matches!(message, Some(FromNode::Answer(..))) && changed.borrow_and_update().has_changed() {
-                timeout(silence, send(&mut to, &self.report())).await??;
+                timeout(silence, send(&mut to, &self.report(listener))).await??;
             }
             if let Some(message) = message {
                 timeout(silence, send(&mut to, &message)).await??;
@@ -147,8 +153,8 @@ impl Writer {
         }
     }
 
-    fn report(&self) -> FromNode {
-        let shared = &self.shared;
+    fn report(&self, listener: &Listener) -> FromNode {
+        let (shared, cells) = (&self.shared, self.cells_report());
         let members = shared.members();
         let (unfit, quorum) = (self.fitness().why(), quorum::size(self));
         let applied = self.without_past(self.applied().iter());
@@ -156,7 +162,7 @@ impl Writer {
         let memory = self.memory.lock();
         let state = self.state();
         let writer = memory.fence().and_then(|fence| fence.gate.state());
-        FromNode::Report(Box::new(Report {
+        let mut report = Box::new(Report {
             origin: shared.me,
             database: shared.config.postgres.dsn.database().to_owned(),
             peers: members
@@ -183,6 +189,7 @@ impl Writer {
             reserves: Appended(state.reserves),
             announcement: Appended(Some(state.announcements.open())),
             cell: Appended(shared.cell()),
+            cells: Appended(cells),
             applied,
             durable,
             prepared: Appended(
@@ -197,12 +204,20 @@ impl Writer {
                     .chain(members.past().map(|(origin, _)| origin))
                     .collect(),
             ),
-        }))
+        });
+        listener.admit(&mut report);
+        FromNode::Report(report)
     }
 
     async fn answer_endpoint(&self, question: NodeRequest) -> Result<Option<Answer>, Error> {
         Ok(Some(match question {
-            NodeRequest::Ping | NodeRequest::Subscribe | NodeRequest::Heard(_) => return Ok(None),
+            NodeRequest::Ping | NodeRequest::Subscribe | NodeRequest::Heard(_) | NodeRequest::Routes => {
+                return Ok(None);
+            }
+            NodeRequest::Placement => {
+                self.look_at_placement(&*self.session().await?).await?;
+                Answer::Whether(true)
+            }
             NodeRequest::Signal(signal) => {
                 self.signals
                     .send(signal)

@@ -71,6 +71,7 @@ pub(crate) struct State {
     pub(crate) catalog: u64,
     pub(crate) code: u64,
     pub(crate) announcements: Announcements,
+    pub(crate) cells: crate::cells::Cells,
     /// With the versions that it was begun for.
     pub(crate) reading: Option<([u64; 2], crate::catalog::Reading)>,
     /// The latest `Hold` of each peer.
@@ -107,6 +108,7 @@ impl Writer {
             catalog: 0,
             code: 0,
             announcements: Announcements::default(),
+            cells: crate::cells::Cells::default(),
             reading: None,
             vouched: BTreeMap::new(),
             controls: HashMap::new(),

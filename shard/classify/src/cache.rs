@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use foldhash::HashMap;
 use synapse_shard_buffers::Share;
 
-use crate::fold::fold;
+use crate::fold::{Lists, fold};
 use crate::judge::{judge, unparsed};
 use crate::leaves::LARGE_OBJECT_WRITERS;
 use crate::{Catalog, Freshness, Leaves, SessionEffect, Use, Verdict};
@@ -114,12 +114,19 @@ impl Cache {
     }
 
     fn known(&mut self, text: &[u8]) -> Option<Arc<Verdict>> {
-        let folded = fold(text, &mut self.key).map_or(text, |()| &self.key);
-        self.texts.get(folded).or_else(|| self.texts.get(text))
+        let folded = self.fold(text).and_then(|()| self.texts.get(&self.key));
+        // A text without literals is the key of the same text with comments.
+        let shared = folded.filter(|verdict| !verdict.literals_matter);
+        shared.or_else(|| self.texts.get(text))
+    }
+
+    fn fold(&mut self, text: &[u8]) -> Option<()> {
+        let lists = self.catalog.tables.as_ref().map_or(Lists::Short, |_| Lists::Whole);
+        fold(text, lists, &mut self.key)
     }
 
     fn keep(&mut self, text: &[u8], verdict: Verdict) -> Arc<Verdict> {
-        let folded = fold(text, &mut self.key).filter(|()| !verdict.literals_matter);
+        let folded = self.fold(text).filter(|()| !verdict.literals_matter);
         let verdict = Arc::new(verdict);
         self.parsed += 1;
         self.texts

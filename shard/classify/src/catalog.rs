@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use synapse_shard_cut::Tables;
 
 use crate::reach::key;
 use crate::released::{Suspects, if_sent};
@@ -23,6 +24,9 @@ pub struct Catalog {
     /// `None` from a node of version 0.1.0.
     #[serde(deserialize_with = "if_sent")]
     reach: Option<Reach>,
+    /// `None` in a cluster of one cell.
+    #[serde(deserialize_with = "if_sent")]
+    pub tables: Option<Tables>,
 }
 
 /// Whether a catalogue still describes the server's code.

@@ -1,5 +1,7 @@
 //! Takes literals and comments out of a text, so that texts which differ only in them are parsed once.
 
+use std::ops::Range;
+
 /// No text of the protocol has this byte.
 const LITERAL: u8 = 0;
 /// So many bytes are looked at together.
@@ -12,8 +14,29 @@ enum Piece {
     Comment,
 }
 
+/// What the key has of a list of literals.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lists {
+    /// One literal, so that generated lists do not flood the cache.
+    Short,
+    /// All of them, because a route counts them.
+    Whole,
+}
+
+/// Where the literals of a text are. `None` where only PostgreSQL's scanner can tell.
+#[must_use]
+pub fn literals(text: &[u8]) -> Option<Vec<Range<usize>>> {
+    let (mut all, mut at) = (Vec::new(), plain(text)?);
+    while at < text.len() {
+        let (piece, length) = piece(&text[at..])?;
+        all.extend(matches!(piece, Piece::Literal).then_some(at..at + length));
+        at += length + plain(&text[at + length..])?;
+    }
+    Some(all)
+}
+
 /// Writes the key of a text. `None` where only PostgreSQL's scanner can tell where a literal ends.
-pub(crate) fn fold(text: &[u8], key: &mut Vec<u8>) -> Option<()> {
+pub(crate) fn fold(text: &[u8], lists: Lists, key: &mut Vec<u8>) -> Option<()> {
     let (mut copied, mut at) = (0, plain(text)?);
     key.clear();
     while at < text.len() {
@@ -24,7 +47,7 @@ pub(crate) fn fold(text: &[u8], key: &mut Vec<u8>) -> Option<()> {
         }
         match piece {
             Piece::Kept => {}
-            Piece::Literal => literal(key),
+            Piece::Literal => literal(lists, key),
             Piece::Comment => key.push(b' '),
         }
         at += length + plain(&text[at + length..])?;
@@ -98,10 +121,9 @@ fn may_begin(before: u8, byte: u8) -> bool {
     is_number(byte) & !is_of_word | (byte == b'\'') | (byte == b'-') | (byte == b'/') | (byte == b'&')
 }
 
-/// A list of literals becomes one, so that generated lists do not flood the cache.
-fn literal(key: &mut Vec<u8>) {
+fn literal(lists: Lists, key: &mut Vec<u8>) {
     match key.trim_ascii_end() {
-        list @ [.., LITERAL, b','] => key.truncate(list.len() - 1),
+        list @ [.., LITERAL, b','] if lists == Lists::Short => key.truncate(list.len() - 1),
         _ => key.push(LITERAL),
     }
 }

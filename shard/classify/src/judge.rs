@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableSetStmt};
 use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
+use pg_raw_parse::{Node, StmtList};
+use synapse_shard_cut::{Route, Text};
 
 use crate::code::unreplicated;
 use crate::leaves::INTERPRETING;
@@ -24,6 +25,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             effect: Effect::Read,
             session_effects: Vec::new(),
             has_parameters: false,
+            route: None,
             literals_matter: false,
         };
         let mut judge = Judge {
@@ -56,7 +58,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             .verdict
             .session_effects
             .retain(|session_effect| *session_effect != SessionEffect::Maintenance || tree.len() == 1);
-        (judge.nodes_left > 0).then_some(judge.verdict)
+        (judge.nodes_left > 0).then(|| judge.with_route(&tree, text))
     });
     judged
         .ok()
@@ -75,6 +77,7 @@ pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
         effect: Effect::Unknown,
         session_effects,
         has_parameters: false,
+        route: catalog.tables.as_ref().map(|_| Arc::new(Route::unparsed())),
         literals_matter: true,
     }
 }
@@ -110,6 +113,19 @@ impl Judge<'_> {
     ) -> Effect {
         self.verdict.session_effects.extend(session_effects);
         effect
+    }
+
+    fn with_route(mut self, tree: &StmtList, sql: &str) -> Verdict {
+        if let Some(tables) = &self.catalog.tables {
+            let is_intact = !sql.contains(char::REPLACEMENT_CHARACTER);
+            let literals = crate::literals(sql.as_bytes()).filter(|_| is_intact);
+            let literals = &literals.unwrap_or_default();
+            let tables = (self.freshness == Freshness::Current).then_some(tables);
+            let route = Route::of(tree, Text { sql, literals }, tables);
+            self.verdict.literals_matter |= route.literals_matter;
+            self.verdict.route = Some(Arc::new(route));
+        }
+        self.verdict
     }
 
     /// `resets`: what earlier statements of the string have reset. Drivers send strings in which all only clean the session.

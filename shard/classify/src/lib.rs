@@ -20,6 +20,7 @@ mod fold;
 mod judge;
 mod leaves;
 mod lookup;
+mod places;
 mod query;
 mod reach;
 mod released;
@@ -28,9 +29,13 @@ mod verdict;
 pub use cache::{Cache, Lexing, LongText, Statement};
 pub use catalog::{Catalog, Freshness, Function};
 pub use code::Code;
+pub use fold::literals;
 pub use leaves::Leaves;
+pub use places::Sources;
 pub use reach::{Reach, Use};
 pub use verdict::{Effect, SessionEffect, Suspicion, Verdict};
 
+#[cfg(test)]
+mod routes;
 #[cfg(test)]
 mod tests;

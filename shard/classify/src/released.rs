@@ -60,6 +60,6 @@ impl Suspects {
 }
 
 /// Its message ends before this field.
-pub(crate) fn if_sent<'de, D: Deserializer<'de>>(rest: D) -> Result<Option<Reach>, D::Error> {
+pub(crate) fn if_sent<'de, D: Deserializer<'de>, T: Deserialize<'de>>(rest: D) -> Result<Option<T>, D::Error> {
     Ok(Option::deserialize(rest).unwrap_or_default())
 }

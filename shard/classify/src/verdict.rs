@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use synapse_shard_cut::Route;
 
 /// What a text does to data and to its transaction. The first four are ordered: each needs more care than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -119,6 +120,8 @@ pub struct Verdict {
     pub session_effects: Vec<SessionEffect>,
     /// Whether it has `$1` or the like.
     pub has_parameters: bool,
+    /// Which shards it needs. `None` in a cluster of one cell.
+    pub route: Option<Arc<Route>>,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,
 }

@@ -7,12 +7,13 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use synapse_engine_identity::VersionVector;
+use synapse_engine_identity::{CellName, VersionVector};
 use synapse_shard_gate::{Answer, NodeRequest};
 use synapse_shard_pool::{Permit, Pool, Server};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::cells::Cells;
 use crate::clients::Activity;
 use crate::directory::Directory;
 use crate::node_pools::{Access, NodePools};
@@ -34,7 +35,8 @@ type Route = (Arc<NodePools>, Arc<Pool>);
 impl Session {
     /// The usual case, without a timer: the way is known, and a connection is idle.
     pub(crate) fn borrow_at_once(&mut self) -> Option<Checkout> {
-        let (node_pools, pool) = self.route.as_ref().filter(|_| !self.endpoint.config.split)?;
+        let cell = self.next_cell().filter(|_| !self.endpoint.config.split)?;
+        let (node_pools, pool) = self.route.as_ref().filter(|(it, _)| it.cell == cell)?;
         let permit = pool.free_permit()?;
         let server = self.idle_server(&permit, &self.opening)?;
         Some(Checkout {
@@ -85,13 +87,17 @@ impl Session {
         let access = plan.access();
         let split = (access != self.client.who.port).then(|| read_only(self.opening.clone()));
         loop {
+            let cell = match self.next_cell() {
+                Some(cell) => cell,
+                None => Box::pin(self.await_cell(asked)).await?,
+            };
             let (node_pools, pool) = match self
                 .route
                 .as_ref()
-                .filter(|(_, pool)| access == Access::Write && !pool.is_closed())
+                .filter(|(it, pool)| access == Access::Write && it.cell == cell && !pool.is_closed())
             {
                 Some(route) => route.clone(),
-                None => Box::pin(self.find(plan, asked)).await?,
+                None => Box::pin(self.find(cell, plan, asked)).await?,
             };
             self.is(Activity::Waiting(Some((node_pools.origin.node, access))), asked);
             if self.lacks_types(&node_pools) {
@@ -136,10 +142,10 @@ impl Session {
         }
     }
 
-    async fn find(&mut self, plan: Plan, asked: Instant) -> Result<Route, Problem> {
+    async fn find(&mut self, cell: CellName, plan: Plan, asked: Instant) -> Result<Route, Problem> {
         let access = plan.access();
         self.is(Activity::Waiting(None), asked);
-        let (endpoint, who, seat) = (&*self.endpoint, &self.client.who, &mut self.seat);
+        let (endpoint, who, seats) = (&*self.endpoint, &self.client.who, &mut self.seats);
         let route = |node_pools: &Arc<NodePools>| {
             (
                 Arc::clone(node_pools),
@@ -148,8 +154,11 @@ impl Session {
         };
         if plan == Plan::Write {
             let writer = async {
-                let _first = endpoint.line.lock().await;
-                endpoint.until(|directory| directory.writer.as_ref().map(route)).await
+                let line = Arc::clone(&lock(&endpoint.cells).of(cell).line);
+                let _first = line.lock().await;
+                endpoint
+                    .until(cell, |directory| directory.writer.as_ref().map(route))
+                    .await
             };
             let received = &endpoint.metrics.port(who.port).received;
             let route = while_connected(&mut self.socket, &mut self.relay, received, writer).await?;
@@ -157,20 +166,20 @@ impl Session {
         }
         let of_writer = |directory: &mut Directory| directory.writing()?.general().map(route);
         if plan == Plan::ReadOnWriter {
-            return Ok(endpoint.until(of_writer).await);
+            return Ok(endpoint.until(cell, of_writer).await);
         }
         let floor = if endpoint.config.read_your_writes {
-            endpoint.floor(asked).await
+            endpoint.floor(cell, asked).await
         } else {
             Arc::default()
         };
         let reader = |directory: &mut Directory| {
-            let known = directory.reader(seat, || {
+            let known = directory.reader(seats.entry(cell).or_default(), || {
                 format!("{} {} {}", who.role, who.application, who.address.ip())
             })?;
             Some((route(known.general()?), known.report.applied.covers_all(&floor)))
         };
-        let (chosen, is_current) = endpoint.until(reader).await;
+        let (chosen, is_current) = endpoint.until(cell, reader).await;
         let asked = async {
             timeout(
                 endpoint.config.failover_after,
@@ -181,14 +190,14 @@ impl Session {
         if is_current || matches!(asked.await, Ok(Ok(Answer::Whether(true)))) {
             return Ok(chosen.clone());
         }
-        Ok(endpoint.until(of_writer).await)
+        Ok(endpoint.until(cell, of_writer).await)
     }
 
     /// A session that keeps its connection to a reader waits before each transaction until that node is current.
     pub(crate) async fn catch_up(&mut self, node_pools: &NodePools) -> Result<(), Over> {
         let endpoint = Arc::clone(&self.endpoint);
         let is_current = async {
-            let floor = endpoint.floor(Instant::now()).await;
+            let floor = endpoint.floor(node_pools.cell, Instant::now()).await;
             loop {
                 match node_pools.contact.ask(NodeRequest::Applied((*floor).clone())).await {
                     Ok(Answer::Whether(true)) => return,
@@ -221,7 +230,7 @@ impl Session {
         let Activity::Waiting(Some(full)) = activity else {
             let problem = Problem::new("57P03", format!("no node could take the transaction within {waited:?}"));
             return problem
-                .detail(&lock(&self.endpoint.directory).describe())
+                .detail(&lock(&self.endpoint.cells).describe())
                 .hint("Use another endpoint. `synapsectl status` and `writer show` say more.");
         };
         let holders = self
@@ -268,15 +277,15 @@ impl Session {
 
 impl Endpoint {
     /// Waits until the directory has an answer, and the endpoint is not paused.
-    async fn until<T>(&self, mut look: impl FnMut(&mut Directory) -> Option<T>) -> T {
-        self.watch(|directory| if directory.paused { None } else { look(directory) })
+    async fn until<T>(&self, cell: CellName, mut look: impl FnMut(&mut Directory) -> Option<T>) -> T {
+        self.watch(|cells| if cells.paused { None } else { look(cells.of(cell)) })
             .await
     }
 
-    pub(crate) async fn watch<T>(&self, mut look: impl FnMut(&mut Directory) -> Option<T>) -> T {
+    pub(crate) async fn watch<T>(&self, mut look: impl FnMut(&mut Cells) -> Option<T>) -> T {
         let mut changed = self.changed.subscribe();
         loop {
-            if let Some(found) = look(&mut lock(&self.directory)) {
+            if let Some(found) = look(&mut lock(&self.cells)) {
                 return found;
             }
             changed.changed().await.expect("the endpoint has the sender");
@@ -284,13 +293,17 @@ impl Endpoint {
     }
 
     /// All that the writer had committed at `since`. One question serves every reader that came before it was asked.
-    async fn floor(&self, since: Instant) -> Arc<VersionVector> {
-        let mut floor = self.floor.lock().await;
+    async fn floor(&self, cell: CellName, since: Instant) -> Arc<VersionVector> {
+        let floor = Arc::clone(&lock(&self.cells).of(cell).floor);
+        let mut floor = floor.lock().await;
         loop {
             if let Some((_, position)) = floor.as_ref().filter(|(asked, _)| *asked >= since) {
                 return Arc::clone(position);
             }
-            let (node_pools, asked) = (self.until(|directory| directory.writer.clone()).await, Instant::now());
+            let (node_pools, asked) = (
+                self.until(cell, |directory| directory.writer.clone()).await,
+                Instant::now(),
+            );
             if let Some(Ok(Answer::Position(position))) = node_pools
                 .gone
                 .run_until_cancelled(node_pools.contact.ask(NodeRequest::Position))

@@ -38,9 +38,19 @@ struct State {
     code: Option<(Origin, u64)>,
     /// Whether a node has announced code that is about to commit.
     expects_code: bool,
+    /// Whether verdicts need routes. A catalogue without tables is outdated then.
+    wants_routes: bool,
 }
 
 impl State {
+    fn replace(&mut self, mut catalog: Catalog, fetched: Option<(u64, u64)>) {
+        let lacks_routes = self.wants_routes && catalog.tables.is_none();
+        if lacks_routes {
+            catalog.tables = Some(Default::default());
+        }
+        (self.catalog, self.fetched) = (Arc::new(catalog), fetched.filter(|_| !lacks_routes));
+    }
+
     fn freshness(&self) -> Freshness {
         match self.fetched {
             Some((changes, _)) if changes == self.changes && !self.expects_code => Freshness::Current,
@@ -73,6 +83,15 @@ impl CatalogCopy {
             self.version.fetch_add(1, Ordering::Release);
         }
         state.changes += 1;
+    }
+
+    pub(crate) fn want_routes(&self) {
+        let mut state = lock(&self.state);
+        if !std::mem::replace(&mut state.wants_routes, true) {
+            let (catalog, fetched) = (Catalog::clone(&state.catalog), state.fetched);
+            state.replace(catalog, fetched);
+            self.version.fetch_add(1, Ordering::Release);
+        }
     }
 
     pub(crate) fn expect_code(&self, is_expected: bool) {
@@ -127,7 +146,7 @@ impl Session {
 pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
     let (copy, mut changed) = (&endpoint.catalog, endpoint.changed.subscribe());
     while changed.changed().await.is_ok() {
-        let Some((contact, report)) = lock(&endpoint.directory).informant() else {
+        let Some((contact, report)) = lock(&endpoint.cells).main().informant() else {
             continue;
         };
         let (wanted, began) = (Some((lock(&copy.state).changes, report.catalog)), Instant::now());
@@ -136,9 +155,9 @@ pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
         }
         let answer = contact.ask(NodeRequest::Catalog).await;
         let pause = if let Ok(Answer::Catalog(catalog)) = answer {
-            let mut state = lock(&copy.state);
-            (state.catalog, state.fetched) = (Arc::from(catalog), wanted);
+            lock(&copy.state).replace(*catalog, wanted);
             copy.version.fetch_add(1, Ordering::Release);
+            endpoint.changed.send_replace(());
             // A migration must not keep the node busy with copies.
             RETRY_DELAY.min(5 * began.elapsed())
         } else {

@@ -150,8 +150,8 @@ impl Console<'_> {
         };
         match words {
             ["PAUSE"] => return self.pause().await,
-            ["RESUME"] => self.endpoint.update(|directory| directory.paused = false),
-            ["RECONNECT"] => self.endpoint.update(|directory| directory.close_pools(|_| true)),
+            ["RESUME"] => self.endpoint.update(|cells| cells.paused = false),
+            ["RECONNECT"] => self.endpoint.update(|cells| cells.close_pools(|_| true)),
             ["KILL"] => {
                 self.hold();
                 self.kill(None);
@@ -166,9 +166,9 @@ impl Console<'_> {
     }
 
     fn hold(&self) {
-        self.endpoint.update(|directory| {
-            directory.paused = true;
-            directory.close_pools(|_| true);
+        self.endpoint.update(|cells| {
+            cells.paused = true;
+            cells.close_pools(|_| true);
         });
     }
 
@@ -187,12 +187,12 @@ impl Console<'_> {
                 .filter(|(_, activity, _)| holds(activity))
                 .count()
             {
-                _ if !crate::lock(&self.endpoint.directory).paused => {
+                _ if !crate::lock(&self.endpoint.cells).paused => {
                     return Err(Problem::new("55000", "the endpoint was resumed meanwhile"));
                 }
                 0 => return Ok(()),
                 left if began.elapsed() > self.endpoint.config.wait_timeout / 2 => {
-                    self.endpoint.update(|directory| directory.paused = false);
+                    self.endpoint.update(|cells| cells.paused = false);
                     let problem = Problem::new(
                         "55006",
                         format!("the endpoint is not paused: clients still hold server connections ({left})"),

@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{CellName, Origin};
 use synapse_engine_transport::{Keys, Tunnel};
 use synapse_shard_gate::{Answer, FromNode, Node, NodeRequest, Opening, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::split;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Endpoint, lock};
@@ -146,17 +146,12 @@ impl Contact {
         };
         let (catalog, catalogs) = watch::channel(None);
         let hearing = async {
-            let mut confirmed = None;
+            let (mut confirmed, mut routes) = (None, false);
             loop {
                 match timeout(silence, receive(&mut from))
                     .await
                     .map_err(|_| io::Error::other("it is silent"))??
                 {
-                    // A configured address may lead to any member of the cluster.
-                    FromNode::Report(report) if report.cell.0 != endpoint.cluster.cell => {
-                        let address = self.address().unwrap_or_default();
-                        lock(&endpoint.directory).unreachable.remove(address);
-                    }
                     FromNode::Report(report) => {
                         if report.passes_signals.0 && !self.is_subscribed() {
                             self.is_subscribed
@@ -165,10 +160,12 @@ impl Contact {
                         let now = report
                             .general
                             .or(report.writer)
-                            .map(|_| (report.origin, report.catalog));
+                            .map(|_| (report.cell.0, report.origin, report.catalog));
                         catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
                         let announcement = report.announcement.0.filter(|it| Some(*it) != confirmed);
-                        endpoint.update(|directory| directory.hear(self, *report, Instant::now()));
+                        let has_cells = report.cells.0.is_some();
+                        endpoint.hear(self, *report);
+                        routes = routes || has_cells && self.tell(NodeRequest::Routes);
                         if announcement.is_some_and(|number| self.tell(NodeRequest::Heard(number))) {
                             confirmed = announcement;
                         }
@@ -194,16 +191,16 @@ impl Contact {
     async fn follow_types(
         &self,
         endpoint: &Endpoint,
-        mut catalogs: watch::Receiver<Option<(Origin, u64)>>,
+        mut catalogs: watch::Receiver<Option<(CellName, Origin, u64)>>,
     ) -> io::Result<std::convert::Infallible> {
         loop {
             catalogs.changed().await.map_err(io::Error::other)?;
-            let Some((origin, _)) = *catalogs.borrow_and_update() else {
+            let Some((cell, origin, _)) = *catalogs.borrow_and_update() else {
                 continue;
             };
             let answer = self.ask(NodeRequest::Types).await;
             if let Ok(Answer::Types(types)) = answer {
-                lock(&endpoint.directory).types_of(origin).set(types);
+                lock(&endpoint.cells).of(cell).types_of(origin).set(types);
             } else {
                 tracing::warn!(node = %origin.node, why = answer.err(), "the endpoint cannot read a node's types; retrying");
                 sleep(5 * PAUSE).await;
@@ -243,10 +240,10 @@ pub(crate) async fn keep_all(endpoint: Arc<Endpoint>) {
         sleep(PAUSE).await;
         learnt.retain(|_, task| !task.is_finished());
         let missing = {
-            let mut directory = lock(&endpoint.directory);
-            let missing = directory.missing();
+            let mut cells = lock(&endpoint.cells);
+            let missing = cells.missing();
             let is_tried = |address: &String| cluster.addresses.contains(address) || missing.contains(address);
-            directory.unreachable.retain(|address, _| is_tried(address));
+            cells.unreachable.retain(|address, _| is_tried(address));
             missing
         };
         for address in missing
@@ -265,7 +262,7 @@ async fn keep(endpoint: Arc<Endpoint>, way: Way, nearest: bool) {
     let (contact, queued) = Contact::new(way, nearest);
     let Err(error) = contact.converse(&endpoint, queued).await;
     contact.end();
-    endpoint.update(|directory| directory.lose(&contact, &error));
+    endpoint.update(|cells| cells.lose(&contact, &error));
     sleep(PAUSE).await;
 }
 

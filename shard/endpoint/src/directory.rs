@@ -1,4 +1,4 @@
-//! What the nodes have reported, and where a transaction goes.
+//! What the nodes of one cell have reported, and where a transaction goes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -19,6 +19,9 @@ const SAMPLES: u32 = 20;
 
 /// A reader's claim on its node. The node counts them.
 pub(crate) type Seat = Arc<NodeId>;
+
+/// When the writer was asked, and what it had committed.
+pub(crate) type Floor = (Instant, Arc<VersionVector>);
 
 pub(crate) struct Known {
     pub(crate) contact: Arc<Contact>,
@@ -56,8 +59,6 @@ pub(crate) struct Directory {
     pub(crate) nodes: BTreeMap<NodeId, Known>,
     /// They outlast a contact: sessions that return to the node have not moved.
     types: BTreeMap<NodeId, (Origin, Arc<NodeTypes>)>,
-    /// Why there is no contact, by address.
-    pub(crate) unreachable: BTreeMap<String, String>,
     /// Where writes go now.
     pub(crate) writer: Option<Arc<NodePools>>,
     /// What any node had applied, at moments back to `max-lag` ago.
@@ -65,8 +66,9 @@ pub(crate) struct Directory {
     choices: usize,
     /// Whether clients have to look at their pools.
     stirred: bool,
-    pub(crate) paused: bool,
-    pub(crate) stopping: bool,
+    /// Clients that wait for a writer stand in line here.
+    pub(crate) line: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) floor: Arc<tokio::sync::Mutex<Option<Floor>>>,
 }
 
 impl Directory {
@@ -75,20 +77,18 @@ impl Directory {
             config,
             nodes: BTreeMap::new(),
             types: BTreeMap::new(),
-            unreachable: BTreeMap::new(),
             writer: None,
             history: VecDeque::new(),
             choices: 0,
             stirred: false,
-            paused: false,
-            stopping: false,
+            line: Arc::default(),
+            floor: Arc::default(),
         }
     }
 
     /// Of two addresses of one node the first to answer counts, until it is silent while the other answers.
     pub(crate) fn hear(&mut self, contact: &Arc<Contact>, report: Report, heard: Instant) {
         let (node, report) = (report.origin.node, Arc::new(report));
-        self.unreachable.remove(contact.address().unwrap_or_default());
         if let Some(known) = self.nodes.get_mut(&node)
             && known.contact.number != contact.number
             && known.answers_elsewhere(heard, self.config.failover_after)
@@ -126,7 +126,7 @@ impl Directory {
         Arc::clone(types)
     }
 
-    fn forget(&mut self, contact: &Contact) {
+    pub(crate) fn forget(&mut self, contact: &Contact) {
         for (_, known) in self
             .nodes
             .extract_if(.., |_, known| known.contact.number == contact.number)
@@ -139,34 +139,8 @@ impl Directory {
         }
     }
 
-    pub(crate) fn lose(&mut self, contact: &Contact, error: &std::io::Error) {
-        self.forget(contact);
-        if let Some(address) = contact.address()
-            && self.unreachable.insert(address.to_owned(), error.to_string()).is_none()
-        {
-            tracing::warn!(address, %error, "the endpoint does not reach a node; retrying");
-        }
-    }
-
-    /// The addresses of members that it is not in contact with. Its own node knows best how they are reached from here.
-    pub(crate) fn missing(&self) -> Vec<String> {
-        let informants = self
-            .nodes
-            .values()
-            .filter(|known| self.own().is_none() || known.contact.address().is_none());
-        let peers = informants.flat_map(|known| &known.report.peers);
-        peers
-            .filter(|(node, _)| !self.nodes.contains_key(node))
-            .map(|(_, address)| address.clone())
-            .collect()
-    }
-
-    fn own(&self) -> Option<&Known> {
+    pub(crate) fn own(&self) -> Option<&Known> {
         self.nodes.values().find(|known| known.contact.address().is_none())
-    }
-
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.stopping || self.own().is_some_and(|known| known.report.leaving)
     }
 
     /// The nodes in contact that another one reports as removed. After the loss of a majority they may not know it, and choose a
@@ -296,9 +270,7 @@ impl Directory {
     }
 
     pub(crate) fn serves(&self, access: Access) -> bool {
-        !self.paused
-            && (self.writer.is_some()
-                || access == Access::Read && self.nodes.values().any(|known| known.excluded.is_none()))
+        self.writer.is_some() || access == Access::Read && self.nodes.values().any(|known| known.excluded.is_none())
     }
 
     /// A reader stays with its node while it can: its reads never go back in time.
@@ -367,10 +339,9 @@ impl Directory {
         self.stirred = true;
     }
 
-    /// Each node in a sentence, for a client that has waited in vain.
-    pub(crate) fn describe(&self) -> String {
-        let nodes = self
-            .nodes
+    /// Each node in a sentence.
+    pub(crate) fn describe(&self) -> impl Iterator<Item = String> {
+        self.nodes
             .iter()
             .map(|(node, Known { report, .. })| match (&report.unfit, report.writer) {
                 (Some(why), _) => format!("{node}: {why}."),
@@ -380,21 +351,6 @@ impl Directory {
                 (None, Some(gate)) if gate.closing => format!("{node} hands over."),
                 (None, Some(_)) => format!("{node} is the writer."),
                 (None, None) => format!("{node} is not the writer."),
-            });
-        let unreachable = self
-            .unreachable
-            .iter()
-            .map(|(address, why)| format!("{address}: {why}."));
-        let own = [
-            (self.paused, "The endpoint is paused."),
-            (self.stopping, "The endpoint stops."),
-        ];
-        own.into_iter()
-            .filter(|(is, _)| *is)
-            .map(|(_, text)| text.to_owned())
-            .chain(nodes)
-            .chain(unreachable)
-            .collect::<Vec<_>>()
-            .join(" ")
+            })
     }
 }

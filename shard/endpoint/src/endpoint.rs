@@ -1,25 +1,26 @@
 //! What the tasks of an endpoint share, and the threads on which they run.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
-use synapse_engine_identity::VersionVector;
+use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
-use synapse_shard_gate::Node;
+use synapse_shard_gate::{Node, Report};
 use tokio::runtime::Builder;
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::{self, CatalogCopy};
+use crate::cells::Cells;
 use crate::clients::Clients;
-use crate::directory::Directory;
+use crate::contact::Contact;
 use crate::metrics::Metrics;
 use crate::node_pools::Access;
 use crate::tls::Tls;
@@ -41,8 +42,6 @@ const TOLD_FOR: Duration = Duration::from_secs(300);
 pub struct Cluster {
     /// Its certificate of the cluster.
     pub keys: Arc<Keys>,
-    /// The cell to which it sends its clients.
-    pub cell: synapse_engine_identity::CellName,
     /// Link addresses to begin with.
     pub addresses: Vec<String>,
     /// The node in this process.
@@ -53,13 +52,11 @@ pub struct Cluster {
 pub struct Endpoint {
     pub(crate) config: EndpointSection,
     pub(crate) cluster: Cluster,
-    pub(crate) directory: Mutex<Directory>,
+    pub(crate) cells: Mutex<Cells>,
+    /// Changes with their map; 0 without one.
+    pub(crate) map_version: AtomicU64,
     /// Changes with each report of a node.
     pub(crate) changed: watch::Sender<()>,
-    /// Clients that wait for a writer stand in line here.
-    pub(crate) line: tokio::sync::Mutex<()>,
-    /// What the writer had committed, and when it was asked.
-    pub(crate) floor: tokio::sync::Mutex<Option<(Instant, Arc<VersionVector>)>>,
     pub(crate) clients: Clients,
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
     pub(crate) catalog: CatalogCopy,
@@ -88,10 +85,9 @@ impl Endpoint {
     #[must_use]
     pub fn new(config: EndpointSection, cluster: Cluster) -> Arc<Self> {
         Arc::new(Endpoint {
-            directory: Mutex::new(Directory::new(config.clone())),
+            cells: Mutex::new(Cells::new(config.clone())),
+            map_version: AtomicU64::new(0),
             changed: watch::Sender::default(),
-            line: tokio::sync::Mutex::default(),
-            floor: tokio::sync::Mutex::default(),
             clients: Clients::default(),
             users: Mutex::default(),
             catalog: CatalogCopy::new(),
@@ -137,7 +133,7 @@ impl Endpoint {
                         .unwrap_or(Ok(()))
                 });
                 // Connections that stay would keep the node's state alive, and with it the lock on its journal.
-                *lock(&self.directory) = Directory::new(self.config.clone());
+                *lock(&self.cells) = Cells::new(self.config.clone());
                 drop(self);
                 done.send(served).is_ok()
             };
@@ -161,7 +157,7 @@ impl Endpoint {
         loop {
             sleep(TIDY_EVERY).await;
             self.clients.doubt_holders();
-            let all_pools = lock(&self.directory).all_pools();
+            let all_pools = lock(&self.cells).all_pools();
             all_pools
                 .iter()
                 .flat_map(|node_pools| node_pools.pools())
@@ -174,18 +170,31 @@ impl Endpoint {
         }
     }
 
-    /// Changes the directory, and tells those whom it concerns.
-    pub(crate) fn update(&self, change: impl FnOnce(&mut Directory)) {
-        let mut directory = lock(&self.directory);
-        change(&mut directory);
-        let leaving = directory.is_leaving();
-        if directory.review() | (self.leaving.swap(leaving, Ordering::Relaxed) != leaving) {
+    pub(crate) fn hear(&self, contact: &Arc<Contact>, report: Report) {
+        self.update(|cells| {
+            cells.unreachable.remove(contact.address().unwrap_or_default());
+            cells.of(report.cell.0).hear(contact, report, Instant::now());
+        });
+    }
+
+    /// Changes the directories, and tells those whom it concerns.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut Cells)) {
+        let mut cells = lock(&self.cells);
+        change(&mut cells);
+        let leaving = cells.is_leaving();
+        if cells.review() | (self.leaving.swap(leaving, Ordering::Relaxed) != leaving) {
             self.clients.wake_all();
         }
-        if let Some((_, report)) = directory.informant() {
+        if cells.review_map() {
+            // A session that has a map finds routes in its verdicts.
+            self.catalog.want_routes();
+            self.map_version.fetch_add(1, Ordering::Release);
+        }
+        let main = cells.main();
+        if let Some((_, report)) = main.informant() {
             self.catalog.hear(&report);
         }
-        let mut announcements = directory.nodes.values().filter_map(|known| known.report.announcement.0);
+        let mut announcements = main.nodes.values().filter_map(|known| known.report.announcement.0);
         self.catalog.expect_code(announcements.any(|number| number != 0));
         self.changed.send_replace(());
     }
@@ -193,7 +202,7 @@ impl Endpoint {
     /// Refuses new clients, and waits a few seconds for the others to end their transactions.
     pub fn empty(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.update(|directory| directory.stopping = true);
+            self.update(|cells| cells.stopping = true);
             let began = Instant::now();
             while !self.clients.all().is_empty() && began.elapsed() < GRACE {
                 sleep(Duration::from_millis(10)).await;
@@ -212,7 +221,7 @@ impl Endpoint {
     /// What keeps clients from working although the nodes are well.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        let paused = lock(&self.directory)
+        let paused = lock(&self.cells)
             .paused
             .then(|| "the endpoint is paused; hint: RESUME on its console".to_owned());
         let refusal = lock(&self.refusal).clone().filter(|(at, _)| at.elapsed() < TOLD_FOR);
@@ -241,12 +250,12 @@ impl Endpoint {
     /// Why a transaction would have to wait now.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
-        let directory = lock(&self.directory);
+        let mut cells = lock(&self.cells);
         let port = if self.config.listen.is_some() {
             Access::Write
         } else {
             Access::Read
         };
-        (!directory.serves(port) || directory.is_leaving()).then(|| directory.describe())
+        (!cells.serves(CellName::MAIN, port) || cells.is_leaving()).then(|| cells.describe())
     }
 }

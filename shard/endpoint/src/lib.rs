@@ -7,7 +7,7 @@
 //! ```text
 //! listen -> startup -> login -> session -> borrow -> turn -> (recover)        console
 //!                                            ^
-//!             nodes -> contact -> directory -+-> a node's pools
+//!           nodes -> contact -> directory of a cell -> a node's pools
 //! ```
 //!
 //! *The laws.* A client is told of a commit only what a node has proven. A connection goes to no other client while a cancel
@@ -20,6 +20,7 @@
 mod balance;
 mod borrow;
 mod catalog;
+mod cells;
 mod clients;
 mod console;
 mod contact;
@@ -34,6 +35,7 @@ mod plan;
 mod prepared;
 mod pump;
 mod recover;
+mod routing;
 mod session;
 mod signals;
 mod startup;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::Auth;
 use synapse_shard_gate::{Answer, NodeRequest, Report, Role};
 use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
@@ -114,16 +115,20 @@ impl Login<'_> {
                 .into());
         }
         // With this SQLSTATE, before the password, libpq goes on to its next host.
-        let not_now = |why| {
+        let not_now = |why: &str| {
             Problem::new("57P03", why)
                 .hint("Use another endpoint. /readyz of this one and `synapsectl writer show` say more.")
         };
         if endpoint.leaving.load(Ordering::Relaxed) && !is_console {
             return Err(not_now("this endpoint is drained, or stops").into());
         }
+        let cell = startup.cell.unwrap_or_default();
+        if !cell.is_main() && !lock(&endpoint.cells).has(cell) {
+            return Err(not_now(&format!("this endpoint knows no cell {cell}")).into());
+        }
         let found = timeout(
             config.wait_timeout.min(config.failover_after * FAILOVER),
-            look_up(endpoint, name, (!is_console).then_some(port)),
+            look_up(endpoint, cell, name, (!is_console).then_some(port)),
         )
         .await;
         let (report, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
@@ -218,17 +223,18 @@ pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Resul
 }
 
 /// The role and the node that has told of it, once `port` has a node. Nothing is cached, so a changed password counts at once.
-async fn look_up(endpoint: &Endpoint, name: &str, port: Option<Access>) -> (Arc<Report>, Option<Role>) {
+/// The node is one of `main`, so a role is the same for all its clients.
+async fn look_up(endpoint: &Endpoint, cell: CellName, name: &str, port: Option<Access>) -> (Arc<Report>, Option<Role>) {
     loop {
         let informant = {
-            let directory = lock(&endpoint.directory);
+            let mut cells = lock(&endpoint.cells);
+            let is_ready = cells.paused || port.is_none_or(|port| cells.serves(cell, port));
+            let directory = cells.main();
             let moves = directory
                 .nodes
                 .values()
                 .any(|known| known.report.writer.is_some_and(|gate| gate.closing));
-            directory
-                .informant()
-                .filter(|_| directory.paused || moves || port.is_none_or(|port| directory.serves(port)))
+            directory.informant().filter(|_| is_ready || moves)
         };
         if let Some((contact, report)) = informant
             && let Ok(Ok(Answer::Role(role))) = timeout(

@@ -66,6 +66,7 @@ pub(crate) struct Metrics {
     pub(crate) parsed: Counter,
     pub(crate) refused: Counter,
     pub(crate) timeouts: Counter,
+    pub(crate) rerouted: Counter,
     // What became of transactions that lost their server.
     pub(crate) repeated: Counter,
     pub(crate) committed: Counter,
@@ -108,7 +109,7 @@ impl Endpoint {
     }
 
     fn of_ports(&self) -> [Family; 6] {
-        let (clients, all_pools) = (self.clients.all(), lock(&self.directory).all_pools());
+        let (clients, all_pools) = (self.clients.all(), lock(&self.cells).all_pools());
         let each = |samples: &dyn Fn(Access, &Port, &str) -> Vec<String>| {
             [Access::Write, Access::Read]
                 .map(|port| samples(port, self.metrics.port(port), &format!("port=\"{}\"", port.name())))
@@ -155,7 +156,7 @@ impl Endpoint {
         ]
     }
 
-    fn of_all(&self) -> [Family; 5] {
+    fn of_all(&self) -> [Family; 6] {
         let (it, one) = (&self.metrics, |value: u64| vec![format!(" {value}")]);
         let outcomes = [
             ("repeated", &it.repeated),
@@ -183,6 +184,12 @@ impl Endpoint {
                 "counter",
                 "Clients that waited in vain",
                 one(it.timeouts.get()),
+            ),
+            (
+                names::ENDPOINT_REROUTED,
+                "counter",
+                "Transactions that were repeated to reach their shards",
+                one(it.rerouted.get()),
             ),
             (
                 names::ENDPOINT_REFUSED,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{CellName, Origin};
 use synapse_shard_gate::{GateState, Report};
 use synapse_shard_pool::Pool;
 use tokio_util::sync::CancellationToken;
@@ -34,6 +34,7 @@ pub(crate) type PoolName = (Access, Arc<str>);
 
 pub(crate) struct NodePools {
     pub(crate) origin: Origin,
+    pub(crate) cell: CellName,
     /// The epoch of the writer lease when it opened.
     pub(crate) epoch: u64,
     pub(crate) gate: GateState,
@@ -56,6 +57,7 @@ impl NodePools {
     pub(crate) fn new(report: &Report, gate: GateState, contact: Arc<Contact>, types: Arc<NodeTypes>) -> Arc<Self> {
         Arc::new(NodePools {
             origin: report.origin,
+            cell: report.cell.0,
             epoch: report.epoch,
             gate,
             contact,

@@ -45,12 +45,14 @@ impl Session {
         let why = match opened {
             Ok(mut server) => {
                 server.startup = opening;
-                server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node));
+                server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node_pools));
+                server.backend.cell = node_pools.cell;
                 if access == Access::Read {
                     // For `target_session_attrs=standby`.
                     server.backend.reported.set("in_hot_standby", b"on");
                 }
-                lock(&self.endpoint.directory)
+                lock(&self.endpoint.cells)
+                    .of(node_pools.cell)
                     .nodes
                     .entry(node)
                     .and_modify(|known| known.breaker = Breaker::default());
@@ -102,8 +104,8 @@ impl Session {
     }
 
     fn node_has_failed(&self, node_pools: &NodePools) {
-        self.endpoint.update(|directory| {
-            let known = directory.nodes.entry(node_pools.origin.node);
+        self.endpoint.update(|cells| {
+            let known = cells.of(node_pools.cell).nodes.entry(node_pools.origin.node);
             known.and_modify(|known| known.breaker.failed(Instant::now()));
         });
     }

@@ -2,21 +2,28 @@
 
 use std::sync::{Arc, Weak};
 
-use synapse_engine_identity::NodeId;
+use synapse_engine_identity::{CellName, NodeId};
 use synapse_shard_relay::{FindPrepared, Problem};
 
+use crate::node_pools::NodePools;
 use crate::{Endpoint, lock};
 
 /// The nodes besides the one of a server connection.
 pub(crate) struct OtherNodes {
     endpoint: Weak<Endpoint>,
+    cell: CellName,
     besides: NodeId,
 }
 
 impl OtherNodes {
-    pub(crate) fn of(endpoint: &Arc<Endpoint>, besides: NodeId) -> Box<dyn FindPrepared> {
+    pub(crate) fn of(endpoint: &Arc<Endpoint>, besides: &NodePools) -> Box<dyn FindPrepared> {
         let endpoint = Arc::downgrade(endpoint);
-        Box::new(OtherNodes { endpoint, besides })
+        let (cell, besides) = (besides.cell, besides.origin.node);
+        Box::new(OtherNodes {
+            endpoint,
+            cell,
+            besides,
+        })
     }
 }
 
@@ -29,7 +36,7 @@ impl std::fmt::Debug for OtherNodes {
 impl FindPrepared for OtherNodes {
     fn find(&self, message: &str) -> Option<Problem> {
         let endpoint = self.endpoint.upgrade()?;
-        let others = lock(&endpoint.directory).prepared_besides(self.besides);
+        let others = lock(&endpoint.cells).of(self.cell).prepared_besides(self.besides);
         let has_it = |names: &Vec<String>| names.iter().any(|name| is_quoted_in(message, name));
         let finish = "A prepared transaction stays on the server that was the writer.";
         if let Some((node, _)) = others.iter().find(|(_, names)| names.as_ref().is_some_and(has_it)) {

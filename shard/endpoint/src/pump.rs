@@ -149,6 +149,7 @@ impl Session {
             let need = if self.relay.is_at_rest() {
                 Need::Input
             } else {
+                self.follow_map();
                 self.endpoint.with_cache(|cache| self.relay.need(cache))
             };
             let is_due = |relay: &Relay| need != Need::Input && relay.output().is_empty();
@@ -181,6 +182,7 @@ impl Session {
         checkout.server.backend.reserves = checkout.node_pools.reserves.load(Ordering::Relaxed);
         checkout.server.backend.has_peers = checkout.node_pools.has_peers.load(Ordering::Relaxed);
         loop {
+            self.follow_map();
             let server = &mut *checkout.server;
             let mut binding = Binding {
                 relay: &mut self.relay,

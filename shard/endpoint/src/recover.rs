@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use synapse_engine_identity::TxnId;
+use synapse_engine_identity::{CellName, TxnId};
 use synapse_shard_gate::{Answer, Doubt, NodeRequest, Outcome};
 use synapse_shard_pool::write_all;
 use synapse_shard_relay::{CommitId, Loss, Problem};
@@ -13,8 +13,8 @@ use synapse_wal_types::Lsn;
 use tokio::io::{AsyncReadExt, empty};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::cells::Cells;
 use crate::clients::{Activity, CANCEL_MAX};
-use crate::directory::Directory;
 use crate::node_pools::NodePools;
 use crate::session::{Checkout, Over, Session};
 use crate::{Endpoint, lock};
@@ -151,7 +151,7 @@ impl Session {
             term: provisional.then_some(node_pools.epoch),
         };
         let patience = endpoint.config.wait_timeout;
-        match timeout(patience, endpoint.resolve(doubt, node_pools.epoch)).await {
+        match timeout(patience, endpoint.resolve(doubt, node_pools)).await {
             Ok(Resolved::Aborted) => return false,
             Ok(Resolved::Committed) => {
                 endpoint.metrics.committed.add(1);
@@ -187,8 +187,8 @@ impl Endpoint {
         node_pools.gone.run_until_cancelled(asked).await == Some(true)
     }
 
-    async fn resolve(&self, doubt: Doubt, epoch: u64) -> Resolved {
-        let Some(lsn) = self.outcome(doubt).await else {
+    async fn resolve(&self, doubt: Doubt, &NodePools { cell, epoch, .. }: &NodePools) -> Resolved {
+        let Some(lsn) = self.outcome(cell, doubt).await else {
             return Resolved::Aborted;
         };
         let txn = TxnId {
@@ -196,7 +196,8 @@ impl Endpoint {
             lsn,
         };
         // The client is told only what a commit would have waited for, and what its next statement will see.
-        let is_safe = |directory: &mut Directory| {
+        let is_safe = |cells: &mut Cells| {
+            let directory = cells.of(cell);
             let writing = directory.writing()?;
             let writer = &writing.report;
             let holders = directory
@@ -230,12 +231,12 @@ impl Endpoint {
     }
 
     /// Asks every node again and again. One that is frozen holds up no other.
-    async fn outcome(&self, doubt: Doubt) -> Option<Lsn> {
+    async fn outcome(&self, cell: CellName, doubt: Doubt) -> Option<Lsn> {
         let (mut open, mut asked) = (FuturesUnordered::new(), Vec::new());
         let mut ticks = tokio::time::interval(OUTCOME_POLL_INTERVAL);
         loop {
             tokio::select! {
-                _ = ticks.tick() => for contact in lock(&self.directory).nodes.values().map(|known| Arc::clone(&known.contact)) {
+                _ = ticks.tick() => for contact in lock(&self.cells).of(cell).nodes.values().map(|known| Arc::clone(&known.contact)) {
                     if !asked.contains(&contact.number) {
                         asked.push(contact.number);
                         open.push(async move { (contact.number, contact.ask(NodeRequest::Outcome(doubt)).await) });

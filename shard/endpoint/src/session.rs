@@ -1,10 +1,12 @@
 //! The life of a client that has signed in.
 
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
 use synapse_shard_pool::{Permit, Pool, Server, write_all};
 use synapse_shard_relay::{Binding, Need, Pooling, Problem, Relay, Settings, Step};
@@ -41,7 +43,11 @@ pub(crate) struct Session {
     pub(crate) next: Connection,
     /// Where its last write went. That holds until the pool is closed.
     pub(crate) route: Option<(Arc<NodePools>, Arc<Pool>)>,
-    pub(crate) seat: Option<Seat>,
+    pub(crate) seats: BTreeMap<CellName, Option<Seat>>,
+    /// The cell that it has asked for. It then routes nothing.
+    pub(crate) cell: Option<CellName>,
+    /// That of the map that its relay has.
+    pub(crate) map_version: u64,
     /// Those of the node of its last transaction.
     pub(crate) types: Option<Arc<NodeTypes>>,
 }
@@ -132,7 +138,9 @@ impl Session {
             ungreeted,
             next,
             route: None,
-            seat: None,
+            seats: BTreeMap::new(),
+            cell: startup.cell,
+            map_version: 0,
             types: None,
         })
     }
@@ -185,6 +193,7 @@ impl Session {
             }
         }
         self.is(checkout.activity(), began);
+        let routed_by = self.routed_by(&checkout);
         loop {
             match poll_fn(|context| self.poll_turn(&mut checkout, &mut began, context)).await {
                 Event::Cancel => Box::pin(self.cancel(&mut checkout)).await,
@@ -201,6 +210,8 @@ impl Session {
                     self.is(checkout.activity(), now);
                 }
                 Event::Step(Step::Parse) => Box::pin(self.parse_long_text()).await?,
+                Event::Step(Step::Catalog) => Box::pin(self.await_catalog()).await?,
+                Event::Step(Step::Elsewhere) => break Box::pin(self.leave_cell(checkout, routed_by)).await,
                 Event::Step(Step::Unfit) => {
                     self.opening = self.relay.own_defaults().chain(self.opening.iter()).collect();
                     break self.next = Connection::New;

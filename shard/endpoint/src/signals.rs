@@ -18,7 +18,7 @@ impl Endpoint {
         if let Some(client) = self.clients.find(pid, secret) {
             return client.cancel().await;
         }
-        let Some((contact, _)) = lock(&self.directory).informant() else {
+        let Some((contact, _)) = lock(&self.cells).main().informant() else {
             return;
         };
         let mut cancelled = self.cancelled.subscribe();
@@ -35,7 +35,7 @@ impl Endpoint {
     }
 
     pub(crate) fn hear_signal(&self, from: &Arc<Contact>, signal: Signal) {
-        let all_pools = lock(&self.directory).all_pools();
+        let all_pools = lock(&self.cells).all_pools();
         // A node that is reached at two addresses sends each signal twice.
         let mut all_pools = all_pools
             .iter()

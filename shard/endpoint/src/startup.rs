@@ -2,6 +2,7 @@
 
 use std::io;
 
+use synapse_engine_identity::CellName;
 use synapse_shard_pool::{CANCEL_REQUEST, write_all};
 use synapse_shard_relay::wire::{FromServer, put, text};
 use synapse_shard_relay::{Pooling, Problem, Settings};
@@ -45,6 +46,8 @@ pub(crate) struct Startup {
     pub(crate) role: String,
     pub(crate) database: String,
     pub(crate) pooling: Option<Pooling>,
+    /// The cell that gets all its statements, without a route.
+    pub(crate) cell: Option<CellName>,
     pub(crate) settings: Settings,
     /// What only a startup message can say. The client shares server connections only with those that have the same.
     pub(crate) at_start: Settings,
@@ -130,6 +133,9 @@ impl Startup {
                 ));
             }
         };
+        let cell = startup.settings.take("synapse.cell");
+        let cell = cell.map(|name| String::from_utf8_lossy(&name).parse()).transpose();
+        startup.cell = cell.map_err(|error| Problem::new("22023", format!("synapse.cell: {error}")))?;
         for (name, value) in startup.settings.clone().iter() {
             if AT_START.contains(&name) || str::from_utf8(value).is_err() {
                 startup.settings.take(name);

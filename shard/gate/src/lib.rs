@@ -23,4 +23,6 @@ mod messages;
 
 pub use frames::{Appended, receive, send};
 pub use gate::{Gate, Node, connect};
-pub use messages::{Answer, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, Report, Role, Signal};
+pub use messages::{
+    Answer, CellsReport, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, Report, Role, Signal,
+};

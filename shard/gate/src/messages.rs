@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_classify::Catalog;
+use synapse_shard_map::Placement;
 use synapse_shard_oids::Types;
 use synapse_wal_types::Lsn;
 
@@ -97,6 +98,17 @@ pub struct Report {
     pub announcement: Appended<Option<u64>>,
     /// Its cell. Peers, epoch and positions are that cell's.
     pub cell: Appended<CellName>,
+    /// `None` in a cluster that has never had a second cell. Otherwise the node wants [`NodeRequest::Routes`].
+    pub cells: Appended<Option<CellsReport>>,
+}
+
+/// What a node knows of a cluster of several cells.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct CellsReport {
+    /// That of its own cell.
+    pub placement: Placement,
+    /// Where it reaches the members of the other cells.
+    pub others: Vec<(CellName, NodeId, String)>,
 }
 
 impl Report {
@@ -143,6 +155,10 @@ pub enum NodeRequest {
     Signal(Signal),
     /// The endpoint has acted on this [`Report::announcement`]. It gets no answer.
     Heard(u64),
+    /// The endpoint sends no further statement without its route. It gets no answer.
+    Routes,
+    /// The node is to read its placement. The report of that comes before the answer.
+    Placement,
 }
 
 /// What a node answers.

@@ -2,7 +2,8 @@
 //!
 //! *What it is.* A *cell* is a group of nodes that hold the same rows, with one writer. A [`Key`] hashes to one of 256
 //! [`Shard`]s. Each cell stores its own [`Placement`] beside its rows. A [`Mover`] takes shards to another cell, whose writer
-//! [`answer`]s. A [`Layout`] says which moves even the cells out.
+//! [`answer`]s. A [`Layout`] says which moves even the cells out. An endpoint finds a
+//! transaction's cell in its [`Map`].
 //!
 //! *The picture.* Floor 2. The stages of a move:
 //!
@@ -24,6 +25,7 @@ mod balance;
 mod error;
 mod hash;
 mod host;
+mod map;
 mod mover;
 mod placement;
 mod shard;
@@ -33,6 +35,7 @@ pub use balance::{Layout, Planned, Usage};
 pub use error::Error;
 pub use hash::Key;
 pub use host::{Host, Reply, Request};
+pub use map::{Found, Map, Needs};
 pub use mover::Mover;
 pub use placement::{Move, MoveId, Placement, Stage, Version};
 pub use shard::{Shard, ShardSet};

@@ -49,6 +49,29 @@ pub enum Stage {
     Discarding,
 }
 
+impl Stage {
+    /// Its name in `synapse.placement`, and for users.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Stage::Sending => "sending",
+            Stage::Closed => "closed",
+            Stage::Given => "given",
+            Stage::Receiving => "receiving",
+            Stage::Discarding => "discarding",
+        }
+    }
+
+    /// The inverse of [`Stage::name`].
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        use Stage::{Closed, Discarding, Given, Receiving, Sending};
+        [Sending, Closed, Given, Receiving, Discarding]
+            .into_iter()
+            .find(|it| it.name() == name)
+    }
+}
+
 /// Which shards a cell serves, and its move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {

@@ -97,6 +97,11 @@ pub(crate) async fn answer(node: &Node, round: &Round) -> Result<Outcome, Error>
     if !matches!(shared.state().join, Join::Joined { .. }) {
         return Ok(Err(format!("{me} to join")));
     }
+    if node.writer.serves_without_routes() {
+        return Ok(Err(format!(
+            "an endpoint that uses {me} to route, which version 0.1.0 cannot"
+        )));
+    }
     shared.applier_awaited.send_replace(());
     if timeout(limit, node.writer.until_applied(applied)).await.is_err() {
         return behind();

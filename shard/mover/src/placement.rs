@@ -1,59 +1,16 @@
-//! A [`Placement`] as the row of `synapse.placement`.
+//! Changes and holds the row of `synapse.placement`.
 
-use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
-use synapse_shard_map::{Move, MoveId, Placement, ShardSet, Stage, Version};
+use synapse_shard_map::{Placement, ShardSet, Version};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::failure;
-
-const READ: &str =
-    "SELECT cell, version, serves::text, moving::text, stage, source, after, target FROM synapse.present_placement";
 /// Without a row the version is 0.
 const REPLACE: &str = "INSERT INTO synapse.placement AS p (cell, version, serves, moving, stage, source, after, target) \
     SELECT $1, $2, $3::bit(256), $4::bit(256), $5, $6, $7, $8 WHERE $9 = 0 OR EXISTS (SELECT FROM synapse.placement) \
     ON CONFLICT (only_row) DO UPDATE SET (version, serves, moving, stage, source, after, target) \
         = ($2, excluded.serves, excluded.moving, $5, $6, $7, $8) WHERE p.version = $9";
 const HOLD: &str = "SELECT moving::text FROM synapse.placement WHERE version = $1 FOR SHARE";
-const STAGES: [Stage; 5] = [
-    Stage::Sending,
-    Stage::Closed,
-    Stage::Given,
-    Stage::Receiving,
-    Stage::Discarding,
-];
-
-pub(crate) const fn name(stage: Stage) -> &'static str {
-    match stage {
-        Stage::Sending => "sending",
-        Stage::Closed => "closed",
-        Stage::Given => "given",
-        Stage::Receiving => "receiving",
-        Stage::Discarding => "discarding",
-    }
-}
-
-pub(crate) async fn read(session: &Client) -> Result<Placement, Error> {
-    let row = session.query_typed_one(READ, &[]).await?;
-    let cell = |at| row.try_get::<_, &str>(at)?.parse::<CellName>().map_err(failure);
-    let version = |at| Ok::<_, Error>(Version(row.try_get::<_, i64>(at)?.cast_unsigned()));
-    let stage: Option<&str> = row.try_get(4)?;
-    let moving = match STAGES.into_iter().find(|it| Some(name(*it)) == stage) {
-        None => None,
-        Some(stage) => {
-            let (source, after, target) = (cell(5)?, version(6)?, cell(7)?);
-            let (id, shards) = (MoveId { source, after }, ShardSet::of_bits(row.try_get(3)?));
-            Some((Move { id, target, shards }, stage))
-        }
-    };
-    Ok(Placement {
-        cell: cell(0)?,
-        version: version(1)?,
-        serves: ShardSet::of_bits(row.try_get(2)?),
-        moving,
-    })
-}
 
 /// Returns false, and changes nothing, unless the placement has this version.
 pub(crate) async fn replace(session: &Client, version: Version, new: &Placement) -> Result<bool, Error> {
@@ -63,7 +20,7 @@ pub(crate) async fn replace(session: &Client, version: Version, new: &Placement)
         (&new.version.0.cast_signed() as _, Type::INT8),
         (&new.serves.bits() as _, Type::TEXT),
         (&it.map_or(ShardSet::EMPTY, |it| it.shards).bits() as _, Type::TEXT),
-        (&new.moving.map(|(_, stage)| name(stage)) as _, Type::TEXT),
+        (&new.moving.map(|(_, stage)| stage.name()) as _, Type::TEXT),
         (&it.map(|it| it.id.source.to_string()) as _, Type::TEXT),
         (&it.map(|it| it.id.after.0.cast_signed()) as _, Type::INT8),
         (&it.map(|it| it.target.to_string()) as _, Type::TEXT),

@@ -5,8 +5,6 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_shard_map::Placement;
 
-use crate::placement::name;
-
 /// A cell, as its writer sees it.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Cell {
@@ -64,7 +62,7 @@ impl Moving {
             source: it.id.source,
             target: it.target,
             shards: it.shards.to_string(),
-            stage: name(stage).to_owned(),
+            stage: stage.name().to_owned(),
         })
     }
 }

@@ -19,6 +19,12 @@ use crate::failure;
 const SHARDED: &str = "FROM synapse.all_kinds k JOIN pg_class rel ON rel.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE kind = 'sharded' AND k.relkind = 'r'";
 const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles() \
+    UNION SELECT format('the constraint %I of %s is deferrable, so a move would not notice a duplicate; hint: add %I to it, or make it \
+                         NOT DEFERRABLE', conname, root, shard_key) \
+      FROM pg_constraint u JOIN synapse.all_kinds ON relation = conrelid \
+     WHERE contype IN ('p', 'u', 'x') AND condeferrable AND conparentid = 0 AND key <> ALL (conkey) AND NOT EXISTS (\
+           SELECT FROM pg_constraint f JOIN synapse.kinds p ON p.relation = f.confrelid \
+            WHERE f.conrelid = u.conrelid AND f.conkey <@ u.conkey AND p.kind = 'sharded') \
     UNION SELECT format('%s refers to the reference table %s, whose rows other cells do not get; hint: drop the constraint %I', \
                         c.root, p.root, conname) \
       FROM pg_constraint JOIN synapse.all_kinds c ON c.relation = conrelid JOIN synapse.all_kinds p ON p.relation = confrelid \

@@ -67,7 +67,7 @@ impl Term {
 
     pub(crate) async fn read_placement(&self) -> Result<Placement, Error> {
         let session = self.node.session().await?;
-        let now = placement::read(&session).await?;
+        let now = synapse_engine_writer::read_placement(&session).await?;
         self.node.keep(session);
         let cell = self.node.shared.cell();
         (now.cell == cell).then_some(now).ok_or_else(|| {
@@ -150,6 +150,7 @@ impl Term {
         }
         let (began, stage) = (Instant::now(), new.moving.map(|(_, stage)| stage));
         self.commit(session).await?;
+        self.node.writer.note_placement(*new);
         match stage {
             _ if new.version == version => {}
             Some(Stage::Closed) => drop(self.closed.send_replace(Some(began))),

@@ -65,7 +65,9 @@ impl Binding<'_> {
     }
 
     fn passes_rows(&mut self) -> bool {
-        matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready)) && !self.relay.translates_rows()
+        matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready))
+            && !self.relay.translates_rows()
+            && !self.relay.exchange.spliced.as_ref().is_some_and(|it| it.is_answering())
     }
 
     /// How many bytes at the start are whole rows that go to the client unread.
@@ -98,6 +100,20 @@ impl Binding<'_> {
     }
 
     fn answer(&mut self, message: Response<'_>) {
+        let Some(spliced) = &mut self.relay.exchange.spliced else {
+            return self.dispatch(message);
+        };
+        match message.tag {
+            _ if spliced.hides(message) => {}
+            tag @ (FromServer::Error | FromServer::Notice) => {
+                let body = &spliced.for_client(message);
+                self.dispatch(Response { tag, body });
+            }
+            _ => self.dispatch(message),
+        }
+    }
+
+    fn dispatch(&mut self, message: Response<'_>) {
         let Response { tag, body } = message;
         match (tag, self.front()) {
             (FromServer::ParameterStatus, _) => {
@@ -110,7 +126,11 @@ impl Binding<'_> {
             }
             (_, Some(&mut Answer::InternalQuery(internal_query))) => self.internal_answer(internal_query, message),
             (FromServer::Notice, _) => self.notice(message),
-            (FromServer::Error, Some(_)) => self.error(message),
+            (FromServer::Error, Some(_)) => {
+                if !self.follows_shards(message) {
+                    self.error(message);
+                }
+            }
             (FromServer::ReadyForQuery, Some(Answer::Ready)) => {
                 self.backend.expected.pop_front();
                 self.ready(body);
@@ -211,6 +231,10 @@ impl Binding<'_> {
             FromServer::RowDescription | FromServer::ParameterDescription if self.relay.transaction.split => {
                 exchange.again |= message.has_user_type()
             }
+            // It would look the type up in another cell.
+            FromServer::RowDescription | FromServer::ParameterDescription if self.relay.map.is_some() => {
+                self.relay.numbers.are_known |= message.has_user_type()
+            }
             FromServer::CopyIn => {
                 exchange.flow = Flow::Copying;
                 self.relay.output.give_up("It has run COPY FROM.");
@@ -295,7 +319,7 @@ impl Binding<'_> {
         self.skip_to_sync();
     }
 
-    fn skip_to_sync(&mut self) {
+    pub(crate) fn skip_to_sync(&mut self) {
         let Binding { relay, backend } = self;
         let exchange = &mut relay.exchange;
         (exchange.outcome, exchange.flow, exchange.owed) =

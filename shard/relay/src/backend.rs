@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use synapse_engine_identity::CellName;
 use synapse_shard_buffers::remove;
 
 use crate::inspect::Inspection;
@@ -24,6 +25,8 @@ pub struct Backend {
     taken: usize,
     /// The server's latest `ParameterStatus` for each setting.
     pub reported: Settings,
+    /// The cell of its node.
+    pub cell: CellName,
     /// Whether its commits ask to be provisional.
     pub provisional: bool,
     /// Whether its node is one of several.
@@ -162,6 +165,8 @@ pub(crate) enum InternalQuery {
     Warn,
     /// Opens a failed transaction in place of one that was lost.
     Abort,
+    /// Rolls back a transaction that belongs to another cell.
+    Leave,
 }
 
 impl Backend {

@@ -19,8 +19,9 @@
 //!   move pins the session.
 //! - **Id first.** A commit that the grammar sees is sent only after the transaction's id has come back.
 //! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
+//! - **The cell checks the route.** With several cells, `synapse.enter` precedes a transaction's first use of a shard.
 //!
-//! *What it is not.* It chooses no server, and does not find out what became of a commit.
+//! *What it is not.* It chooses a cell and no server, and does not find out what became of a commit.
 //!
 //! *Where to start.* [`Binding::advance`], then [`Binding::hear`], then [`Binding::lose`].
 #![expect(
@@ -30,10 +31,12 @@
 
 mod answers;
 mod backend;
+mod checks;
 mod commit;
 mod defaults;
 mod handover;
 mod inspect;
+mod keys;
 mod loss;
 mod memory;
 mod names;
@@ -41,6 +44,7 @@ mod one_node;
 mod output;
 mod relay;
 mod requests;
+mod routing;
 mod settings;
 mod settle;
 mod state;

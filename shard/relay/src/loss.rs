@@ -5,6 +5,7 @@ use synapse_shard_classify::{Cache, Effect, SessionEffect};
 use crate::commit::Commit;
 use crate::names::Names;
 use crate::relay::verdict;
+use crate::routing::Routing;
 use crate::state::{Exchange, Phase, QuorumWait, Status, Transaction};
 use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use crate::{Binding, CommitId, Pooling, Problem, Relay, Step};
@@ -146,26 +147,34 @@ impl Relay {
 
     /// Drivers do not expect `BEGIN` to fail, and would not roll back. The next statement gets the error, as on a server.
     fn answer_lone_begin(&mut self, cache: &mut Cache) {
-        let first = Request::first(&self.input[self.cursor..]).filter(|_| self.status == Status::InBlock);
+        if self.status == Status::InBlock && self.complete_lone_begin(cache) {
+            self.finish(Status::InBlock);
+        }
+    }
+
+    /// If the next message is only `BEGIN`, the client gets its command tag.
+    pub(crate) fn complete_lone_begin(&mut self, cache: &mut Cache) -> bool {
+        let first = Request::first(&self.input[self.cursor..]);
         let Some(
             query @ Request {
                 tag: FromClient::Query, ..
             },
         ) = first
         else {
-            return;
+            return false;
         };
         let sql = text(query.body).0.trim_ascii();
         let is_lone = !sql.strip_suffix(b";").unwrap_or(sql).contains(&b';');
-        if is_lone && cache.verdict(sql, self.lexing).effect == Effect::Begin {
+        let is_begin = is_lone && cache.verdict(sql, self.lexing).effect == Effect::Begin;
+        if is_begin {
             let is_start = sql.get(..5).is_some_and(|word| word.eq_ignore_ascii_case(b"start"));
             self.output.push(
                 FromServer::CommandComplete,
                 if is_start { b"START TRANSACTION\0" } else { b"BEGIN\0" },
             );
             self.cursor += query.size();
-            self.finish(Status::InBlock);
         }
+        is_begin
     }
 
     /// The transaction under way must not be sent again.
@@ -190,14 +199,15 @@ impl Relay {
             from,
             repeats: repeats + 1,
             reads_on_writer: self.transaction.reads_on_writer,
+            routing: self.transaction.routing.take().map(Routing::for_repeat),
             ..Transaction::default()
         };
     }
 
     pub(crate) fn diverge(&mut self) {
-        self.fail(rolled_back(
-            "It was repeated, and gave other results than the client has seen.",
-        ));
+        let lasting = self.transaction.routing.as_ref().and_then(|it| it.divergence());
+        let why = "It was repeated, and gave other results than the client has seen.";
+        self.fail(lasting.unwrap_or_else(|| rolled_back(why)));
     }
 
     /// The commit that was in doubt has happened. The client gets the answers that were lost.

@@ -37,6 +37,16 @@ pub(crate) struct Named {
 }
 
 impl Named {
+    /// One that no server has seen.
+    pub(crate) fn new(statement: Arc<Statement>) -> Self {
+        Named {
+            statement,
+            shape: Arc::default(),
+            described: false,
+            own: 0,
+        }
+    }
+
     /// Whether its rows are known to look the same on every node.
     pub(crate) fn has_common_types(&self) -> bool {
         self.shape.get().is_some_and(|shape| shape.digest & USER_TYPE == 0)

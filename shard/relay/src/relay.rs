@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use synapse_shard_buffers::{Share, append, remove};
 use synapse_shard_classify::{Cache, Effect, Lexing, LongText, Verdict};
+use synapse_shard_map::Map;
 use synapse_shard_oids::may_differ;
 
 use crate::backend::{Backend, Taint};
@@ -72,6 +73,8 @@ pub struct Relay {
     pub(crate) last_values: LastValues,
     pub(crate) has_defined_code: bool,
     pub(crate) memory: Share,
+    /// `None` unless it routes its transactions to several cells.
+    pub(crate) map: Option<Arc<Map>>,
 }
 
 /// What a session without a server connection needs.
@@ -102,6 +105,10 @@ pub enum Step {
     Unfit,
     /// The turn goes on when the cache has the verdict on [`Relay::long_text`].
     Parse,
+    /// The turn goes on when the cache has a catalogue that is not outdated.
+    Catalog,
+    /// The transaction goes on in [`Relay::cell`]. The connection may go back unless it is pinned.
+    Elsewhere,
 }
 
 /// A session while it has a server connection.
@@ -243,7 +250,11 @@ impl Relay {
                 _ if size > LongText::BYTES_MIN && self.long_text(cache).is_some() => return Need::Parse,
                 _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
                 FromClient::Parse if self.prepares_begin(cache) => {}
-                _ => return Need::Server,
+                FromClient::Query if self.defers_begin(cache) => {}
+                _ => {
+                    self.choose_cell(cache);
+                    return Need::Server;
+                }
             }
         }
     }
@@ -287,15 +298,7 @@ impl Relay {
         if statement.verdict.effect != Effect::Begin || !self.is_idle() || self.names.count() > 0 {
             return false;
         }
-        self.names.set(
-            name,
-            Some(Named {
-                statement,
-                shape: Arc::default(),
-                described: false,
-                own: 0,
-            }),
-        );
+        self.names.set(name, Some(Named::new(statement)));
         self.cursor += parse.size() + sync.size();
         self.output.push(FromServer::ParseComplete, &[]);
         self.finish(Status::Idle);

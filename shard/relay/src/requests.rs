@@ -5,6 +5,7 @@ use std::sync::Arc;
 use synapse_shard_classify::{Cache, Effect, LongText, SessionEffect, Verdict};
 
 use crate::backend::{Answer, Expected, Pin};
+use crate::keys::Arguments;
 use crate::output::RECORD_BYTES_MAX;
 use crate::state::{Flow, Phase, QuorumWait, SimpleQuery, Status};
 use crate::types::Rows;
@@ -165,6 +166,7 @@ impl Binding<'_> {
     fn function_call(&mut self, call: &[u8], cache: &Cache) -> Sent {
         let function = call.first_chunk().copied().map_or(0, u32::from_be_bytes);
         let session_effects = cache.of_function_call(function);
+        self.route_call(function)?;
         if session_effects.contains(&SessionEffect::WritesLargeObject) {
             self.refuse_large_object()?;
         }
@@ -185,7 +187,9 @@ impl Binding<'_> {
         self.drain()?;
         self.relay.exchange.query = SimpleQuery::Begun;
         let verdict = cache.verdict(sql, self.relay.lexing);
+        let check = self.route(&verdict, &Arguments::of_query(sql))?;
         self.provide_for(&verdict)?;
+        let is_first = !self.relay.transaction.commit.may_have_happened();
         let commits = self.relay.exchange.block == Status::Idle
             && (verdict.effect == Effect::Write || self.relay.transaction.wrote);
         let converts = commits && verdict.effect == Effect::Write && !verdict.has_parameters;
@@ -203,9 +207,11 @@ impl Binding<'_> {
         self.relay.names.set(b"", None);
         self.backend.has_unnamed = false;
         if !converts {
-            self.close_exchange(FromClient::Query, &[sql, b"\0"]);
+            let sql = self.with_check(check.as_ref(), sql, is_first);
+            self.close_exchange(FromClient::Query, &[&sql, b"\0"]);
             return Ok(());
         }
+        self.send_check(check.as_ref());
         // In this form the commit is a message of its own.
         self.send(FromClient::Parse, &[b"\0", sql, &[0; 3]], Answer::Hidden);
         self.send(FromClient::Bind, &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
@@ -221,6 +227,7 @@ impl Binding<'_> {
         }
         let (name, arguments) = text(rest);
         let (on_server, verdict) = self.ensure(name, following.first() == Some(&FromClient::Describe.into()), cache)?;
+        let check = self.route_bind(name, arguments)?;
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
         if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.session_effects.is_empty()) {
             self.provide_for(verdict)?;
@@ -233,6 +240,7 @@ impl Binding<'_> {
             self.skim(&verdict.session_effects, arguments);
         }
         let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
+        self.send_check(check.as_ref());
         self.send(
             FromClient::Bind,
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],

@@ -93,7 +93,7 @@ impl Binding<'_> {
         let Binding { relay, backend } = self;
         let session_effects = &mut relay.exchange.session_effects;
         match tag {
-            b"COMMIT" | b"SAVEPOINT" => relay.exchange.outcome = Outcome::PartKept,
+            b"COMMIT" | b"SAVEPOINT" | b"PREPARE TRANSACTION" => relay.exchange.outcome = Outcome::PartKept,
             b"LISTEN" if backend.is_reader() => {
                 let problem = Problem::new("01000", "notifications of the writer do not reach the reader port");
                 relay.output.push(
@@ -365,31 +365,35 @@ impl Binding<'_> {
                 self.backend.expected.pop_front();
                 self.finish_if_settled();
             }
-            (FromServer::ReadyForQuery, _) => {
-                let Binding { relay, backend } = self;
-                backend.expected.pop_front();
-                backend.baseline = backend.reported.clone();
-                match internal_query {
-                    InternalQuery::Apply => backend.settings = relay.settings.clone(),
-                    // `RESET` goes back to what the client asked for when it connected. The server does not know that.
-                    InternalQuery::ReadBack if backend.settings != relay.settings => backend.internal_query(
-                        InternalQuery::Apply,
-                        &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
-                    ),
-                    InternalQuery::NewCode => return self.inspect(),
-                    InternalQuery::Inspect
-                    | InternalQuery::ReadBack
-                    | InternalQuery::Restore
-                    | InternalQuery::Confirm
-                    | InternalQuery::WatchRoles
-                    | InternalQuery::Tell
-                    | InternalQuery::Warn
-                    | InternalQuery::Abort => {}
-                }
-                self.finish_if_settled();
-            }
+            (FromServer::ReadyForQuery, InternalQuery::Leave) => self.has_left(message.body),
+            (FromServer::ReadyForQuery, _) => self.after_internal_query(internal_query),
             _ => {}
         }
+    }
+
+    fn after_internal_query(&mut self, internal_query: InternalQuery) {
+        let Binding { relay, backend } = self;
+        backend.expected.pop_front();
+        backend.baseline = backend.reported.clone();
+        match internal_query {
+            InternalQuery::Apply => backend.settings = relay.settings.clone(),
+            // `RESET` goes back to what the client asked for when it connected. The server does not know that.
+            InternalQuery::ReadBack if backend.settings != relay.settings => backend.internal_query(
+                InternalQuery::Apply,
+                &Settings::from_iter(relay.settings.beyond(&backend.settings)).calls(),
+            ),
+            InternalQuery::NewCode => return self.inspect(),
+            InternalQuery::Inspect
+            | InternalQuery::ReadBack
+            | InternalQuery::Restore
+            | InternalQuery::Confirm
+            | InternalQuery::WatchRoles
+            | InternalQuery::Tell
+            | InternalQuery::Warn
+            | InternalQuery::Abort
+            | InternalQuery::Leave => {}
+        }
+        self.finish_if_settled();
     }
 
     fn take_state(&mut self, row: Response<'_>) {

@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
+use crate::checks::Spliced;
 use crate::commit::Commit;
 use crate::names::Shape;
 use crate::one_node::RoleWatch;
+use crate::routing::Routing;
 use crate::settle::Change;
 use crate::types::Rows;
 
@@ -34,6 +36,7 @@ pub(crate) struct Transaction {
     pub(crate) split: bool,
     /// Whether it has to run on the writer's node, although the client has asked for a reader.
     pub(crate) reads_on_writer: bool,
+    pub(crate) routing: Option<Box<Routing>>,
     pub(crate) roles: RoleWatch,
     /// Whether it may have moved a sequence otherwise than by a column's default.
     pub(crate) moves_sequences: bool,
@@ -65,6 +68,7 @@ pub(crate) struct Exchange {
     pub(crate) parameters: Option<Vec<u32>>,
     /// What the rows of its `Query` are.
     pub(crate) rows: Rows,
+    pub(crate) spliced: Option<Box<Spliced>>,
     pub(crate) flow: Flow,
     pub(crate) outcome: Outcome,
     pub(crate) quorum: QuorumWait,

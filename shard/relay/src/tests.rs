@@ -70,8 +70,8 @@ impl Bench {
                 "clean release"
             );
             match step {
-                Some(Step::Idle | Step::Abandoned | Step::Unfit) => self.backend = None,
-                Some(Step::End | Step::Lost(_) | Step::Parse) => *self = Bench::new(),
+                Some(Step::Idle | Step::Abandoned | Step::Unfit | Step::Elsewhere) => self.backend = None,
+                Some(Step::End | Step::Lost(_) | Step::Parse | Step::Catalog) => *self = Bench::new(),
                 None => {}
             }
         }

@@ -21,6 +21,9 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Progress is told at most so often.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
+const ONE_CELL: &str = "note: while several cells serve shards, endpoints refuse a statement without a shard key on a sharded \
+    table, a transaction that needs two cells, and schema changes\n";
+
 /// Move shards to another cell while they are written. After ^C the present move goes on, and no further one begins
 #[derive(Args)]
 pub(crate) struct Move {
@@ -29,9 +32,6 @@ pub(crate) struct Move {
     /// The cell that gets them
     #[arg(long, value_name = "CELL")]
     to: String,
-    /// The application connects to the cell of each row by itself
-    #[arg(long)]
-    unrouted: bool,
     /// Move them
     #[arg(long)]
     confirm: bool,
@@ -81,8 +81,7 @@ impl Move {
     }
 
     fn ask(&self, reach: &Reach) -> anyhow::Result<(Plan, String)> {
-        let request =
-            json!({ "shards": self.shards, "to": self.to, "unrouted": self.unrouted, "confirm": self.confirm });
+        let request = json!({ "shards": self.shards, "to": self.to, "confirm": self.confirm });
         let mut body = String::new();
         reach
             .changing("/v1/shards/move", &request)?
@@ -163,7 +162,8 @@ fn text(plan: &Plan) -> String {
         .obstacles
         .iter()
         .map(|it| format!("obstacle: {}\n", it.replace("; hint: ", "\n  hint: ")));
-    aligned(&rows) + &String::from_iter(obstacles)
+    let leaves_main = plan.moves.iter().any(|it| it.source.is_main());
+    aligned(&rows) + if leaves_main { ONE_CELL } else { "" } + &String::from_iter(obstacles)
 }
 
 #[derive(Deserialize)]

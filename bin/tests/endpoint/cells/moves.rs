@@ -13,7 +13,7 @@ const TABLE: &str = "CREATE TABLE s (id int PRIMARY KEY, k int NOT NULL); SELECT
 
 impl Cluster {
     pub(super) fn shard_move(&self, node: &str, shards: &str, to: &str) -> impl Future<Output = String> + use<> {
-        self.ctl(node, &["shard", "move", shards, "--to", to, "--unrouted", "--confirm"])
+        self.ctl(node, &["shard", "move", shards, "--to", to, "--confirm"])
     }
 
     pub(super) async fn until_cells(&self, node: &str, wanted: &str) {
@@ -58,13 +58,17 @@ async fn shards_move_under_load_and_both_cells_together_equal_one_server() {
             .any(|line| line.split_whitespace().take(2).eq(["b", "64"])),
         "{sizes}"
     );
-    shop.close(&cluster).await;
+    assert_eq!(
+        shop.close(&cluster).await,
+        [""; 0],
+        "the clients of endpoints notice no move"
+    );
 }
 
 #[tokio::test]
 async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     let cluster = start_cells(&[Server::Own; 2], &[Server::Own], STAYS).await;
-    let (mut main, mut b) = (cluster.client("n1").await, cluster.client("b1").await);
+    let (mut main, mut b) = (cluster.cell_client("n1").await, cluster.cell_client("b1").await);
     main.value(&format!("{TABLE}; INSERT INTO s VALUES (1, 1), (2, 2)"))
         .await;
     let shard = cluster.value("n1", "SELECT synapse.shard_of(1)").await.unwrap();
@@ -76,24 +80,14 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     );
     b.value(TABLE).await;
     has(&b.query("INSERT INTO s VALUES (1, 1)").await, "E57P99");
-    has(
-        &cluster
-            .ctl("n1", &["shard", "move", &shard, "--to", "b", "--confirm"])
-            .await,
-        "endpoints do not route",
-    );
-    has(
-        &cluster
-            .ctl("n1", &["shard", "move", &shard, "--to", "b", "--unrouted"])
-            .await,
-        "exit 5: ",
-    );
-    let reference = "CREATE TABLE r (id int PRIMARY KEY); SELECT synapse.reference_table('r'); ALTER TABLE s ADD r int REFERENCES r";
+    let plan = cluster.ctl("n1", &["shard", "move", &shard, "--to", "b"]).await;
+    has(&plan, "exit 5: ");
+    has(&plan, "endpoints refuse a statement without a shard key");
+    let reference = "CREATE TABLE r (id int PRIMARY KEY); SELECT synapse.reference_table('r'); ALTER TABLE s ADD r int REFERENCES r UNIQUE DEFERRABLE";
     main.value(reference).await;
-    has(
-        &cluster.shard_move("n1", &shard, "b").await,
-        "refers to the reference table",
-    );
+    let refused = cluster.shard_move("n1", &shard, "b").await;
+    has(&refused, "refers to the reference table");
+    has(&refused, "s_r_key of public.s is deferrable");
     main.value("ALTER TABLE s DROP r; DROP TABLE r").await;
     keeps_rows_that_were_in_the_target(&cluster, &shard).await;
     let (writer, _) = cluster.writer_of(&["n1", "n2"]).await;
@@ -127,7 +121,7 @@ async fn keeps_rows_that_were_in_the_target(cluster: &Cluster, shard: &str) {
 
 /// A long transaction holds a move up, and no other client. The tables stay as they are meanwhile.
 async fn waits_and_is_cancelled(cluster: &Cluster, writer: &str, shard: &str) {
-    let mut main = cluster.client("n1").await;
+    let mut main = cluster.cell_client("n1").await;
     let open = cluster.open(writer, "UPDATE s SET id = 1 WHERE id = 1").await;
     let moving = tokio::spawn(cluster.shard_move("b1", shard, "b"));
     cluster.until_cells("n1", "the transaction of process").await;
@@ -202,7 +196,7 @@ async fn keeps_what_a_peer_has_begun(cluster: &Cluster, writer: &str, shard: &st
 
 /// With `per_cell`, two cells can give one key to two rows.
 async fn keeps_equal_keys_apart(mut cluster: Cluster, shard: &str) {
-    let (mut main, mut b) = (cluster.client("n1").await, cluster.client("b1").await);
+    let (mut main, mut b) = (cluster.cell_client("n1").await, cluster.cell_client("b1").await);
     has(&cluster.ctl("n1", &["shard", "of", "1"]).await, " b ");
     has(&main.query("INSERT INTO s VALUES (4, 1)").await, "E57P99");
     let unshard = cluster.try_sql("n1", "SELECT synapse.unshard_table('s')").await;

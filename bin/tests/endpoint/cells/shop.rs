@@ -1,4 +1,4 @@
-//! An application that finds the cell of each row by itself, and a plain database that gets the same statements.
+//! An application, and a plain database that gets the same statements.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ const LEFT_OVER: &str = "SELECT (SELECT count(*) FROM pg_replication_slots WHERE
 
 fn orders(customers: &str, n: u32) -> String {
     format!(
-        "WITH new AS (INSERT INTO orders (customer, n) SELECT c, {n} FROM {customers} AS c RETURNING *)
+        "WITH new AS (INSERT INTO orders (customer, n) SELECT {customers}, {n} RETURNING *)
          INSERT INTO positions (customer, of, price) SELECT customer, id, '{{1.50, NULL}}' FROM new"
     )
 }
@@ -67,12 +67,20 @@ async fn texts(client: &Client, sql: &str) -> Result<Vec<String>, tokio_postgres
     Ok(client.simple_query(sql).await?.iter().filter_map(text).collect())
 }
 
+/// What a client has seen.
+#[derive(Debug, Default)]
+struct Written {
+    committed: Vec<String>,
+    /// Those of an endpoint.
+    errors: Vec<String>,
+}
+
 /// Clients that write until they are stopped.
 pub(super) struct Shop {
     cells: [Vec<&'static str>; 2],
     /// What the plain database has to run, in this order.
     statements: Vec<String>,
-    clients: JoinSet<Vec<String>>,
+    clients: JoinSet<Written>,
     stop: Arc<AtomicBool>,
     commits: Arc<AtomicU32>,
 }
@@ -81,7 +89,7 @@ impl Shop {
     /// Each node of `main` writes some of the first rows on its own port: it would restore their parents.
     pub(super) async fn open(cluster: &Cluster, cells: [&[&'static str]; 2]) -> Shop {
         for nodes in cells {
-            let mut client = cluster.client(nodes[0]).await;
+            let mut client = cluster.cell_client(nodes[0]).await;
             client.value(TABLES).await;
             client.value(SHARD).await;
         }
@@ -100,10 +108,13 @@ impl Shop {
         let (mut clients, stop, commits) = (JoinSet::new(), Arc::default(), Arc::default());
         for number in 0..CLIENTS {
             // One client keeps to the own port of each cell's last node. A switch has to wait for its commits too.
-            let ports = cells.map(|nodes| match number {
-                0 => vec![cluster.node(nodes[nodes.len() - 1]).postgres_port],
-                _ => nodes.iter().map(|node| cluster.port(node)).collect(),
-            });
+            let mut ports: Vec<u16> = match number {
+                0 => cells
+                    .map(|nodes| cluster.node(nodes[nodes.len() - 1]).postgres_port)
+                    .into(),
+                _ => cells.concat().iter().map(|node| cluster.port(node)).collect(),
+            };
+            ports.rotate_right(number as usize / 2);
             clients.spawn(write(number, ports, Arc::clone(&stop), Arc::clone(&commits)));
         }
         Shop {
@@ -125,10 +136,15 @@ impl Shop {
         }
     }
 
-    /// Both cells together have the rows of the plain database, each once, and nothing of a move is left.
-    pub(super) async fn close(mut self, cluster: &Cluster) {
+    /// Both cells together have the rows of the plain database, each once, and nothing of a move is left. Returns the errors
+    /// that endpoints have given.
+    pub(super) async fn close(mut self, cluster: &Cluster) -> Vec<String> {
         self.stop.store(true, Ordering::SeqCst);
-        self.statements.extend(self.clients.join_all().await.concat());
+        let mut errors = Vec::new();
+        for written in self.clients.join_all().await {
+            self.statements.extend(written.committed);
+            errors.extend(written.errors);
+        }
         cluster.sql_alone("n1", "CREATE DATABASE plain").await;
         let plain = connect(cluster.node("n1").postgres_port, "postgres", "plain")
             .await
@@ -153,6 +169,7 @@ impl Shop {
         surplus.retain(|_, count| *count != 0);
         assert_eq!(surplus, BTreeMap::new());
         assert_eq!(BTreeSet::from_iter(&ids).len(), ids.len(), "ids never meet");
+        errors
     }
 }
 
@@ -172,7 +189,7 @@ fn transaction(customer: u32, n: u32) -> (String, String) {
             return (key, write);
         }
         _ => {
-            let key = format!("md5('{customer} {n}')::uuid");
+            let key = format!("'{customer:016x}{n:016x}'::uuid");
             return (key.clone(), format!("INSERT INTO files VALUES ({key}, '')"));
         }
     };
@@ -182,10 +199,30 @@ fn transaction(customer: u32, n: u32) -> (String, String) {
     )
 }
 
-/// Returns the statements that have committed. It tries the other cell, or another node, after each error.
-async fn write(number: u32, ports: [Vec<u16>; 2], stop: Arc<AtomicBool>, commits: Arc<AtomicU32>) -> Vec<String> {
-    let (mut sessions, mut committed, mut counts) = ([None, None], Vec::new(), BTreeMap::<u32, u32>::new());
-    let (mut pace, mut attempts) = (tokio::time::interval(PACE), 0);
+/// The messages of a transaction, without its commit. The last one counts the customer's transactions, or else gives no row.
+fn messages(number: u32, key: &str, sql: &str, customer: u32) -> Vec<String> {
+    let count = match sql.contains("INTO done") {
+        true => format!("SELECT count(*) FROM done WHERE customer = {customer}"),
+        false => "SELECT WHERE false".to_owned(),
+    };
+    match number {
+        0 => vec![format!(
+            "BEGIN; SELECT synapse.enter(ARRAY[synapse.shard_of({key})]); {sql}; {count}"
+        )],
+        1 => vec![format!("BEGIN; {sql}; {count}")],
+        _ => ["BEGIN", &count]
+            .into_iter()
+            .chain(sql.split("; "))
+            .chain([&*count])
+            .map(String::from)
+            .collect(),
+    }
+}
+
+/// It tries the next port after each error.
+async fn write(number: u32, ports: Vec<u16>, stop: Arc<AtomicBool>, commits: Arc<AtomicU32>) -> Written {
+    let (mut written, mut counts) = (Written::default(), BTreeMap::<u32, u32>::new());
+    let (mut pace, mut attempts, mut sessions) = (tokio::time::interval(PACE), 0, BTreeMap::new());
     pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let customers = (number..CUSTOMERS).step_by(CLIENTS as usize);
     for (customer, n) in (1..).flat_map(|n| customers.clone().map(move |it| (it, n))) {
@@ -196,22 +233,21 @@ async fn write(number: u32, ports: [Vec<u16>; 2], stop: Arc<AtomicBool>, commits
         let count = sql
             .contains("INTO done")
             .then(|| *counts.entry(customer).and_modify(|it| *it += 1).or_insert(1));
-        let whole = format!(
-            "BEGIN; SELECT synapse.enter(ARRAY[synapse.shard_of({key})]); {sql}; SELECT count(*) FROM done WHERE customer = {customer}"
-        );
         loop {
             pace.tick().await;
-            let (cell, slot) = (&ports[attempts % 2], &mut sessions[attempts % 2]);
+            let port = ports[attempts % ports.len()];
+            let slot: &mut Option<Client> = sessions.entry(port).or_default();
             if slot.as_ref().is_none_or(Client::is_closed) {
-                *slot = connect(cell[attempts / 2 % cell.len()], "app", "app").await.ok();
+                *slot = connect(port, "app", "app").await.ok();
             }
             if let Some(session) = slot {
                 let attempt = async {
-                    let seen = texts(session, &whole).await?.pop().unwrap();
-                    assert!(
-                        count.is_none_or(|it| it.to_string() == seen),
-                        "{customer} has {seen}, not {count:?}"
-                    );
+                    let mut seen = Vec::new();
+                    for message in messages(number, &key, &sql, customer) {
+                        seen = texts(session, &message).await?;
+                    }
+                    let is_right = count.is_none_or(|it| seen.last() == Some(&it.to_string()));
+                    assert!(is_right, "{customer} has {seen:?}, not {count:?}");
                     is_in_doubt = true;
                     session.batch_execute("COMMIT").await
                 };
@@ -221,6 +257,7 @@ async fn write(number: u32, ports: [Vec<u16>; 2], stop: Arc<AtomicBool>, commits
                     matches!(&code[..2], "08" | "40" | "57") || code == "23505" && is_in_doubt,
                     "{error:?}"
                 );
+                written.errors.extend((number > 0).then(|| format!("{error:?}")));
                 session.batch_execute("ROLLBACK").await.ok();
                 if code == "23505" {
                     break;
@@ -229,7 +266,7 @@ async fn write(number: u32, ports: [Vec<u16>; 2], stop: Arc<AtomicBool>, commits
             attempts += 1;
         }
         commits.fetch_add(1, Ordering::SeqCst);
-        committed.push(sql);
+        written.committed.push(sql);
     }
-    committed
+    written
 }

@@ -14,18 +14,12 @@ use synapse_shard_mover::{Cell, Plan};
 use super::Api;
 use super::failure::Failure;
 
-const UNROUTED: &str = "endpoints do not route statements to other cells, so applications would miss the rows that have moved; \
-    hint: add --unrouted if yours connects to each cell, and calls synapse.enter in each transaction";
-
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MoveRequest {
     /// Like `0-15,32`.
     shards: String,
     to: CellName,
-    /// Whether the application finds the cell of a row by itself.
-    #[serde(default)]
-    unrouted: bool,
     /// Without it, or with an obstacle, nothing changes.
     #[serde(default)]
     confirm: bool,
@@ -55,9 +49,6 @@ pub(crate) async fn begin(
     let plan = moves.plan(shards, to).await.map_err(Failure::unreachable)?;
     let unknown = || Failure::unknown(format!("there is no cell {to}")).hint("`synapsectl cell list` names the cells");
     let mut plan = plan.ok_or_else(unknown)?;
-    if !plan.moves.is_empty() && !to.is_main() && !request.unrouted {
-        plan.obstacles.push(UNROUTED.to_owned());
-    }
     if let Some(first) = plan
         .moves
         .first()

@@ -84,7 +84,8 @@ BEGIN
 END $$;
 
 -- For all such foreign keys, or for each that this transaction has made, validated or given a shard key: a query that returns a row
--- if the tables' present rows break the rule, and that notes the same.
+-- if the tables' present rows break the rule, and that notes the same. Another finds a row that no guard has seen in the wrong
+-- cell: that of an attached partition, or with a key that a new type has changed.
 CREATE OR REPLACE FUNCTION synapse.row_checks(p_all boolean DEFAULT false) RETURNS TABLE (relation regclass, parent regclass, query text, hint text)
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -99,6 +100,16 @@ AS $$
        AND (p_all OR EXISTS (SELECT FROM (SELECT xmin FROM pg_constraint WHERE oid = foreign_key
                                 UNION ALL SELECT unnest(ARRAY[k.xmin, a.xmin]) FROM synapse.kinds k JOIN pg_attribute a ON (attrelid, attnum) = (k.relation, key)
                                            WHERE k.relation IN (conrelid, confrelid)) AS written (id) WHERE age(id) BETWEEN -1000000 AND 0))
+    UNION ALL
+    SELECT k.relation, k.relation,
+           format('SELECT set_config(''synapse.ddl_mixed'', format(%L, %L, c.%I), true) FROM ONLY %s c '
+                  'WHERE get_bit(%L::bit(256), synapse.shard_of(c.%3$I::%6$s)) = 0 LIMIT 1',
+                  'a row of %s with the shard key %L belongs to another cell', k.relation, shard_key, k.relation, serves, key_type),
+           'Leave such rows out, and insert them through an endpoint afterwards.'
+      FROM synapse.present_placement, synapse.all_kinds k JOIN synapse.kinds noted USING (relation)
+      JOIN pg_attribute a ON (attrelid, attnum) = (k.relation, k.key)
+     WHERE NOT p_all AND bit_count(serves) < 256 AND relkind = 'r' AND key_type IS NOT NULL
+       AND (age(noted.xmin) BETWEEN -1000000 AND 0 OR age(a.xmin) BETWEEN -1000000 AND 0)
      ORDER BY 1, 3
 $$;
 

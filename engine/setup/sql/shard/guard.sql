@@ -74,6 +74,8 @@ BEGIN
     ELSIF tg_tag !~ 'INDEX' THEN
         PERFORM synapse.write_kinds('[]'), synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN
                     ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass) END);
+        -- Endpoints route by the names of tables and columns.
+        PERFORM synapse.at_commit('announce_code');
     END IF;
     PERFORM synapse.at_commit('check_kinds') WHERE synapse.ddl_way() <> 'replay' AND synapse.has_slot();
 END $$;

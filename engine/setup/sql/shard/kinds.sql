@@ -58,6 +58,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.write_kinds(p_tables), synapse.guard_shards(ARRAY(SELECT (t ->> 'table')::regclass::oid FROM jsonb_array_elements(p_tables) AS t));
+    PERFORM synapse.at_commit('announce_code') WHERE p_tables <> '[]';
 END $$;
 
 -- For a node that joins: it gets these kinds, and no others. It may have had the placement of another cell.

@@ -79,7 +79,7 @@ impl Console<'_> {
 
     fn uses(&self) -> BTreeMap<(Access, Arc<str>), Use> {
         let mut pools = BTreeMap::<_, Use>::new();
-        for (name, pool) in lock(&self.endpoint.directory)
+        for (name, pool) in lock(&self.endpoint.cells)
             .all_pools()
             .iter()
             .flat_map(|node_pools| node_pools.pools())
@@ -164,7 +164,7 @@ impl Console<'_> {
                 ]);
             }
         }
-        for node_pools in lock(&self.endpoint.directory).all_pools() {
+        for node_pools in lock(&self.endpoint.cells).all_pools() {
             for ((port, role), pool) in node_pools.pools() {
                 rows.extend(
                     pool.idle_pids()
@@ -207,7 +207,7 @@ impl Console<'_> {
     }
 
     fn databases(&self) -> Table {
-        let (config, paused) = (&self.endpoint.config, lock(&self.endpoint.directory).paused);
+        let (config, paused) = (&self.endpoint.config, lock(&self.endpoint.cells).paused);
         let connections: usize = self.uses().values().map(|it| it.active + it.idle).sum();
         (
             "name host #port database force_user #pool_size #reserve_pool pool_mode #max_connections #current_connections #paused #disabled",
@@ -246,8 +246,9 @@ impl Console<'_> {
     }
 
     fn nodes(&self) -> Table {
-        let directory = lock(&self.endpoint.directory);
-        let rows = directory.nodes.iter().map(|(node, known)| {
+        let cells = lock(&self.endpoint.cells);
+        let nodes = cells.all().flat_map(|it| it.nodes.iter().map(move |node| (it, node)));
+        let rows = nodes.map(|(directory, (node, known))| {
             let state = if directory.writes(known) {
                 "writer"
             } else {
@@ -263,7 +264,7 @@ impl Console<'_> {
                 known.types.latest().map_or(0, |types| types.0.len())
             ]
         });
-        let unreachable = directory
+        let unreachable = cells
             .unreachable
             .iter()
             .map(|(address, why)| row!["", "unreachable", 0, 0, address, why, 0]);
@@ -276,7 +277,7 @@ impl Console<'_> {
     fn config(&self) -> Table {
         let it = &self.endpoint.config;
         let rows = vec![
-            row!["paused", lock(&self.endpoint.directory).paused],
+            row!["paused", lock(&self.endpoint.cells).paused],
             row!["pool", word(it.pool)],
             row!["pool-size", it.pool_size],
             row!["max-clients", it.max_clients],

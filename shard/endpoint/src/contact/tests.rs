@@ -3,6 +3,8 @@ use synapse_engine_identity::VersionVector;
 use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_shard_gate::{GateState, Report};
 
+use tokio::time::Instant;
+
 use super::*;
 use crate::directory::Directory;
 
@@ -50,6 +52,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         prepared: synapse_shard_gate::Appended(None),
         removed: synapse_shard_gate::Appended(Vec::new()),
         cell: synapse_shard_gate::Appended::default(),
+        cells: synapse_shard_gate::Appended(None),
     };
     directory.hear(contact, report, at);
     directory.review();
@@ -79,7 +82,7 @@ fn a_silent_address_gives_way_to_one_that_answers() {
     }
     assert_eq!(hear(&mut directory, &second, now + 6 * PAUSE), Some(second.number));
     assert!(node_pools.is_shut() && first.ended.is_cancelled());
-    directory.lose(&first, &io::Error::other("it has ended"));
+    directory.forget(&first);
     assert_eq!(directory.nodes.len(), 1);
 }
 

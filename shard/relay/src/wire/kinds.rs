@@ -86,6 +86,7 @@ kinds! {
         Detail = b'D',
         Hint = b'H',
         Message = b'M',
+        Position = b'P',
         Routine = b'R',
         Severity = b'V',
     }

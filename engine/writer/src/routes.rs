@@ -1,0 +1,126 @@
+//! Reads what endpoints need to know to find the cell of a statement.
+
+use std::collections::HashMap;
+
+use synapse_engine_local::error::Error;
+use synapse_shard_classify::Sources;
+use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables};
+use tokio_postgres::{Client, Row};
+
+use crate::reach;
+
+/// Changes with the names of relations, and with sharded tables.
+pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
+    SELECT concat(oid, relname, relnamespace::regnamespace) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't' \
+    UNION ALL SELECT concat(k.xmin, a.xmin) FROM synapse.kinds k JOIN pg_attribute a ON attrelid = relation AND attnum > 0 \
+    UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
+
+/// Only `main` has the rows of a reference table.
+const RELATIONS: &str = "SELECT c.oid, relname::text, nspname::text, c.relkind = 'v', shard_key::text, key_type, \
+        (SELECT count(*) FROM pg_attribute WHERE attrelid = relation AND attnum BETWEEN 1 AND key - 1 AND NOT attisdropped) \
+    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN synapse.all_kinds ON relation = c.oid \
+    WHERE c.oid >= 16384 AND c.relkind NOT IN ('i', 'I', 't', 'c') AND nspname !~ '^pg_|^synapse$'";
+const FOREIGN_KEYS: &str = "SELECT conrelid, nspname::text, relname::text, array_agg(own.attname::text), array_agg(its.attname::text) \
+    FROM pg_constraint f JOIN synapse.kinds ON (relation, kind) = (confrelid, 'sharded') JOIN pg_class c ON c.oid = confrelid \
+    JOIN pg_namespace n ON n.oid = relnamespace, unnest(conkey, confkey) AS pair (own, its), pg_attribute own, pg_attribute its \
+    WHERE contype = 'f' AND convalidated AND (own.attrelid, own.attnum, its.attrelid, its.attnum) = (conrelid, pair.own, confrelid, pair.its) \
+    GROUP BY f.oid, 1, 2, 3";
+/// For each name: whether it can be written as a column, and what all its functions have declared in the same way.
+const FUNCTIONS: &str = r"
+    WITH own AS (
+        SELECT proname, (SELECT typtype IN ('c', 'p') FROM pg_type WHERE oid = proargtypes[0]) AND pronargs - pronargdefaults <= 1 AS takes_row,
+               said IS NOT NULL AS is_declared, said[1] AS argument, place,
+               (SELECT CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::regproc[]) THEN 'bigint' WHEN typoutput = 'uuid_out'::regproc THEN 'uuid'
+                            WHEN typoutput = ANY ('{textout, varcharout}'::regproc[]) THEN 'text' END
+                  FROM pg_type WHERE oid = proargtypes[place] AND NOT coalesce(proargmodes[:place + 1] && '{o, v, t}', false)) AS key_type
+          FROM pg_proc, regexp_match(prosrc, '--\s*synapse: one shard(?: by (\w+))?[ \t\r]*$', 'n') AS said,
+               LATERAL (SELECT array_position(proargnames, said[1]) - 1) AS its (place)
+         WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace)
+    SELECT proname::text, bool_or(takes_row) IS TRUE, bool_and(is_declared) AND count(DISTINCT concat(argument, place, key_type)) = 1,
+           min(argument), min(place), min(key_type) FROM own GROUP BY 1";
+const HAS_OWN_EQUALITY: &str = "WITH keys AS (SELECT oid FROM pg_type \
+        WHERE typoutput = ANY ('{int2out, int4out, int8out, textout, varcharout, uuid_out}'::regproc[]) AND (oid < 16384 OR typtype = 'd')) \
+    SELECT EXISTS (SELECT FROM pg_operator WHERE oid >= 16384 AND oprname = '=' AND oprleft IN (TABLE keys) AND oprright IN (TABLE keys))";
+
+/// `code` has the rows of [`reach::rows`].
+pub(crate) async fn read(session: &Client, code: Vec<Row>) -> Result<Tables, Error> {
+    let (mut tables, mut sources) = (relations(session).await?, Sources::default());
+    tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
+    for row in session.query(FUNCTIONS, &[]).await? {
+        let function: String = row.try_get(0)?;
+        tables
+            .row_functions
+            .extend(row.try_get::<_, bool>(1)?.then(|| function.clone()));
+        let position = row
+            .try_get::<_, Option<i32>>(4)?
+            .and_then(|it| usize::try_from(it).ok());
+        match (
+            row.try_get(2)?,
+            row.try_get(3)?,
+            position.zip(key_type(row.try_get(5)?)),
+        ) {
+            (true, None, _) => drop(sources.declared.insert(function)),
+            (true, Some(name), Some((position, key_type))) => {
+                tables.arguments.insert(
+                    function,
+                    Argument {
+                        name,
+                        position,
+                        key_type,
+                    },
+                );
+            }
+            _ => {}
+        }
+    }
+    reach::off_thread(move || {
+        for row in code {
+            match (row.try_get("how")?, row.try_get("kind")?) {
+                ("write", "write") => sources.cascades.push((row.try_get("name")?, row.try_get("what")?)),
+                _ => sources.code.push(reach::code(&row)?),
+            }
+        }
+        sources.place(&mut tables);
+        Ok(tables)
+    })
+    .await?
+}
+
+async fn relations(session: &Client) -> Result<Tables, Error> {
+    let (mut tables, mut foreign_keys) = (Tables::default(), HashMap::<u32, Vec<_>>::new());
+    for row in session.query(FOREIGN_KEYS, &[]).await? {
+        let [own, its]: [Vec<String>; 2] = [row.try_get(3)?, row.try_get(4)?];
+        foreign_keys.entry(row.try_get(0)?).or_default().push(ForeignKey {
+            table: (row.try_get(1)?, row.try_get(2)?),
+            columns: own.into_iter().zip(its).collect(),
+        });
+    }
+    for row in session.query(RELATIONS, &[]).await? {
+        let kind = match (row.try_get(3)?, row.try_get(4)?, key_type(row.try_get(5)?)) {
+            (true, ..) => Kind::View,
+            (false, Some(key), Some(key_type)) => Kind::Sharded(Sharded {
+                key,
+                key_type,
+                position: usize::try_from(row.try_get::<_, i64>(6)?).unwrap_or_default(),
+                foreign_keys: foreign_keys.remove(&row.try_get(0)?).unwrap_or_default(),
+            }),
+            (false, ..) => Kind::Main,
+        };
+        let (name, schema) = (row.try_get(1)?, row.try_get(2)?);
+        tables
+            .relations
+            .entry(name)
+            .or_default()
+            .push(Relation { schema, kind });
+    }
+    Ok(tables)
+}
+
+fn key_type(name: Option<&str>) -> Option<KeyType> {
+    match name? {
+        "bigint" => Some(KeyType::Integer),
+        "text" => Some(KeyType::Text),
+        "uuid" => Some(KeyType::Uuid),
+        _ => None,
+    }
+}

@@ -1,0 +1,171 @@
+//! Tests of routes, as the cache gives them.
+
+use std::sync::Arc;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, Value};
+
+use crate::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use, literals};
+
+/// `a`, `e` and `f` are sharded by `k`, and `f.a` refers to `a.id`. `s` has a text as its key. `u` is not sharded.
+fn cache(freshness: Freshness) -> Cache {
+    let sharded = |key_type, refers: bool| {
+        let to_a = ForeignKey {
+            table: ("public".to_owned(), "a".to_owned()),
+            columns: vec![("a".to_owned(), "id".to_owned())],
+        };
+        Kind::Sharded(Sharded {
+            key: "k".to_owned(),
+            key_type,
+            position: 1,
+            foreign_keys: Vec::from_iter(refers.then_some(to_a)),
+        })
+    };
+    let (mut tables, mut sources) = (Tables::default(), Sources::default());
+    for (schema, name, kind) in [
+        ("public", "a", sharded(KeyType::Integer, false)),
+        ("public", "e", sharded(KeyType::Integer, false)),
+        ("public", "f", sharded(KeyType::Integer, true)),
+        ("public", "s", sharded(KeyType::Text, false)),
+        ("public", "twin", sharded(KeyType::Integer, false)),
+        ("other", "twin", Kind::Main),
+        ("public", "u", Kind::Main),
+        ("public", "v", Kind::View),
+    ] {
+        let schema = schema.to_owned();
+        tables
+            .relations
+            .entry(name.to_owned())
+            .or_default()
+            .push(Relation { schema, kind });
+    }
+    for (how, name, source) in [
+        (Use::Read, "v", "a"),
+        (Use::Call, "counts", "SELECT count(*) FROM a"),
+        (Use::Call, "outer", "SELECT counts()"),
+        (Use::Call, "dynamic", "EXECUTE x"),
+        (Use::Call, "tells", "PERFORM pg_notify('x', '')"),
+        (Use::Call, "own", "UPDATE e SET n = counts()"),
+        (Use::Call, "keyed", "DELETE FROM a"),
+        (Use::Call, "calls_keyed", "SELECT keyed(1, 2)"),
+        (Use::Write, "e", "own()"),
+        (Use::Write, "s", "INSERT INTO u"),
+    ] {
+        sources.code.push((how, name.to_owned(), Code::scan(source)));
+    }
+    sources.cascades.push(("f".to_owned(), "s".to_owned()));
+    sources.declared.insert("own".to_owned());
+    let argument = Argument {
+        name: "p".to_owned(),
+        position: 1,
+        key_type: KeyType::Integer,
+    };
+    tables.arguments.insert("keyed".to_owned(), argument);
+    tables.row_functions.insert("counts".to_owned());
+    sources.place(&mut tables);
+    let (mut catalog, mut cache) = (Catalog::default(), Cache::default());
+    catalog.tables = Some(tables);
+    cache.follow(1, || (Arc::new(catalog), freshness));
+    cache
+}
+
+/// The obstacle's kind, or else `main` and the keys.
+fn route(cache: &mut Cache, sql: &str) -> String {
+    let route = cache.verdict(sql.as_bytes(), Lexing::default()).route.clone().unwrap();
+    if let Some(obstacle) = &route.obstacle {
+        return format!("{obstacle:?}").split('(').next().unwrap().to_owned();
+    }
+    let keys = route.keys.iter().map(|key| match &key.value {
+        Value::Parameter(at) => format!("${}", at + 1),
+        Value::Literal(at) => sql[literals(sql.as_bytes()).unwrap()[*at].clone()].replace('\'', ""),
+        Value::Constant(value) => value.clone(),
+    });
+    Vec::from_iter(route.main.iter().map(|_| "main".to_owned()).chain(keys)).join(" ")
+}
+
+#[test]
+fn a_statement_has_the_keys_that_its_conditions_prove() {
+    let (mut cache, mut wrong) = (cache(Freshness::Current), Vec::new());
+    for line in include_str!("routes.txt")
+        .lines()
+        .filter(|it| it.contains("=>") && !it.starts_with('#'))
+    {
+        let (sql, wanted) = line.rsplit_once("=>").unwrap();
+        let got = route(&mut cache, &sql.replace("\\n", "\n"));
+        wrong.extend((got != wanted.trim()).then(|| format!("{line}, not {got}")));
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn texts_that_differ_in_their_keys_are_parsed_once() {
+    let mut cache = cache(Freshness::Current);
+    for key in 0..100 {
+        let sql = format!(
+            "UPDATE a SET n = {} WHERE note IN ('x', 'y') AND k = {key} /* {key} */",
+            key + 1
+        );
+        assert_eq!(route(&mut cache, &sql), key.to_string());
+    }
+    assert_eq!(cache.take_parsed(), 1);
+}
+
+#[test]
+fn each_transaction_of_a_text_is_checked_before_its_first_query() {
+    let mut cache = cache(Freshness::Current);
+    for comment in [" ", "/* longer */"] {
+        let sql = format!("BEGIN;{comment}TABLE a; TABLE e; ROLLBACK TO x; LOCK a; TABLE f");
+        let route = cache.verdict(sql.as_bytes(), Lexing::default()).route.clone().unwrap();
+        let rests = route
+            .checks
+            .iter()
+            .map(|at| sql[*at..].trim_start_matches(comment).trim_start());
+        assert!(rests.map(|rest| &rest[..7]).eq(["TABLE a", "TABLE f"]), "{route:?}");
+    }
+}
+
+#[test]
+fn an_outdated_catalogue_proves_nothing() {
+    let mut cache = cache(Freshness::Outdated);
+    for (sql, is_outdated) in [
+        ("TABLE u", true),
+        ("SELECT new()", true),
+        ("SELECT 1", false),
+        ("COMMIT", false),
+    ] {
+        let route = cache.verdict(sql.as_bytes(), Lexing::default()).route.clone().unwrap();
+        assert_eq!(
+            (route.is_outdated, route.obstacle.is_some()),
+            (is_outdated, is_outdated),
+            "{sql}"
+        );
+    }
+}
+
+#[test]
+fn what_is_too_deep_or_too_wide_needs_all_shards() {
+    let nest = |inner: String, _| format!("SELECT ({inner})");
+    let deep = (0..80).fold("SELECT FROM a WHERE k = 1".to_owned(), nest);
+    let tables = String::from_iter((1..400).map(|at| format!(", a a{at}")));
+    let chain = String::from_iter((1..400).map(|at| format!("a{at}.k = a{}.k AND ", at + 1)));
+    for sql in [deep, format!("SELECT FROM a a400{tables} WHERE {chain} a400.k = 1")] {
+        assert_eq!(route(&mut cache(Freshness::Current), &sql), "Untied");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 1_000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn a_shared_route_has_the_keys_of_the_grammar(values in prop::collection::vec("(0|5|05|''|'5'|'a'|_|x|\\.|e|-|\n| |--\n){1,4}", 2..12)) {
+        let mut shared = cache(Freshness::Current);
+        for sql in values.iter().flat_map(|it| ["a", "s"].map(|table| format!("SELECT FROM {table} WHERE k = {it}"))) {
+            let [got, wanted] = [&mut shared, &mut cache(Freshness::Current)].map(|it| route(it, &sql));
+            let is_no_key = |it: &str| matches!(it, "Untied" | "Unparsed");
+            let is_equal = got == wanted || got.parse::<i64>().is_ok() && got.parse::<i64>() == wanted.parse();
+            // The server refuses a number for a text, and so does the relay.
+            prop_assert!(is_equal || is_no_key(&got) || is_no_key(&wanted) && !sql.contains('\''), "{sql:?}: {got}, not {wanted}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! Which shards a text of SQL needs.
+//!
+//! *What it is.* A [`Route`] names the shard keys of a text, or says why it needs all shards. PostgreSQL's own grammar reads the
+//! text, and [`Tables`] says what its names can mean.
+//!
+//! *The picture.* `tree -> ties (which tables a condition restricts) -> route (all other names)`. Floor 0.
+//!
+//! *The laws.* **Only what is proven**: a sharded table needs all shards unless a condition *ties* it, which means that no row
+//! with another key can change the result. A name that can have several meanings is not resolved. **No unseen reader**: code that
+//! may use a sharded table needs all shards, unless it says otherwise.
+//!
+//! *What it is not.* It hashes no key, knows no cell, and prints no SQL.
+//!
+//! *Where to start.* [`Route::of`].
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "PostgreSQL has hundreds of kinds of nodes"
+)]
+
+mod keys;
+mod names;
+mod obstacle;
+mod route;
+mod scope;
+mod tables;
+mod ties;
+
+pub use keys::{Key, Origin, Text, Value};
+pub use obstacle::Obstacle;
+pub use route::Route;
+pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables};

@@ -1,0 +1,145 @@
+//! The walk over all names of a query. What the ties have not proven needs all shards.
+
+use std::collections::HashMap;
+use std::ptr;
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{FuncCall, RangeVar};
+use pg_raw_parse::walk::{Recurse, walk_manual};
+
+use crate::route::Router;
+use crate::tables::Meaning;
+use crate::ties::Ties;
+use crate::{Obstacle, Origin, Place, Shards};
+
+pub(crate) fn children(node: Node<'_>) -> Vec<Node<'_>> {
+    let mut children = Vec::new();
+    match node {
+        // The relations of `FOR UPDATE OF` are aliases.
+        Node::None | Node::ReturningOption(_) | Node::LockingClause(_) => {}
+        // All targets of `SET (a, b) = …` share one source.
+        Node::MultiAssignRef(target) if target.colno > 1 => {}
+        _ => drop(walk_manual::<()>(node, |child| {
+            children.push(child);
+            Recurse::no()
+        })),
+    }
+    children
+}
+
+impl Router<'_> {
+    /// Walks without recursion: `1+1+…` is as deep as it is long.
+    pub(crate) fn query(&mut self, root: Node<'_>) {
+        let values = self.values;
+        let ties = Ties::of(root, self.tables, values);
+        let (mut open, mut named) = (vec![root], Vec::new());
+        self.route.keys.extend_from_slice(&ties.keys);
+        self.runs("an operator or a cast", self.tables.implicit);
+        while let Some(node) = open.pop() {
+            match node {
+                Node::RangeVar(relation) if !ties.queries.contains(&ptr::from_ref(relation)) => named.push(relation),
+                Node::IntoClause(into) => {
+                    self.creates(into.rel());
+                    continue;
+                }
+                _ => self.node(node),
+            }
+            open.extend(children(node));
+        }
+        for relation in named {
+            let at = ptr::from_ref(relation);
+            let inserted = ties.inserted.iter().find(|(target, _)| *target == at);
+            match inserted {
+                _ if ties.tied.contains(&at) => self.uses(relation, |_, _| None),
+                // Its rows most likely have the keys that it reads.
+                Some((_, true)) if !ties.keys.is_empty() => self.uses(relation, |_, _| None),
+                Some(_) => self.uses(relation, |table, key| Some(Obstacle::Computed(table, key))),
+                None => self.uses(relation, |table, key| Some(Obstacle::Untied(table, key))),
+            }
+        }
+    }
+
+    fn node(&mut self, node: Node<'_>) {
+        match node {
+            Node::InsertStmt(it) => self.writes(it.relation()),
+            Node::UpdateStmt(it) => self.writes(it.relation()),
+            Node::DeleteStmt(it) => self.writes(it.relation()),
+            Node::MergeStmt(it) => self.writes(it.relation()),
+            Node::LockingClause(_) => self.route.locks_rows = true,
+            Node::FuncCall(call) => self.call(call),
+            // `t.f` and `(value).f` can mean `f(t)`.
+            Node::ColumnRef(it) => it.fields().iter().skip(1).for_each(|it| self.may_call(it)),
+            Node::A_Indirection(it) => it.indirection().iter().for_each(|it| self.may_call(it)),
+            Node::TypeName(it) => {
+                let name = it.names().iter().next_back().and_then(|it| it.sval());
+                self.runs_code_of(&self.tables.reads, name);
+            }
+            Node::ParamRef(it) => self.route.parameters.extend(usize::try_from(it.number - 1)),
+            _ => {}
+        }
+    }
+
+    /// `obstacle` gets the name and the key of a sharded table.
+    pub(crate) fn uses(&mut self, relation: &RangeVar, obstacle: impl FnOnce(String, String) -> Option<Obstacle>) {
+        let name = relation.relname().unwrap_or_default();
+        self.has_names = true;
+        match self.tables.meaning(relation) {
+            Meaning::NoRows => {}
+            Meaning::Main => self.needs_main(name),
+            Meaning::Sharded(table, _) => self.needs_all(obstacle(name.to_owned(), table.key.clone())),
+            Meaning::Several => {
+                self.needs_main(name);
+                self.needs_all(Some(Obstacle::Ambiguous(name.to_owned())));
+            }
+        }
+        self.runs_code_of(&self.tables.reads, Some(name));
+    }
+
+    pub(crate) fn writes(&mut self, relation: Option<&RangeVar>) {
+        self.runs_code_of(&self.tables.writes, relation.and_then(RangeVar::relname));
+    }
+
+    fn may_call(&mut self, field: Node<'_>) {
+        let name = field.as_str().filter(|name| self.tables.row_functions.contains(*name));
+        self.runs_code_of(&self.tables.calls, name);
+    }
+
+    fn call(&mut self, call: &FuncCall) {
+        let name = call.funcname().iter().next_back().and_then(Node::as_str);
+        let (name, tables) = (name.unwrap_or_default(), self.tables);
+        let mut place = tables.calls.get(name).copied().unwrap_or_default();
+        self.has_names = true;
+        if let Some(argument) = tables.arguments.get(name) {
+            let value = call.args().iter().enumerate().find_map(|(at, value)| match value {
+                Node::NamedArgExpr(named) => (named.name() == Some(&argument.name)).then(|| named.arg()),
+                _ => (at == argument.position).then_some(value),
+            });
+            if let Some(key) = value.and_then(|it| self.values.key(it, argument.key_type, Origin::Compared)) {
+                self.route.keys.push(key);
+                place.shards = Shards::None;
+            }
+        }
+        self.runs(name, place.and(Place::of_built_in(name)));
+    }
+
+    fn runs_code_of(&mut self, places: &HashMap<String, Place>, name: Option<&str>) {
+        if let Some((name, place)) = name.and_then(|name| places.get_key_value(name)) {
+            self.runs(name, *place);
+        }
+    }
+
+    fn runs(&mut self, name: &str, place: Place) {
+        if place.main {
+            self.needs_main(name);
+        }
+        match place.shards {
+            Shards::None => {}
+            Shards::Own => self.needs_a_key = Some(name.to_owned()),
+            // Dynamic SQL may use unsharded tables too.
+            Shards::All => {
+                self.needs_main(name);
+                self.needs_all(Some(Obstacle::Code(name.to_owned())));
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Why a text needs all shards, in words for its client.
+
+/// Why a text needs all shards.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// No condition ties this table by this key.
+    Untied(String, String),
+    /// An `INSERT` into this table has no plain value for this key.
+    Computed(String, String),
+    /// The value of a key has a type or a spelling that only a server can read.
+    Unreadable,
+    /// This name may mean a sharded table, or another relation.
+    Ambiguous(String),
+    /// The code behind this name may use any shard.
+    Code(String),
+    /// It copies this table.
+    Copy(String),
+    /// It is no query: a schema change, maintenance, or a block of code.
+    Utility,
+    /// The grammar has not read it.
+    Unparsed,
+}
+
+impl Obstacle {
+    /// What is in the way.
+    #[must_use]
+    pub fn what(&self) -> String {
+        match self {
+            Obstacle::Untied(table, key) => format!("no condition gives the shard key {table}.{key} a value"),
+            Obstacle::Computed(table, key) => format!("the INSERT has no plain value for the shard key {table}.{key}"),
+            Obstacle::Unreadable => "the endpoint cannot read the value of a shard key".to_owned(),
+            Obstacle::Ambiguous(name) => format!("{name} is the name of a sharded table, and of another relation"),
+            Obstacle::Code(name) => format!("the code behind {name} may use any shard"),
+            Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
+            Obstacle::Utility => "this statement would have to run in every cell".to_owned(),
+            Obstacle::Unparsed => "the endpoint cannot parse this statement".to_owned(),
+        }
+    }
+
+    /// The way out.
+    #[must_use]
+    pub fn hint(&self) -> String {
+        match self {
+            Obstacle::Untied(table, key) => {
+                format!("Add {table}.{key} = value, or join {table} to such a table by shard keys or a foreign key.")
+            }
+            Obstacle::Computed(_, key) => {
+                format!(
+                    "Give {key} a constant or a parameter. Draw a new one first with nextval, in a transaction of its own."
+                )
+            }
+            Obstacle::Unreadable => "Send a plain value of the key's own type, and a text in UTF8.".to_owned(),
+            Obstacle::Ambiguous(_) => "Name its schema.".to_owned(),
+            Obstacle::Code(_) => "Name the tables of a view directly. If a function needs only one shard key, \
+                say so in its source: -- synapse: one shard [by ARGUMENT]"
+                .to_owned(),
+            Obstacle::Copy(_) => "Use INSERT, or COPY (SELECT ... WHERE key = value) TO.".to_owned(),
+            Obstacle::Utility => "Run it in each cell: connect with options='-c synapse.cell=NAME'.".to_owned(),
+            Obstacle::Unparsed => "Check its syntax. It must be shorter than 512 kB.".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! What each kind of statement needs.
+
+use std::cell::Cell;
+
+use pg_raw_parse::nodes::{CopyStmt, DropStmt, RangeVar};
+use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind as Kind};
+use pg_raw_parse::{Node, StmtList};
+
+use crate::keys::Values;
+use crate::{Key, Obstacle, Tables, Text};
+
+/// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Route {
+    /// The values of its shard keys.
+    pub keys: Vec<Key>,
+    /// Why it needs all shards.
+    pub obstacle: Option<Obstacle>,
+    /// A name because of which it needs the cell `main`.
+    pub main: Option<String>,
+    /// Whether it locks rows. No guard sees that.
+    pub locks_rows: bool,
+    /// The places in the text before which the cell has to check the route. None for a statement that must come first.
+    pub checks: Vec<usize>,
+    /// Whether it ends a transaction or a part of one, and with that what a check has locked.
+    pub releases: bool,
+    /// Each use of a parameter, counted from 0.
+    pub parameters: Vec<usize>,
+    /// Whether it has names that an outdated catalogue could not explain. It then needs all shards.
+    pub is_outdated: bool,
+    /// Whether a text with other literals or comments might have another route.
+    pub literals_matter: bool,
+}
+
+pub(crate) struct Router<'a> {
+    pub(crate) tables: &'a Tables,
+    pub(crate) values: &'a Values<'a>,
+    pub(crate) route: Route,
+    /// Whether the present statement names a relation or a function.
+    pub(crate) has_names: bool,
+    /// Its code that uses the rows of the statement's own keys.
+    pub(crate) needs_a_key: Option<String>,
+}
+
+impl Route {
+    /// The route of a text that the grammar has read. `tables` is `None` while the catalogue is outdated.
+    #[must_use]
+    pub fn of(tree: &StmtList, text: Text<'_>, tables: Option<&Tables>) -> Self {
+        // The grammar has got other bytes than the server will, so its places are of no use.
+        if tree.len() > 1 && text.sql.contains(char::REPLACEMENT_CHARACTER) {
+            return Route::unparsed();
+        }
+        let (unknown, literals_matter) = (Tables::default(), Cell::new(tree.len() > 1));
+        let values = Values { text, literals_matter };
+        let mut router = Router {
+            tables: tables.unwrap_or(&unknown),
+            values: &values,
+            route: Route::default(),
+            has_names: false,
+            needs_a_key: None,
+        };
+        let mut is_checked = false;
+        for statement in tree {
+            let keys = router.route.keys.len();
+            let does = router.statement(statement.stmt());
+            let code = router.needs_a_key.take().filter(|_| router.route.keys.len() == keys);
+            router.needs_all(code.map(Obstacle::Code));
+            let has_names = std::mem::take(&mut router.has_names);
+            if has_names && tables.is_none() {
+                router.route.is_outdated = true;
+                router.utility();
+            }
+            match does {
+                Does::UsesRows if has_names && !std::mem::replace(&mut is_checked, true) => {
+                    let start = usize::try_from(statement.stmt_location).unwrap_or_default();
+                    router.route.checks.push(if tree.len() == 1 { 0 } else { start });
+                }
+                Does::Releases => (is_checked, router.route.releases) = (false, true),
+                Does::UsesRows | Does::Other => {}
+            }
+        }
+        Route {
+            literals_matter: values.literals_matter.get(),
+            ..router.route
+        }
+    }
+
+    /// The route of a text that may do anything.
+    #[must_use]
+    pub fn unparsed() -> Self {
+        Route {
+            obstacle: Some(Obstacle::Unparsed),
+            main: Some("this statement".to_owned()),
+            checks: vec![0],
+            releases: true,
+            literals_matter: true,
+            ..Route::default()
+        }
+    }
+}
+
+enum Does {
+    UsesRows,
+    Releases,
+    Other,
+}
+
+impl Router<'_> {
+    pub(crate) fn needs_main(&mut self, name: &str) {
+        self.route.main.get_or_insert_with(|| name.to_owned());
+    }
+
+    pub(crate) fn needs_all(&mut self, obstacle: Option<Obstacle>) {
+        self.route.obstacle = self.route.obstacle.take().or(obstacle);
+    }
+
+    fn utility(&mut self) {
+        self.needs_main("this statement");
+        self.needs_all(Some(Obstacle::Utility));
+    }
+
+    fn statement(&mut self, node: Node<'_>) -> Does {
+        match node {
+            Node::SelectStmt(_)
+            | Node::InsertStmt(_)
+            | Node::UpdateStmt(_)
+            | Node::DeleteStmt(_)
+            | Node::MergeStmt(_) => self.query(node),
+            Node::DeclareCursorStmt(it) => self.query(it.query()),
+            Node::ExplainStmt(it) => return self.statement(it.query()),
+            Node::CallStmt(it) => self.query(it.funccall().map_or(Node::None, Node::FuncCall)),
+            Node::CopyStmt(it) => self.copy(it),
+            Node::CreateTableAsStmt(it) => {
+                self.creates(it.into().and_then(|into| into.rel()));
+                return self.statement(it.query());
+            }
+            Node::TruncateStmt(it) if it.behavior == DropBehavior::DROP_RESTRICT => {
+                it.relations().iter().for_each(|it| self.whole_table(it));
+            }
+            Node::TruncateStmt(_) | Node::DoStmt(_) | Node::ExecuteStmt(_) | Node::RefreshMatViewStmt(_) => {
+                self.has_names = true;
+                self.utility();
+            }
+            Node::TransactionStmt(it) => return self.transaction(it.kind),
+            _ => {
+                self.other(node);
+                return Does::Other;
+            }
+        }
+        Does::UsesRows
+    }
+
+    /// A check would take a snapshot before the lock, or open a transaction block. The servers refuse a change during a move.
+    fn other(&mut self, node: Node<'_>) {
+        match node {
+            Node::VariableSetStmt(_)
+            | Node::VariableShowStmt(_)
+            | Node::ConstraintsSetStmt(_)
+            | Node::FetchStmt(_)
+            | Node::ClosePortalStmt(_)
+            | Node::DeallocateStmt(_)
+            | Node::DiscardStmt(_)
+            | Node::UnlistenStmt(_) => {}
+            Node::ListenStmt(_) => self.needs_main("LISTEN"),
+            Node::NotifyStmt(_) => self.needs_main("NOTIFY"),
+            Node::PrepareStmt(_) => self.needs_main("PREPARE"),
+            Node::LoadStmt(_) => self.needs_main("LOAD"),
+            Node::LockStmt(it) => it.relations().iter().for_each(|it| self.whole_table(it)),
+            Node::CreateStmt(it) => self.creates(it.relation()),
+            Node::DropStmt(it) if self.drops_temporary_tables(it) => {
+                self.has_names = true;
+                self.needs_main("a temporary table");
+            }
+            _ => self.utility(),
+        }
+    }
+
+    fn transaction(&mut self, kind: Kind::Type) -> Does {
+        match kind {
+            Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START | Kind::TRANS_STMT_SAVEPOINT | Kind::TRANS_STMT_RELEASE => {
+                return Does::Other;
+            }
+            Kind::TRANS_STMT_COMMIT | Kind::TRANS_STMT_ROLLBACK | Kind::TRANS_STMT_ROLLBACK_TO => {}
+            _ => self.needs_main("a prepared transaction"),
+        }
+        Does::Releases
+    }
+
+    fn copy(&mut self, copy: &CopyStmt) {
+        if let Some(relation) = copy.relation() {
+            self.uses(relation, |table, _| Some(Obstacle::Copy(table)));
+        }
+        if copy.filename().is_some() {
+            self.needs_main("a file of the server");
+        }
+        self.writes(copy.relation().filter(|_| copy.is_from));
+        self.query(copy.where_clause());
+        self.query(copy.query());
+    }
+
+    fn whole_table(&mut self, node: Node<'_>) {
+        if let Node::RangeVar(relation) = node {
+            self.uses(relation, |_, _| Some(Obstacle::Utility));
+            self.writes(Some(relation));
+        }
+    }
+
+    pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) {
+        let is_temporary =
+            |it: &RangeVar| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp");
+        match relation.is_some_and(is_temporary) {
+            true => self.needs_main("a temporary table"),
+            false => self.utility(),
+        }
+    }
+
+    fn drops_temporary_tables(&self, drop: &DropStmt) -> bool {
+        let is_unknown = |name: Node<'_>| {
+            let mut parts = name.as_node_list().into_iter().flatten().rev().filter_map(Node::as_str);
+            let (name, schema) = (parts.next().unwrap_or_default(), parts.next());
+            self.tables.named(schema, name).is_empty()
+        };
+        drop.remove_type == ObjectType::OBJECT_TABLE && drop.objects().iter().all(is_unknown)
+    }
+}

@@ -1,0 +1,216 @@
+//! What a route needs of the server's catalogue.
+
+use std::collections::{HashMap, HashSet};
+
+use pg_raw_parse::nodes::RangeVar;
+use serde::{Deserialize, Serialize};
+
+/// Functions of PostgreSQL and its `contrib` that run a query which is given as a value, or move a sequence.
+const OF_ALL_CELLS: [&str; 12] = [
+    "query_to_xml",
+    "table_to_xml",
+    "schema_to_xml",
+    "database_to_xml",
+    "ts_stat",
+    "ts_rewrite",
+    "crosstab",
+    "connectby",
+    "setval",
+    "shard_table",
+    "unshard_table",
+    "reference_table",
+];
+/// Those whose state is in one server.
+const OF_MAIN: [&str; 6] = [
+    "pg_advisory_",
+    "pg_try_advisory_",
+    "pg_notify",
+    "lo_",
+    "loread",
+    "lowrite",
+];
+
+/// Relations and code by their bare names.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tables {
+    /// All but PostgreSQL's own, and temporary tables.
+    pub relations: HashMap<String, Vec<Relation>>,
+    /// Where the code runs that a read of a relation, or a value of a type, runs. That includes the query of a view.
+    pub reads: HashMap<String, Place>,
+    /// The same for a write.
+    pub writes: HashMap<String, Place>,
+    /// The same for a function.
+    pub calls: HashMap<String, Place>,
+    /// The same for operators and casts, which any query may have.
+    pub implicit: Place,
+    /// The functions that can be written as a column of a row.
+    pub row_functions: HashSet<String>,
+    /// The functions that have declared an argument as their shard key.
+    pub arguments: HashMap<String, Argument>,
+    /// Whether the application has its own `=` for a type of shard keys. It would prove nothing.
+    pub has_own_equality: bool,
+}
+
+/// One meaning of a name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Relation {
+    /// Its schema.
+    pub schema: String,
+    /// Where its rows are.
+    pub kind: Kind,
+}
+
+/// Where the rows of a relation are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
+    /// It has none of its own.
+    View,
+    /// In the cell `main`.
+    Main,
+    /// In the cells of their shards.
+    Sharded(Sharded),
+}
+
+/// A sharded table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sharded {
+    /// The column.
+    pub key: String,
+    /// How it is hashed.
+    pub key_type: KeyType,
+    /// Its place in an `INSERT` that names no columns, from 0.
+    pub position: usize,
+    /// Those to other sharded tables. The rows that one joins have equal shard keys.
+    pub foreign_keys: Vec<ForeignKey>,
+}
+
+/// A foreign key that holds for all rows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForeignKey {
+    /// The schema and the name of the referenced table.
+    pub table: (String, String),
+    /// Each column, with the one that it refers to.
+    pub columns: Vec<(String, String)>,
+}
+
+/// How a shard key is hashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "they are the types of SQL")]
+pub enum KeyType {
+    Integer,
+    Text,
+    Uuid,
+}
+
+/// The argument of a function that is its shard key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Argument {
+    /// Its name.
+    pub name: String,
+    /// Its place, from 0.
+    pub position: usize,
+    /// How it is hashed.
+    pub key_type: KeyType,
+}
+
+/// Where code can run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Place {
+    /// Whether it needs what only the cell `main` has.
+    pub main: bool,
+    /// Which rows of sharded tables it uses.
+    pub shards: Shards,
+}
+
+/// Which rows of sharded tables code uses.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Shards {
+    /// None.
+    #[default]
+    None,
+    /// Those with the keys of the statement that runs it.
+    Own,
+    /// Any.
+    All,
+}
+
+impl Place {
+    /// Code that uses an unsharded table, or the state of one server.
+    pub const MAIN: Place = Place {
+        main: true,
+        shards: Shards::None,
+    };
+    /// Code that may do anything.
+    pub const EVERYWHERE: Place = Place {
+        main: true,
+        shards: Shards::All,
+    };
+
+    /// What needs both.
+    #[must_use]
+    pub fn and(self, other: Place) -> Place {
+        Place {
+            main: self.main || other.main,
+            shards: self.shards.max(other.shards),
+        }
+    }
+
+    /// That of a function of PostgreSQL, of its `contrib` or of SynapseDB.
+    #[must_use]
+    pub fn of_built_in(name: &str) -> Place {
+        let is_among = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
+        match (is_among(&OF_ALL_CELLS), is_among(&OF_MAIN)) {
+            (true, _) => Place::EVERYWHERE,
+            (false, true) => Place::MAIN,
+            (false, false) => Place::default(),
+        }
+    }
+}
+
+/// What a name in a statement means, with any `search_path`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Meaning<'a> {
+    /// A view, or a catalogue of the server.
+    NoRows,
+    /// Also a name that the catalogue lacks: a temporary table.
+    Main,
+    /// Tables that are sharded alike. The schema is known if there is only one.
+    Sharded(&'a Sharded, Option<&'a str>),
+    /// A sharded table, or another relation.
+    Several,
+}
+
+impl Tables {
+    pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {
+        let all = self.relations.get(name).into_iter().flatten();
+        all.filter(|it| schema.is_none_or(|schema| schema == it.schema))
+            .collect()
+    }
+
+    pub(crate) fn meaning(&self, relation: &RangeVar) -> Meaning<'_> {
+        let (schema, name) = (relation.schemaname(), relation.relname().unwrap_or_default());
+        let all = self.named(schema, name);
+        let sharded = Vec::from_iter(all.iter().filter_map(|it| it.kind.sharded()));
+        let is_of_server = name.starts_with("pg_") || matches!(schema, Some("information_schema" | "synapse"));
+        let form = |it: &Sharded| (it.key.clone(), it.key_type, it.position);
+        match sharded[..] {
+            [] if all.is_empty() && is_of_server => Meaning::NoRows,
+            [] if all.is_empty() || all.iter().any(|it| it.kind == Kind::Main) => Meaning::Main,
+            [] => Meaning::NoRows,
+            [one] if all.len() == 1 => Meaning::Sharded(one, Some(&all[0].schema)),
+            [one, ..] if sharded.len() == all.len() && sharded.iter().all(|it| form(it) == form(one)) => {
+                Meaning::Sharded(one, None)
+            }
+            _ => Meaning::Several,
+        }
+    }
+}
+
+impl Kind {
+    fn sharded(&self) -> Option<&Sharded> {
+        match self {
+            Kind::Sharded(table) => Some(table),
+            Kind::View | Kind::Main => None,
+        }
+    }
+}

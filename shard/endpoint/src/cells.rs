@@ -1,0 +1,143 @@
+//! The directories of all cells, and the map that their nodes report.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use synapse_engine_identity::{CellName, NodeId};
+use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_shard_map::Map;
+
+use crate::contact::Contact;
+use crate::directory::{Directory, Known};
+use crate::node_pools::{Access, NodePools, PoolName};
+
+pub(crate) struct Cells {
+    config: EndpointSection,
+    directories: BTreeMap<CellName, Directory>,
+    /// `None` until a node has reported a second cell.
+    pub(crate) map: Option<Arc<Map>>,
+    /// Why there is no contact, by address.
+    pub(crate) unreachable: BTreeMap<String, String>,
+    pub(crate) paused: bool,
+    pub(crate) stopping: bool,
+}
+
+impl Cells {
+    pub(crate) fn new(config: EndpointSection) -> Self {
+        Cells {
+            config,
+            directories: BTreeMap::new(),
+            map: None,
+            unreachable: BTreeMap::new(),
+            paused: false,
+            stopping: false,
+        }
+    }
+
+    pub(crate) fn of(&mut self, cell: CellName) -> &mut Directory {
+        let new = || Directory::new(self.config.clone());
+        self.directories.entry(cell).or_insert_with(new)
+    }
+
+    /// Roles and the catalogue are those of this cell.
+    pub(crate) fn main(&mut self) -> &mut Directory {
+        self.of(CellName::MAIN)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Directory> {
+        self.directories.values()
+    }
+
+    fn nodes(&self) -> impl Iterator<Item = &Known> {
+        self.all().flat_map(|it| it.nodes.values())
+    }
+
+    fn own(&self) -> Option<&Known> {
+        self.all().find_map(Directory::own)
+    }
+
+    /// Whether a node knows this cell.
+    pub(crate) fn has(&self, cell: CellName) -> bool {
+        let knows = |known: &Known| {
+            let mut others = known.report.cells.0.iter().flat_map(|it| &it.others);
+            known.report.cell.0 == cell || others.any(|(other, ..)| *other == cell)
+        };
+        self.nodes().any(knows)
+    }
+
+    pub(crate) fn lose(&mut self, contact: &Contact, error: &std::io::Error) {
+        self.directories.values_mut().for_each(|it| it.forget(contact));
+        if let Some(address) = contact.address()
+            && self.unreachable.insert(address.to_owned(), error.to_string()).is_none()
+        {
+            tracing::warn!(address, %error, "the endpoint does not reach a node; retrying");
+        }
+    }
+
+    /// The addresses of members that it is not in contact with. Its own node knows best how they are reached from here.
+    pub(crate) fn missing(&self) -> Vec<String> {
+        let informants = self
+            .nodes()
+            .filter(|it| self.own().is_none() || it.contact.address().is_none());
+        let members = informants.flat_map(|Known { report, .. }| {
+            let others = report.cells.0.iter().flat_map(|it| &it.others);
+            let peers = report.peers.iter().map(|(node, address)| (node, address));
+            peers.chain(others.map(|(_, node, address)| (node, address)))
+        });
+        let is_known = |node: &NodeId| self.all().any(|it| it.nodes.contains_key(node));
+        let missing = members.filter(|(node, _)| !is_known(node));
+        missing.map(|(_, address)| address.clone()).collect()
+    }
+
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.stopping || self.own().is_some_and(|known| known.report.leaving)
+    }
+
+    /// Returns whether the clients have to be woken.
+    pub(crate) fn review(&mut self) -> bool {
+        let reviews = self.directories.values_mut().map(Directory::review);
+        reviews.fold(false, |any, one| any | one)
+    }
+
+    /// Takes each cell's placement from its writer, or else the newest. Returns whether the map has changed.
+    pub(crate) fn review_map(&mut self) -> bool {
+        let placements = Vec::from_iter(self.all().filter_map(|directory| {
+            let of = |known: &Known| Some((directory.writes(known), known.report.cells.0.as_ref()?.placement));
+            let reported = directory.nodes.values().filter_map(of);
+            reported.max_by_key(|(writes, it)| (*writes, it.version))
+        }));
+        if placements.is_empty() {
+            return false;
+        }
+        let mut map = self.map.as_deref().cloned().unwrap_or_default();
+        placements.into_iter().for_each(|(_, it)| map.hear(it));
+        self.map.replace(Arc::new(map)) != self.map
+    }
+
+    pub(crate) fn serves(&mut self, cell: CellName, access: Access) -> bool {
+        !self.paused && self.of(cell).serves(access)
+    }
+
+    pub(crate) fn all_pools(&self) -> Vec<Arc<NodePools>> {
+        self.all().flat_map(Directory::all_pools).collect()
+    }
+
+    pub(crate) fn close_pools(&mut self, which: impl Fn(&PoolName) -> bool) {
+        self.directories.values_mut().for_each(|it| it.close_pools(&which));
+    }
+
+    /// Each node in a sentence, for a client that has waited in vain.
+    pub(crate) fn describe(&self) -> String {
+        let own = [
+            (self.paused, "The endpoint is paused."),
+            (self.stopping, "The endpoint stops."),
+        ];
+        let own = own.into_iter().filter(|(is, _)| *is).map(|(_, text)| text.to_owned());
+        let unreachable = self
+            .unreachable
+            .iter()
+            .map(|(address, why)| format!("{address}: {why}."));
+        let nodes = self.all().flat_map(Directory::describe);
+        Vec::from_iter(own.chain(nodes).chain(unreachable)).join(" ")
+    }
+}

@@ -1,0 +1,391 @@
+//! Brings a transaction to the cell that has its rows.
+//!
+//! A transaction runs in one cell. If it has begun in another, or its shards move, it is rolled back and repeated there, under
+//! the law **same answers**.
+
+use std::sync::Arc;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_classify::{Cache, LongText, Verdict};
+use synapse_shard_cut::{Obstacle, Route};
+use synapse_shard_map::{Found, Map, Needs, ShardSet, Version};
+use synapse_shard_oids::FIRST_USER_OID;
+
+use crate::backend::{Answer, Expected, InternalQuery, Pin};
+use crate::checks::Check;
+use crate::keys::Arguments;
+use crate::loss::REPEATS_MAX;
+use crate::names::Named;
+use crate::requests::{Sent, Stalled};
+use crate::state::{Outcome, Status};
+use crate::wire::{Field, FromClient, FromServer, Request, Response, put, text};
+use crate::{Binding, Pooling, Problem, Relay, Step};
+
+/// The SQLSTATE of `synapse.enter` and of the guard.
+const WRONG_CELL: &[u8] = b"57P99";
+/// How the guard's refusal of an old snapshot begins. The server does not translate it.
+const OLD_SNAPSHOT: &[u8] = b"shards have moved since";
+
+/// What is known of a transaction's cell. All but the shards that it has entered and locked outlasts a repeat.
+#[derive(Debug, Default)]
+pub(crate) struct Routing {
+    needs: Needs,
+    pub(crate) entered: ShardSet,
+    pub(crate) locked: ShardSet,
+    stage: Stage,
+    refusal: Refusal,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Stage {
+    /// No statement has needed a certain cell.
+    #[default]
+    Open,
+    /// The client has its answer to `BEGIN`, which no server has seen.
+    Deferred,
+    /// It has left the cell in which it had begun before it needed any.
+    Redirected,
+    /// A statement has run in its cell.
+    Placed,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Refusal {
+    #[default]
+    None,
+    /// Its cell has just refused it, and has not been asked for its placement since.
+    New,
+    /// It waits for the end of a switch.
+    Known,
+    /// No move explains it. The client gets the next one.
+    Lasting,
+}
+
+impl Routing {
+    pub(crate) fn for_repeat(mut self: Box<Self>) -> Box<Self> {
+        (self.entered, self.locked) = Default::default();
+        self
+    }
+
+    /// The error of a repeat that has given other answers, if no retry would do better.
+    pub(crate) fn divergence(&self) -> Option<Problem> {
+        (self.stage == Stage::Redirected).then(|| {
+            Problem::new(
+                "0A000",
+                "the transaction has begun in another cell than that of its shard key",
+            )
+            .detail("It was repeated there, and gave other results than the client has seen.")
+            .hint("Begin it with a statement that has the shard key.")
+        })
+    }
+}
+
+impl Relay {
+    /// From now on it routes by this map.
+    pub fn follow_map(&mut self, map: Arc<Map>) {
+        self.map = Some(map);
+    }
+
+    /// The cell for its next turn. `None` until the map has changed.
+    pub fn cell(&mut self) -> Option<CellName> {
+        let (Some(map), Some(routing)) = (&self.map, &mut self.transaction.routing) else {
+            return Some(CellName::MAIN);
+        };
+        match map.find(routing.needs) {
+            _ if routing.refusal == Refusal::Known && map.is_switching(routing.needs) => None,
+            Found::Cell(cell) => Some(cell),
+            // A move has parted its keys. The repeat finds the statement that has to fail.
+            Found::Several(..) => {
+                routing.needs = Needs::default();
+                Some(CellName::MAIN)
+            }
+            Found::Unknown => None,
+        }
+    }
+
+    /// The version of a cell's placement in its map.
+    #[must_use]
+    pub fn placement_version(&self, cell: CellName) -> Option<Version> {
+        self.map.as_ref()?.version(cell)
+    }
+
+    /// Whether its last turn has ended because the cell has refused the route. [`Relay::retry_route`] comes next.
+    #[must_use]
+    pub fn is_misrouted(&self) -> bool {
+        let routing = self.transaction.routing.as_ref();
+        routing.is_some_and(|it| it.refusal == Refusal::New)
+    }
+
+    /// The map has the placement that this cell has now. `before` is its version when the refused turn began.
+    pub fn retry_route(&mut self, cell: CellName, before: Option<Version>) {
+        let (Some(map), Some(routing)) = (&self.map, &mut self.transaction.routing) else {
+            return;
+        };
+        let is_explained = map.version(cell) != before || map.is_switching(routing.needs);
+        routing.refusal = if is_explained { Refusal::Known } else { Refusal::Lasting };
+    }
+
+    /// Answers a lone `BEGIN`, because only the next statement says where the transaction belongs.
+    pub(crate) fn defers_begin(&mut self, cache: &mut Cache) -> bool {
+        let is_new = self.is_idle() && self.cursor == 0 && self.transaction.routing.is_none();
+        if self.map.is_none() || !is_new || self.pooling == Pooling::Statement || !self.complete_lone_begin(cache) {
+            return false;
+        }
+        self.status = Status::InBlock;
+        self.output.push(FromServer::ReadyForQuery, &[self.status as u8]);
+        self.output.release();
+        self.routing().stage = Stage::Deferred;
+        true
+    }
+
+    /// The session is about to get a connection. Its first statement with a key says in which cell.
+    pub(crate) fn choose_cell(&mut self, cache: &mut Cache) {
+        if self.map.is_none() {
+            return;
+        }
+        if self.routing().needs.is_empty() {
+            self.routing().needs = self.first_needs(cache).unwrap_or_default();
+        }
+        if self.routing().stage == Stage::Deferred {
+            self.routing().stage = Stage::Open;
+            self.begin_again();
+        }
+    }
+
+    fn first_needs(&mut self, cache: &mut Cache) -> Option<Needs> {
+        let (map, is_utf8, mut parsed) = (self.map.as_ref()?, self.is_utf8(), Vec::new());
+        for (at, message) in Request::all(&self.input[self.cursor..]).enumerate() {
+            let (first, rest) = text(message.body);
+            let of =
+                |verdict: &Verdict, arguments: Arguments<'_>| Some(arguments.needs(verdict.route.as_ref()?, is_utf8).0);
+            let needs = match message.tag {
+                FromClient::Query | FromClient::Parse if at > 0 && message.size() > LongText::BYTES_MIN => return None,
+                FromClient::Query => of(&cache.verdict(first, self.lexing), Arguments::of_query(first))?,
+                FromClient::Parse => {
+                    parsed.push((first, Named::new(cache.statement(rest, self.lexing))));
+                    continue;
+                }
+                FromClient::Bind => {
+                    let (name, bound) = text(rest);
+                    let new = parsed.iter_mut().rev().find(|(it, _)| *it == name).map(|(_, it)| it);
+                    let named = new.or_else(|| self.names.get(name))?;
+                    cache.refresh(&mut named.statement, self.lexing);
+                    of(&named.statement.verdict, Arguments::of_bind(named, bound))?
+                }
+                FromClient::Sync => return None,
+                _ => continue,
+            };
+            if !needs.is_empty() || message.tag == FromClient::Query {
+                let is_possible = needs.shards != ShardSet::ALL && !matches!(map.find(needs), Found::Several(..));
+                return is_possible.then_some(needs);
+            }
+        }
+        None
+    }
+
+    fn routing(&mut self) -> &mut Routing {
+        self.transaction.routing.get_or_insert_default()
+    }
+
+    fn is_utf8(&self) -> bool {
+        matches!(self.told.get("client_encoding"), Some(b"UTF8" | b"SQL_ASCII"))
+    }
+
+    /// A repeat for which no failure is to blame.
+    fn begin_again(&mut self) {
+        self.rewind();
+        self.transaction.repeats -= 1;
+    }
+}
+
+impl Binding<'_> {
+    /// The same as [`Binding::route`], for the statement of a `Bind`.
+    pub(crate) fn route_bind(&mut self, name: &[u8], bound: &[u8]) -> Result<Option<Check>, Stalled> {
+        match self
+            .relay
+            .map
+            .as_ref()
+            .and_then(|_| self.relay.names.get(name))
+            .cloned()
+        {
+            Some(named) => self.route(&named.statement.verdict, &Arguments::of_bind(&named, bound)),
+            // `PREPARE` has made it, or nothing has.
+            None if self.relay.map.is_some() && self.is_bound() => {
+                self.route_by(Arc::new(Route::unparsed()), &Arguments::default())
+            }
+            None => Ok(None),
+        }
+    }
+
+    /// A function call of the protocol names its function by a number, which each server gives by itself. Drivers use it for
+    /// large objects.
+    pub(crate) fn route_call(&mut self, function: u32) -> Sent {
+        if self.relay.map.is_none() {
+            return Ok(());
+        }
+        let route = Route {
+            main: Some("a function call of the protocol".to_owned()),
+            obstacle: (function >= FIRST_USER_OID).then(|| Obstacle::Code(format!("the function {function}"))),
+            ..Route::default()
+        };
+        self.route_by(Arc::new(route), &Arguments::default()).map(drop)
+    }
+
+    /// Lets a statement go on only in its cell. Returns what that cell has to check.
+    pub(crate) fn route(&mut self, verdict: &Verdict, arguments: &Arguments<'_>) -> Result<Option<Check>, Stalled> {
+        let Some(map) = &self.relay.map else {
+            return Ok(None);
+        };
+        let everything = Needs {
+            main: true,
+            shards: ShardSet::ALL,
+        };
+        let is_usable =
+            |route: &Arc<Route>| !route.is_outdated || map.find(everything) == Found::Cell(self.backend.cell);
+        if let Some(route) = verdict.route.clone().filter(is_usable) {
+            return self.route_by(route, arguments);
+        }
+        self.drain()?;
+        self.relay.step = Some(Step::Catalog);
+        Err(Stalled)
+    }
+
+    fn route_by(&mut self, route: Arc<Route>, arguments: &Arguments<'_>) -> Result<Option<Check>, Stalled> {
+        let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
+        let (all, shards) = (self.relay.routing().needs | needs, needs.shards);
+        let found = match &self.relay.map {
+            Some(map) if !needs.is_empty() => map.find(all),
+            Some(_) | None => return Ok(Some(Check { route, shards })),
+        };
+        let problem = match found {
+            Found::Cell(cell) if cell == self.backend.cell => {
+                let routing = self.relay.routing();
+                (routing.needs, routing.stage) = (all, Stage::Placed);
+                return Ok(Some(Check { route, shards }));
+            }
+            Found::Several(one, other) => several(&route, obstacle, [one, other]),
+            Found::Cell(_) | Found::Unknown if self.can_start_over() => {
+                self.drain()?;
+                let (is_in_block, routing) = (self.relay.exchange.block != Status::Idle, self.relay.routing());
+                routing.needs = all;
+                if routing.stage == Stage::Open {
+                    routing.stage = Stage::Redirected;
+                }
+                let rollback = if is_in_block { "ROLLBACK" } else { "BEGIN; ROLLBACK" };
+                self.backend.internal_query(InternalQuery::Leave, rollback);
+                self.leave_cell();
+                return Err(Stalled);
+            }
+            Found::Cell(cell) if self.relay.routing().stage != Stage::Placed => self.cannot_leave(cell),
+            Found::Cell(_) | Found::Unknown => moved(),
+        };
+        self.refuse_statement(problem).map(|()| None)
+    }
+
+    fn cannot_leave(&self, wanted: CellName) -> Problem {
+        let what = format!(
+            "the statement needs cell {wanted}, and the session is in cell {}",
+            self.backend.cell
+        );
+        let (detail, hint) = match self.is_bound() {
+            true => (
+                "The session has state that cannot move, such as LISTEN, an advisory lock or a temporary table.",
+                "Keep that state in a session of its own.",
+            ),
+            false => (
+                "The messages before this statement cannot be repeated.",
+                "Begin the transaction with a statement that has the shard key, behind a Sync.",
+            ),
+        };
+        Problem::new("0A000", what).detail(detail).hint(hint)
+    }
+
+    /// The transaction begins again when the server has rolled it back. A connection with the session's state is closed instead.
+    fn leave_cell(&mut self) {
+        if self.has_changed_state() || self.relay.pooling == Pooling::Session {
+            (self.backend.pin, self.relay.step) = (Pin::Lasting, Some(Step::Elsewhere));
+        }
+        self.relay.begin_again();
+    }
+
+    /// The server has answered a query that leaves its cell.
+    pub(crate) fn has_left(&mut self, status: &[u8]) {
+        self.backend.expected.pop_front();
+        match status {
+            b"I" => self.relay.step = Some(Step::Elsewhere),
+            _ => self.backend.internal_query(InternalQuery::Leave, "ROLLBACK"),
+        }
+    }
+
+    /// Returns whether an error says that the shards are elsewhere. If so, it has been acted on.
+    pub(crate) fn follows_shards(&mut self, error: Response<'_>) -> bool {
+        let is_old = error.field(Field::Code) == b"40001" && error.field(Field::Message).starts_with(OLD_SNAPSHOT);
+        if self.relay.map.is_none() || error.field(Field::Code) != WRONG_CELL && !is_old {
+            return false;
+        }
+        let Relay {
+            exchange,
+            transaction,
+            output,
+            ..
+        } = &*self.relay;
+        // Behind a check, only `COMMIT` can have committed a part of a `Query`.
+        let is_undone = exchange.spliced.as_ref().is_some_and(|it| it.is_first) && exchange.outcome == Outcome::Open;
+        let can_repeat = transaction.repeats < REPEATS_MAX
+            && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound());
+        let problem = match self.relay.routing().refusal {
+            Refusal::Lasting if !is_old => Problem::new("0A000", "the statement writes a row of another cell")
+                .detail(&format!("The {}.", Problem::of(error).message))
+                .hint("Write the rows of one shard key in each transaction, also in triggers."),
+            Refusal::None | Refusal::New | Refusal::Known if can_repeat => {
+                self.relay.routing().refusal = Refusal::New;
+                self.relay.transaction.reads_on_writer = true;
+                self.skip_to_leave();
+                return true;
+            }
+            Refusal::None | Refusal::New | Refusal::Known | Refusal::Lasting => moved(),
+        };
+        self.relay.output.push(FromServer::Error, &problem.body("ERROR"));
+        self.skip_to_sync();
+        true
+    }
+
+    fn skip_to_leave(&mut self) {
+        let skipped = std::mem::take(&mut self.backend.expected);
+        if !skipped.iter().any(|it| matches!(it.answer, Answer::Ready)) {
+            put(&mut self.backend.outgoing, FromClient::Sync, &[]);
+        }
+        if skipped.iter().any(|it| matches!(it.answer, Answer::Discarded)) {
+            self.backend.last_draw = Some((0, 0));
+        }
+        self.backend.expected.push_back(Expected {
+            answer: Answer::InternalQuery(InternalQuery::Leave),
+            mark: usize::MAX,
+        });
+        self.leave_cell();
+    }
+}
+
+fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 2]) -> Problem {
+    if let Some(obstacle) = obstacle {
+        let detail = format!("The cells {one} and {other} both serve shards, and a statement runs in one cell.");
+        return Problem::new("0A000", obstacle.what())
+            .detail(&detail)
+            .hint(&obstacle.hint());
+    }
+    let detail = route
+        .main
+        .as_ref()
+        .map(|name| format!("Only cell main can serve {name}."));
+    Problem::new("0A000", format!("the transaction needs the cells {one} and {other}"))
+        .detail(&detail.unwrap_or_default())
+        .hint("Give each shard key a transaction of its own, and another to unsharded tables.")
+}
+
+fn moved() -> Problem {
+    Problem::new(
+        "40001",
+        "the shards of this transaction are moving, and it cannot be repeated",
+    )
+    .hint("Run it again.")
+}
