@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
+use synapse_engine_identity::CellName;
 use synapse_engine_sandbox as library;
 use synapse_engine_sandbox::{BASE_PORT_DEFAULT, Error, NodeRecord, PgBin, Record, StatementResult, run_sql};
 
@@ -31,6 +32,9 @@ pub(crate) enum Sandbox {
         /// The new node's name
         #[arg(long)]
         name: String,
+        /// The new node's cell
+        #[arg(long, value_name = "NAME", default_value = "main")]
+        cell: CellName,
         /// The new node's PostgreSQL binaries: DIR or NAME=DIR
         #[arg(long)]
         pg_bin: Option<PgBin>,
@@ -150,9 +154,14 @@ impl Sandbox {
                 })?;
             }
             Sandbox::Down { dir, keep_data } => library::Sandbox::open(&dir)?.down(keep_data, &narrate).await?,
-            Sandbox::Add { dir, name, pg_bin } => {
+            Sandbox::Add {
+                dir,
+                name,
+                cell,
+                pg_bin,
+            } => {
                 library::Sandbox::open(&dir)?
-                    .add(&name, &pg_bin.unwrap_or_default(), &narrate)
+                    .add_to(cell, &name, &pg_bin.unwrap_or_default(), &narrate)
                     .await?;
             }
             Sandbox::Stop(one) => {
