@@ -3,12 +3,14 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use rustix::process::Signal;
 
 use super::start_cells;
 use crate::cluster::{Cluster, Server};
-use crate::has;
 use crate::raw::Raw;
+use crate::rounds::signal;
 use crate::twin::Twin;
+use crate::{has, start};
 
 const SCHEMA: &str = include_str!("routes.sql");
 const SHARD: &str = "SELECT synapse.shard_table(name::regclass, 'k', name = 'a') FROM unnest('{a, e, f, s, watched, audited}'::text[]) AS name";
@@ -229,4 +231,33 @@ async fn a_stale_map_is_noticed_by_the_cell(cluster: &Cluster) {
         has(&client.run(script).await, &format!("({at})"));
         assert_eq!(client.error, "");
     }
+}
+
+/// It would read `main` as if that had all rows.
+#[tokio::test]
+async fn a_move_waits_for_an_endpoint_that_has_not_heard_of_the_second_cell() {
+    let table = "CREATE TABLE s (k int PRIMARY KEY); SELECT synapse.shard_table('s', 'k')";
+    let mut cluster = start(&[Server::Own], "").await;
+    let links = [cluster.node("n1").link.clone()];
+    let (endpoint, port) = cluster.standalone(&links, "failover-after = '1m'").await;
+    let (pid, mut client) = (
+        endpoint.id().unwrap().try_into().unwrap(),
+        Raw::connect(port, &[]).await,
+    );
+    client.value(&format!("{table}; INSERT INTO s VALUES (1)")).await;
+    signal(pid, Signal::STOP);
+    cluster.add_to("b", "b1", Server::Own).await;
+    cluster
+        .sql_alone("b1", "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app")
+        .await;
+    cluster.until_mode("replicate").await;
+    cluster.writer_of(&["b1"]).await;
+    cluster.cell_client("b1").await.value(table).await;
+    let shard = cluster.value("n1", "SELECT synapse.shard_of(1)").await.unwrap();
+    let moving = tokio::spawn(cluster.shard_move("n1", &shard, "b"));
+    cluster.until_cells("n1", "an endpoint that uses n1").await;
+    signal(pid, Signal::CONT);
+    has(&moving.await.unwrap(), "exit 0");
+    assert_eq!(cluster.number("n1", "SELECT count(*) FROM s").await, 0);
+    assert_eq!(client.value("SELECT count(*) FROM s WHERE k = 1").await, "1");
 }
