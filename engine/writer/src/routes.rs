@@ -38,9 +38,10 @@ const FUNCTIONS: &str = r"
          WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace)
     SELECT proname::text, bool_or(takes_row) IS TRUE, bool_and(is_declared) AND count(DISTINCT concat(argument, place, key_type)) = 1,
            min(argument), min(place), min(key_type) FROM own GROUP BY 1";
-const HAS_OWN_EQUALITY: &str = "WITH keys AS (SELECT oid FROM pg_type \
-        WHERE typoutput = ANY ('{int2out, int4out, int8out, textout, varcharout, uuid_out}'::regproc[]) AND (oid < 16384 OR typtype = 'd')) \
-    SELECT EXISTS (SELECT FROM pg_operator WHERE oid >= 16384 AND oprname = '=' AND oprleft IN (TABLE keys) AND oprright IN (TABLE keys))";
+const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg_type l ON l.oid = oprleft JOIN pg_type r ON r.oid = oprright \
+    WHERE o.oid >= 16384 AND oprname = '=' AND l.typcategory = r.typcategory \
+      AND ARRAY[l.typoutput, r.typoutput] <@ '{int2out, int4out, int8out, textout, varcharout, uuid_out}'::regproc[] \
+      AND (l.oid < 16384 OR l.typtype = 'd') AND (r.oid < 16384 OR r.typtype = 'd'))";
 
 /// `code` has the rows of [`reach::rows`].
 pub(crate) async fn read(session: &Client, code: Vec<Row>) -> Result<Tables, Error> {

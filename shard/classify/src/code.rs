@@ -33,6 +33,10 @@ impl Code {
     pub fn scan(source: &str) -> Self {
         let (source, mut code) = (source.to_lowercase(), Code::default());
         code.read(&without_comments(&source));
+        // Its escapes hide a name.
+        if source.contains("u&\"") {
+            code.own |= Leaves::OPAQUE;
+        }
         // With these, what looks like a comment may be in a literal.
         let quotes = |after: &str| !after.starts_with(|letter: char| letter.is_ascii_digit());
         if source.contains('\\') || source.split('$').skip(1).any(quotes) {
@@ -258,10 +262,14 @@ fn is_computed(name: &str) -> bool {
 /// Puts blanks between the words and the signs that matter, and drops the other signs.
 fn spaced(source: &str) -> String {
     let mut spaced = String::with_capacity(source.len());
-    for letter in source.replace("''", "'").chars() {
+    for letter in source
+        .replace("''", "'")
+        .replace("\".", ".")
+        .replace(".\"", ".")
+        .chars()
+    {
         match letter {
             '(' | ')' | '\'' | ';' | '|' => spaced.extend([' ', letter, ' ']),
-            '"' => {}
             '%' if !spaced.ends_with('.') => spaced.push_str(" % "),
             _ if letter.is_alphanumeric() || matches!(letter, '_' | '.' | '%') => spaced.push(letter),
             _ => spaced.push(' '),

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_cut::{Kind, Place, Shards, Tables};
+use synapse_shard_cut::{KeyType, Kind, Place, Shards, Tables};
 
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
@@ -16,6 +16,34 @@ pub struct Sources {
     pub cascades: Vec<(String, String)>,
     /// The functions that have declared that they use only the shard of the statement that runs them.
     pub declared: HashSet<String>,
+}
+
+/// What code needs, and the types of the shard keys that it is seen to use.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Found {
+    place: Place,
+    key_types: u8,
+}
+
+impl Found {
+    fn at(place: Place) -> Self {
+        Found { place, key_types: 0 }
+    }
+
+    fn of_sharded(key_type: KeyType) -> Self {
+        let (main, shards, key_types) = (false, Shards::All, 1 << key_type as u8);
+        Found {
+            place: Place { main, shards },
+            key_types,
+        }
+    }
+
+    fn and(self, other: Self) -> Self {
+        Found {
+            place: self.place.and(other.place),
+            key_types: self.key_types | other.key_types,
+        }
+    }
 }
 
 impl Sources {
@@ -37,10 +65,10 @@ impl Sources {
                 .or_default()
                 .push((Use::Write, source));
         }
-        let mut places = HashMap::<_, Place>::new();
+        let mut places = HashMap::<_, Found>::new();
         while let Some((how, name, mut more)) = open.pop() {
             if how == Use::Call && self.declared.contains(name) {
-                more.shards = more.shards.min(Shards::Own);
+                more.place.shards = more.place.shards.min(Shards::Own);
             }
             let before = places.get(&(how, name)).copied().unwrap_or_default();
             if before.and(more) != before {
@@ -49,7 +77,12 @@ impl Sources {
                 open.extend(users.map(|(how, user)| (*how, *user, more)));
             }
         }
-        for ((how, name), place) in places {
+        // The text '5' has another shard than the number.
+        tables.arguments.retain(|function, argument| {
+            let used = places.get(&(Use::Call, function.as_str())).map_or(0, |it| it.key_types);
+            used & !Found::of_sharded(argument.key_type).key_types == 0
+        });
+        for ((how, name), Found { place, .. }) in places {
             match how {
                 Use::Call => drop(tables.calls.insert(name.to_owned(), place)),
                 Use::Read => drop(tables.reads.insert(name.to_owned(), place)),
@@ -62,22 +95,22 @@ impl Sources {
 }
 
 /// What a word of a source needs if it names a table.
-fn places_of_rows(tables: &Tables) -> HashMap<String, Place> {
-    let mut places = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Place::MAIN)));
+fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
+    let mut places = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Place::MAIN))));
     for (name, relations) in &tables.relations {
-        let place = places.entry(key(name)).or_default();
+        let found = places.entry(key(name)).or_default();
         for relation in relations {
-            match relation.kind {
-                Kind::View => {}
-                Kind::Main => place.main = true,
-                Kind::Sharded(_) => place.shards = Shards::All,
-            }
+            *found = found.and(match &relation.kind {
+                Kind::View => Found::default(),
+                Kind::Main => Found::at(Place::MAIN),
+                Kind::Sharded(table) => Found::of_sharded(table.key_type),
+            });
         }
     }
     places
 }
 
-fn own_place(code: &Code, of_rows: &HashMap<String, Place>) -> Place {
+fn own_place(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
     let own = Place {
         main: code.own.has(Leaves::HOLDS) && !code.own.has(Leaves::OPAQUE) || code.own.has(Leaves::CHANGES_ROLES),
         shards: match code.own.has(Leaves::OPAQUE) {
@@ -86,8 +119,8 @@ fn own_place(code: &Code, of_rows: &HashMap<String, Place>) -> Place {
         },
     };
     let of_word = |(how, word): &(Use, String)| match how {
-        Use::Call => Place::of_built_in(word),
+        Use::Call => Found::at(Place::of_built_in(word)),
         Use::Read | Use::Write | Use::Implicit | Use::Login => of_rows.get(word).copied().unwrap_or_default(),
     };
-    code.uses.iter().map(of_word).fold(own, Place::and)
+    code.uses.iter().map(of_word).fold(Found::at(own), Found::and)
 }

@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Code, Leaves};
 
+/// The server ignores the rest of a name.
+const NAME_BYTES_MAX: usize = 63;
+
 /// How a statement comes to run code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Use {
@@ -78,5 +81,6 @@ impl Reach {
 /// The last word of a name, in lower case. A scanned source has no more of a quoted name.
 pub(crate) fn key(name: &str) -> String {
     let mut words = name.rsplit(|letter: char| !letter.is_alphanumeric() && letter != '_');
-    words.find(|word| !word.is_empty()).unwrap_or_default().to_lowercase()
+    let word = words.find(|word| !word.is_empty()).unwrap_or_default();
+    word[..word.floor_char_boundary(NAME_BYTES_MAX)].to_lowercase()
 }

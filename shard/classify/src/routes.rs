@@ -23,6 +23,7 @@ fn cache(freshness: Freshness) -> Cache {
         })
     };
     let (mut tables, mut sources) = (Tables::default(), Sources::default());
+    let long = "l".repeat(63);
     for (schema, name, kind) in [
         ("public", "a", sharded(KeyType::Integer, false)),
         ("public", "e", sharded(KeyType::Integer, false)),
@@ -30,6 +31,7 @@ fn cache(freshness: Freshness) -> Cache {
         ("public", "s", sharded(KeyType::Text, false)),
         ("public", "twin", sharded(KeyType::Integer, false)),
         ("other", "twin", Kind::Main),
+        ("public", &long, sharded(KeyType::Integer, false)),
         ("public", "u", Kind::Main),
         ("public", "v", Kind::View),
     ] {
@@ -43,6 +45,10 @@ fn cache(freshness: Freshness) -> Cache {
     for (how, name, source) in [
         (Use::Read, "v", "a"),
         (Use::Call, "counts", "SELECT count(*) FROM a"),
+        (Use::Call, "quoted", "SELECT count(*) FROM\"public\".\"a\"x"),
+        (Use::Call, "escaped", "TABLE U&\"\\0061\""),
+        (Use::Call, "long", &format!("TABLE {long}more")),
+        (Use::Call, "mistyped", "SELECT keyed(1, p), (TABLE s)"),
         (Use::Call, "outer", "SELECT counts()"),
         (Use::Call, "dynamic", "EXECUTE x"),
         (Use::Call, "tells", "PERFORM pg_notify('x', '')"),
@@ -61,7 +67,7 @@ fn cache(freshness: Freshness) -> Cache {
         position: 1,
         key_type: KeyType::Integer,
     };
-    tables.arguments.insert("keyed".to_owned(), argument);
+    tables.arguments = ["keyed", "mistyped"].map(|it| (it.to_owned(), argument.clone())).into();
     tables.row_functions.insert("counts".to_owned());
     sources.place(&mut tables);
     let (mut catalog, mut cache) = (Catalog::default(), Cache::default());

@@ -54,6 +54,7 @@ impl Router<'_> {
                 // Its rows most likely have the keys that it reads.
                 Some((_, true)) if !ties.keys.is_empty() => self.uses(relation, |_, _| None),
                 Some(_) => self.uses(relation, |table, key| Some(Obstacle::Computed(table, key))),
+                None if self.tables.has_own_equality => self.uses(relation, |_, _| Some(Obstacle::OwnEquality)),
                 None => self.uses(relation, |table, key| Some(Obstacle::Untied(table, key))),
             }
         }

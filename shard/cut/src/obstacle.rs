@@ -9,6 +9,8 @@ pub enum Obstacle {
     Computed(String, String),
     /// The value of a key has a type or a spelling that only a server can read.
     Unreadable,
+    /// No condition proves anything, because the application has its own `=` for a type of shard keys.
+    OwnEquality,
     /// This name may mean a sharded table, or another relation.
     Ambiguous(String),
     /// The code behind this name may use any shard.
@@ -29,6 +31,7 @@ impl Obstacle {
             Obstacle::Untied(table, key) => format!("no condition gives the shard key {table}.{key} a value"),
             Obstacle::Computed(table, key) => format!("the INSERT has no plain value for the shard key {table}.{key}"),
             Obstacle::Unreadable => "the endpoint cannot read the value of a shard key".to_owned(),
+            Obstacle::OwnEquality => "the database has its own operator = for a type of shard keys".to_owned(),
             Obstacle::Ambiguous(name) => format!("{name} is the name of a sharded table, and of another relation"),
             Obstacle::Code(name) => format!("the code behind {name} may use any shard"),
             Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
@@ -50,9 +53,10 @@ impl Obstacle {
                 )
             }
             Obstacle::Unreadable => "Send a plain value of the key's own type, and a text in UTF8.".to_owned(),
+            Obstacle::OwnEquality => "Drop that operator, or give it another name.".to_owned(),
             Obstacle::Ambiguous(_) => "Name its schema.".to_owned(),
             Obstacle::Code(_) => "Name the tables of a view directly. If a function needs only one shard key, \
-                say so in its source: -- synapse: one shard [by ARGUMENT]"
+                say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]"
                 .to_owned(),
             Obstacle::Copy(_) => "Use INSERT, or COPY (SELECT ... WHERE key = value) TO.".to_owned(),
             Obstacle::Utility => "Run it in each cell: connect with options='-c synapse.cell=NAME'.".to_owned(),

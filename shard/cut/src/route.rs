@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use pg_raw_parse::nodes::{CopyStmt, DropStmt, RangeVar};
+use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar};
 use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind as Kind};
 use pg_raw_parse::{Node, StmtList};
 
@@ -166,7 +166,7 @@ impl Router<'_> {
             Node::PrepareStmt(_) => self.needs_main("PREPARE"),
             Node::LoadStmt(_) => self.needs_main("LOAD"),
             Node::LockStmt(it) => it.relations().iter().for_each(|it| self.whole_table(it)),
-            Node::CreateStmt(it) => self.creates(it.relation()),
+            Node::CreateStmt(it) => self.create_table(it),
             Node::DropStmt(it) if self.drops_temporary_tables(it) => {
                 self.has_names = true;
                 self.needs_main("a temporary table");
@@ -202,6 +202,30 @@ impl Router<'_> {
         if let Node::RangeVar(relation) = node {
             self.uses(relation, |_, _| Some(Obstacle::Utility));
             self.writes(Some(relation));
+        }
+    }
+
+    /// No catalogue knows a new temporary table. So its defaults and constraints must not need a shard.
+    fn create_table(&mut self, table: &CreateStmt) {
+        self.creates(table.relation());
+        let keys = self.route.keys.len();
+        let mut open = Vec::from_iter(table.table_elts().iter().chain(table.inh_relations().iter()));
+        while let Some(part) = open.pop() {
+            match part {
+                Node::ColumnDef(it) => {
+                    self.query(it.type_name().map_or(Node::None, Node::TypeName));
+                    open.extend(it.constraints().iter());
+                }
+                Node::Constraint(it) => [it.raw_expr(), it.where_clause()]
+                    .into_iter()
+                    .for_each(|it| self.query(it)),
+                Node::TableLikeClause(it) if it.options != 0 => self.writes(it.relation()),
+                Node::RangeVar(it) => self.writes(Some(it)),
+                _ => {}
+            }
+        }
+        if self.route.keys.len() > keys {
+            self.needs_all(Some(Obstacle::Code("the table's definition".to_owned())));
         }
     }
 

@@ -87,14 +87,12 @@ impl<'s, 'a> Scope<'s, 'a> {
         let (count, mut parts) = (reference.fields().len(), reference.fields().iter().rev());
         let mut next = || parts.next().and_then(Node::as_str);
         let is_named = |name| self.find(name).is_some_and(|found| ptr::eq(found, item));
-        let relation = item.table.map(|it| it.relation).filter(|it| it.alias().is_none());
+        let table = item.table.filter(|it| it.relation.alias().is_none());
         next() == Some(column)
             && match (count, next(), next()) {
                 (1, ..) => item.shows(column) && self.items.iter().any(|it| ptr::eq(it, item)),
                 (2, Some(name), _) => is_named(name),
-                (3, Some(name), schema @ Some(_)) => {
-                    is_named(name) && relation.and_then(RangeVar::schemaname) == schema
-                }
+                (3, Some(name), schema @ Some(_)) => is_named(name) && table.and_then(|it| it.schema) == schema,
                 _ => false,
             }
     }

@@ -264,7 +264,11 @@ impl<'a> Ties<'a> {
             return level;
         };
         let key = |value: Option<Node<'_>>| self.values.key(value?, sharded.key_type, Origin::Inserted);
-        if let Some(keys) = column(rows, position).into_iter().map(key).collect::<Option<Vec<_>>>() {
+        let keys = match unnested(rows, position) {
+            Some(array) => self.values.array(array, sharded.key_type),
+            None => column(rows, position).into_iter().map(key).collect(),
+        };
+        if let Some(keys) = keys {
             self.keys.extend(keys);
             self.tied.insert(ptr::from_ref(relation));
             level.items[0].is_tied.set(true);
@@ -293,4 +297,19 @@ fn column(rows: &SelectStmt, position: usize) -> Vec<Option<Node<'_>>> {
                 .map(|row| nth(row.as_node_list()?.iter(), position)),
         ),
     }
+}
+
+/// The array behind one column of `SELECT * FROM unnest(…)`. Django inserts many rows in that way.
+fn unnested(rows: &SelectStmt, position: usize) -> Option<Node<'_>> {
+    let (Node::ColumnRef(all), Node::RangeFunction(from)) =
+        (rows.target_list().first()?.val(), rows.from_clause().first()?)
+    else {
+        return None;
+    };
+    let Node::FuncCall(call) = from.functions().first()?.as_node_list()?.first()? else {
+        return None;
+    };
+    let is_unnest = call.funcname().iter().map(Node::as_str).eq([Some("unnest")]);
+    let is_all = matches!(all.fields().first(), Some(Node::A_Star(_))) && rows.from_clause().len() == 1;
+    call.args().get(position).filter(|_| is_unnest && is_all)
 }

@@ -123,6 +123,7 @@ impl Binding<'_> {
         let Binding { relay, backend } = self;
         let is_mixed = backend.last_draw.is_some_and(|last| last != (relay.id, relay.draws));
         relay.draws += 1;
+        relay.note_draw();
         backend.last_draw = Some(match relay.last_values {
             LastValues::Own if is_mixed => NO_CLIENT,
             LastValues::Own | LastValues::Mixed | LastValues::Discarded | LastValues::Unread => (relay.id, relay.draws),

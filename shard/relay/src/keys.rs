@@ -20,11 +20,11 @@ const INFERRED: [u32; 2] = [0, 705];
 /// Where the values of a statement are.
 #[derive(Default)]
 pub(crate) struct Arguments<'a> {
-    sql: &'a [u8],
+    pub(crate) sql: &'a [u8],
     /// The types of the parameters, as far as they are known.
     types: Vec<u32>,
     /// The rest of a `Bind`.
-    bound: &'a [u8],
+    pub(crate) bound: &'a [u8],
 }
 
 impl<'a> Arguments<'a> {
@@ -40,6 +40,13 @@ impl<'a> Arguments<'a> {
         let described = named.shape.get().map(|it| it.parameters.to_vec());
         let types = described.unwrap_or_else(|| numbers(declared).collect());
         Arguments { sql, types, bound }
+    }
+
+    /// The rest of a `Parse` for it.
+    pub(crate) fn definition(&self) -> Vec<u8> {
+        let count = u16::try_from(self.types.len()).unwrap_or_default().to_be_bytes();
+        let types = Vec::from_iter(self.types.iter().flat_map(|it| it.to_be_bytes()));
+        [self.sql, b"\0", &count, &types].concat()
     }
 
     /// What a statement needs, and why if that is all shards. `is_utf8`: the client has the encoding of the database.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_shard_buffers::{Share, append, remove};
 use synapse_shard_classify::{Cache, Effect, Lexing, LongText, Verdict};
-use synapse_shard_map::Map;
+use synapse_shard_map::{Map, Needs};
 use synapse_shard_oids::may_differ;
 
 use crate::backend::{Backend, Taint};
@@ -75,6 +75,8 @@ pub struct Relay {
     pub(crate) memory: Share,
     /// `None` unless it routes its transactions to several cells.
     pub(crate) map: Option<Arc<Map>>,
+    /// What the last transaction has needed that may have drawn from a sequence.
+    pub(crate) drawn_with: Option<Box<Needs>>,
 }
 
 /// What a session without a server connection needs.

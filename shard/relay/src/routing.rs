@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_classify::{Cache, LongText, Verdict};
+use synapse_shard_classify::{Cache, LongText, SessionEffect, Verdict};
 use synapse_shard_cut::{Obstacle, Route};
 use synapse_shard_map::{Found, Map, Needs, ShardSet, Version};
 use synapse_shard_oids::FIRST_USER_OID;
@@ -154,10 +154,20 @@ impl Relay {
 
     fn first_needs(&mut self, cache: &mut Cache) -> Option<Needs> {
         let (map, is_utf8, mut parsed) = (self.map.as_ref()?, self.is_utf8(), Vec::new());
+        let drawn_with = self.drawn_with.as_deref().copied().unwrap_or_default();
         for (at, message) in Request::all(&self.input[self.cursor..]).enumerate() {
             let (first, rest) = text(message.body);
-            let of =
-                |verdict: &Verdict, arguments: Arguments<'_>| Some(arguments.needs(verdict.route.as_ref()?, is_utf8).0);
+            let of = |verdict: &Verdict, arguments: Arguments<'_>| {
+                let (needs, has) = (arguments.needs(verdict.route.as_ref()?, is_utf8).0, |it| {
+                    verdict.session_effects.contains(it)
+                });
+                let reads_last_value = has(&SessionEffect::LastValue) && !has(&SessionEffect::Draws);
+                Some(if reads_last_value && needs.is_empty() {
+                    drawn_with
+                } else {
+                    needs
+                })
+            };
             let needs = match message.tag {
                 FromClient::Query | FromClient::Parse if at > 0 && message.size() > LongText::BYTES_MIN => return None,
                 FromClient::Query => of(&cache.verdict(first, self.lexing), Arguments::of_query(first))?,
@@ -181,6 +191,13 @@ impl Relay {
             }
         }
         None
+    }
+
+    /// `currval` has its value where the transaction under way runs.
+    pub(crate) fn note_draw(&mut self) {
+        if let Some(routing) = &self.transaction.routing {
+            **self.drawn_with.get_or_insert_default() = routing.needs;
+        }
     }
 
     fn routing(&mut self) -> &mut Routing {
@@ -257,6 +274,7 @@ impl Binding<'_> {
             Some(map) if !needs.is_empty() => map.find(all),
             Some(_) | None => return Ok(Some(Check { route, shards })),
         };
+        let is_suspect = matches!(obstacle, Some(Obstacle::Unparsed | Obstacle::Unreadable));
         let problem = match found {
             Found::Cell(cell) if cell == self.backend.cell => {
                 let routing = self.relay.routing();
@@ -279,7 +297,30 @@ impl Binding<'_> {
             Found::Cell(cell) if self.relay.routing().stage != Stage::Placed => self.cannot_leave(cell),
             Found::Cell(_) | Found::Unknown => moved(),
         };
-        self.refuse_statement(problem).map(|()| None)
+        self.drain()?;
+        if is_suspect {
+            self.let_server_read(arguments);
+        }
+        self.refuse(problem);
+        self.drain().map(|()| None)
+    }
+
+    /// A text or a value that the endpoint cannot read is mostly wrong. The server then says how, before the refusal. Nothing runs.
+    fn let_server_read(&mut self, arguments: &Arguments<'_>) {
+        let sql = arguments.sql.trim_ascii_end();
+        if sql.strip_suffix(b";").unwrap_or(sql).contains(&b';') {
+            return;
+        }
+        self.backend.has_unnamed = false;
+        let definition = arguments.definition();
+        self.send(
+            FromClient::Parse,
+            &[b"\0", &self.relay.for_node(&definition)],
+            Answer::Hidden,
+        );
+        if !arguments.bound.is_empty() {
+            self.send(FromClient::Bind, &[b"\0\0", arguments.bound], Answer::Hidden);
+        }
     }
 
     fn cannot_leave(&self, wanted: CellName) -> Problem {

@@ -7,6 +7,7 @@ ALTER TABLE s DROP gone;
 CREATE TABLE u (id int PRIMARY KEY);
 CREATE TABLE watched (k int PRIMARY KEY);
 CREATE TABLE audited (k int PRIMARY KEY, other int);
+CREATE TABLE counted (id serial PRIMARY KEY, k int NOT NULL);
 CREATE VIEW v AS TABLE a;
 CREATE FUNCTION counts() RETURNS bigint LANGUAGE sql RETURN (SELECT count(*) FROM a);
 CREATE FUNCTION total(a) RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM e';

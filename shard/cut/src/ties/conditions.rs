@@ -118,7 +118,15 @@ impl<'a> Ties<'a> {
         match comparison.kind {
             Kind::AEXPR_OP if is_key(left) => Some(vec![key(right)?]),
             Kind::AEXPR_OP if is_key(right) => Some(vec![key(left)?]),
-            Kind::AEXPR_IN if is_key(left) => right.as_node_list()?.iter().map(key).collect(),
+            Kind::AEXPR_IN if is_key(left) => {
+                let is_null = |it: &Node<'_>| matches!(it, Node::A_Const(it) if it.isnull);
+                right
+                    .as_node_list()?
+                    .iter()
+                    .filter(|it| !is_null(it))
+                    .map(key)
+                    .collect()
+            }
             Kind::AEXPR_OP_ANY if is_key(left) => self.values.array(right, table.key_type),
             _ => None,
         }
