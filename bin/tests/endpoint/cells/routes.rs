@@ -240,10 +240,7 @@ async fn a_move_waits_for_an_endpoint_that_has_not_heard_of_the_second_cell() {
     let mut cluster = start(&[Server::Own], "").await;
     let links = [cluster.node("n1").link.clone()];
     let (endpoint, port) = cluster.standalone(&links, "failover-after = '1m'").await;
-    let (pid, mut client) = (
-        endpoint.id().unwrap().try_into().unwrap(),
-        Raw::connect(port, &[]).await,
-    );
+    let (pid, mut client) = (endpoint.id().unwrap().into(), Raw::connect(port, &[]).await);
     client.value(&format!("{table}; INSERT INTO s VALUES (1)")).await;
     signal(pid, Signal::STOP);
     cluster.add_to("b", "b1", Server::Own).await;
