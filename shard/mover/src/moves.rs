@@ -108,16 +108,20 @@ impl Moves {
     }
 
     async fn write(&self) {
-        while !self.has_cells() {
-            sleep(RECOVER_EVERY).await;
-        }
         loop {
             let writing = Arc::new(Writing {
                 term: Term::new(Arc::clone(&self.node), self.node.writer.tenure().await),
                 order: watch::Sender::default(),
             });
             *self.writing.lock().expect(UNPOISONED) = Some(Arc::clone(&writing));
-            let ended = writing.term.tenure.during(writing.run()).await;
+            // It answers other nodes from the moment that there is a second cell.
+            let work = async {
+                while !self.has_cells() {
+                    sleep(RECOVER_EVERY).await;
+                }
+                writing.run().await;
+            };
+            let ended = writing.term.tenure.during(work).await;
             tracing::debug!(?ended, "this node no longer runs the moves of its cell");
             *self.writing.lock().expect(UNPOISONED) = None;
         }
