@@ -155,6 +155,10 @@ async fn write(cluster: &Cluster) {
             .until_value(node, &format!("{count} LIKE '{other}.%'"), "t")
             .await;
     }
+    // On a busy machine many transactions share a block.
+    let has_many = |origin| blocks(&segment(cluster, "n1", origin), TRANSACTIONS).len() > 20;
+    let both = async || (has_many("n1") && has_many("n2")).then_some(());
+    cluster.until("n1 has many blocks of both nodes", both).await;
     load.stop().await;
     for (node, other) in [("n1", "n2"), ("n2", "n1")] {
         cluster
