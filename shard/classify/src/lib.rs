@@ -36,6 +36,4 @@ pub use reach::{Reach, Use};
 pub use verdict::{Effect, SessionEffect, Suspicion, Verdict};
 
 #[cfg(test)]
-mod routes;
-#[cfg(test)]
 mod tests;
