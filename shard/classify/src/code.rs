@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use memchr::memmem;
 
 use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
-use crate::reach::key;
+use crate::reach::{NAME_BYTES_MAX, key};
 use crate::{Leaves, Use};
 
 /// How far behind `set` a text that is not parsed is read.
@@ -33,6 +33,16 @@ impl Code {
     pub fn scan(source: &str) -> Self {
         let (source, mut code) = (source.to_lowercase(), Code::default());
         code.read(&without_comments(&source));
+        // The server cuts a long name, and that can change its last word.
+        for quoted in source
+            .split('"')
+            .skip(1)
+            .step_by(2)
+            .filter(|it| it.len() > NAME_BYTES_MAX)
+        {
+            let name = &quoted[..quoted.floor_char_boundary(NAME_BYTES_MAX)];
+            code.uses.extend([Use::Write, Use::Call].map(|how| (how, key(name))));
+        }
         // Its escapes hide a name.
         if source.contains("u&\"") {
             code.own |= Leaves::OPAQUE;

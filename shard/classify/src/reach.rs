@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{Code, Leaves};
 
 /// The server ignores the rest of a name.
-const NAME_BYTES_MAX: usize = 63;
+pub(crate) const NAME_BYTES_MAX: usize = 63;
 
 /// How a statement comes to run code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

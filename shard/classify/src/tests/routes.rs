@@ -23,7 +23,7 @@ fn cache(freshness: Freshness) -> Cache {
         })
     };
     let (mut tables, mut sources) = (Tables::default(), Sources::default());
-    let long = "l".repeat(63);
+    let (long, wordy) = ("l".repeat(63), "w".repeat(60) + " cu");
     for (schema, name, kind) in [
         ("public", "a", sharded(KeyType::Integer, false)),
         ("public", "e", sharded(KeyType::Integer, false)),
@@ -32,6 +32,7 @@ fn cache(freshness: Freshness) -> Cache {
         ("public", "twin", sharded(KeyType::Integer, false)),
         ("other", "twin", Kind::Main),
         ("public", &long, sharded(KeyType::Integer, false)),
+        ("public", &wordy, sharded(KeyType::Integer, false)),
         ("public", "u", Kind::Main),
         ("public", "v", Kind::View),
     ] {
@@ -48,6 +49,7 @@ fn cache(freshness: Freshness) -> Cache {
         (Use::Call, "quoted", "SELECT count(*) FROM\"public\".\"a\"x"),
         (Use::Call, "escaped", "TABLE U&\"\\0061\""),
         (Use::Call, "long", &format!("TABLE {long}more")),
+        (Use::Call, "wordy", &format!("TABLE \"{wordy}t off\"")),
         (Use::Call, "mistyped", "SELECT keyed(1, p), (TABLE s)"),
         (Use::Call, "outer", "SELECT counts()"),
         (Use::Call, "dynamic", "EXECUTE x"),
