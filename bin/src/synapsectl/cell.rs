@@ -3,9 +3,10 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use serde_json::json;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, bytes, row};
-use synapse_shard_mover::Cell as Status;
+use synapse_shard_mover::{Cell as Status, OpenPart};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::Exit;
@@ -15,15 +16,56 @@ use crate::exit::Exit;
 pub(crate) enum Cell {
     /// Show each cell's nodes, shards and move
     List,
+    /// Show the open parts of transactions in several cells, or end one whose deciding cell is lost
+    ///
+    /// Writers end such parts by themselves, as soon as the deciding cell answers.
+    Settle {
+        /// Commit the parts of this transaction
+        #[arg(long, value_name = "ID", allow_hyphen_values = true, conflicts_with = "roll_back")]
+        commit: Option<String>,
+        /// Roll the parts of this transaction back
+        #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+        roll_back: Option<String>,
+    },
 }
 
 impl Cell {
     pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let Cell::List = self;
-        let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
-        output.pass(&body, || text(&cells))?;
+        match self {
+            Cell::List => {
+                let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
+                output.pass(&body, || text(&cells))?;
+            }
+            Cell::Settle { commit, roll_back } => match commit.as_ref().or(roll_back.as_ref()) {
+                None => {
+                    let (open, body) = reach.ask::<Vec<OpenPart>>("/v1/cells/parts", PATIENCE)?;
+                    output.pass(&body, || parts(&open))?;
+                }
+                Some(id) => {
+                    let request = json!({ "id": id, "commit": commit.is_some() });
+                    let (ended, body): (Vec<OpenPart>, _) = reach.change("/v1/cells/settle", &request)?;
+                    let done = if commit.is_some() { "Committed" } else { "Rolled back" };
+                    let cells = Vec::from_iter(ended.iter().map(|it| it.cell.as_str())).join(", ");
+                    output.pass(&body, || format!("{done} in: {cells}.\n"))?;
+                }
+            },
+        }
         Ok(Exit::Done.into())
     }
+}
+
+fn parts(open: &[OpenPart]) -> String {
+    if open.is_empty() {
+        return "No cell that has a writer has an open part.\n".to_owned();
+    }
+    let line = |it: &OpenPart| {
+        let age = it
+            .seconds
+            .map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.1} s"));
+        row([&*it.id, it.cell.as_str(), &it.decider, &it.state, &age])
+    };
+    let head = row(["ID", "CELL", "DECIDER", "STATE", "FOR"]);
+    aligned(&Vec::from_iter(std::iter::once(head).chain(open.iter().map(line))))
 }
 
 fn text(cells: &[Status]) -> String {

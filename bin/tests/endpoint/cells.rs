@@ -1,9 +1,12 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
+mod bank;
+mod commits;
 mod failures;
 mod moves;
 mod routes;
 mod shop;
+mod transactions;
 
 use std::collections::BTreeSet;
 
@@ -23,8 +26,6 @@ async fn start_cells(main: &[Server], b: &[Server], keys: &str) -> Cluster {
     let mut cluster = start_with(main, keys).await;
     for (node, server) in B.into_iter().zip(b) {
         cluster.add_to("b", node, *server).await;
-        let role = "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app";
-        cluster.sql_alone(node, role).await;
     }
     cluster.until_mode("replicate").await;
     cluster.writer_of(&B[..b.len()]).await;
@@ -44,7 +45,7 @@ async fn two_cells() -> Cluster {
 impl Cluster {
     /// A client whose statements all go to the cell of this node.
     async fn cell_client(&self, node: &str) -> Raw {
-        let cell = if B.contains(&node) { "b" } else { "main" };
+        let cell = if MAIN.contains(&node) { "main" } else { &node[..1] };
         let connect = async || Raw::try_connect(self.port(node), &[("synapse.cell", cell)]).await.ok();
         self.until(&format!("{node} serves cell {cell}"), connect).await
     }
@@ -54,6 +55,8 @@ impl Cluster {
         if let Err(error) = self.sandbox_mut().add_to(cell, node, &server, &|_| {}).await {
             panic!("{node} is not added: {error}\n{}", self.report().await);
         }
+        let role = "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app";
+        self.sql_alone(node, role).await;
     }
 
     /// Waits until all these nodes can write, and one does. Returns that one, with its epoch.

@@ -46,6 +46,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-shard-socket", 1),
     ("synapse-shard-classify", 1),
     ("synapse-shard-map", 2),
+    ("synapse-shard-span", 2),
     ("synapse-shard-relay", 3),
     ("synapse-shard-pool", 4),
     ("synapse-shard-gate", 3),
@@ -78,6 +79,7 @@ const PURE: &[&str] = &[
     "synapse-shard-cut",
     "synapse-shard-classify",
     "synapse-shard-map",
+    "synapse-shard-span",
     "synapse-shard-relay",
 ];
 

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_identity::{Hlc, KeyHash, RowId};
-use synapse_engine_local::captured;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::provisional::{OwnTerm, UndoStep, Voided, committing};
 use synapse_engine_local::stream::lock;
+use synapse_engine_local::{captured, parts};
 use synapse_engine_replication::{Marker, MarkerKind};
 use synapse_engine_session::{Begin, Session, Transaction};
 use synapse_wal_types::{Lsn, Xid};
@@ -79,6 +79,10 @@ impl Applier {
 
     async fn close_term(&self, epoch: u64) -> Result<(), Error> {
         self.until_committed().await?;
+        // Whatever was decided: the next writer has their rows.
+        for part in parts::prepared(&self.catalog).await? {
+            parts::end(&self.shared, part, false).await?;
+        }
         self.until_journalled().await?;
         self.shared
             .change_state(|state| state.term = Some(OwnTerm { epoch, marks: false }))

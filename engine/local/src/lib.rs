@@ -38,6 +38,7 @@ pub mod peer;
 
 pub mod damage;
 pub mod logs;
+pub mod parts;
 pub mod provisional;
 pub mod schema;
 pub mod sent_again;

@@ -111,6 +111,10 @@ pub const ENDPOINT_INTERRUPTED: &str = "synapse_endpoint_interrupted_total";
 pub const ENDPOINT_TIMEOUTS: &str = "synapse_endpoint_timeouts_total";
 /// Transactions that were repeated to reach their shards.
 pub const ENDPOINT_REROUTED: &str = "synapse_endpoint_rerouted_total";
+/// Transactions that have written in several cells, and committed.
+pub const ENDPOINT_DISTRIBUTED: &str = "synapse_endpoint_distributed_commits_total";
+/// Deadlocks between cells that the endpoint has ended.
+pub const ENDPOINT_DEADLOCKS: &str = "synapse_endpoint_deadlocks_total";
 /// Logins that were refused.
 pub const ENDPOINT_REFUSED: &str = "synapse_endpoint_refused_total";
 /// Texts that the grammar has read.

@@ -143,6 +143,16 @@ fn of_shards() -> Vec<Route> {
             shards::set_kinds,
         ),
         get("/v1/cells", "The cells, with their shards and moves", moves::cells),
+        get(
+            "/v1/cells/parts",
+            "The open parts of transactions in several cells",
+            moves::parts,
+        ),
+        change(
+            "/v1/cells/settle",
+            "Decides a transaction whose deciding cell is lost",
+            moves::settle,
+        ),
         change("/v1/shards/move", "Plans or begins a move of shards", moves::begin),
         change(
             "/v1/shards/cancel",

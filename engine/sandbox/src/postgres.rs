@@ -271,7 +271,7 @@ fn settings(port: u16, socket_dir: &Path) -> String {
         ("max_connections", "200"),
         ("max_wal_senders", "20"),
         ("max_replication_slots", "20"),
-        ("max_prepared_transactions", "10"),
+        ("max_prepared_transactions", "100"),
         ("fsync", "on"),
         ("wal_retrieve_retry_interval", "'50ms'"),
         ("timezone", "'UTC'"),

@@ -71,6 +71,10 @@ pub const POLICIES: &str = "policies";
 pub const VERSIONS: &str = "schema_versions";
 /// The table that says which shards the cell serves, in [`SCHEMA`]. It is replicated.
 pub const PLACEMENT: &str = "placement";
+/// The table in it in which each branch of a transaction in several cells notes its commit.
+pub const COMMITS: &str = "commits";
+/// The replicated tables in it that are empty without a second cell.
+pub const OF_CELLS: [&str; 3] = [PLACEMENT, COMMITS, "parts"];
 /// The table in it whose inserted rows carry schema changes to peers.
 pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].

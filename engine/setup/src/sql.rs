@@ -8,6 +8,8 @@ pub(crate) const ROLE: &str = include_str!("../sql/role.sql");
 pub(crate) const BACKUP: &str = include_str!("../sql/backup.sql");
 /// Schema and tables.
 pub(crate) const SCHEMA: &str = include_str!("../sql/schema.sql");
+/// How views are defined.
+const VIEW: &str = include_str!("../sql/view.sql");
 /// Functions that give tables a replica identity.
 pub(crate) const IDENTITY: &str = include_str!("../sql/identity.sql");
 /// The windows of sequences.
@@ -50,12 +52,13 @@ const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 6] = [
+const SHARDS: [&str; 7] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/foreign_keys.sql"),
     include_str!("../sql/shard/obstacles.sql"),
     include_str!("../sql/shard/moves.sql"),
+    include_str!("../sql/shard/parts.sql"),
     include_str!("../sql/shard/guard.sql"),
 ];
 /// What everybody may use of them.
@@ -124,6 +127,7 @@ pub(crate) fn objects() -> String {
     // EVENT takes the functions before it from PUBLIC.
     let all = [
         SCHEMA,
+        VIEW,
         IDENTITY,
         WINDOWS,
         PLACE,

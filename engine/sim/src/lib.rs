@@ -18,6 +18,7 @@
 
 mod app;
 mod catalog;
+pub mod commits;
 mod disk;
 pub mod failover;
 mod faults;
@@ -38,6 +39,7 @@ mod run;
 mod schedule;
 pub mod schema;
 mod steward;
+mod storm;
 mod tasks;
 mod violation;
 mod workload;

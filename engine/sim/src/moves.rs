@@ -16,11 +16,6 @@ use crate::tasks::Owner;
 use host::Writer;
 use world::World;
 
-/// How long moves, clients and faults go on, in microseconds.
-const STORM: u64 = 60_000;
-/// After that, moves have this many pauses to end.
-const CALM_PAUSES: usize = 2_000;
-
 /// What must hold in every run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Law {
@@ -125,13 +120,7 @@ async fn disturb(world: Rc<World>) {
             .tasks
             .spawn(Owner::Daemon(cell), lead(Writer::present(&world, cell)));
     }
-    for _ in 0..CALM_PAUSES {
-        if world.is_at_rest() {
-            return;
-        }
-        world.pause(300).await;
-    }
-    world.require(Law::MovesEnd, false);
+    world.require(Law::MovesEnd, world.comes_to_rest(|| world.is_at_rest()).await);
 }
 
 /// A writer's term. Its errors are those that the world has put in, and the laws judge what they leave.

@@ -7,6 +7,7 @@ use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::provisional::committing;
 use synapse_shard_gate::Gate;
+use synapse_shard_span::Part;
 use tokio::time::{Instant, timeout_at};
 
 use crate::Writer;
@@ -51,12 +52,16 @@ impl Writer {
 
     pub(crate) async fn read_unfinished(&self) -> Result<Unfinished, Error> {
         let session = self.session().await?;
-        let prepared: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;
+        // In this order, because PREPARE takes a transaction from one to the other.
+        let is_committing = committing(&session).await?.is_some();
+        let names: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;
+        // The next writer has the rows of a part.
+        let (parts, prepared): (Vec<_>, Vec<_>) = names.into_iter().partition(|it| Part::named(it).is_some());
         // The endpoints hear of them before the next writer begins.
         self.note_prepared(&prepared);
         Ok(Unfinished {
             prepared,
-            is_committing: committing(&session).await?.is_some(),
+            is_committing: is_committing || !parts.is_empty(),
         })
     }
 

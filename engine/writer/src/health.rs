@@ -162,8 +162,9 @@ impl Writer {
     }
 
     pub(crate) fn note_prepared(&self, names: &[String]) {
-        let names = (names.len() <= PREPARED_MAX).then(|| names.to_vec());
-        self.state().prepared = names;
+        let is_applications = |name: &&String| synapse_shard_span::Part::named(name).is_none();
+        let names = Vec::from_iter(names.iter().filter(is_applications).cloned());
+        self.state().prepared = (names.len() <= PREPARED_MAX).then_some(names);
     }
 
     /// Why this node cannot go on as the writer.

@@ -155,7 +155,7 @@ impl Writer {
 
     fn report(&self, listener: &Listener) -> FromNode {
         let (shared, cells) = (&self.shared, self.cells_report());
-        let members = shared.members();
+        let (members, has_cells) = (shared.members(), self.knows_other_cells());
         let (unfit, quorum) = (self.fitness().why(), quorum::size(self));
         let applied = self.without_past(self.applied().iter());
         let durable = shared.logs.durable.borrow().clone();
@@ -171,7 +171,7 @@ impl Writer {
                 .collect(),
             epoch: memory.epoch(),
             writer: writer.map(|gate| GateState {
-                closing: gate.closing || *self.exposed.borrow() > 0,
+                closing: gate.closing || *self.exposed.borrow() > 0 || has_cells && state.parts.are_unsettled(gate),
                 ..gate
             }),
             general: state.general.as_ref().and_then(|gate| gate.state()),
@@ -241,6 +241,8 @@ impl Writer {
             NodeRequest::Lives(server_run) => {
                 Answer::Whether(server_run == sql::server_run(&sql::connect(&self.shared, "probe").await?).await?)
             }
+            NodeRequest::Part(request) => self.answer_about_part(request).await?,
+            NodeRequest::Waits(named) => Answer::Waits(self.waits(named).await?),
             NodeRequest::Outcome(doubt) => Answer::Outcome(self.outcome(doubt).await?),
         }))
     }

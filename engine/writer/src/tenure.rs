@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_failover::Server;
 use synapse_engine_local::error::Error;
 use synapse_shard_gate::Gate;
 use tokio_postgres::Client;
@@ -49,6 +50,12 @@ impl Tenure {
         }
     }
 
+    /// Lets endpoints begin transactions: the parts that it has inherited have ended.
+    pub fn open(&self) {
+        self.writer.state().parts.settled = self.gate.state().map(|it| it.id);
+        self.writer.announce();
+    }
+
     /// Fails unless a failover keeps every commit that was acknowledged, and makes the others void.
     ///
     /// # Errors
@@ -80,9 +87,8 @@ impl Tenure {
     async fn commit_with_quorum(&self, session: &Client) -> Result<(), Error> {
         let writer = &self.writer;
         // A handover waits for it as for a connection.
-        let admitted = Arc::clone(&self.gate).admit(Box::new(tokio::io::empty()));
-        let _admitted = admitted.ok_or_else(|| self.over())?;
-        if writer.wants_marks() && !session.query_typed_one(MARK, &[]).await?.try_get::<_, bool>(0)? {
+        let _admitted = Arc::clone(&self.gate).admit_commit().ok_or_else(|| self.over())?;
+        if !session.query_typed_one(MARK, &[]).await?.try_get::<_, bool>(0)? {
             return Err(self.over());
         }
         while !self.gate.is_held() {

@@ -72,6 +72,7 @@ pub(crate) struct State {
     pub(crate) code: u64,
     pub(crate) announcements: Announcements,
     pub(crate) cells: crate::cells::Cells,
+    pub(crate) parts: crate::parts::Parts,
     /// With the versions that it was begun for.
     pub(crate) reading: Option<([u64; 2], crate::catalog::Reading)>,
     /// The latest `Hold` of each peer.
@@ -109,6 +110,7 @@ impl Writer {
             code: 0,
             announcements: Announcements::default(),
             cells: crate::cells::Cells::default(),
+            parts: crate::parts::Parts::default(),
             reading: None,
             vouched: BTreeMap::new(),
             controls: HashMap::new(),

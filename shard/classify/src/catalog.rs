@@ -8,7 +8,7 @@ use synapse_shard_cut::Tables;
 
 use crate::reach::key;
 use crate::released::{Suspects, if_sent};
-use crate::{Code, Effect, Leaves, Reach, SessionEffect, Suspicion, Use};
+use crate::{Code, Control, Effect, Leaves, Reach, SessionEffect, Suspicion, Use};
 
 /// Each node has its own values in these columns of a row.
 pub(crate) const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid"];
@@ -75,6 +75,15 @@ impl Catalog {
         let pinning = names.filter(|((_, name), leaves)| leaves.has(Leaves::PINS) && !name.is_empty());
         let mut spellings = pinning.flat_map(|((_, name), _)| [name.clone(), name.to_uppercase()]);
         spellings.any(|name| memchr::memmem::find(text, name.as_bytes()).is_some())
+    }
+
+    /// What other cells have to learn after such code.
+    pub(crate) fn control(&self, leaves: Leaves) -> Option<Control> {
+        let reach = self.reach.as_ref().filter(|_| leaves.has(Leaves::SETS_LOCALLY))?;
+        Some(match leaves.has(Leaves::SETS_UNNAMED) {
+            true => Control::SetsUnknown,
+            false => Control::SetsByCode(Arc::clone(&reach.local_settings)),
+        })
     }
 
     /// What the relay has to do about such code.

@@ -23,6 +23,8 @@ pub struct Code {
     pub(crate) uses: BTreeSet<(Use, String)>,
     /// The custom settings that it sets or reads, like `app.tenant`. The server cannot list these.
     pub settings: BTreeSet<String>,
+    /// Those that it sets for its transaction.
+    pub(crate) local_settings: BTreeSet<String>,
     /// The settings that [`Leaves::MAY_RESET`] is about. `None` for one whose name is computed.
     pub(crate) resettable: BTreeSet<Option<String>>,
 }
@@ -114,6 +116,16 @@ impl Code {
         }
     }
 
+    fn sets_locally(&mut self, setting: &str) {
+        self.own |= if is_computed(setting) {
+            Leaves::SETS_UNNAMED
+        } else {
+            Leaves::SETS_LOCALLY
+        };
+        self.local_settings
+            .extend(setting.contains('.').then(|| setting.to_owned()));
+    }
+
     fn read(&mut self, source: &str) {
         let spaced = spaced(source);
         let words: Vec<&str> = spaced.split_whitespace().collect();
@@ -131,6 +143,7 @@ impl Code {
             }
             match (name, rest) {
                 ("update" | ";" | "then" | "loop", _) => in_update = name == "update",
+                ("set", ["local", setting, ..]) => self.sets_locally(setting),
                 ("set", ["local" | "constraints", ..]) => {}
                 ("set", [column, ..]) if std::mem::take(&mut in_update) && !column.contains('.') => {}
                 ("set" | "reset", ["session", setting, ..] | [setting, ..]) => {
@@ -172,7 +185,10 @@ impl Code {
 
     fn word(&mut self, word: &str, rest: &[&str]) {
         match (word, rest) {
-            ("set_config", _) if is_local(rest) => {}
+            ("set_config", ["(", "'", setting, "'", next, ..]) if is_local(rest) && *next != "|" => {
+                self.sets_locally(setting)
+            }
+            ("set_config", _) if is_local(rest) => self.own |= Leaves::SETS_UNNAMED,
             ("set_config", ["(", "'", setting, "'", next, ..]) if *next != "|" && !is_computed(setting) => {
                 self.mentions(setting, Leaves::SETS);
             }

@@ -9,7 +9,7 @@ use synapse_shard_cut::{Route, Text};
 
 use crate::code::unreplicated;
 use crate::leaves::INTERPRETING;
-use crate::{Catalog, Code, Effect, Freshness, Leaves, SessionEffect, Suspicion, Use, Verdict};
+use crate::{Catalog, Code, Control, Effect, Freshness, Leaves, SessionEffect, Suspicion, Use, Verdict, control};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
@@ -26,6 +26,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             session_effects: Vec::new(),
             has_parameters: false,
             route: None,
+            controls: Vec::new(),
             literals_matter: false,
         };
         let mut judge = Judge {
@@ -53,6 +54,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             .session_effects
             .extend(catalog.session_effects(judge.code));
         judge.verdict.session_effects.dedup();
+        judge.controls(catalog.control(judge.code));
         // Other statements of the string may write.
         judge
             .verdict
@@ -78,6 +80,7 @@ pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
         session_effects,
         has_parameters: false,
         route: catalog.tables.as_ref().map(|_| Arc::new(Route::unparsed())),
+        controls: Vec::new(),
         literals_matter: true,
     }
 }
@@ -115,6 +118,11 @@ impl Judge<'_> {
         effect
     }
 
+    pub(crate) fn controls(&mut self, control: Option<Control>) {
+        let has_cells = self.catalog.tables.is_some();
+        self.verdict.controls.extend(control.filter(|_| has_cells));
+    }
+
     fn with_route(mut self, tree: &StmtList, sql: &str) -> Verdict {
         if let Some(tables) = &self.catalog.tables {
             let is_intact = !sql.contains(char::REPLACEMENT_CHARACTER);
@@ -132,6 +140,7 @@ impl Judge<'_> {
     fn statement_after(&mut self, resets: &mut Vec<SessionEffect>, node: Node<'_>) -> Effect {
         let before = self.verdict.session_effects.len();
         let effect = self.statement(node);
+        self.controls(control::of(node));
         let own = &self.verdict.session_effects[before..];
         if matches!(node, Node::VariableSetStmt(_) | Node::TransactionStmt(_)) {
             resets.extend(own.iter().filter_map(|session_effect| match session_effect {

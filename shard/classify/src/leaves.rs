@@ -78,6 +78,10 @@ impl Leaves {
     pub const BINDS_TYPES: Self = Leaves(1 << 16);
     /// It gives `set_config` a value that may be NULL, which resets the setting.
     pub(crate) const MAY_RESET: Self = Leaves(1 << 17);
+    /// It may change a setting for its transaction.
+    pub(crate) const SETS_LOCALLY: Self = Leaves(1 << 18);
+    /// The same for a setting whose name is computed.
+    pub(crate) const SETS_UNNAMED: Self = Leaves(1 << 19 | Self::SETS_LOCALLY.0);
 
     /// Whether it has all of these.
     pub(crate) fn has(self, these: Self) -> bool {

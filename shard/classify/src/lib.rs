@@ -16,6 +16,7 @@
 mod cache;
 mod catalog;
 mod code;
+mod control;
 mod fold;
 mod judge;
 mod leaves;
@@ -29,11 +30,12 @@ mod verdict;
 pub use cache::{Cache, Lexing, LongText, Statement};
 pub use catalog::{Catalog, Freshness, Function};
 pub use code::Code;
+pub use control::quoted;
 pub use fold::literals;
 pub use leaves::Leaves;
 pub use places::Sources;
 pub use reach::{Reach, Use};
-pub use verdict::{Effect, SessionEffect, Suspicion, Verdict};
+pub use verdict::{Control, Effect, SessionEffect, Suspicion, Verdict};
 
 #[cfg(test)]
 mod tests;

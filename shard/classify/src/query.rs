@@ -9,7 +9,7 @@ use pg_raw_parse::walk::{Recurse, walk_manual};
 use crate::catalog::SYSTEM_COLUMNS;
 use crate::judge::Judge;
 use crate::lookup::Lookup;
-use crate::{Effect, Function, Leaves, SessionEffect, Use};
+use crate::{Control, Effect, Function, Leaves, SessionEffect, Use};
 
 /// Volatile functions of PostgreSQL that change nothing.
 const HARMLESS: [&str; 7] = [
@@ -205,6 +205,12 @@ impl Judge<'_> {
         let (argument, name) = (|at| argument(call, at), setting(call));
         self.verdict.literals_matter = true;
         self.changes(name.as_deref());
+        self.controls(Some(match argument(0) {
+            Some(Node::ParamRef(it)) => {
+                usize::try_from(it.number - 1).map_or(Control::SetsUnknown, Control::SetsByParameter)
+            }
+            _ => name.clone().map_or(Control::SetsUnknown, Control::Sets),
+        }));
         self.verdict.session_effects.extend(match argument(1) {
             Some(Node::A_Const(value)) => value.isnull.then(|| SessionEffect::ResetsMidway(name.clone())),
             Some(Node::ParamRef(value)) => {

@@ -31,6 +31,8 @@ pub struct Reach {
     pub(crate) names: HashMap<(Use, String), Leaves>,
     /// The custom settings that any code sets or reads.
     pub(crate) settings: Arc<BTreeSet<String>>,
+    /// Those that any code sets for its transaction.
+    pub(crate) local_settings: Arc<BTreeSet<String>>,
     /// The settings that any code may reset by a NULL.
     pub(crate) resettable: BTreeSet<Option<String>>,
     /// Whether a sequence has `CACHE`. `DISCARD SEQUENCES` would throw its numbers away.
@@ -64,6 +66,7 @@ impl Reach {
         Reach {
             names,
             settings: Arc::new(all.iter().flat_map(|(.., code)| code.settings.clone()).collect()),
+            local_settings: Arc::new(all.iter().flat_map(|(.., code)| code.local_settings.clone()).collect()),
             resettable: all.iter().flat_map(|(.., code)| code.resettable.clone()).collect(),
             has_cached_sequence: false,
         }

@@ -100,6 +100,33 @@ pub enum SessionEffect {
     Unparsed,
 }
 
+/// What a statement does to its transaction that concerns all of its cells.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Control {
+    /// `SAVEPOINT`.
+    Savepoint(String),
+    /// `RELEASE`.
+    Release(String),
+    /// `ROLLBACK TO`.
+    RollbackTo(String),
+    /// `SET CONSTRAINTS`, as SQL.
+    Constraints(String),
+    /// The transaction ends.
+    Ends,
+    /// It changes this setting, perhaps only for the transaction.
+    Sets(String),
+    /// The same for the setting whose name is this parameter, counted from 0.
+    SetsByParameter(usize),
+    /// The same for a setting whose name only the server knows.
+    SetsUnknown,
+    /// Its code may change these custom settings for the transaction, and any of the server's own.
+    SetsByCode(Arc<BTreeSet<String>>),
+    /// `DECLARE` of this cursor.
+    Declares(String),
+    /// `FETCH`, `MOVE` or `CLOSE` of this cursor.
+    Fetches(String),
+}
+
 /// Why a session's state is inspected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Suspicion {
@@ -122,6 +149,8 @@ pub struct Verdict {
     pub has_parameters: bool,
     /// Which shards it needs. `None` in a cluster of one cell.
     pub route: Option<Arc<Route>>,
+    /// In the order of its statements. Empty in a cluster of one cell.
+    pub controls: Vec<Control>,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,
 }

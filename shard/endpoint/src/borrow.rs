@@ -39,12 +39,7 @@ impl Session {
         let (node_pools, pool) = self.route.as_ref().filter(|(it, _)| it.cell == cell)?;
         let permit = pool.free_permit()?;
         let server = self.idle_server(&permit, &self.opening)?;
-        Some(Checkout {
-            server,
-            permit,
-            node_pools: Arc::clone(node_pools),
-            access: Access::Write,
-        })
+        Some(Checkout::new(server, permit, Arc::clone(node_pools), Access::Write))
     }
 
     fn idle_server(&self, permit: &Permit, opening: &Settings) -> Option<Box<Server>> {
@@ -59,7 +54,7 @@ impl Session {
         let (plan, config) = (self.plan(), &self.endpoint.config);
         let (client, deadline, mut failure) = (Arc::clone(&self.client), asked + config.wait_timeout, None);
         let borrowed = {
-            let mut borrowing = pin!(timeout_at(deadline, self.wait(plan, asked, &mut failure)));
+            let mut borrowing = pin!(timeout_at(deadline, self.wait(None, plan, asked, &mut failure)));
             let is_over = || client.wants_cancel() || client.killed.load(Ordering::Relaxed);
             poll_fn(|context| {
                 if is_over() {
@@ -83,11 +78,18 @@ impl Session {
         }
     }
 
-    async fn wait(&mut self, plan: Plan, asked: Instant, failure: &mut Option<String>) -> Result<Checkout, Problem> {
+    /// Without a cell it follows the relay's choice, which a move can change.
+    pub(crate) async fn wait(
+        &mut self,
+        cell: Option<CellName>,
+        plan: Plan,
+        asked: Instant,
+        failure: &mut Option<String>,
+    ) -> Result<Checkout, Problem> {
         let access = plan.access();
         let split = (access != self.client.who.port).then(|| read_only(self.opening.clone()));
         loop {
-            let cell = match self.next_cell() {
+            let cell = match cell.or_else(|| self.next_cell()) {
                 Some(cell) => cell,
                 None => Box::pin(self.await_cell(asked)).await?,
             };
@@ -129,14 +131,7 @@ impl Session {
                 }
             };
             match server {
-                Ok(server) => {
-                    return Ok(Checkout {
-                        server,
-                        permit,
-                        node_pools,
-                        access,
-                    });
-                }
+                Ok(server) => return Ok(Checkout::new(server, permit, node_pools, access)),
                 Err(why) => *failure = Some(why),
             }
         }
@@ -223,7 +218,7 @@ impl Session {
         Err(self.end(&problem))
     }
 
-    fn timed_out(&self, failure: Option<String>) -> Problem {
+    pub(crate) fn timed_out(&self, failure: Option<String>) -> Problem {
         let (config, role) = (&self.endpoint.config, &self.client.who.role);
         let (activity, waited) = (lock(&self.client.activity).0, config.wait_timeout);
         self.endpoint.metrics.timeouts.add(1);

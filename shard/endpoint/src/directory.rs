@@ -265,6 +265,11 @@ impl Directory {
             .is_some_and(|node_pools| node_pools.origin == known.report.origin)
     }
 
+    /// Also one that is closing, and still has transactions.
+    pub(crate) fn gates_of_writers(&self) -> impl Iterator<Item = Arc<NodePools>> {
+        self.nodes.values().filter_map(|known| known.writer.clone())
+    }
+
     pub(crate) fn writing(&self) -> Option<&Known> {
         self.nodes.get(&self.writer.as_ref()?.origin.node)
     }

@@ -21,6 +21,7 @@ use crate::catalog::{self, CatalogCopy};
 use crate::cells::Cells;
 use crate::clients::Clients;
 use crate::contact::Contact;
+use crate::deadlocks::{self, Spans};
 use crate::metrics::Metrics;
 use crate::node_pools::Access;
 use crate::tls::Tls;
@@ -58,6 +59,7 @@ pub struct Endpoint {
     /// Changes with each report of a node.
     pub(crate) changed: watch::Sender<()>,
     pub(crate) clients: Clients,
+    pub(crate) spans: Spans,
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
     pub(crate) catalog: CatalogCopy,
     pub(crate) memory: Arc<Budget>,
@@ -89,6 +91,7 @@ impl Endpoint {
             map_version: AtomicU64::new(0),
             changed: watch::Sender::default(),
             clients: Clients::default(),
+            spans: Spans::default(),
             users: Mutex::default(),
             catalog: CatalogCopy::new(),
             memory: Budget::new(usize::try_from(config.client_memory.0).unwrap_or(usize::MAX)),
@@ -154,6 +157,7 @@ impl Endpoint {
         listen::start(self)?;
         tokio::spawn(contact::keep_all(Arc::clone(self)));
         tokio::spawn(catalog::follow(Arc::clone(self)));
+        tokio::spawn(deadlocks::watch(Arc::clone(self)));
         loop {
             sleep(TIDY_EVERY).await;
             self.clients.doubt_holders();

@@ -67,6 +67,8 @@ pub(crate) struct Metrics {
     pub(crate) refused: Counter,
     pub(crate) timeouts: Counter,
     pub(crate) rerouted: Counter,
+    pub(crate) distributed: Counter,
+    pub(crate) deadlocks: Counter,
     // What became of transactions that lost their server.
     pub(crate) repeated: Counter,
     pub(crate) committed: Counter,
@@ -105,7 +107,30 @@ impl Endpoint {
                 |text, sample| text + name + sample + "\n",
             )
         };
-        self.of_ports().into_iter().chain(self.of_all()).map(text).collect()
+        let families = self.of_ports().into_iter().chain(self.of_all());
+        families.chain(self.of_cells()).map(text).collect()
+    }
+
+    fn of_cells(&self) -> [Family; 3] {
+        let it = &self.metrics;
+        [
+            (
+                names::ENDPOINT_REROUTED,
+                "Transactions that were repeated to reach their shards",
+                &it.rerouted,
+            ),
+            (
+                names::ENDPOINT_DISTRIBUTED,
+                "Transactions that have written in several cells, and committed",
+                &it.distributed,
+            ),
+            (
+                names::ENDPOINT_DEADLOCKS,
+                "Deadlocks between cells that it has ended",
+                &it.deadlocks,
+            ),
+        ]
+        .map(|(name, help, counter)| (name, "counter", help, vec![format!(" {}", counter.get())]))
     }
 
     fn of_ports(&self) -> [Family; 6] {
@@ -156,7 +181,7 @@ impl Endpoint {
         ]
     }
 
-    fn of_all(&self) -> [Family; 6] {
+    fn of_all(&self) -> [Family; 5] {
         let (it, one) = (&self.metrics, |value: u64| vec![format!(" {value}")]);
         let outcomes = [
             ("repeated", &it.repeated),
@@ -184,12 +209,6 @@ impl Endpoint {
                 "counter",
                 "Clients that waited in vain",
                 one(it.timeouts.get()),
-            ),
-            (
-                names::ENDPOINT_REROUTED,
-                "counter",
-                "Transactions that were repeated to reach their shards",
-                one(it.rerouted.get()),
             ),
             (
                 names::ENDPOINT_REFUSED,

@@ -25,6 +25,8 @@ thread_local! {
 pub(crate) enum Event {
     Step(Step),
     Cancel,
+    /// The statement is the victim of a deadlock between cells.
+    Deadlock(Box<Problem>),
     /// A transaction is about to begin on a reader that the session has kept.
     Read,
 }
@@ -170,6 +172,14 @@ impl Session {
         }
     }
 
+    fn poll_deadlock(&self, checkout: &Checkout) -> Poll<Event> {
+        let deadlock = self.span.as_ref().and_then(|span| {
+            span.watch.waits(checkout.server.backend.is_busy());
+            span.watch.take_deadlock()
+        });
+        deadlock.map_or(Poll::Pending, |problem| Poll::Ready(Event::Deadlock(Box::new(problem))))
+    }
+
     /// Relays until something happens to the turn. `began` follows the start of the transaction.
     pub(crate) fn poll_turn(
         &mut self,
@@ -238,7 +248,7 @@ impl Session {
                 Ok(_) if self.client.is_doubted.load(Ordering::Relaxed) && self.has_gone(checkout, context) => {
                     return step(Step::End);
                 }
-                Ok(_) => return Poll::Pending,
+                Ok(_) => return self.poll_deadlock(checkout),
             }
         }
     }

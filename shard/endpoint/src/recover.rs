@@ -30,8 +30,21 @@ enum Resolved {
     CommittedLate,
 }
 
+impl Checkout {
+    /// Returns whether the server has got the request. It closes the request's connection after it has signalled its process.
+    pub(crate) async fn cancel(&mut self) -> bool {
+        let (request, node_pools) = (self.server.cancel_request(), &self.node_pools);
+        let cancelled = async {
+            let mut socket = node_pools.contact.enter(None).await?;
+            write_all(&mut socket, &request).await?;
+            socket.read(&mut [0]).await
+        };
+        let cancelled = timeout(CANCEL_MAX, node_pools.gone.run_until_cancelled(cancelled));
+        matches!(cancelled.await, Ok(Some(Ok(_))))
+    }
+}
+
 impl Session {
-    /// The server closes the request's connection after it has signalled its process.
     pub(crate) async fn cancel(&mut self, checkout: &mut Checkout) {
         if self.binding(checkout).may_become_void() {
             // The server would show its rows to everybody, without a quorum. So it waits on, and the commit is in doubt.
@@ -41,16 +54,7 @@ impl Session {
             }
         } else if self.binding(checkout).is_running() {
             self.relay.cancels();
-            let (request, node_pools) = (checkout.server.cancel_request(), &checkout.node_pools);
-            let cancelled = async {
-                let mut socket = node_pools.contact.enter(None).await?;
-                write_all(&mut socket, &request).await?;
-                socket.read(&mut [0]).await
-            };
-            if !matches!(
-                timeout(CANCEL_MAX, node_pools.gone.run_until_cancelled(cancelled)).await,
-                Ok(Some(Ok(_)))
-            ) {
+            if !checkout.cancel().await {
                 // It may still arrive, so nobody else must get this connection.
                 checkout.server.socket = Box::new(empty());
                 self.relay.forbid_repeat();
@@ -75,8 +79,8 @@ impl Session {
             return Err(Over);
         }
         let lives = !(node_pools.is_closing() && self.relay.is_idle()) && endpoint.lives(&node_pools).await;
-        if let Some(problem) =
-            last_words.filter(|_| lives && !matches!(loss, Loss::InDoubt(_) | Loss::InDoubtWithState(_)))
+        if let Some(problem) = last_words
+            .filter(|_| lives && !matches!(loss, Loss::InDoubt(_) | Loss::InDoubtWithState(_) | Loss::Committed))
         {
             // `pg_terminate_backend` or a timeout: it was meant for this session.
             return Err(self.end(&problem));
@@ -84,6 +88,7 @@ impl Session {
         match loss {
             Loss::Nothing | Loss::Torn => {}
             Loss::RolledBack => self.repeat(),
+            Loss::Committed => self.relay.committed(None),
             Loss::InDoubt(commit_id) | Loss::InDoubtWithState(commit_id) => {
                 if !self.answer_in_doubt(&node_pools, commit_id).await {
                     self.repeat();
@@ -94,10 +99,10 @@ impl Session {
                     ));
                 }
             }
-            Loss::Unknown => self.unknown(
-                &node_pools,
-                "A statement of this kind commits by itself, so the endpoint has no id to ask for.",
-            ),
+            Loss::Unknown => {
+                let why = "A statement of this kind commits by itself, so the endpoint has no id to ask for.";
+                self.unknown(endpoint.unknown(&node_pools, why));
+            }
             Loss::State => {
                 return Err(self.state_is_lost(
                     &node_pools,
@@ -126,23 +131,37 @@ impl Session {
         .add(1);
     }
 
-    fn unknown(&mut self, node_pools: &NodePools, detail: &str) {
-        let node = node_pools.origin.node;
-        tracing::warn!(%node, client = %self.client.who.address, detail, "the outcome of a transaction is unknown");
-        self.endpoint.metrics.unknown.add(1);
-        self.relay.fail(
-            Problem::new(
-                "08007",
-                format!("{node} has failed or lost its quorum, and the transaction may have committed"),
-            )
-            .detail(detail)
-            .hint(LOOK_UP),
-        );
+    fn unknown(&mut self, problem: Problem) {
+        tracing::warn!(client = %self.client.who.address, "a client is told that its transaction may have committed");
+        self.relay.fail(problem);
     }
 
     /// Returns whether the client has its answer. It has none if the commit has failed, or is void.
-    async fn answer_in_doubt(&mut self, node_pools: &NodePools, CommitId { xid, lsn, provisional }: CommitId) -> bool {
-        let (endpoint, node) = (Arc::clone(&self.endpoint), node_pools.origin.node);
+    async fn answer_in_doubt(&mut self, node_pools: &NodePools, commit_id: CommitId) -> bool {
+        match Arc::clone(&self.endpoint).ask_outcome(node_pools, commit_id).await {
+            Ok(None) => return false,
+            Ok(Some(warning)) => self.relay.committed(warning.as_ref()),
+            Err(problem) => self.unknown(problem),
+        }
+        true
+    }
+}
+
+impl Endpoint {
+    fn unknown(&self, node_pools: &NodePools, detail: &str) -> Problem {
+        let node = node_pools.origin.node;
+        tracing::warn!(%node, detail, "the outcome of a transaction is unknown");
+        self.metrics.unknown.add(1);
+        let what = format!("{node} has failed or lost its quorum, and the transaction may have committed");
+        Problem::new("08007", what).detail(detail).hint(LOOK_UP)
+    }
+
+    /// What has become of a commit whose answer was lost. `None` if it has failed, or is void. One that stands may have a warning.
+    pub(crate) async fn ask_outcome(
+        &self,
+        node_pools: &NodePools,
+        CommitId { xid, lsn, provisional }: CommitId,
+    ) -> Result<Option<Option<Problem>>, Problem> {
         let doubt = Doubt {
             origin: node_pools.origin,
             server_run: node_pools.gate.server_run,
@@ -150,25 +169,22 @@ impl Session {
             after: Lsn(lsn),
             term: provisional.then_some(node_pools.epoch),
         };
-        let patience = endpoint.config.wait_timeout;
-        match timeout(patience, endpoint.resolve(doubt, node_pools)).await {
-            Ok(Resolved::Aborted) => return false,
+        let (patience, node) = (self.config.wait_timeout, node_pools.origin.node);
+        match timeout(patience, self.resolve(doubt, node_pools)).await {
+            Ok(Resolved::Aborted) => Ok(None),
             Ok(Resolved::Committed) => {
-                endpoint.metrics.committed.add(1);
-                self.relay.committed(None);
+                self.metrics.committed.add(1);
+                Ok(Some(None))
             }
             Ok(Resolved::CommittedLate) => {
-                endpoint.metrics.late.add(1);
+                self.metrics.late.add(1);
                 let warning = Problem::new("01000", format!("the transaction has committed on {node}, and may have reached the new writer late"));
-                self.relay.committed(Some(&warning.hint("If the new writer had changed the same rows, synapse.conflict_log shows what stands.")));
+                Ok(Some(Some(warning.hint("If the new writer had changed the same rows, synapse.conflict_log shows what stands."))))
             }
-            Err(_) => self.unknown(node_pools, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum.")),
+            Err(_) => Err(self.unknown(node_pools, &format!("Its id there is {xid}. Within {patience:?} it was neither seen to fail, nor to reach the writer and a quorum."))),
         }
-        true
     }
-}
 
-impl Endpoint {
     /// Whether only one connection has failed. If not, this waits a moment for the node to say so: the pool's others are dead too.
     async fn lives(&self, node_pools: &NodePools) -> bool {
         let asked = async {

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Freshness;
 use synapse_shard_gate::NodeRequest;
-use synapse_shard_map::Version;
 use synapse_shard_relay::Problem;
 use tokio::time::{Instant, timeout};
 
@@ -47,17 +46,18 @@ impl Session {
         }
     }
 
-    /// The placement by which a turn has begun. `None` on a node that may lag behind it.
-    pub(crate) fn routed_by(&self, checkout: &Checkout) -> Option<Version> {
+    /// Notes the placement by which a connection was chosen. A node that only reads may lag behind it.
+    pub(crate) fn note_route(&self, checkout: &mut Checkout) {
         let version = self.relay.placement_version(checkout.node_pools.cell);
-        version.filter(|_| checkout.access == Access::Write || self.relay.reads_on_writer())
+        checkout.routed_by = version.filter(|_| checkout.access == Access::Write || self.relay.reads_on_writer());
     }
 
-    pub(crate) async fn leave_cell(&mut self, checkout: Checkout, routed_by: Option<Version>) {
+    pub(crate) async fn leave_cell(&mut self, checkout: Checkout) {
         let Checkout {
             server,
             permit,
             node_pools,
+            routed_by,
             ..
         } = checkout;
         match server.backend.is_pinned() {

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
+use synapse_shard_map::Version;
 use synapse_shard_pool::{Permit, Pool, Server, write_all};
 use synapse_shard_relay::{Binding, Need, Pooling, Problem, Relay, Settings, Step};
 use synapse_shard_socket::now;
@@ -19,6 +20,7 @@ use crate::clients::{Activity, Client};
 use crate::directory::Seat;
 use crate::node_pools::{Access, NodePools};
 use crate::pump::Event;
+use crate::span::{Next, Reserved, Span};
 use crate::startup::Startup;
 use crate::types::NodeTypes;
 use crate::user::User;
@@ -50,6 +52,9 @@ pub(crate) struct Session {
     pub(crate) map_version: u64,
     /// Those of the node of its last transaction.
     pub(crate) types: Option<Arc<NodeTypes>>,
+    /// The other connections of a transaction in several cells.
+    pub(crate) span: Option<Box<Span>>,
+    pub(crate) reserved: Option<Box<Reserved>>,
 }
 
 /// Which server connection a session takes next.
@@ -68,6 +73,10 @@ pub(crate) struct Checkout {
     pub(crate) permit: Permit,
     pub(crate) node_pools: Arc<NodePools>,
     pub(crate) access: Access,
+    /// The version of its cell's placement by which it was chosen.
+    pub(crate) routed_by: Option<Version>,
+    /// Whether the endpoint has closed it.
+    pub(crate) is_closed: bool,
 }
 
 /// The session is over when its output is sent.
@@ -142,6 +151,8 @@ impl Session {
             cell: startup.cell,
             map_version: 0,
             types: None,
+            span: None,
+            reserved: None,
         })
     }
 
@@ -149,6 +160,7 @@ impl Session {
         let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         self.client.waker.get_or_init(|| waker);
         while self.transaction().await.is_ok() {}
+        (self.span, self.reserved) = (None, None);
         let said = Box::pin(timeout(GOODBYE_MAX, self.say_goodbye())).await;
         tracing::debug!(address = %self.client.who.address, ?said, "a client's session has ended");
     }
@@ -170,7 +182,11 @@ impl Session {
         while poll_fn(|context| self.poll_idle(context)).await? == Need::Parse {
             Box::pin(self.parse_long_text()).await?;
         }
-        let (checkout, waited) = match self.borrow_at_once() {
+        if self.reserved.is_some() && !Box::pin(self.reserve()).await {
+            self.is(Activity::Idle, now());
+            return Ok(());
+        }
+        let (checkout, waited) = match self.take_reserved().or_else(|| self.borrow_at_once()) {
             None => {
                 // Not the time of the round: a reader is promised all that had committed before its query came.
                 let asked = Instant::now();
@@ -193,11 +209,9 @@ impl Session {
             }
         }
         self.is(checkout.activity(), began);
-        let routed_by = self.routed_by(&checkout);
+        self.note_route(&mut checkout);
         loop {
-            match poll_fn(|context| self.poll_turn(&mut checkout, &mut began, context)).await {
-                Event::Cancel => Box::pin(self.cancel(&mut checkout)).await,
-                Event::Read => Box::pin(self.catch_up(&checkout.node_pools)).await?,
+            let step = match poll_fn(|context| self.poll_turn(&mut checkout, &mut began, context)).await {
                 Event::Step(Step::Idle) => {
                     let now = now();
                     self.ended(&checkout, now - began);
@@ -208,25 +222,69 @@ impl Session {
                     }
                     self.follow_types(&checkout.node_pools);
                     self.is(checkout.activity(), now);
+                    continue;
                 }
-                Event::Step(Step::Parse) => Box::pin(self.parse_long_text()).await?,
-                Event::Step(Step::Catalog) => Box::pin(self.await_catalog()).await?,
-                Event::Step(Step::Elsewhere) => break Box::pin(self.leave_cell(checkout, routed_by)).await,
-                Event::Step(Step::Unfit) => {
-                    self.opening = self.relay.own_defaults().chain(self.opening.iter()).collect();
-                    break self.next = Connection::New;
+                event @ (Event::Step(_) | Event::Cancel | Event::Deadlock(_) | Event::Read) => {
+                    match Box::pin(self.attend_to(event, &mut checkout)).await? {
+                        Next::Relay => continue,
+                        Next::Leave => break,
+                        Next::Step(step) => step,
+                    }
                 }
-                Event::Step(Step::End) => return Err(Box::pin(self.leave(checkout)).await),
-                Event::Step(Step::Abandoned) => break self.endpoint.metrics.rolled_back.add(1),
-                Event::Step(Step::Lost(last_words)) => break Box::pin(self.recover(checkout, last_words)).await?,
-            }
+            };
+            break Box::pin(self.end_turn(step, checkout)).await?;
         }
         self.is(Activity::Idle, Instant::now());
         Ok(())
     }
 
+    fn take_reserved(&mut self) -> Option<Checkout> {
+        self.reserved.as_ref()?;
+        let cell = self.next_cell()?;
+        self.reserved.as_mut()?.take(cell)
+    }
+
+    /// What a turn can go on after.
+    async fn attend_to(&mut self, event: Event, checkout: &mut Checkout) -> Result<Next, Over> {
+        match event {
+            Event::Cancel => self.cancel(checkout).await,
+            Event::Deadlock(problem) => {
+                self.binding(checkout).loses_deadlock(*problem);
+                self.cancel(checkout).await;
+            }
+            Event::Read => self.catch_up(&checkout.node_pools).await?,
+            Event::Step(Step::Parse) => self.parse_long_text().await?,
+            Event::Step(Step::Catalog) => self.await_catalog().await?,
+            Event::Step(Step::Span(task)) => return Ok(Box::pin(self.carry_out(task, checkout)).await),
+            Event::Step(
+                step @ (Step::Idle | Step::End | Step::Lost(_) | Step::Abandoned | Step::Unfit | Step::Elsewhere),
+            ) => {
+                return Ok(Next::Step(step));
+            }
+        }
+        Ok(Next::Relay)
+    }
+
+    /// The branches in other cells are closed first, which rolls them back.
+    async fn end_turn(&mut self, step: Step, checkout: Checkout) -> Result<(), Over> {
+        (self.span, self.reserved) = (None, None);
+        match step {
+            Step::Elsewhere => self.leave_cell(checkout).await,
+            Step::Unfit => {
+                self.opening = self.relay.own_defaults().chain(self.opening.iter()).collect();
+                self.next = Connection::New;
+            }
+            Step::End => return Err(self.leave(checkout).await),
+            Step::Abandoned => self.endpoint.metrics.rolled_back.add(1),
+            Step::Lost(last_words) => self.recover(checkout, last_words).await?,
+            Step::Idle | Step::Parse | Step::Catalog | Step::Span(_) => unreachable!("the turn goes on"),
+        }
+        Ok(())
+    }
+
     fn ended(&mut self, checkout: &Checkout, took: Duration) {
         let was = std::mem::replace(&mut self.next, Connection::Any);
+        self.reserved = None;
         if self.relay.take_defined_code() {
             self.endpoint.catalog.outdate();
         }
@@ -285,7 +343,18 @@ impl Session {
 }
 
 impl Checkout {
-    fn activity(&self) -> Activity {
+    pub(crate) fn new(server: Box<Server>, permit: Permit, node_pools: Arc<NodePools>, access: Access) -> Self {
+        Checkout {
+            server,
+            permit,
+            node_pools,
+            access,
+            routed_by: None,
+            is_closed: false,
+        }
+    }
+
+    pub(crate) fn activity(&self) -> Activity {
         Activity::Active {
             pool: (self.node_pools.origin.node, self.access),
             server: self.server.pid(),

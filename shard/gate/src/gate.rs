@@ -141,6 +141,22 @@ impl Gate {
             .map(|_| Box::new(guarded) as _)
     }
 
+    /// Counts a commit of the node itself as a connection. While the gate is closing, the open transactions may still need one.
+    #[must_use]
+    pub fn admit_commit(self: Arc<Self>) -> Option<Box<dyn Duplex>> {
+        let is_admitted = self.connections.send_if_modified(|count| {
+            let is_open = self.state().is_some_and(|state| !state.closing || *count > 0);
+            *count += usize::from(is_open);
+            is_open
+        });
+        let guarded = || Guarded {
+            gate: self,
+            server: Box::new(tokio::io::empty()),
+            pause: None,
+        };
+        is_admitted.then(|| Box::new(guarded()) as _)
+    }
+
     fn check(&self) -> io::Result<()> {
         if self.is_shut.load(SeqCst) {
             Err(io::Error::other("the node has shut its gate"))

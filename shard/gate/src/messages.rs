@@ -5,6 +5,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_classify::Catalog;
 use synapse_shard_map::Placement;
 use synapse_shard_oids::Types;
+use synapse_shard_span::{Backend, Id, Name, Wait};
 use synapse_wal_types::Lsn;
 
 use crate::Appended;
@@ -159,6 +160,21 @@ pub enum NodeRequest {
     Routes,
     /// The node is to read its placement. The report of that comes before the answer.
     Placement,
+    /// For the writer of a cluster of several cells.
+    Part(PartRequest),
+    /// Who waits for a lock there? These processes are branches of the endpoint's transactions that wait in some cell.
+    Waits(Vec<(Backend, Name)>),
+}
+
+/// What an endpoint asks about the parts of its commits.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum PartRequest {
+    /// The writer is to store the parts that are prepared from now on. It answers with the number of the stream that reads them.
+    Ready,
+    /// Does a quorum have this part, which that stream has read? The writer waits a moment for it.
+    Stored(u64, Id),
+    /// The writer is to end this part as its decider says. Has it ended?
+    Settle(Id),
 }
 
 /// What a node answers.
@@ -171,6 +187,10 @@ pub enum Answer {
     Whether(bool),
     Outcome(Outcome),
     Types(Types),
+    Stream(u64),
+    Waits(Vec<Wait>),
+    /// It will not succeed when it is asked again.
+    Refused(String),
 }
 
 /// A role of the server.

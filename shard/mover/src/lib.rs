@@ -1,7 +1,7 @@
-//! Moves shards between cells while they are written.
+//! What the writers of cells do together: they move shards, and end the parts of transactions in several cells.
 //!
-//! *What it is.* [`Moves`] runs on every node. On a cell's writer it is the host of [`synapse_shard_map`]'s protocol. On each
-//! member it waits for transactions when the writer asks.
+//! *What it is.* [`Moves`] runs on every node. On a cell's writer it is the host of the protocols of [`synapse_shard_map`]
+//! and [`synapse_shard_span`]. On each member it waits for transactions when the writer asks.
 //!
 //! *The picture.* Floor 9.
 //!
@@ -13,15 +13,17 @@
 //! *The laws.* Those of the protocol. And: **one schema**: both cells have equal sharded tables, and these do not change during a
 //! move. An insert never replaces a row, and a delete takes only rows of the moving shards.
 //!
-//! *What it is not.* It decides no step, routes no statement, and stores nothing but the placement: its slots are temporary.
+//! *What it is not.* It decides no step, routes no statement, and keeps no slot: all are temporary.
 //!
-//! *Where to start.* `term`, then `engine/setup/sql/shard/moves.sql`.
+//! *Where to start.* `term` and `parts`, then `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
 
 mod changes;
+mod decoder;
 mod members;
 mod messages;
 mod moves;
 mod node;
+mod parts;
 mod placement;
 mod plan;
 mod rows;
@@ -32,7 +34,7 @@ mod term;
 
 pub use moves::Moves;
 pub use plan::{Plan, PlannedMove};
-pub use status::{Cell, Moving, Progress};
+pub use status::{Cell, Moving, OpenPart, Progress};
 
 use synapse_engine_local::error::Error;
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Request, ShardSet};
+use synapse_shard_span::{Decision, Id};
 
 use crate::changes::Rows;
 use crate::members::Round;
@@ -38,4 +39,10 @@ pub(crate) enum OfWriter {
     Cancel,
     /// `Reply`. With the source's definitions, the target first compares its own.
     Step(Request<Rows>, Option<Vec<String>>),
+    /// `synapse_shard_span::Reply`.
+    Commits(synapse_shard_span::Question),
+    /// `Vec<OpenPart>`.
+    OpenParts,
+    /// `bool`: whether it had such a part.
+    Settle(Id, Decision),
 }

@@ -11,7 +11,8 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_membership::{Membership, Respondent};
-use synapse_engine_writer::Writer;
+use synapse_engine_writer::{PartKeeper, Writer};
+use synapse_shard_gate::{Answer, PartRequest};
 use synapse_shard_map::{Error as MoveError, Mover, Request, ShardSet};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -19,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::messages::{OfWriter, Question};
 use crate::node::Node;
+use crate::parts::Parts;
 use crate::status::Progress;
 use crate::tables::{self, Readiness};
 use crate::term::Term;
@@ -45,6 +47,7 @@ struct Order {
 #[derive(Debug)]
 struct Writing {
     term: Term,
+    parts: Parts,
     order: watch::Sender<Option<Order>>,
 }
 
@@ -67,6 +70,7 @@ impl Moves {
             parts: Mutex::default(),
         });
         moves.node.membership.shards_answered_by(Arc::downgrade(&moves) as _);
+        moves.node.writer.parts_kept_by(Arc::downgrade(&moves) as _);
         moves
     }
 
@@ -77,13 +81,14 @@ impl Moves {
         agreed.is_some_and(|agreed| agreed.cells().nth(1).is_some())
     }
 
-    /// Why this cell's move does not end. Only its writer knows.
+    /// Why this cell's move, or a part of a transaction, does not end. Only its writer knows.
     #[must_use]
-    pub fn problem(&self) -> Option<String> {
-        let why = self.writing().ok()?.term.progress.borrow().problem.clone()?;
-        Some(format!(
-            "a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"
-        ))
+    pub fn problems(&self) -> Vec<String> {
+        let Ok(writing) = self.writing() else { return Vec::new() };
+        let why = writing.term.progress.borrow().problem.clone();
+        let of_move =
+            why.map(|why| format!("a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"));
+        of_move.into_iter().chain(writing.parts.problem()).collect()
     }
 
     /// Runs until the daemon stops. Without a second cell it does not ask the server anything.
@@ -109,17 +114,22 @@ impl Moves {
 
     async fn write(&self) {
         loop {
+            let tenure = self.node.writer.tenure().await;
             let writing = Arc::new(Writing {
-                term: Term::new(Arc::clone(&self.node), self.node.writer.tenure().await),
+                parts: Parts::new(Arc::clone(&self.node), tenure.clone()),
+                term: Term::new(Arc::clone(&self.node), tenure),
                 order: watch::Sender::default(),
             });
             *self.writing.lock().expect(UNPOISONED) = Some(Arc::clone(&writing));
             // It answers other nodes from the moment that there is a second cell.
             let work = async {
+                if !self.has_cells() {
+                    writing.term.tenure.open();
+                }
                 while !self.has_cells() {
                     sleep(RECOVER_EVERY).await;
                 }
-                writing.run().await;
+                tokio::join!(writing.run(), writing.parts.run());
             };
             let ended = writing.term.tenure.during(work).await;
             tracing::debug!(?ended, "this node no longer runs the moves of its cell");
@@ -190,6 +200,15 @@ impl Respondent for Moves {
         Box::pin(async move {
             let answer = self.answer_node(from, &question).await;
             answer.map(Vec::from).map_err(|error| error.to_string())
+        })
+    }
+}
+
+impl PartKeeper for Moves {
+    fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>> {
+        Box::pin(async move {
+            let writing = self.writing()?;
+            writing.term.tenure.during(writing.parts.answer(request)).await?
         })
     }
 }
@@ -277,6 +296,9 @@ impl Writing {
             OfWriter::Readiness => encode(&self.readiness().await?),
             OfWriter::Send(shards, target) => encode(&self.take_order(shards, target).await?),
             OfWriter::Cancel => encode(&self.order.borrow().as_ref().map(|it| it.cancelled.cancel()).is_some()),
+            OfWriter::Commits(question) => encode(&synapse_shard_span::answer(&self.parts, asker, question).await?),
+            OfWriter::OpenParts => encode(&self.parts.open_parts().await?),
+            OfWriter::Settle(id, decision) => encode(&self.parts.settle_by_hand(id, decision).await?),
             OfWriter::Step(request, definitions) => {
                 if let Some(theirs) = definitions {
                     let ours = term.tables(ShardSet::EMPTY).await?.definitions();

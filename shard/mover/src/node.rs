@@ -12,6 +12,7 @@ use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
 use synapse_engine_writer::Writer;
+use synapse_wal_client::{Connection, Kind, Session};
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
@@ -51,6 +52,23 @@ impl Node {
         let settings = format!("{}; {SETTINGS}", sql::WITHOUT_TRIGGERS);
         session.batch_execute(&settings).await?;
         Ok(session)
+    }
+
+    /// A connection for a temporary slot, in the encoding of this session. It need not be read for a long time.
+    pub(crate) async fn walsender(&self, session: &Client, purpose: &str) -> Result<Connection, Error> {
+        let encoding = session.query_typed_one("SHOW client_encoding", &[]).await?;
+        // With capture's name it would be a synchronous standby.
+        let parameters = [
+            ("application_name", &*format!("synapsed {purpose}")),
+            ("wal_sender_timeout", "0"),
+        ]
+        .map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let walsender = Session {
+            client_encoding: encoding.try_get(0)?,
+            parameters: parameters.into(),
+            ..Session::default()
+        };
+        Ok(Connection::connect(&self.shared.config.postgres.dsn, Kind::Logical, &walsender).await?)
     }
 
     /// Takes back a session that has no open transaction.

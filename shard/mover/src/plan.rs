@@ -9,10 +9,11 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
 use synapse_shard_map::{Move, Placement, ShardSet};
+use synapse_shard_span::{Decision, Id};
 use synapse_shard_tables::Sizes;
 
 use crate::messages::OfWriter;
-use crate::status::{Cell, Moving, Progress};
+use crate::status::{Cell, Moving, OpenPart, Progress};
 use crate::tables::{Readiness, difference};
 use crate::{Moves, failure};
 
@@ -172,6 +173,38 @@ impl Moves {
         Box::pin(async move {
             let answers = join_all(self.names().into_iter().map(cancel)).await;
             answers.into_iter().filter_map(Result::transpose).collect()
+        })
+    }
+
+    /// The parts that have not ended, in the cells whose writers answer.
+    pub fn open_parts(&self) -> BoxFuture<'_, Vec<OpenPart>> {
+        let of = async |cell| self.ask::<Vec<OpenPart>>(cell, OfWriter::OpenParts, PATIENCE).await;
+        Box::pin(async move {
+            let answers = join_all(self.names().into_iter().map(of)).await;
+            answers.into_iter().flatten().flatten().collect()
+        })
+    }
+
+    /// Ends all parts of a commit in the place of their decider. Returns them.
+    ///
+    /// # Errors
+    /// When the decider answers, because it then decides itself.
+    pub fn settle(&self, id: Id, decision: Decision) -> BoxFuture<'_, Result<Vec<OpenPart>, Error>> {
+        Box::pin(async move {
+            let mut parts = self.open_parts().await;
+            parts.retain(|it| it.id == id.0.to_string());
+            for part in &parts {
+                if let Ok(decider) = part.decider.parse()
+                    && self.status(decider).await.is_ok()
+                {
+                    return Err(failure(format!(
+                        "cell {decider} has a writer, and decides this transaction itself"
+                    )));
+                }
+                let settled = self.ask::<bool>(part.cell, OfWriter::Settle(id, decision), SCAN_PATIENCE);
+                in_cell(part.cell, settled.await)?;
+            }
+            Ok(parts)
         })
     }
 

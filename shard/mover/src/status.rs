@@ -56,6 +56,21 @@ pub struct Progress {
     pub problem: Option<String>,
 }
 
+/// What a transaction in several cells has left in one of them.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct OpenPart {
+    /// The number of its commit, as a text.
+    pub id: String,
+    /// The cell that has it.
+    pub cell: CellName,
+    /// The cell whose commit decides.
+    pub decider: String,
+    /// `prepared` on the server that has run it, or only `stored` after a failover.
+    pub state: String,
+    /// For how long it has been prepared.
+    pub seconds: Option<f64>,
+}
+
 impl Moving {
     pub(crate) fn of(placement: &Placement) -> Option<Self> {
         placement.moving.map(|(it, stage)| Moving {

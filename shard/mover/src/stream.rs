@@ -1,8 +1,5 @@
 //! The source's rows of some shards: a snapshot, and then their changes from a temporary slot.
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
@@ -11,13 +8,14 @@ use synapse_engine_local::error::Error;
 use synapse_engine_setup::PUBLICATION;
 use synapse_shard_map::ShardSet;
 use synapse_wal_client::{
-    Connection, Event, Feedback, Kind, LogicalSlot, LogicalStart, Reply, Session, SlotLife, SlotSnapshot, Streaming,
+    Connection, Event, Feedback, LogicalSlot, LogicalStart, Reply, SlotLife, SlotSnapshot, Streaming,
 };
-use synapse_wal_pgoutput::{InStream, Message, RelationMessage, TupleData, Value, decode};
+use synapse_wal_pgoutput::{InStream, Message, decode};
 use synapse_wal_types::{Lsn, PgTimestamp, SlotName};
 use tokio_postgres::Client;
 
-use crate::changes::{Changes, Layout, Rows, Step};
+use crate::changes::{Rows, Step};
+use crate::decoder::Decoder;
 use crate::failure;
 use crate::node::Node;
 use crate::tables::{self, Tables};
@@ -26,7 +24,7 @@ use crate::tables::{self, Tables};
 const COPY_BYTES: usize = 1 << 20;
 /// A pause begins when few such pieces are left.
 const CHANGES_BYTES: usize = 128 << 10;
-const CHANGED: &str = "a sharded table was changed or truncated during the move; hint: move again";
+const CHANGED: &str = "a sharded table was changed during the move; hint: move again";
 
 /// The slot goes when this is dropped.
 pub(crate) struct Stream {
@@ -34,9 +32,7 @@ pub(crate) struct Stream {
     version: Option<String>,
     copy: Option<Copy>,
     slot: synapse_wal_client::Stream,
-    /// By a table's OID: where the stream has each column of its layout.
-    columns: HashMap<u32, (Arc<Layout>, Vec<usize>)>,
-    changes: Changes,
+    decoder: Decoder,
     /// Where the commit of the transaction begins that is being read.
     reached: Lsn,
     /// Transactions that commit from here on are not read yet.
@@ -63,17 +59,7 @@ impl Snapshot {
     /// It waits for all transactions that have written.
     async fn take(node: &Node) -> Result<Self, Error> {
         let session = node.session().await?;
-        let encoding = session.query_typed_one("SHOW client_encoding", &[]).await?;
-        // With capture's name it would be a synchronous standby. It is not read during the copy.
-        let parameters = [("application_name", "synapsed move"), ("wal_sender_timeout", "0")];
-        let walsender = Session {
-            client_encoding: encoding.try_get(0)?,
-            parameters: parameters
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
-            ..Session::default()
-        };
-        let mut connection = Connection::connect(&node.shared.config.postgres.dsn, Kind::Logical, &walsender).await?;
+        let mut connection = node.walsender(&session, "move").await?;
         let slot: SlotName = format!("synapse_move_{}", rand::random::<u64>())
             .parse()
             .map_err(failure)?;
@@ -126,8 +112,7 @@ impl Stream {
             }),
             tables,
             version,
-            columns: HashMap::new(),
-            changes: Changes::new(shards),
+            decoder: Decoder::new(shards),
             reached: at,
             end: at,
         })
@@ -142,13 +127,13 @@ impl Stream {
             }
         }
         let mut committed = None;
-        while self.reached < self.end && self.changes.bytes() < CHANGES_BYTES {
+        while self.reached < self.end && self.decoder.changes.bytes() < CHANGES_BYTES {
             let event = self.slot.next().await?;
             if let Event::XLogData { data, clock, .. } =
                 event.ok_or_else(|| failure("the server has ended the stream"))?
             {
                 committed = self
-                    .take(decode(&data, InStream::No)?)?
+                    .take(&decode(&data, InStream::No)?)?
                     .map(|end| (end, clock))
                     .or(committed);
             }
@@ -156,7 +141,7 @@ impl Stream {
         if let Some((end, clock)) = committed {
             self.release(end, clock).await?;
         }
-        Ok(self.changes.take())
+        Ok(self.decoder.changes.take())
     }
 
     /// Moves the end behind all that has committed. The message's own transaction comes after that, so the reading ends.
@@ -191,58 +176,17 @@ impl Stream {
     }
 
     /// Returns where a transaction ends, if this is its commit.
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "the others carry no rows, or were not asked for"
-    )]
-    fn take(&mut self, message: Message) -> Result<Option<Lsn>, Error> {
-        match message {
-            Message::Begin(begin) => self.reached = begin.final_lsn,
-            Message::Commit(commit) => return Ok(Some(commit.end_lsn)),
-            Message::Relation(relation) => self.describe(&relation)?,
-            Message::Insert(it) => self.change(it.relation.0, None, Some(&it.new))?,
-            Message::Delete(it) => self.change(it.relation.0, Some(it.old.tuple()), None)?,
-            Message::Update(it) => {
-                let old = it.old.as_ref().map_or(&it.new, |old| old.tuple());
-                self.change(it.relation.0, Some(old), Some(&it.new))?;
-            }
-            Message::Truncate(it) if it.relations.iter().any(|oid| self.columns.contains_key(&oid.0)) => {
-                return Err(failure(CHANGED));
-            }
-            _ => {}
+    fn take(&mut self, message: &Message) -> Result<Option<Lsn>, Error> {
+        if let Message::Begin(begin) = message {
+            self.reached = begin.final_lsn;
+        } else if let Message::Commit(commit) = message {
+            return Ok(Some(commit.end_lsn));
         }
-        Ok(None)
+        let known = self.decoder.take(&self.tables, message);
+        known
+            .map(|_| None)
+            .map_err(|why| failure(format!("{why}; hint: move again")))
     }
-
-    fn describe(&mut self, relation: &RelationMessage) -> Result<(), Error> {
-        if let Some(table) = self.tables.0.values().find(|table| table.oid == relation.oid.0) {
-            let place = |name: &String| relation.columns.iter().position(|column| column.name == name);
-            let places: Option<_> = table.layout.columns.iter().map(place).collect();
-            let places = places.ok_or_else(|| failure(CHANGED))?;
-            self.columns.insert(table.oid, (Arc::clone(&table.layout), places));
-        }
-        Ok(())
-    }
-
-    fn change(&mut self, table: u32, old: Option<&TupleData>, new: Option<&TupleData>) -> Result<(), Error> {
-        let Some((layout, places)) = self.columns.get(&table) else {
-            return Ok(());
-        };
-        let (old, new) = (pick(old, places)?, pick(new, places)?);
-        self.changes
-            .push(layout, old.as_deref(), new.as_deref())
-            .map_err(failure)
-    }
-}
-
-fn pick<'a>(row: Option<&TupleData<'a>>, places: &[usize]) -> Result<Option<Vec<Value<'a>>>, Error> {
-    let values = |row: &TupleData<'a>| {
-        places
-            .iter()
-            .map(|at| row.values.get(*at).copied())
-            .collect::<Option<_>>()
-    };
-    row.map(|row| values(row).ok_or_else(|| failure(CHANGED))).transpose()
 }
 
 impl Copy {

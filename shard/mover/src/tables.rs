@@ -19,6 +19,8 @@ use crate::failure;
 const SHARDED: &str = "FROM synapse.all_kinds k JOIN pg_class rel ON rel.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE kind = 'sharded' AND k.relkind = 'r'";
 const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles() \
+    UNION SELECT 'no transaction could write in two cells; hint: set max_prepared_transactions to max_connections on all nodes, and restart' \
+     WHERE current_setting('max_prepared_transactions') = '0' \
     UNION SELECT format('the constraint %I of %s is deferrable, so a move would not notice a duplicate; hint: add %I to it, or make it \
                          NOT DEFERRABLE', conname, root, shard_key) \
       FROM pg_constraint u JOIN synapse.all_kinds ON relation = conrelid \
@@ -33,7 +35,8 @@ const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles
 /// A table that holds rows: a sharded one without partitions, or a partition.
 #[derive(Debug)]
 pub(crate) struct Sharded {
-    pub(crate) oid: u32,
+    /// Its schema and its own name.
+    pub(crate) name: [String; 2],
     pub(crate) layout: Arc<Layout>,
     /// Its rows of the moving shards.
     pub(crate) rows: Subset,
@@ -55,7 +58,7 @@ impl Tables {
     pub(crate) async fn read(shared: &Shared, session: &mut Client, shards: ShardSet) -> Result<Self, Error> {
         let catalog = TableCatalog::read(session, &exclusions(shared), &shared.numbers).await?;
         let sql = format!(
-            "SELECT relation::text, rel.oid, nspname::text, relname::text, shard_key::text, key_type, quote_ident(shard_key) {SHARDED}"
+            "SELECT relation::text, nspname::text, relname::text, shard_key::text, key_type, quote_ident(shard_key) {SHARDED}"
         );
         let rows = session.query_typed(&sql, &[]).await?;
         let tables = rows
@@ -91,12 +94,12 @@ impl Sharded {
                 "{name} is not replicated, or has no fit key; hint: `synapsectl table list` says why"
             ))
         };
-        let table = catalog.get(row.try_get(2)?, row.try_get(3)?).ok_or_else(unfit)?;
+        let table = catalog.get(row.try_get(1)?, row.try_get(2)?).ok_or_else(unfit)?;
         let writable = table.columns.iter().filter(|it| it.writable && !it.dropped);
         let types = BTreeMap::from_iter(writable.map(|it| (it.name.as_str(), it.type_sql.as_str())));
         let place = |name: &str| types.keys().position(|it| *it == name).ok_or_else(unfit);
         let key = Vec::from_iter(table.key.iter().map(|id| table.at(*id).name.as_str()));
-        let (shard_key, key_type): (&str, Option<&str>) = (row.try_get(4)?, row.try_get(5)?);
+        let (shard_key, key_type): (&str, Option<&str>) = (row.try_get(3)?, row.try_get(4)?);
         let key_type = key_type.filter(|_| !key.is_empty()).ok_or_else(unfit)?;
         let layout = Layout {
             columns: types.keys().map(ToString::to_string).collect(),
@@ -110,12 +113,12 @@ impl Sharded {
         let condition = format!(
             "get_bit(B'{}', synapse.shard_of(t.{}::pg_catalog.{})) <> 0",
             shards.bits(),
-            row.try_get::<_, &str>(6)?,
+            row.try_get::<_, &str>(5)?,
             key_type.replace("bigint", "int8")
         );
         let ids = types.keys().filter_map(|name| table.column(name));
         Ok(Sharded {
-            oid: row.try_get(1)?,
+            name: [row.try_get(1)?, row.try_get(2)?],
             layout: Arc::new(layout),
             rows: Subset::new(Arc::clone(table), ids.collect(), condition),
             definition: format!(

@@ -279,7 +279,11 @@ impl Binding<'_> {
             return;
         }
         let Binding { relay, backend } = self;
+        let deadlock = relay.exchange.deadlock.take();
         match backend.expected.front() {
+            Some(_) if let Some(problem) = deadlock.filter(|_| message.field(Field::Code) == b"57014") => {
+                relay.output.push(FromServer::Error, &problem.body("ERROR"));
+            }
             Some(Expected {
                 answer: Answer::Refusal(problem),
                 ..
@@ -325,6 +329,9 @@ impl Binding<'_> {
         (exchange.outcome, exchange.flow, exchange.owed) =
             (exchange.outcome.after_error(), exchange.flow.min(Flow::Eager), None);
         relay.transaction.undone = true;
+        if let Some(span) = relay.span() {
+            span.failed(backend.cell);
+        }
         if relay.transaction.commit != Commit::Blind {
             relay.transaction.commit = Commit::NotSent;
         }

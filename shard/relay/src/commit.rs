@@ -9,9 +9,10 @@ use crate::state::Status;
 use crate::wire::Response;
 
 /// No setting of the session changes the form of these values.
-const COMMIT_ID: &str = "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
+pub(crate) const COMMIT_ID: &str =
+    "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
 /// Only a warning tells that a commit has not waited for its quorum, so the session must not turn warnings off.
-const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
+pub(crate) const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
     OR pg_catalog.set_config('client_min_messages', 'warning', true) IS NOT NULL";
 
 /// By this a transaction is found again after its connection is lost. A server that has crashed may give the id to another one.
@@ -26,8 +27,8 @@ pub struct CommitId {
 }
 
 impl CommitId {
-    fn read(row: Response<'_>) -> Option<Self> {
-        let mut values = row.values();
+    /// From the values of a row. `None` for a transaction that has changed nothing.
+    pub fn read<'a>(mut values: impl Iterator<Item = Option<&'a str>>) -> Option<Self> {
         let (xid, (high, low)) = (values.next()??, values.next()??.split_once('/')?);
         Some(CommitId {
             xid: xid.parse().ok()?,
@@ -50,18 +51,20 @@ pub(crate) enum Commit {
     Sent(CommitId),
     /// Something may have committed that no commit id names.
     Blind,
+    /// The endpoint has committed it in several cells.
+    Done,
 }
 
 impl Commit {
     pub(crate) fn answered(row: Response<'_>) -> Self {
-        match CommitId::read(row) {
+        match CommitId::read(row.values()) {
             None if row.values().next() != Some(None) => Commit::Blind,
             commit_id => Commit::Cleared(commit_id),
         }
     }
 
     pub(crate) fn may_have_happened(self) -> bool {
-        matches!(self, Commit::Sent(_) | Commit::Blind)
+        matches!(self, Commit::Sent(_) | Commit::Blind | Commit::Done)
     }
 }
 
@@ -72,7 +75,9 @@ impl Binding<'_> {
         self.relay.transaction.utility |= effect == Effect::Utility;
         match (effect, block) {
             (Effect::Read | Effect::Local, _) | (Effect::Begin, Status::Failed) => {}
-            (Effect::Begin, _) => self.relay.exchange.block = Status::InBlock,
+            (Effect::Begin, _) => {
+                (self.relay.exchange.block, self.relay.exchange.is_implicit) = (Status::InBlock, false)
+            }
             (Effect::Commit, Status::Failed) if is_first => self.ends_block(),
             (Effect::Rollback, _) => self.ends_block(),
             (Effect::Unknown, _) | (Effect::Utility, Status::Idle) | (Effect::Commit, Status::Failed) => {
@@ -101,13 +106,10 @@ impl Binding<'_> {
     pub(crate) fn before_commit(&mut self) -> Sent {
         match self.relay.transaction.commit {
             Commit::NotSent if self.relay.transaction.wrote => {
-                let mark = match (self.backend.provisional, self.relay.transaction.utility) {
-                    (false, _) => "",
-                    (true, false) => ", synapse.provisional(false)",
-                    (true, true) => ", synapse.provisional(true)",
-                };
-                self.tell_with_commit();
-                self.insert(&[COMMIT_ID, mark, WARNED].concat(), Answer::CommitId);
+                for sql in self.told_with_commit() {
+                    self.insert(&sql, Answer::Hidden);
+                }
+                self.insert(&[COMMIT_ID, self.mark(), WARNED].concat(), Answer::CommitId);
                 self.relay.transaction.commit = Commit::Asked;
                 self.drain()
             }
@@ -118,7 +120,16 @@ impl Binding<'_> {
                 self.relay.transaction.commit = commit_id.map_or(Commit::NotSent, Commit::Sent);
                 Ok(())
             }
-            Commit::NotSent | Commit::Sent(_) | Commit::Blind => Ok(()),
+            Commit::NotSent | Commit::Sent(_) | Commit::Blind | Commit::Done => Ok(()),
+        }
+    }
+
+    /// What makes the commit provisional, if it is to be.
+    pub(crate) fn mark(&self) -> &'static str {
+        match (self.backend.provisional, self.relay.transaction.utility) {
+            (false, _) => "",
+            (true, false) => ", synapse.provisional(false)",
+            (true, true) => ", synapse.provisional(true)",
         }
     }
 

@@ -35,31 +35,36 @@ pub(crate) enum LastValues {
 impl Binding<'_> {
     /// Begins the turn: the connection gets the client's state.
     pub fn begin(&mut self) {
-        let Binding { relay, backend } = self;
-        if backend
-            .types_for
-            .is_some_and(|it| it != relay.meaning() && backend.last_client != relay.id)
-        {
-            relay.step = Some(Step::Unfit);
-            return;
-        }
-        if !self.take_over() {
-            let Binding { relay, backend } = self;
-            let [clean, plans] = match std::mem::take(&mut backend.taint) {
-                Taint::None => ["", ""],
-                Taint::State => [CLEAN, ""],
-                Taint::Plans => [CLEAN, "DISCARD PLANS; "],
-            };
-            let calls = relay.setters.calls(&relay.settings);
-            backend.internal_query(
-                InternalQuery::Apply,
-                &[WITHOUT_WAITING, RESET, clean, plans, &calls].concat(),
-            );
+        match self.hand_over() {
+            None => return self.relay.step = Some(Step::Unfit),
+            Some(sql) if sql.is_empty() => {}
+            Some(sql) => self.backend.internal_query(InternalQuery::Apply, &sql),
         }
         if self.relay.status == Status::Failed {
             self.backend.internal_query(InternalQuery::Abort, ABORT);
         }
         self.finish_if_settled();
+    }
+
+    /// What cleans the connection, and gives it the client's settings. `None` if nothing can.
+    pub(crate) fn hand_over(&mut self) -> Option<String> {
+        let Binding { relay, backend } = self;
+        if backend
+            .types_for
+            .is_some_and(|it| it != relay.meaning() && backend.last_client != relay.id)
+        {
+            return None;
+        }
+        if self.take_over() {
+            return Some(String::new());
+        }
+        let [clean, plans] = match std::mem::take(&mut self.backend.taint) {
+            Taint::None => ["", ""],
+            Taint::State => [CLEAN, ""],
+            Taint::Plans => [CLEAN, "DISCARD PLANS; "],
+        };
+        let calls = self.relay.setters.calls(&self.relay.settings);
+        Some([WITHOUT_WAITING, RESET, clean, plans, &calls].concat())
     }
 
     /// Begins a client's first turn on a connection that was opened with its parameters. What the `login` event triggers have
@@ -123,7 +128,7 @@ impl Binding<'_> {
         let Binding { relay, backend } = self;
         let is_mixed = backend.last_draw.is_some_and(|last| last != (relay.id, relay.draws));
         relay.draws += 1;
-        relay.note_draw();
+        relay.note_draw(backend.cell);
         backend.last_draw = Some(match relay.last_values {
             LastValues::Own if is_mixed => NO_CLIENT,
             LastValues::Own | LastValues::Mixed | LastValues::Discarded | LastValues::Unread => (relay.id, relay.draws),

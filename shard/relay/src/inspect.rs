@@ -163,6 +163,19 @@ impl Binding<'_> {
             || transaction.pin_in_doubt
     }
 
+    /// Adds the custom settings that code may have changed. Returns whether it may have changed others too.
+    pub(crate) fn set_by_code(&self, names: &mut BTreeSet<String>) -> bool {
+        let inspection = self.backend.inspection.as_ref();
+        let inspection = inspection.filter(|it| it.suspicion > Suspicion::Unproven);
+        names.extend(
+            inspection
+                .iter()
+                .flat_map(|it| it.settings.iter().chain(&self.relay.unnamed.read))
+                .cloned(),
+        );
+        inspection.is_some()
+    }
+
     pub(crate) fn take_new_source(&mut self, row: Response<'_>) {
         let [name, source] = decoded(row);
         let code = Code::scan(&String::from_utf8_lossy(&source));

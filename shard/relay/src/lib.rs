@@ -21,7 +21,7 @@
 //! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
 //! - **The cell checks the route.** With several cells, `synapse.enter` precedes a transaction's first use of a shard.
 //!
-//! *What it is not.* It chooses a cell and no server, and does not find out what became of a commit.
+//! *What it is not.* It chooses cells and no server, does not commit in several of them, and does not find out what became of a commit.
 //!
 //! *Where to start.* [`Binding::advance`], then [`Binding::hear`], then [`Binding::lose`].
 #![expect(
@@ -30,6 +30,7 @@
 )]
 
 mod answers;
+mod aside;
 mod backend;
 mod checks;
 mod commit;
@@ -38,6 +39,7 @@ mod handover;
 mod inspect;
 mod keys;
 mod loss;
+mod marks;
 mod memory;
 mod names;
 mod one_node;
@@ -47,16 +49,19 @@ mod requests;
 mod routing;
 mod settings;
 mod settle;
+mod span;
 mod state;
 mod statements;
 mod types;
 pub mod wire;
 
+pub use aside::{Aside, Row};
 pub use backend::{Backend, FindPrepared};
 pub use commit::CommitId;
-pub use loss::Loss;
+pub use loss::{Loss, rolled_back};
 pub use relay::{Binding, Need, Pooling, Relay, Step};
 pub use settings::Settings;
+pub use span::{End, Task};
 pub use wire::Problem;
 
 #[cfg(test)]

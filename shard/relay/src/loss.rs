@@ -24,6 +24,8 @@ pub enum Loss {
     InDoubt(CommitId),
     /// The same, for a transaction that has changed the session's state. That was not read back, so the session goes on only by a repeat.
     InDoubtWithState(CommitId),
+    /// It has committed, and the client lacks only its answers: [`Relay::committed`].
+    Committed,
     /// It may have committed, and nobody can be asked: [`Relay::fail`].
     Unknown,
     /// The connection held state that no other one has: [`Relay::end`].
@@ -45,7 +47,10 @@ impl Binding<'_> {
     /// Whether the session cannot go on with another connection. Session pooling promises to keep what nobody can see, too.
     #[must_use]
     pub fn is_bound(&self) -> bool {
-        self.backend.is_pinned() || self.relay.pooling == Pooling::Session && self.backend.has_run_opaque_code
+        let routing = self.relay.transaction.routing.as_ref();
+        self.backend.is_pinned()
+            || self.relay.pooling == Pooling::Session && self.backend.has_run_opaque_code
+            || routing.is_some_and(|it| it.span.is_home_bound)
     }
 
     /// Whether the server works on a statement of the client.
@@ -100,6 +105,8 @@ impl Binding<'_> {
             Commit::Sent(commit_id) if leaves_state => Loss::InDoubtWithState(commit_id),
             Commit::Blind if !relay.transaction.changes.is_empty() => Loss::State,
             Commit::Sent(commit_id) => Loss::InDoubt(commit_id),
+            Commit::Done if leaves_state => Loss::State,
+            Commit::Done => Loss::Committed,
             Commit::Blind => Loss::Unknown,
             _ if relay.is_idle() || relay.exchange.phase == Phase::Settling && !leaves_state => Loss::Nothing,
             Commit::NotSent | Commit::Asked | Commit::Cleared(_) => Loss::RolledBack,
@@ -237,7 +244,7 @@ impl Relay {
             self.names.undo(self.exchange.mark);
         }
         self.output.rewind();
-        self.begin_record(if self.exchange.block == Status::Idle {
+        self.begin_record(if self.exchange.block == Status::Idle || self.exchange.is_implicit {
             Status::Idle
         } else {
             Status::Failed
@@ -317,7 +324,9 @@ impl Relay {
     }
 }
 
-pub(crate) fn rolled_back(why: &str) -> Problem {
+/// The error of a transaction that cannot be repeated.
+#[must_use]
+pub fn rolled_back(why: &str) -> Problem {
     Problem::new(
         "40001",
         "the transaction was rolled back because its server connection was lost or replaced",

@@ -53,13 +53,18 @@ impl Binding<'_> {
         Ok(())
     }
 
-    pub(crate) fn tell_with_commit(&mut self) {
-        if matches!(self.relay.transaction.roles, RoleWatch::Since(_)) {
-            self.insert(&follow_roles(false), Answer::Hidden);
-        }
-        if self.relay.transaction.moves_sequences && self.backend.reserves {
-            self.insert("SELECT synapse.reserve_drawn(false)", Answer::Hidden);
-        }
+    /// The statements that have the commit tell the other nodes.
+    pub(crate) fn told_with_commit(&self) -> Vec<String> {
+        let transaction = &self.relay.transaction;
+        let is_watched = matches!(transaction.roles, RoleWatch::Since(_))
+            && self.relay.home().is_none_or(|it| it == self.backend.cell);
+        let reserves = transaction.moves_sequences && self.backend.reserves;
+        let sequences = reserves.then(|| "SELECT synapse.reserve_drawn(false)".to_owned());
+        is_watched
+            .then(|| follow_roles(false))
+            .into_iter()
+            .chain(sequences)
+            .collect()
     }
 
     /// The transaction is over. If it has committed by itself, its changes follow in another one, before the client is told.

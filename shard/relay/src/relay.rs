@@ -19,7 +19,7 @@ use crate::settings::Setters;
 use crate::state::{Exchange, Flow, Phase, Status, Transaction};
 use crate::types::Numbers;
 use crate::wire::{FromClient, FromServer, HEADER, Request, header, numbers, text};
-use crate::{Problem, Settings};
+use crate::{Problem, Settings, Task};
 
 /// The longest message of a client. It is held in memory as a whole.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -111,6 +111,8 @@ pub enum Step {
     Catalog,
     /// The transaction goes on in [`Relay::cell`]. The connection may go back unless it is pinned.
     Elsewhere,
+    /// The turn goes on when the endpoint has done this with the transaction's connections.
+    Span(Task),
 }
 
 /// A session while it has a server connection.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synapse_shard_classify::{Cache, Effect, LongText, SessionEffect, Verdict};
+use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
 
 use crate::backend::{Answer, Expected, Pin};
 use crate::keys::Arguments;
@@ -57,7 +57,7 @@ impl Binding<'_> {
             relay.input.shrink_to(2 * RECORD_BYTES_MAX);
             relay.names.settle(relay.exchange.mark);
         }
-        relay.step.take()
+        relay.step.take().or_else(|| relay.span()?.take_task())
     }
 
     fn takes_messages(&self) -> bool {
@@ -136,6 +136,9 @@ impl Binding<'_> {
         if begins_statement && !self.relay.exchange.session_effects.is_empty() {
             self.goes_on_after_reset();
         }
+        if let Some(home) = self.relay.home() {
+            self.find_branch(message, home, cache)?;
+        }
         let (first, rest) = text(message.body);
         let is_one_string = first.len() + 1 == message.body.len();
         match (message.tag, first) {
@@ -202,6 +205,7 @@ impl Binding<'_> {
             verdict.effect
         })?;
         self.leaves(&verdict.session_effects);
+        self.note_controls(&verdict);
         self.skim(&verdict.session_effects, sql);
         self.relay.exchange.rows = Rows::of(&verdict.session_effects);
         self.relay.names.set(b"", None);
@@ -246,6 +250,7 @@ impl Binding<'_> {
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
             Answer::Passed,
         );
+        self.note_portal(portal);
         let transaction = &mut self.relay.transaction;
         match verdict {
             _ if portal.is_empty() => transaction.unnamed_portal = verdict,
@@ -256,15 +261,13 @@ impl Binding<'_> {
     }
 
     fn execute(&mut self, portal: &[u8], body: &[u8]) -> Sent {
-        let transaction = &self.relay.transaction;
-        let verdict = if portal.is_empty() {
-            transaction.unnamed_portal.as_ref()
-        } else {
-            transaction.portals.get(portal)
-        };
+        let verdict = self.relay.transaction.portal(portal);
         let effect = verdict.map_or(Effect::Utility, |verdict| verdict.effect);
-        let verdict = verdict.filter(|verdict| !verdict.session_effects.is_empty()).cloned();
+        let verdict = verdict
+            .filter(|it| !it.session_effects.is_empty() || !it.controls.is_empty())
+            .cloned();
         self.runs(effect)?;
+        verdict.iter().for_each(|verdict| self.note_controls(verdict));
         let session_effects = verdict.as_ref().map_or(&[][..], |verdict| &verdict.session_effects);
         self.leaves(session_effects);
         if self.relay.translator().is_some() {
@@ -286,7 +289,7 @@ impl Binding<'_> {
         Ok(())
     }
 
-    fn close_exchange(&mut self, tag: FromClient, parts: &[&[u8]]) {
+    pub(crate) fn close_exchange(&mut self, tag: FromClient, parts: &[&[u8]]) {
         self.send(tag, parts, Answer::Ready);
         self.relay.exchange.phase = Phase::Closed;
     }
@@ -325,6 +328,13 @@ impl Binding<'_> {
 
 /// Fills in the names of settings that come as parameters, and the resets by a NULL.
 fn with_arguments(mut verdict: Arc<Verdict>, arguments: &[u8]) -> Arc<Verdict> {
+    for at in 0..verdict.controls.len() {
+        if let Control::SetsByParameter(number) = verdict.controls[at]
+            && let Some(name) = parameter(arguments, number)
+        {
+            Arc::make_mut(&mut verdict).controls[at] = Control::Sets(String::from_utf8_lossy(name).to_lowercase());
+        }
+    }
     for at in 0..verdict.session_effects.len() {
         if let SessionEffect::SetByParameter(number) = verdict.session_effects[at]
             && let Some(name) = parameter(arguments, number)

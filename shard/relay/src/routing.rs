@@ -1,12 +1,12 @@
-//! Brings a transaction to the cell that has its rows.
+//! Brings each statement to the cell that has its rows.
 //!
-//! A transaction runs in one cell. If it has begun in another, or its shards move, it is rolled back and repeated there, under
-//! the law **same answers**.
+//! A transaction that has begun in the wrong cell, or whose shards move, is rolled back and repeated, under the law **same answers**.
+//! One that needs a further cell gets a branch there (`span`).
 
 use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_classify::{Cache, LongText, SessionEffect, Verdict};
+use synapse_shard_classify::{Cache, Effect, LongText, SessionEffect, Verdict};
 use synapse_shard_cut::{Obstacle, Route};
 use synapse_shard_map::{Found, Map, Needs, ShardSet, Version};
 use synapse_shard_oids::FIRST_USER_OID;
@@ -17,6 +17,7 @@ use crate::keys::Arguments;
 use crate::loss::REPEATS_MAX;
 use crate::names::Named;
 use crate::requests::{Sent, Stalled};
+use crate::span::{Span, needs_home};
 use crate::state::{Outcome, Status};
 use crate::wire::{Field, FromClient, FromServer, Request, Response, put, text};
 use crate::{Binding, Pooling, Problem, Relay, Step};
@@ -26,12 +27,20 @@ const WRONG_CELL: &[u8] = b"57P99";
 /// How the guard's refusal of an old snapshot begins. The server does not translate it.
 const OLD_SNAPSHOT: &[u8] = b"shards have moved since";
 
-/// What is known of a transaction's cell. All but the shards that it has entered and locked outlasts a repeat.
+/// What is known of a transaction's cells. All but its span and the shards that it has entered and locked outlasts a repeat.
 #[derive(Debug, Default)]
 pub(crate) struct Routing {
+    /// What it needs of its first cell.
     needs: Needs,
+    /// What its last statement with a table has needed.
+    wanted: Needs,
     pub(crate) entered: ShardSet,
     pub(crate) locked: ShardSet,
+    pub(crate) span: Span,
+    /// Whether it is known to have one snapshot.
+    pub(crate) is_isolated: bool,
+    /// Whether it has begun again in the cell of a statement that changes the session.
+    has_moved_home: bool,
     stage: Stage,
     refusal: Refusal,
 }
@@ -43,6 +52,8 @@ enum Stage {
     Open,
     /// The client has its answer to `BEGIN`, which no server has seen.
     Deferred,
+    /// The same as `Open`, but a statement has given an answer that may differ in a repeat.
+    Answered,
     /// It has left the cell in which it had begun before it needed any.
     Redirected,
     /// A statement has run in its cell.
@@ -63,13 +74,25 @@ enum Refusal {
 
 impl Routing {
     pub(crate) fn for_repeat(mut self: Box<Self>) -> Box<Self> {
-        (self.entered, self.locked) = Default::default();
+        (self.entered, self.locked, self.span) = Default::default();
         self
+    }
+
+    /// What leads to the cell of its last statement.
+    fn needs_of_last(&self, cell: CellName) -> Needs {
+        match self.span.home {
+            Some(home) if home != cell => self.wanted,
+            Some(_) | None => self.needs,
+        }
+    }
+
+    fn is_switching(&self, map: &Map) -> bool {
+        map.is_switching(self.needs) || map.is_switching(self.wanted)
     }
 
     /// The error of a repeat that has given other answers, if no retry would do better.
     pub(crate) fn divergence(&self) -> Option<Problem> {
-        (self.stage == Stage::Redirected).then(|| {
+        (self.stage == Stage::Redirected || self.has_moved_home).then(|| {
             Problem::new(
                 "0A000",
                 "the transaction has begun in another cell than that of its shard key",
@@ -92,9 +115,10 @@ impl Relay {
             return Some(CellName::MAIN);
         };
         match map.find(routing.needs) {
-            _ if routing.refusal == Refusal::Known && map.is_switching(routing.needs) => None,
+            _ if routing.refusal == Refusal::Known && routing.is_switching(map) => None,
+            _ if map.find(routing.wanted) == Found::Unknown => None,
             Found::Cell(cell) => Some(cell),
-            // A move has parted its keys. The repeat finds the statement that has to fail.
+            // A move has parted its keys. The repeat finds their cells one by one.
             Found::Several(..) => {
                 routing.needs = Needs::default();
                 Some(CellName::MAIN)
@@ -121,7 +145,7 @@ impl Relay {
         let (Some(map), Some(routing)) = (&self.map, &mut self.transaction.routing) else {
             return;
         };
-        let is_explained = map.version(cell) != before || map.is_switching(routing.needs);
+        let is_explained = map.version(cell) != before || routing.is_switching(map);
         routing.refusal = if is_explained { Refusal::Known } else { Refusal::Lasting };
     }
 
@@ -158,11 +182,8 @@ impl Relay {
         for (at, message) in Request::all(&self.input[self.cursor..]).enumerate() {
             let (first, rest) = text(message.body);
             let of = |verdict: &Verdict, arguments: Arguments<'_>| {
-                let (needs, has) = (arguments.needs(verdict.route.as_ref()?, is_utf8).0, |it| {
-                    verdict.session_effects.contains(it)
-                });
-                let reads_last_value = has(&SessionEffect::LastValue) && !has(&SessionEffect::Draws);
-                Some(if reads_last_value && needs.is_empty() {
+                let needs = arguments.needs(verdict.route.as_ref()?, is_utf8).0;
+                Some(if reads_last_value(verdict) && needs.is_empty() {
                     drawn_with
                 } else {
                     needs
@@ -194,13 +215,13 @@ impl Relay {
     }
 
     /// `currval` has its value where the transaction under way runs.
-    pub(crate) fn note_draw(&mut self) {
+    pub(crate) fn note_draw(&mut self, cell: CellName) {
         if let Some(routing) = &self.transaction.routing {
-            **self.drawn_with.get_or_insert_default() = routing.needs;
+            **self.drawn_with.get_or_insert_default() = routing.needs_of_last(cell);
         }
     }
 
-    fn routing(&mut self) -> &mut Routing {
+    pub(crate) fn routing(&mut self) -> &mut Routing {
         self.transaction.routing.get_or_insert_default()
     }
 
@@ -209,7 +230,7 @@ impl Relay {
     }
 
     /// A repeat for which no failure is to blame.
-    fn begin_again(&mut self) {
+    pub(crate) fn begin_again(&mut self) {
         self.rewind();
         self.transaction.repeats -= 1;
     }
@@ -228,7 +249,7 @@ impl Binding<'_> {
             Some(named) => self.route(&named.statement.verdict, &Arguments::of_bind(&named, bound)),
             // `PREPARE` has made it, or nothing has.
             None if self.relay.map.is_some() && self.is_bound() => {
-                self.route_by(Arc::new(Route::unparsed()), &Arguments::default())
+                self.route_by(Arc::new(Route::unparsed()), &Arguments::default(), None)
             }
             None => Ok(None),
         }
@@ -245,7 +266,7 @@ impl Binding<'_> {
             obstacle: (function >= FIRST_USER_OID).then(|| Obstacle::Code(format!("the function {function}"))),
             ..Route::default()
         };
-        self.route_by(Arc::new(route), &Arguments::default()).map(drop)
+        self.route_by(Arc::new(route), &Arguments::default(), None).map(drop)
     }
 
     /// Lets a statement go on only in its cell. Returns what that cell has to check.
@@ -260,49 +281,108 @@ impl Binding<'_> {
         let is_usable =
             |route: &Arc<Route>| !route.is_outdated || map.find(everything) == Found::Cell(self.backend.cell);
         if let Some(route) = verdict.route.clone().filter(is_usable) {
-            return self.route_by(route, arguments);
+            return self.route_by(route, arguments, Some(verdict));
         }
         self.drain()?;
         self.relay.step = Some(Step::Catalog);
         Err(Stalled)
     }
 
-    fn route_by(&mut self, route: Arc<Route>, arguments: &Arguments<'_>) -> Result<Option<Check>, Stalled> {
+    fn route_by(
+        &mut self,
+        route: Arc<Route>,
+        arguments: &Arguments<'_>,
+        verdict: Option<&Verdict>,
+    ) -> Result<Option<Check>, Stalled> {
         let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
-        let (all, shards) = (self.relay.routing().needs | needs, needs.shards);
-        let found = match &self.relay.map {
-            Some(map) if !needs.is_empty() => map.find(all),
-            Some(_) | None => return Ok(Some(Check { route, shards })),
+        let problem = match self.relay.map.as_ref().map(|map| map.find(needs)) {
+            Some(Found::Several(one, other)) => Some(several(&route, obstacle, [one, other])),
+            Some(found) if !needs.is_empty() => self.place(needs, found, verdict)?,
+            Some(_) | None => verdict.map_or(Ok(None), |it| self.place_without_needs(it))?,
         };
-        let is_suspect = matches!(obstacle, Some(Obstacle::Unparsed | Obstacle::Unreadable));
-        let problem = match found {
-            Found::Cell(cell) if cell == self.backend.cell => {
-                let routing = self.relay.routing();
-                (routing.needs, routing.stage) = (all, Stage::Placed);
-                return Ok(Some(Check { route, shards }));
-            }
-            Found::Several(one, other) => several(&route, obstacle, [one, other]),
-            Found::Cell(_) | Found::Unknown if self.can_start_over() => {
-                self.drain()?;
-                let (is_in_block, routing) = (self.relay.exchange.block != Status::Idle, self.relay.routing());
-                routing.needs = all;
-                if routing.stage == Stage::Open {
-                    routing.stage = Stage::Redirected;
-                }
-                let rollback = if is_in_block { "ROLLBACK" } else { "BEGIN; ROLLBACK" };
-                self.backend.internal_query(InternalQuery::Leave, rollback);
-                self.leave_cell();
-                return Err(Stalled);
-            }
-            Found::Cell(cell) if self.relay.routing().stage != Stage::Placed => self.cannot_leave(cell),
-            Found::Cell(_) | Found::Unknown => moved(),
+        let Some(problem) = problem else {
+            let shards = needs.shards;
+            return Ok(Some(Check { route, shards }));
         };
         self.drain()?;
-        if is_suspect {
+        if matches!(obstacle, Some(Obstacle::Unparsed | Obstacle::Unreadable)) {
             self.let_server_read(arguments);
         }
         self.refuse(problem);
         self.drain().map(|()| None)
+    }
+
+    fn place_without_needs(&mut self, verdict: &Verdict) -> Result<Option<Problem>, Stalled> {
+        let Some(home) = self.relay.home() else {
+            let routing = self.relay.routing();
+            if routing.stage == Stage::Open && matches!(verdict.effect, Effect::Read | Effect::Write | Effect::Utility)
+            {
+                routing.stage = Stage::Answered;
+            }
+            return Ok(None);
+        };
+        let drawn_with = self.relay.drawn_with.as_deref().filter(|_| reads_last_value(verdict));
+        let cell = match self.relay.map.as_ref().zip(drawn_with).map(|(map, it)| map.find(*it)) {
+            Some(Found::Cell(cell)) if !needs_home(verdict) => cell,
+            Some(_) | None => self.cell_without_needs(verdict, home),
+        };
+        self.join(cell, Some(verdict))
+    }
+
+    /// `found` is the cell of the statement alone.
+    fn place(&mut self, needs: Needs, found: Found, verdict: Option<&Verdict>) -> Result<Option<Problem>, Stalled> {
+        let (here, home, can_start_over) = (self.backend.cell, self.relay.home(), self.can_start_over());
+        let all = self.relay.routing().needs | needs;
+        let together = self.relay.map.as_ref().map_or(found, |map| map.find(all));
+        let routing = self.relay.routing();
+        let is_alone = home.is_none() || routing.is_isolated;
+        routing.wanted = needs;
+        let cell = match (found, together) {
+            (_, Found::Cell(cell)) if cell == here && home.is_none() => here,
+            (_, Found::Cell(cell))
+                if cell != here
+                    && is_alone
+                    && can_start_over
+                    && (routing.stage != Stage::Answered || routing.is_isolated) =>
+            {
+                return self.start_over_for(all);
+            }
+            (Found::Cell(cell), _) => cell,
+            (Found::Unknown | Found::Several(..), _) if can_start_over => {
+                let first = if is_alone { all } else { routing.needs };
+                return self.start_over_for(first);
+            }
+            (Found::Unknown | Found::Several(..), _) => return Ok(Some(moved())),
+        };
+        let is_home = cell == home.unwrap_or(here);
+        if !is_home && verdict.is_some_and(needs_home) {
+            if !can_start_over || routing.has_moved_home {
+                return Ok(Some(cannot_leave(cell, home.unwrap_or(here))));
+            }
+            self.drain()?;
+            self.relay.routing().has_moved_home = true;
+            return self.start_over_for(needs);
+        }
+        let problem = self.join(cell, verdict)?;
+        let routing = self.relay.routing();
+        if problem.is_none() {
+            (routing.needs, routing.stage) = (if is_home { all } else { routing.needs }, Stage::Placed);
+        }
+        Ok(problem)
+    }
+
+    /// The transaction begins again in the cell that has these.
+    fn start_over_for(&mut self, needs: Needs) -> Result<Option<Problem>, Stalled> {
+        self.drain()?;
+        let (is_in_block, routing) = (self.relay.exchange.block != Status::Idle, self.relay.routing());
+        routing.needs = needs;
+        if matches!(routing.stage, Stage::Open | Stage::Answered) {
+            routing.stage = Stage::Redirected;
+        }
+        let rollback = if is_in_block { "ROLLBACK" } else { "BEGIN; ROLLBACK" };
+        self.backend.internal_query(InternalQuery::Leave, rollback);
+        self.leave_cell();
+        Err(Stalled)
     }
 
     /// A text or a value that the endpoint cannot read is mostly wrong. The server then says how, before the refusal. Nothing runs.
@@ -321,24 +401,6 @@ impl Binding<'_> {
         if !arguments.bound.is_empty() {
             self.send(FromClient::Bind, &[b"\0\0", arguments.bound], Answer::Hidden);
         }
-    }
-
-    fn cannot_leave(&self, wanted: CellName) -> Problem {
-        let what = format!(
-            "the statement needs cell {wanted}, and the session is in cell {}",
-            self.backend.cell
-        );
-        let (detail, hint) = match self.is_bound() {
-            true => (
-                "The session has state that cannot move, such as LISTEN, an advisory lock or a temporary table.",
-                "Keep that state in a session of its own.",
-            ),
-            false => (
-                "The messages before this statement cannot be repeated.",
-                "Begin the transaction with a statement that has the shard key, behind a Sync.",
-            ),
-        };
-        Problem::new("0A000", what).detail(detail).hint(hint)
     }
 
     /// The transaction begins again when the server has rolled it back. A connection with the session's state is closed instead.
@@ -377,7 +439,7 @@ impl Binding<'_> {
         let problem = match self.relay.routing().refusal {
             Refusal::Lasting if !is_old => Problem::new("0A000", "the statement writes a row of another cell")
                 .detail(&format!("The {}.", Problem::of(error).message))
-                .hint("Write the rows of one shard key in each transaction, also in triggers."),
+                .hint("Write the rows of one shard key in each statement, also in its triggers."),
             Refusal::None | Refusal::New | Refusal::Known if can_repeat => {
                 self.relay.routing().refusal = Refusal::New;
                 self.relay.transaction.reads_on_writer = true;
@@ -407,6 +469,20 @@ impl Binding<'_> {
     }
 }
 
+fn reads_last_value(verdict: &Verdict) -> bool {
+    let has = |it| verdict.session_effects.contains(it);
+    has(&SessionEffect::LastValue) && !has(&SessionEffect::Draws)
+}
+
+fn cannot_leave(wanted: CellName, home: CellName) -> Problem {
+    Problem::new(
+        "0A000",
+        format!("the statement needs cell {wanted}, and the session is in cell {home}"),
+    )
+    .detail("The statement or its code changes a setting, or leaves state in its session.")
+    .hint("Do that in a statement without tables, or in a transaction of its own.")
+}
+
 fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 2]) -> Problem {
     if let Some(obstacle) = obstacle {
         let detail = format!("The cells {one} and {other} both serve shards, and a statement runs in one cell.");
@@ -418,9 +494,9 @@ fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 
         .main
         .as_ref()
         .map(|name| format!("Only cell main can serve {name}."));
-    Problem::new("0A000", format!("the transaction needs the cells {one} and {other}"))
+    Problem::new("0A000", format!("the statement needs the cells {one} and {other}"))
         .detail(&detail.unwrap_or_default())
-        .hint("Give each shard key a transaction of its own, and another to unsharded tables.")
+        .hint("Send a statement for each shard key, and another for unsharded tables. They can share a transaction.")
 }
 
 fn moved() -> Problem {

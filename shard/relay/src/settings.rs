@@ -95,6 +95,11 @@ impl Settings {
     pub(crate) fn calls(&self) -> String {
         Setters::default().calls(self)
     }
+
+    /// The same until the end of the transaction.
+    pub(crate) fn local_calls(&self) -> String {
+        Setters::default().calls_for(self, true)
+    }
 }
 
 /// The roles under which a client has changed its settings. Its login role may lack the right to some of them.
@@ -119,10 +124,18 @@ impl Setters {
 
     /// Puts these settings in force.
     pub(crate) fn calls(&self, settings: &Settings) -> String {
+        self.calls_for(settings, false)
+    }
+
+    fn calls_for(&self, settings: &Settings, is_local: bool) -> String {
         let mut ordered: Vec<_> = settings.iter().collect();
         ordered.sort_by_key(|(name, _)| ROLES.iter().position(|role| role == name));
-        let set =
-            |name: &str, value: &str| format!("pg_catalog.set_config({}, {value}, false)", literal(name.as_bytes()));
+        let set = |name: &str, value: &str| {
+            format!(
+                "pg_catalog.set_config({}, {value}, {is_local})",
+                literal(name.as_bytes())
+            )
+        };
         let call = |(name, value)| match self.roles.get(name).filter(|_| self.are_needed) {
             Some(role) => [
                 set("role", &literal(role)),

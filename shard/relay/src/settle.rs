@@ -3,7 +3,7 @@
 //! The grammar says which settings a transaction may have changed. The server says what they are now. So savepoints, rollbacks and
 //! `SET LOCAL` need no imitation.
 
-use synapse_shard_classify::{SessionEffect, Suspicion};
+use synapse_shard_classify::{Control, SessionEffect, Suspicion};
 
 use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::commit::Commit;
@@ -91,6 +91,10 @@ impl Binding<'_> {
     /// Notes a command tag.
     pub(crate) fn completed(&mut self, tag: &[u8]) {
         let Binding { relay, backend } = self;
+        let control = relay.span().and_then(|span| span.completed(tag, backend.cell));
+        if matches!(control, Some(Control::RollbackTo(_))) && relay.exchange.block == Status::Failed {
+            relay.exchange.block = Status::InBlock;
+        }
         let session_effects = &mut relay.exchange.session_effects;
         match tag {
             b"COMMIT" | b"SAVEPOINT" | b"PREPARE TRANSACTION" => relay.exchange.outcome = Outcome::PartKept,
@@ -135,6 +139,7 @@ impl Binding<'_> {
             _ => Status::Failed,
         };
         match (self.relay.exchange.quorum == QuorumWait::Missed, status) {
+            (false, _) if self.relay.exchange.is_implicit => return self.end_span(status == Status::InBlock),
             (false, _) => {}
             (true, Status::Idle) => self.backend.internal_query(InternalQuery::Confirm, CONFIRM),
             (true, Status::InBlock | Status::Failed) => return self.release(),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
+use crate::Problem;
 use crate::checks::Spliced;
 use crate::commit::Commit;
 use crate::names::Shape;
@@ -51,11 +52,25 @@ pub(crate) struct Transaction {
     pub(crate) portals: BTreeMap<Box<[u8]>, Arc<Verdict>>,
 }
 
+impl Transaction {
+    /// The verdict on a portal's statement.
+    pub(crate) fn portal(&self, name: &[u8]) -> Option<&Arc<Verdict>> {
+        match name.is_empty() {
+            true => self.unnamed_portal.as_ref(),
+            false => self.portals.get(name),
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Exchange {
     pub(crate) phase: Phase,
     /// The status that its statements lead to if none fails.
     pub(crate) block: Status,
+    /// Whether that block is ours. It joins several cells for a client that has opened none, and ends with the exchange.
+    pub(crate) is_implicit: bool,
+    /// The client gets this error for the cancel that has ended a deadlock.
+    pub(crate) deadlock: Option<Box<Problem>>,
     /// The effect of the last statement that it has executed.
     pub(crate) last: Option<Effect>,
     pub(crate) session_effects: Vec<SessionEffect>,

@@ -71,7 +71,7 @@ impl Bench {
             );
             match step {
                 Some(Step::Idle | Step::Abandoned | Step::Unfit | Step::Elsewhere) => self.backend = None,
-                Some(Step::End | Step::Lost(_) | Step::Parse | Step::Catalog) => *self = Bench::new(),
+                Some(Step::End | Step::Lost(_) | Step::Parse | Step::Catalog | Step::Span(_)) => *self = Bench::new(),
                 None => {}
             }
         }
@@ -189,7 +189,7 @@ proptest! {
                     match bench.lose() {
                         Loss::Nothing => {}
                         Loss::RolledBack => drop(bench.relay.repeat()),
-                        Loss::InDoubt(_) => bench.relay.committed(None),
+                        Loss::InDoubt(_) | Loss::Committed => bench.relay.committed(None),
                         Loss::Unknown => bench.relay.fail(Problem::new("08007", "")),
                         Loss::InDoubtWithState(_) | Loss::State | Loss::Torn => break,
                     }

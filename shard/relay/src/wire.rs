@@ -194,6 +194,16 @@ impl Problem {
             .with(Field::Routine, &field(Field::Routine))
     }
 
+    /// The same with all its fields, but for a position in a text of ours.
+    pub(crate) fn whole(error: Response<'_>) -> Self {
+        let is_further = |field: &&[u8]| field.first().is_some_and(|kind| !b"SVCMP".contains(kind));
+        let further = error.body.split(|byte| *byte == 0).filter(is_further);
+        Problem {
+            more: further.flat_map(|field| field.iter().copied().chain([0])).collect(),
+            ..Problem::of(error)
+        }
+    }
+
     /// The server's function that has raised it. Unlike the message, that is the same in every language.
     #[must_use]
     pub fn routine(&self) -> &[u8] {

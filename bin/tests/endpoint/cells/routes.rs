@@ -23,7 +23,7 @@ const MOVED: &str = "SELECT string_agg(shard::text, ',') FROM (SELECT synapse.sh
 
 impl Cluster {
     /// A client of an endpoint, and one of a plain database with the same rows.
-    async fn routed(&self, port: u16, parameters: &[(&str, &str)]) -> Twin {
+    pub(super) async fn routed(&self, port: u16, parameters: &[(&str, &str)]) -> Twin {
         let plain = [parameters, &[("database", "plain")]].concat();
         Twin {
             direct: Raw::connect(self.node("n1").postgres_port, &plain).await,
@@ -58,7 +58,7 @@ async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongl
         "1 3 5 7"
     );
 
-    let mut wrong = transcript(&cluster).await;
+    let mut wrong = transcript(&cluster, include_str!("routes.txt")).await;
     wrong.extend(generated(&mut twin).await);
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let unknown = Raw::try_connect(cluster.port("n1"), &[("synapse.cell", "c")]).await;
@@ -68,10 +68,10 @@ async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongl
     a_stale_map_is_noticed_by_the_cell(&cluster).await;
 }
 
-/// Plays `routes.txt`. Returns what has differed.
-async fn transcript(cluster: &Cluster) -> Vec<String> {
+/// Plays a text like `routes.txt`. Returns what has differed.
+pub(super) async fn transcript(cluster: &Cluster, text: &str) -> Vec<String> {
     let mut wrong = Vec::new();
-    for case in include_str!("routes.txt").split("\n\n") {
+    for case in text.split("\n\n") {
         let mut twin = cluster.routed(cluster.port("n1"), &[]).await;
         for line in case.lines().filter(|line| !line.starts_with('#')) {
             let (line, wanted) = line.split_once(" => ").unwrap_or((line, ""));
@@ -244,9 +244,6 @@ async fn a_move_waits_for_an_endpoint_that_has_not_heard_of_the_second_cell() {
     client.value(&format!("{table}; INSERT INTO s VALUES (1)")).await;
     signal(pid, Signal::STOP);
     cluster.add_to("b", "b1", Server::Own).await;
-    cluster
-        .sql_alone("b1", "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app")
-        .await;
     cluster.until_mode("replicate").await;
     cluster.writer_of(&["b1"]).await;
     cluster.cell_client("b1").await.value(table).await;

@@ -13,7 +13,7 @@ use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_plan::Mapping;
 use synapse_engine_plan::undo::{Touched, Undo, Without};
 use synapse_engine_session::Whole;
-use synapse_engine_setup::{PLACEMENT, SCHEMA};
+use synapse_engine_setup::{OF_CELLS, SCHEMA};
 use synapse_wal_types::Lsn;
 
 use crate::batch::Failure;
@@ -91,7 +91,7 @@ impl Tail {
         }
         for change in next.block.changes_of(next.at) {
             let relation = change.relation();
-            let is_ours = relation.schema == SCHEMA && relation.name != PLACEMENT;
+            let is_ours = relation.schema == SCHEMA && !OF_CELLS.contains(&relation.name.as_str());
             if is_void && (is_ours || matches!(change, Change::Truncate { .. })) {
                 return Err(impossible(&format!(
                     "one of them has changed or truncated {}.{}",

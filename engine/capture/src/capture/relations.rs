@@ -8,7 +8,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::tables::{TableCatalog, from_relation};
 use synapse_engine_plan::Mapping;
-use synapse_engine_setup::{Fingerprint, OUTBOX, PLACEMENT, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded};
+use synapse_engine_setup::{Fingerprint, OF_CELLS, OUTBOX, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded};
 use synapse_wal_pgoutput as pgoutput;
 use synapse_wal_types::Oid;
 
@@ -224,10 +224,10 @@ impl Relations {
     }
 }
 
-/// Whether a table is replicated. Of our own schema four are, whatever the configuration excludes.
+/// Whether a table is replicated. Of our own schema some are, whatever the configuration excludes.
 fn replicated(exclude: &[Pattern], schema: &str, name: &str) -> bool {
     match schema == SCHEMA {
-        true => [POLICIES, VERSIONS, PLACEMENT, OUTBOX].contains(&name),
+        true => [POLICIES, VERSIONS, OUTBOX].contains(&name) || OF_CELLS.contains(&name),
         false => !excluded(exclude, schema, name),
     }
 }

@@ -114,7 +114,7 @@ async fn empty(shared: &Shared, client: &Client) -> Result<(), Error> {
         .batch_execute("DELETE FROM synapse.displaced; DELETE FROM synapse.rivals")
         .await?;
     let directory = shared.directory();
-    for table in [synapse_engine_setup::VERSIONS, synapse_engine_setup::PLACEMENT] {
+    for table in std::iter::once(synapse_engine_setup::VERSIONS).chain(synapse_engine_setup::OF_CELLS) {
         if directory.get(synapse_engine_setup::SCHEMA, table).is_some() {
             client.batch_execute(&format!("DELETE FROM synapse.{table}")).await?;
         }

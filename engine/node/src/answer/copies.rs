@@ -16,7 +16,7 @@ use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
 use synapse_engine_local::tables::refresh;
 use synapse_engine_session::{CopySource, DisplacedTable, SynchronousCommit};
-use synapse_engine_setup::{DISPLACED, Generated, PLACEMENT, RIVALS, SCHEMA};
+use synapse_engine_setup::{DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA};
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 use synapse_wal_types::{Lsn, SlotName};
 use tokio::sync::mpsc;
@@ -197,8 +197,8 @@ pub(crate) fn to_copy(daemon: &Daemon) -> Vec<TableShape> {
     let of_others = |table: &&synapse_engine_setup::Table| {
         // Until the members are agreed, a node of version 0.1.0 may join. It has no table of migrations.
         let unknown = table.name == synapse_engine_setup::VERSIONS && !shared.members_are_agreed();
-        // Nor has it a placement, which is empty without a second cell.
-        let unused = table.name == PLACEMENT && !daemon.moves.has_cells();
+        // Nor has it the tables that are empty without a second cell.
+        let unused = OF_CELLS.contains(&table.name.as_str()) && !daemon.moves.has_cells();
         table.schema == SCHEMA && (unknown || unused || [DISPLACED, RIVALS].contains(&table.name.as_str()))
     };
     let tables = directory.catalog.tables.iter().filter(|table| !of_others(table));

@@ -9,7 +9,8 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_mover::{Cell, Plan};
+use synapse_shard_mover::{Cell, OpenPart, Plan};
+use synapse_shard_span::{Decision, Id};
 
 use super::Api;
 use super::failure::Failure;
@@ -33,6 +34,35 @@ pub(crate) struct CancelRequest {}
 pub(crate) struct Cancelled {
     /// The cells that were sending shards.
     cells: Vec<CellName>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SettleRequest {
+    /// The number of the commit, as a text.
+    id: String,
+    /// Otherwise its parts are rolled back.
+    commit: bool,
+}
+
+pub(crate) async fn parts(State(api): State<Arc<Api>>) -> Json<Vec<OpenPart>> {
+    Json(api.daemon.moves.open_parts().await)
+}
+
+pub(crate) async fn settle(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<SettleRequest>, JsonRejection>,
+) -> Result<Json<Vec<OpenPart>>, Failure> {
+    let Json(SettleRequest { id, commit }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let decision = if commit { Decision::Committed } else { Decision::Aborted };
+    let unknown =
+        || Failure::unknown(format!("no cell has an open part of {id:?}")).hint("`synapsectl cell settle` lists them");
+    let settled = api
+        .daemon
+        .moves
+        .settle(Id(id.parse().map_err(|_| unknown())?), decision);
+    let parts = settled.await.map_err(Failure::refused)?;
+    Some(Json(parts)).filter(|it| !it.is_empty()).ok_or_else(unknown)
 }
 
 pub(crate) async fn cells(State(api): State<Arc<Api>>) -> Json<Vec<Cell>> {

@@ -62,7 +62,7 @@ pub(super) fn problems(
     problems.extend(of_archive(daemon));
     problems.extend(daemon.schema.problems());
     problems.extend(daemon.writer.problems());
-    problems.extend(daemon.moves.problem());
+    problems.extend(daemon.moves.problems());
     problems
 }
 

@@ -84,7 +84,7 @@ async fn a_server_has_the_documented_settings_and_owner() {
         ("fsync", "on"),
         ("data_checksums", "on"),
         ("server_encoding", "UTF8"),
-        ("max_prepared_transactions", "10"),
+        ("max_prepared_transactions", "100"),
     ] {
         assert_eq!(value(&node, &format!("SHOW {name}")).await, expected, "{name}");
     }

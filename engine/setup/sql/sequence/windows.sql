@@ -7,7 +7,7 @@ DROP FUNCTION IF EXISTS synapse.taken(synapse.counting, numeric, numeric);
 
 -- Which columns take their numbers from which sequence: its owner, and those that have it as their default. An index that
 -- begins with the column makes it cheap to ask which numbers stand there. A column may be named twice.
-CREATE OR REPLACE VIEW synapse.numbered AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.numbered', $view$
     SELECT u.sequence, a.attrelid AS relation, a.attname AS name, c.relispartition AS partition,
            CASE coalesce(nullif(t.typbasetype, 0), t.oid)
                WHEN 'pg_catalog.int2'::regtype THEN 32767
@@ -29,7 +29,8 @@ CREATE OR REPLACE VIEW synapse.numbered AS
       JOIN pg_catalog.pg_sequence s ON s.seqrelid = u.sequence
       JOIN pg_catalog.pg_class c ON c.oid = u.relation
       JOIN pg_catalog.pg_attribute a ON a.attrelid = u.relation AND a.attnum = u.attnum
-      JOIN pg_catalog.pg_type t ON t.oid = a.atttypid;
+      JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+$view$); END $$;
 
 CREATE OR REPLACE FUNCTION synapse.is_unique(p_table oid, p_column name) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
@@ -62,7 +63,7 @@ END $$;
 
 -- How each sequence counts on this node. All of it grows: a descending sequence is its mirror image, in numeric, so that
 -- nothing overflows. Up to fit a number can be stored wherever it may go: what no column names may go into an integer.
-CREATE OR REPLACE VIEW synapse.counting AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.counting', $view$
     SELECT s.seqrelid AS sequence, d.sign, abs(s.seqincrement::numeric) AS step, d.sign * s.seqstart::numeric AS start,
            CASE WHEN d.sign > 0 THEN s.seqmin ELSE -s.seqmax::numeric END AS low,
            least(CASE WHEN d.sign > 0 THEN s.seqmax ELSE -s.seqmin::numeric END, u.fit) AS high,
@@ -82,7 +83,8 @@ CREATE OR REPLACE VIEW synapse.counting AS
      CROSS JOIN LATERAL (SELECT sign(s.seqincrement)::integer AS sign) d
      CROSS JOIN LATERAL (SELECT min(coalesce(r.most, 2147483647))::numeric AS fit FROM synapse.numbered r
                           WHERE r.sequence = s.seqrelid) u
-     WHERE c.relpersistence = 'p' AND NOT synapse.is_local_schema(n.nspname);
+     WHERE c.relpersistence = 'p' AND NOT synapse.is_local_schema(n.nspname)
+$view$); END $$;
 
 -- The numbers of a sequence are cut into windows, which belong to the nodes in turn. A window holds a power of ten: such that
 -- every node has one, above 10^7 such that every node has ten, and 10^12 at most. What is left at the end is cut the same way

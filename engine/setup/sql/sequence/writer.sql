@@ -43,10 +43,11 @@ BEGIN
 END $$;
 
 -- The sequences that open transactions have created, altered or restarted, among other relations.
-CREATE OR REPLACE VIEW synapse.altered AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.altered', $view$
     SELECT DISTINCT relation AS sequence, pid FROM pg_catalog.pg_locks JOIN pg_catalog.pg_database d ON d.oid = database
      WHERE locktype = 'relation' AND granted AND mode IN ('ShareRowExclusiveLock', 'AccessExclusiveLock')
-       AND datname = pg_catalog.current_database();
+       AND datname = pg_catalog.current_database()
+$view$); END $$;
 
 -- Returns when the daemon has reserved the sequence's position as it sees it, and p_upto unless that is null.
 CREATE OR REPLACE FUNCTION synapse.ask_to_reserve(p_sequence oid, p_upto bigint) RETURNS void

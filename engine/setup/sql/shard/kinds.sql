@@ -10,7 +10,7 @@ CREATE TABLE IF NOT EXISTS synapse.kinds (
 
 -- `key_type` is the type that the key is hashed as, or null if it cannot be. A domain has the output function of its base type.
 -- `form` changes with what the guard's triggers were built for.
-CREATE OR REPLACE VIEW synapse.all_kinds AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.all_kinds', $view$
     SELECT k.*, c.relkind, c.relispartition, coalesce(pg_catalog.pg_partition_root(relation), relation) AS root, a.attname AS shard_key,
            CASE WHEN a.attnotnull AND a.attgenerated = '' THEN
                CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::pg_catalog.regproc[]) THEN 'bigint'
@@ -19,10 +19,12 @@ CREATE OR REPLACE VIEW synapse.all_kinds AS
            pg_catalog.concat_ws(' ', a.attnum, a.atttypid, a.atttypmod, a.attcollation) AS form
       FROM synapse.kinds k JOIN pg_catalog.pg_class c ON c.oid = relation
       LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (relation, key) AND NOT a.attisdropped
-      LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_collation l ON l.oid = a.attcollation;
+      LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_collation l ON l.oid = a.attcollation
+$view$); END $$;
 
-CREATE OR REPLACE VIEW synapse.table_kinds AS
-    SELECT relation AS "table", kind, shard_key, per_cell FROM synapse.all_kinds WHERE NOT relispartition;
+DO $$ BEGIN PERFORM synapse.define_view('synapse.table_kinds', $view$
+    SELECT relation AS "table", kind, shard_key, per_cell FROM synapse.all_kinds WHERE NOT relispartition
+$view$); END $$;
 
 -- Notes the kinds in this database, and nothing else. p_tables is an array of rows like those of table_kinds.
 CREATE OR REPLACE FUNCTION synapse.write_kinds(p_tables jsonb) RETURNS void

@@ -14,10 +14,10 @@ DECLARE
 BEGIN
     PERFORM setval(v_floor, p_version) WHERE p_version > coalesce(pg_sequence_last_value(v_floor), 0);
     FOR v_round IN 1 .. 2147483647 LOOP
-        -- PREPARE gives a transaction another name here, so all prepared ones count.
+        -- PREPARE gives a transaction another name here, so all prepared ones count until the last of the others has gone.
         SELECT array_agg(DISTINCT virtualtransaction), min(pid) INTO v_open, v_pid FROM pg_locks
          WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND (v_open IS NULL OR pid IS NULL OR virtualtransaction = ANY (v_open))
+           AND (v_open IS NULL OR pid IS NULL AND v_pid IS NOT NULL OR virtualtransaction = ANY (v_open))
            AND CASE WHEN p_shards IS NULL THEN relation = 'synapse.placement'::regclass
                     WHEN (locktype, classid, objsubid) IS DISTINCT FROM ('advisory', 1400456220, 2) THEN false
                     WHEN objid < 256 THEN get_bit(p_shards, objid::integer) = 1 ELSE true END;

@@ -13,10 +13,11 @@ CREATE TABLE IF NOT EXISTS synapse.placement (
     target   text
 );
 
-CREATE OR REPLACE VIEW synapse.present_placement AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.present_placement', $view$
     SELECT cell, version, serves, moving, stage, source, after, target FROM synapse.placement
     UNION ALL SELECT cell, 0, CASE cell WHEN 'main' THEN ~0::bit(256) ELSE 0::bit(256) END, 0::bit(256), NULL, NULL, NULL, NULL
-      FROM synapse.node WHERE NOT EXISTS (SELECT FROM synapse.placement);
+      FROM synapse.node WHERE NOT EXISTS (SELECT FROM synapse.placement)
+$view$); END $$;
 
 -- The oldest versions of the placement under which this server takes writes, and changes of sharded tables. Every snapshot sees a
 -- sequence at once.

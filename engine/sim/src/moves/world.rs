@@ -1,19 +1,17 @@
-//! Time, chance, and the checks that see all cells.
+//! The checks that see all cells.
 
 use std::cell::{Cell as Shared, RefCell};
 use std::rc::Rc;
-use std::time::Duration;
 
 use synapse_shard_map::{ShardSet, Stage};
 
 use super::cell::{Cell, KEYS, Row, shard_of, shards};
-use super::{Counts, Law, Mutant, STORM};
+use super::{Counts, Law, Mutant};
 use crate::rng::Rng;
-use crate::tasks::{Owner, Tasks, Waiting};
+use crate::storm::Storm;
 
 pub(super) struct World {
-    pub(super) tasks: Tasks,
-    pub(super) changed: Waiting,
+    storm: Rc<Storm>,
     pub(super) cells: Vec<Cell>,
     /// How many writes each row has been sent.
     pub(super) sent: RefCell<[u32; KEYS]>,
@@ -21,27 +19,27 @@ pub(super) struct World {
     pub(super) acknowledged: RefCell<[Row; KEYS]>,
     /// The number of the next transaction.
     pub(super) transactions: Shared<u64>,
-    /// Commits and requests that are on their way.
-    under_way: Shared<usize>,
-    timeout: Duration,
-    rng: RefCell<Rng>,
     mutant: Option<Mutant>,
     broken: Shared<Option<Law>>,
+}
+
+impl std::ops::Deref for World {
+    type Target = Rc<Storm>;
+
+    fn deref(&self) -> &Rc<Storm> {
+        &self.storm
+    }
 }
 
 impl World {
     pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed);
         World {
-            tasks: Tasks::default(),
-            changed: Waiting::default(),
             cells: (0..2 + rng.index(2)).map(Cell::new).collect(),
             sent: RefCell::default(),
             acknowledged: RefCell::default(),
             transactions: Shared::new(0),
-            under_way: Shared::new(0),
-            timeout: Duration::from_micros(rng.between(500, 4_000)),
-            rng: RefCell::new(rng),
+            storm: Storm::new(rng),
             mutant,
             broken: Shared::new(None),
         }
@@ -49,54 +47,6 @@ impl World {
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {
         self.mutant == Some(mutant)
-    }
-
-    pub(super) fn is_calm(&self) -> bool {
-        self.tasks.now() > STORM
-    }
-
-    pub(super) fn choose(&self, bound: usize) -> usize {
-        self.rng.borrow_mut().index(bound)
-    }
-
-    /// Whether a fault strikes that does so once in so many times.
-    pub(super) fn strikes(&self, times: usize) -> bool {
-        !self.is_calm() && self.choose(times) == 0
-    }
-
-    /// Tells the other tasks what this one has done, and lets time pass.
-    pub(super) async fn pause(&self, typical_micros: u64) {
-        self.changed.wake();
-        let micros = self.rng.borrow_mut().latency(typical_micros).min(STORM / 3);
-        self.tasks.sleep(Duration::from_micros(micros)).await;
-    }
-
-    /// Whether this comes true in time.
-    pub(super) async fn soon(&self, mut is_true: impl FnMut() -> bool) -> bool {
-        self.changed.wake();
-        self.tasks
-            .within(self.timeout, &self.changed, || is_true().then_some(()))
-            .await
-            .is_some()
-    }
-
-    /// Runs work in another process, where it goes on when the caller has given up or died.
-    pub(super) async fn elsewhere<T: 'static>(self: &Rc<Self>, work: impl Future<Output = T> + 'static) -> Option<T> {
-        let outcome = Rc::new(RefCell::new(None));
-        let (world, sender) = (Rc::clone(self), Rc::clone(&outcome));
-        self.under_way.update(|count| count + 1);
-        self.tasks.spawn(Owner::World, async move {
-            world.pause(if world.strikes(60) { 3_000 } else { 5 }).await;
-            let done = work.await;
-            world.pause(5).await;
-            sender.replace(Some(done));
-            world.under_way.update(|count| count - 1);
-            world.changed.wake();
-        });
-        if !self.strikes(100) {
-            self.soon(|| outcome.borrow().is_some()).await;
-        }
-        outcome.take()
     }
 
     pub(super) fn require(&self, law: Law, holds: bool) {
@@ -118,7 +68,7 @@ impl World {
 
     pub(super) fn is_at_rest(&self) -> bool {
         let rests = |cell: &Cell| cell.has_settled() && cell.term().newest().placement.moving.is_none();
-        self.under_way.get() == 0 && self.cells.iter().all(rests)
+        self.cells.iter().all(rests)
     }
 
     pub(super) fn verdict(&self) -> Result<Counts, Law> {

@@ -15,6 +15,7 @@ pub(crate) enum World {
     Schema,
     Failover,
     Moves,
+    Commits,
 }
 
 pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Asked, String> {
@@ -43,6 +44,7 @@ pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Asked, St
             "--schema" => asked.world = World::Schema,
             "--failover" => asked.world = World::Failover,
             "--moves" => asked.world = World::Moves,
+            "--commits" => asked.world = World::Commits,
             "--trace" => asked.options.trace = true,
             "--mutant" => asked.mutant = Some(words.next().ok_or("--mutant wants a name, or all")?),
             other => return Err(format!("unknown argument {other:?}")),

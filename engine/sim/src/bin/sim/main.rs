@@ -1,6 +1,7 @@
 //! Runs seeds and prints each violation with the command that replays it: `sim [--seeds N] [--from S] [--mutant NAME]`.
 
 mod asked;
+mod commits;
 mod failover;
 mod moves;
 #[cfg(feature = "mutants")]
@@ -13,7 +14,8 @@ use std::process::ExitCode;
 use asked::{Asked, World, parse};
 use synapse_engine_sim::Options;
 
-const USAGE: &str = "usage: sim [--seeds N] [--from S] [--trace] [--schema | --failover | --moves] [--mutant NAME|all]";
+const USAGE: &str =
+    "usage: sim [--seeds N] [--from S] [--trace] [--schema | --failover | --moves | --commits] [--mutant NAME|all]";
 
 fn main() -> ExitCode {
     let asked = match parse(std::env::args().skip(1)) {
@@ -28,6 +30,7 @@ fn main() -> ExitCode {
         (None, World::Rows) => seeds::run(&asked),
         (None, World::Schema) => schema::run(&asked),
         (None, World::Moves) => moves::run(&asked),
+        (None, World::Commits) => commits::run(&asked),
         (None, World::Failover) => failover::run(&asked),
     }
 }

@@ -1,0 +1,181 @@
+//! The law **one commit decides**: each participant of a commit is lost between its two phases.
+
+use rustix::process::Signal;
+use tokio_postgres::Client;
+
+use super::bank::{self, Load, PREPARED, Told};
+use super::{B, FAILS_OVER, MAIN, start_cells, without};
+use crate::cluster::{Cluster, Server, What};
+use crate::has;
+use crate::raw::Raw;
+use crate::rounds::signal;
+
+const DECIDES: &str =
+    "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'relation' AND query LIKE '%note_commit%'";
+
+/// A transfer from cell b to `main` whose part is stored. It is decided when `lock` is dropped.
+struct Held {
+    number: u32,
+    client: Raw,
+    lock: Option<Client>,
+}
+
+impl Held {
+    /// `decider` is the writer of `main`.
+    async fn new(cluster: &Cluster, port: u16, decider: &str, told: &mut Told) -> Self {
+        let (number, mut client) = (u32::try_from(told.len()).unwrap(), Raw::connect(port, &[]).await);
+        told.insert(number, None);
+        for sql in bank::transfer(number, 1, 2) {
+            client.value(&sql).await;
+        }
+        // Rows in several pieces, one of them deleted again.
+        let pieces = "UPDATE accounts SET notes = repeat('o', 200000) WHERE k = 1; INSERT INTO entries VALUES (1, -1, 0);
+            UPDATE accounts SET notes = repeat('n', 3000) WHERE k = 1; DELETE FROM entries WHERE k = 1 AND transfer = -1";
+        client.value(pieces).await;
+        let lock = cluster.open(decider, "LOCK TABLE synapse.commits IN SHARE MODE").await;
+        client.send("Q COMMIT").await;
+        let is_held = format!(
+            "{DECIDES} AND state_change > (SELECT max(xact_start) FROM pg_stat_activity WHERE query LIKE '%SHARE MODE')"
+        );
+        cluster.until_value(decider, &is_held, "t").await;
+        let lock = Some(lock);
+        Held { number, client, lock }
+    }
+
+    /// The client is told that it has committed, and sees both rows at once.
+    async fn commits(mut self, told: &mut Told) {
+        self.lock = None;
+        assert_eq!(self.client.read("Z").await, "COMMIT ZI", "{}", self.client.error);
+        for k in [1, 2] {
+            let sql = format!(
+                "SELECT count(*) FROM entries WHERE k = {k} AND transfer = {}",
+                self.number
+            );
+            assert_eq!(self.client.value(&sql).await, "1");
+        }
+        told.insert(self.number, Some(true));
+    }
+}
+
+#[tokio::test]
+async fn transfers_stay_whole_through_moves_crashes_and_a_lost_endpoint() {
+    let mut cluster = start_cells(&[Server::Own], &[Server::Eighteen], "wait-timeout = '3m'").await;
+    bank::open(&cluster, &["n1", "b1"]).await;
+    let (mut load, mut told) = (Load::start(&["n1", "b1"].map(|it| cluster.port(it))), Told::new());
+    let shard = cluster.value("n1", "SELECT synapse.shard_of(5)").await.unwrap();
+    for to in ["b", "main"] {
+        load.goes_on(&cluster).await;
+        has(&cluster.shard_move("n1", &shard, to).await, "exit 0");
+    }
+    for (lost, other) in [("b1", "n1"), ("n1", "b1")] {
+        let held = Held::new(&cluster, cluster.port(other), "n1", &mut told).await;
+        cluster.kill(lost, What::Both).await;
+        cluster.start_again(lost, What::Both).await;
+        held.commits(&mut told).await;
+        load.goes_on(&cluster).await;
+    }
+    let mut all = load.stop().await;
+
+    // The writer ends the part of an ordinary role as it was decided.
+    let (endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], "").await;
+    let held = Held::new(&cluster, port, "n1", &mut told).await;
+    has(&cluster.ctl("n1", &["cell", "settle"]).await, "main     prepared");
+    signal(endpoint.id().unwrap().into(), Signal::STOP);
+    drop(held.lock);
+    told.insert(held.number, Some(true));
+    cluster.until_value("b1", PREPARED, "0").await;
+    drop(endpoint);
+    all.append(&mut told);
+    bank::audit(&cluster, &[&["n1"], &["b1"]], &all).await;
+    an_operator_decides_for_a_lost_cell(cluster, all).await;
+}
+
+async fn an_operator_decides_for_a_lost_cell(mut cluster: Cluster, mut told: Told) {
+    let held = Held::new(&cluster, cluster.port("b1"), "n1", &mut told).await;
+    let id = cluster
+        .value("b1", "SELECT id FROM synapse.distributed_transactions")
+        .await
+        .unwrap();
+    has(
+        &cluster.ctl("b1", &["cell", "settle", "--commit", &id]).await,
+        "decides this transaction itself",
+    );
+    cluster.kill("n1", What::Both).await;
+    let is_shown = async || {
+        cluster
+            .status("b1")
+            .await
+            .to_string()
+            .contains("its rows stay locked")
+            .then_some(())
+    };
+    cluster.until("the status shows the part", is_shown).await;
+    has(
+        &cluster.ctl("b1", &["cell", "settle", "--commit", &id]).await,
+        "Committed in: b.",
+    );
+    let sql = format!("SELECT count(*) FROM entries WHERE transfer = {}", held.number);
+    assert_eq!(cluster.number("b1", &sql).await, 1);
+}
+
+#[tokio::test]
+async fn transfers_stay_whole_when_writers_fail_over_between_the_phases() {
+    let mut cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
+    bank::open(&cluster, &["n1", "b1"]).await;
+    let ports = Vec::from_iter(MAIN.into_iter().chain(B).map(|it| cluster.port(it)));
+    let (mut load, mut told) = (Load::start(&ports), Told::new());
+    for lost in [&[1][..], &[0], &[0, 1]] {
+        let writers = [cluster.writer_of(&MAIN).await.0, cluster.writer_of(&B).await.0];
+        let held = Held::new(
+            &cluster,
+            cluster.port(without(&MAIN, &writers[0])[0]),
+            &writers[0],
+            &mut told,
+        )
+        .await;
+        for cell in lost {
+            cluster.kill(&writers[*cell], What::Both).await;
+        }
+        held.commits(&mut told).await;
+        load.goes_on(&cluster).await;
+        for cell in lost {
+            cluster.start_again(&writers[*cell], What::Both).await;
+        }
+    }
+    for node in ["n1", "b1"] {
+        cluster.writer_of(if node == "n1" { &MAIN } else { &B }).await;
+        has(&cluster.ctl(node, &["writer", "move"]).await, "exit 0");
+        load.goes_on(&cluster).await;
+    }
+    let mut all = load.stop().await;
+    a_void_second_phase_is_done_again(&mut cluster, &mut told).await;
+    all.append(&mut told);
+    bank::audit(&cluster, &[&MAIN, &B], &all).await;
+}
+
+/// The client is told while only the lost writer has committed the part.
+async fn a_void_second_phase_is_done_again(cluster: &mut Cluster, told: &mut Told) {
+    let (decider, lost) = (cluster.writer_of(&MAIN).await.0, cluster.writer_of(&B).await.0);
+    let (mut held, peers) = (
+        Held::new(cluster, cluster.port(&decider), &decider, told).await,
+        without(&B, &lost),
+    );
+    for peer in &peers {
+        cluster.kill(peer, What::Engine).await;
+    }
+    held.lock = None;
+    assert_eq!(held.client.read("Z").await, "COMMIT ZI");
+    told.insert(held.number, Some(true));
+    cluster.kill(&lost, What::Both).await;
+    for peer in &peers {
+        cluster.start_again(peer, What::Engine).await;
+    }
+    let sql = format!(
+        "SELECT count(*) FROM entries WHERE k = 1 AND transfer = {}",
+        held.number
+    );
+    assert_eq!(held.client.value(&sql).await, "1");
+    cluster.start_again(&lost, What::Both).await;
+    let voided = "SELECT count(*) > 0 FROM synapse.voided WHERE changes::text LIKE '%entries%'";
+    cluster.until_value(&lost, voided, "t").await;
+}

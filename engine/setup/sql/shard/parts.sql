@@ -1,0 +1,50 @@
+-- The server's side of a commit in several cells (decision 29). shard/span has the rules.
+
+-- Both tables are replicated within the cell. Each branch that has written leaves rows here in its own commit: the decider one for
+-- each other cell, and a part one for its decider.
+CREATE TABLE IF NOT EXISTS synapse.commits (
+    id      bigint  NOT NULL,
+    cell    text    NOT NULL,
+    decides boolean NOT NULL,
+    PRIMARY KEY (id, cell)
+);
+
+-- What a prepared part has changed, as messages of pgoutput, each behind its length.
+CREATE TABLE IF NOT EXISTS synapse.parts (
+    id      bigint  NOT NULL,
+    piece   integer NOT NULL,
+    decider text    NOT NULL,
+    changes bytea   NOT NULL,
+    PRIMARY KEY (id, piece)
+);
+
+DO $$ BEGIN PERFORM synapse.define_view('synapse.distributed_transactions', $view$
+    SELECT id, decider, CASE WHEN prepared IS NULL THEN 'stored' ELSE 'prepared' END AS state, prepared, owner
+      FROM (SELECT it[1]::bigint AS id, it[2] AS decider, prepared, owner
+              FROM pg_catalog.pg_prepared_xacts, pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for (.+)$') AS it
+             WHERE database = pg_catalog.current_database() AND it[1]::numeric BETWEEN -9223372036854775808 AND 9223372036854775807) p
+      FULL JOIN (SELECT id, decider FROM synapse.parts WHERE piece = 0) s USING (id, decider)
+     WHERE NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = coalesce(p.id, s.id))
+$view$); END $$;
+
+-- True if the transaction has written, and its commit is provisional now. By the lock the daemon sees that it is open.
+CREATE OR REPLACE FUNCTION synapse.vote(p_id bigint, p_look boolean) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF pg_current_xact_id_if_assigned() IS NULL THEN
+        RETURN false;
+    ELSIF current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
+        PERFORM set_config('synchronous_commit', 'remote_write', true);
+    END IF;
+    PERFORM pg_advisory_xact_lock(p_id);
+    RETURN synapse.provisional(p_look);
+END $$;
+
+-- Everybody can see an id. Only its endpoint knows the secret, so nobody else can decide its commit.
+CREATE OR REPLACE FUNCTION synapse.note_commit(p_secret uuid, p_cells text[], p_decides boolean) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    INSERT INTO synapse.commits SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;
+END $$;

@@ -1,0 +1,181 @@
+//! An endpoint, and its connection to one cell. The mutants are here, so the protocol has no switch for them.
+
+use std::rc::Rc;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_span::{Branch, Id, Outcome, Part, commit};
+
+use super::cell::{Set, Term, bit};
+use super::world::{Attempt, World};
+use super::{Law, Mutant};
+
+pub(super) async fn serve(world: Rc<World>) {
+    while !world.is_calm() {
+        world.pause(500).await;
+        let (first, mut branches) = (world.choose(world.cells.len()), Vec::new());
+        for cell in (0..world.cells.len()).cycle().skip(first).take(world.cells.len()) {
+            let term = world.cells[cell].term();
+            if term.is_open.get() {
+                let promised = world.promised.borrow()[cell];
+                world.require(Law::ToldIsSeen, term.newest().written & promised == promised);
+                branches.push(Connection {
+                    world: Rc::clone(&world),
+                    writes: world.choose(6) > 0,
+                    alive: Some(Rc::new(())),
+                    id: Id(0),
+                    is_seen: true,
+                    cell,
+                    term,
+                });
+            }
+        }
+        let (number, cells) = (world.attempts.borrow().len(), branches.iter().filter(|it| it.writes));
+        if number >= Set::BITS as usize {
+            return;
+        }
+        let id = Id(number.try_into().expect("there are few"));
+        world.attempts.borrow_mut().push(Attempt {
+            cells: cells.map(|it| it.cell).collect(),
+            decider: None,
+            told: None,
+        });
+        let outcome = commit(id, &mut branches).await;
+        world.attempts.borrow_mut()[number].told = Some(outcome);
+        for branch in branches
+            .iter()
+            .filter(|it| it.writes && it.is_seen && outcome == Outcome::Committed)
+        {
+            world.promised.borrow_mut()[branch.cell] |= bit(id);
+        }
+    }
+}
+
+struct Connection {
+    world: Rc<World>,
+    cell: usize,
+    term: Rc<Term>,
+    writes: bool,
+    /// The server rolls back when the endpoint and its last statement have let go of this.
+    alive: Option<Rc<()>>,
+    id: Id,
+    /// False if the client is warned that the cell does not show its part yet.
+    is_seen: bool,
+}
+
+impl Connection {
+    /// Without an answer the connection is closed.
+    async fn run<T: 'static>(&mut self, statement: impl FnOnce(&Term, &Rc<()>) -> T + 'static) -> Result<T, ()> {
+        let (term, alive) = (Rc::clone(&self.term), self.alive.clone().ok_or(())?);
+        let answer = self.world.elsewhere(async move { statement(&term, &alive) }).await;
+        self.alive.take_if(|_| answer.is_none());
+        answer.ok_or(())
+    }
+
+    /// What the nodes can say of the decider's commit.
+    fn outcome(&self) -> Option<bool> {
+        let (term, has) = (&self.term, |commit| self.term.at(commit).written & bit(self.id) != 0);
+        match term.ended.get() {
+            Some(end) => Some(has(end)),
+            None if has(term.certain.get()) => Some(true),
+            None => (!term.has_open(self.id) && !has(term.end())).then_some(false),
+        }
+    }
+}
+
+impl Branch for Connection {
+    type Error = ();
+
+    fn cell(&self) -> CellName {
+        self.world.cells[self.cell].id
+    }
+
+    async fn vote(&mut self, id: Id) -> Result<bool, ()> {
+        self.id = id;
+        let vote = move |term: &Term, alive: &Rc<()>| term.voted.borrow_mut().push((id, Rc::downgrade(alive)));
+        self.run(vote).await?;
+        // A deferred constraint fails.
+        (!self.world.strikes(50)).then_some(self.writes).ok_or(())
+    }
+
+    async fn prepare(&mut self, Part { id, decider }: Part) -> Result<(), ()> {
+        let number = usize::try_from(id.0).expect("there are few");
+        self.world.attempts.borrow_mut()[number].decider = Some(decider);
+        let prepare = move |term: &Term, _: &Rc<()>| {
+            term.close(id);
+            term.prepared.update(|before| before | bit(id));
+        };
+        self.run(prepare).await?;
+        let term = Rc::clone(&self.term);
+        let stored = self
+            .world
+            .elsewhere(async move { term.commit(|database| database.stored |= bit(id)) });
+        let commit = stored.await.ok_or(())?;
+        let is_certain = || self.term.certain.get() >= commit || self.world.has(Mutant::PreparedWithoutQuorum);
+        self.world.soon(is_certain).await.then_some(()).ok_or(())
+    }
+
+    async fn decide(&mut self, others: &[CellName]) -> Outcome<()> {
+        let (world, id) = (Rc::clone(&self.world), self.id);
+        let others = Vec::from_iter(others.iter().map(|it| world.number(*it)));
+        let decide = move |term: &Term, _: &Rc<()>| {
+            term.close(id);
+            term.commit(|database| {
+                database.write(id);
+                others.iter().for_each(|other| database.decisions[*other] |= bit(id));
+            })
+        };
+        if let Ok(commit) = self.run(decide).await
+            && (world.has(Mutant::SecondPhaseEarly) || world.soon(|| self.term.certain.get() >= commit).await)
+        {
+            return Outcome::Committed;
+        }
+        self.alive = None;
+        world.pause(300).await;
+        let has_row = || {
+            world.cells[self.cell]
+                .term()
+                .newest()
+                .decisions
+                .iter()
+                .any(|it| it & bit(id) != 0)
+        };
+        match world
+            .soon(|| self.outcome().is_some())
+            .await
+            .then(|| self.outcome())
+            .flatten()
+        {
+            Some(true) if world.has(Mutant::EndpointAsksForRow) && !has_row() => Outcome::Aborted(()),
+            Some(true) => Outcome::Committed,
+            Some(false) => Outcome::Aborted(()),
+            None if world.has(Mutant::UnknownIsAbort) => Outcome::Aborted(()),
+            None => Outcome::Unknown(()),
+        }
+    }
+
+    async fn finish(&mut self, Part { id, .. }: Part) {
+        let (world, cell) = (Rc::clone(&self.world), self.cell);
+        let finish = move |term: &Term, _: &Rc<()>| {
+            world.cells[cell].end_part(term, id, true, world.has(Mutant::LateCommitStands))
+        };
+        if self.run(finish).await == Ok(true) || self.world.has(Mutant::ToldBeforeFinished) {
+            return;
+        }
+        let has_ended = || {
+            let term = self.world.cells[cell].term();
+            term.urgent.set(Some(id));
+            term.is_open.get() && term.prepared.get() & bit(id) == 0
+        };
+        self.is_seen = self.world.soon(has_ended).await;
+    }
+
+    async fn release(&mut self) {
+        self.roll_back().await;
+    }
+
+    async fn roll_back(&mut self) {
+        let (world, cell, id) = (Rc::clone(&self.world), self.cell, self.id);
+        let end = move |term: &Term, _: &Rc<()>| term.close(id) || world.cells[cell].end_part(term, id, false, false);
+        self.run(end).await.ok();
+    }
+}

@@ -1,0 +1,163 @@
+//! A cell's writer as `shard/span` sees it. The mutants are here, so the protocol has no switch for them.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_span::{Decision, Host, Id, Part, Question, Reply, answer};
+
+use super::Mutant;
+use super::cell::{Database, Set, Term, bit, ids};
+use super::world::World;
+
+pub(super) struct Writer {
+    pub(super) world: Rc<World>,
+    pub(super) term: Rc<Term>,
+    cell: usize,
+    /// Whether it answers without a commit.
+    is_careless: bool,
+}
+
+impl Writer {
+    pub(super) fn present(world: &Rc<World>, cell: usize) -> Self {
+        Writer {
+            world: Rc::clone(world),
+            term: world.cells[cell].term(),
+            cell,
+            is_careless: false,
+        }
+    }
+
+    /// Time passes before each look, so two looks see two moments.
+    async fn look<T>(&self, look: impl FnOnce(&Term) -> T) -> Result<T, ()> {
+        self.world.pause(if self.world.strikes(30) { 300 } else { 3 }).await;
+        Ok(look(&self.term))
+    }
+
+    fn parts(&self, set: Set) -> BTreeSet<Part> {
+        let attempts = self.world.attempts.borrow();
+        let decider = |id: Id| attempts[usize::try_from(id.0).ok()?].decider;
+        ids(set)
+            .filter_map(|id| {
+                Some(Part {
+                    id,
+                    decider: decider(id)?,
+                })
+            })
+            .collect()
+    }
+
+    async fn commit<T: 'static>(&self, change: impl FnOnce(&mut Database) -> T + 'static) -> Result<T, ()> {
+        let term = Rc::clone(&self.term);
+        let committed = self.world.elsewhere(async move {
+            let mut outcome = None;
+            (term.commit(|database| outcome = Some(change(database))), outcome)
+        });
+        let (commit, outcome) = committed.await.ok_or(())?;
+        let is_certain = self.world.soon(|| self.term.certain.get() >= commit).await;
+        outcome.filter(|_| is_certain).ok_or(())
+    }
+
+    async fn hear(mut self, asker: CellName, question: Question) -> Result<Reply, ()> {
+        self.is_careless = self.world.has(match (&question, self.term.is_present()) {
+            (Question::Decisions(_), true) => Mutant::UncertainRowAnswers,
+            (Question::Decisions(_), false) => Mutant::AnyWriterAnswers,
+            (Question::Parts(_), true) => Mutant::ForgottenBeforeCertain,
+            (Question::Parts(_), false) => Mutant::ForgottenOnOldWord,
+        });
+        answer(&self, asker, question).await
+    }
+}
+
+impl Host for Writer {
+    type Error = ();
+
+    async fn stored(&self) -> Result<BTreeSet<Part>, ()> {
+        let terms = &self.world.cells[self.cell].terms;
+        let before = self
+            .term
+            .number
+            .checked_sub(1)
+            .filter(|_| self.world.has(Mutant::LastTermOnly));
+        let overlooked = before.map_or(0, |before| terms.borrow()[before].at(0).stored);
+        self.look(|term| self.parts(term.newest().stored & !overlooked)).await
+    }
+
+    async fn prepared(&self) -> Result<BTreeSet<Part>, ()> {
+        self.look(|term| self.parts(term.prepared.get())).await
+    }
+
+    async fn sweep(&self) -> Result<BTreeSet<Id>, ()> {
+        if self.look(|term| term.newest().committed == 0).await? {
+            return Ok(BTreeSet::new());
+        }
+        let sweep = |database: &mut Database| {
+            database.stored &= !database.committed;
+            ids(std::mem::take(&mut database.committed)).collect()
+        };
+        self.commit(sweep).await
+    }
+
+    async fn end(&self, part: Part, commits: bool) -> Result<(), ()> {
+        let (world, term, cell) = (Rc::clone(&self.world), Rc::clone(&self.term), self.cell);
+        let end =
+            async move { world.cells[cell].end_part(&term, part.id, commits, world.has(Mutant::OldWriterCommits)) };
+        self.world.elsewhere(end).await.map(drop).ok_or(())
+    }
+
+    async fn take(&self, Part { id, .. }: Part, commits: bool) -> Result<(), ()> {
+        let take = move |database: &mut Database| {
+            if commits && database.stored & bit(id) != 0 {
+                database.write(id);
+                database.rewritten |= bit(id);
+            }
+            database.stored &= !bit(id);
+        };
+        self.commit(take).await
+    }
+
+    async fn open(&self, ids: &[Id]) -> Result<BTreeSet<Id>, ()> {
+        let ids = ids
+            .iter()
+            .copied()
+            .filter(|_| !self.world.has(Mutant::DeciderStillOpen));
+        self.look(|term| ids.filter(|id| term.has_open(*id)).collect()).await
+    }
+
+    async fn decisions(&self) -> Result<BTreeSet<(CellName, Id)>, ()> {
+        let decisions = self.look(|term| term.newest().decisions).await?;
+        let cells = self.world.cells.iter().zip(decisions);
+        Ok(cells.flat_map(|(cell, set)| ids(set).map(|id| (cell.id, id))).collect())
+    }
+
+    async fn forget(&self, cell: CellName, ids: &[Id]) -> Result<(), ()> {
+        let (cell, set) = (self.world.number(cell), ids.iter().map(|id| bit(*id)).sum::<Set>());
+        self.commit(move |database| database.decisions[cell] &= !set).await
+    }
+
+    async fn confirm(&self) -> Result<(), ()> {
+        match self.is_careless {
+            true => Ok(()),
+            false => self.commit(|_| ()).await,
+        }
+    }
+
+    async fn ask(&self, cell: CellName, question: Question) -> Result<Reply, ()> {
+        let guess = match &question {
+            Question::Decisions(ids) if self.world.has(Mutant::LostAnswerIsAbort) => Ok(Reply {
+                decisions: ids.iter().map(|id| (*id, Decision::Aborted)).collect(),
+                ..Reply::default()
+            }),
+            Question::Decisions(_) | Question::Parts(_) => Err(()),
+        };
+        let (world, asker) = (Rc::clone(&self.world), self.world.cells[self.cell].id);
+        let heard = self.world.elsewhere(async move {
+            let mut other = Writer::present(&world, world.number(cell));
+            if world.strikes(20) {
+                other.term = Rc::clone(world.cells[other.cell].terms.borrow().iter().nth_back(1)?);
+            }
+            Some(other.hear(asker, question).await)
+        });
+        heard.await.flatten().unwrap_or(guess)
+    }
+}

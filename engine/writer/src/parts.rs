@@ -1,0 +1,80 @@
+//! The writer's side of transactions in several cells: the law **settle before opening**, and who waits for whom.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_local::error::Error;
+use synapse_shard_gate::{Answer, GateState, PartRequest};
+use synapse_shard_span::{Backend, Name, Process, Wait};
+use tokio::time::Instant;
+
+use crate::Writer;
+
+/// An endpoint names its processes again several times within this time, for as long as they wait.
+const NAMED_FOR: Duration = Duration::from_secs(2);
+const WAITS: &str = "WITH a AS MATERIALIZED (\
+        SELECT pid, leader_pid, wait_event_type, coalesce(extract(epoch FROM xact_start) * 1000000, 0)::int8 AS began FROM pg_stat_activity) \
+    SELECT l.pid::oid, l.began, (extract(epoch FROM waitstart) * 1000000)::int8, b.pid::oid, b.began \
+      FROM a w JOIN pg_locks USING (pid) JOIN a l ON l.pid = coalesce(w.leader_pid, w.pid), unnest(pg_blocking_pids(l.pid)) AS blocker \
+      JOIN a b ON b.pid = blocker WHERE w.wait_event_type = 'Lock' AND waitstart IS NOT NULL AND NOT granted LIMIT 100000";
+
+/// Stores and settles the parts of this node's cell.
+pub trait PartKeeper: Send + Sync {
+    /// Answers an endpoint.
+    fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>>;
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Parts {
+    keeper: Option<Weak<dyn PartKeeper>>,
+    /// The gate whose term has ended the parts that it has inherited.
+    pub(crate) settled: Option<u64>,
+    names: BTreeMap<Backend, (Name, Instant)>,
+}
+
+impl Writer {
+    /// Registers what answers about parts.
+    pub fn parts_kept_by(&self, keeper: Weak<dyn PartKeeper>) {
+        self.state().parts.keeper = Some(keeper);
+    }
+
+    pub(crate) async fn answer_about_part(&self, request: PartRequest) -> Result<Answer, Error> {
+        let keeper = self.state().parts.keeper.as_ref().and_then(Weak::upgrade);
+        keeper.ok_or(Error::Stopping)?.answer(request).await
+    }
+
+    /// The waits for locks on this server, with the names that all endpoints have given.
+    pub(crate) async fn waits(&self, named: Vec<(Backend, Name)>) -> Result<Vec<Wait>, Error> {
+        {
+            let (names, now) = (&mut self.state().parts.names, Instant::now());
+            names.retain(|_, (_, heard)| now - *heard < NAMED_FOR);
+            names.extend(named.into_iter().map(|(backend, name)| (backend, (name, now))));
+        }
+        let rows = self.session().await?.query_typed(WAITS, &[]).await?;
+        let state = self.state();
+        let wait = |row: &tokio_postgres::Row| {
+            let process = |at: usize| {
+                let (pid, began) = (row.try_get(at)?, row.try_get(at + 1)?);
+                let backend = Backend { pid, began };
+                let of = state.parts.names.get(&backend).map(|(name, _)| *name);
+                Ok::<_, Error>(Process { backend, of })
+            };
+            Ok(Wait {
+                cell: self.shared.cell(),
+                waiter: process(0)?,
+                since: row.try_get(2)?,
+                blocker: process(3)?,
+            })
+        };
+        rows.iter().map(wait).collect()
+    }
+}
+
+impl Parts {
+    /// Whether a client behind this gate could miss a part that has committed.
+    pub(crate) fn are_unsettled(&self, gate: GateState) -> bool {
+        self.settled != Some(gate.id)
+    }
+}

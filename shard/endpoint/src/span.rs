@@ -1,0 +1,178 @@
+//! The connections of a transaction in several cells. The relay works on one, and the others are parked here.
+
+mod ask;
+mod commit;
+mod join;
+
+use futures_util::future::join_all;
+use synapse_engine_identity::CellName;
+use synapse_shard_relay::{End, Problem, Row, Step, Task};
+use synapse_shard_socket::now;
+use synapse_shard_span::Backend;
+
+use crate::deadlocks::Watch;
+use crate::session::{Checkout, Session};
+use ask::{Asker, Failure};
+pub(crate) use join::Reserved;
+
+pub(crate) struct Span {
+    parked: Vec<Checkout>,
+    pub(crate) watch: Watch,
+}
+
+/// How a turn goes on after a task.
+pub(crate) enum Next {
+    Relay,
+    /// All its connections are to be closed. The relay knows what follows.
+    Leave,
+    /// The same, but it does not know yet.
+    Step(Step),
+}
+
+impl Span {
+    /// The connection to a cell, wherever it is.
+    fn branch<'a>(&'a mut self, active: &'a mut Checkout, cell: CellName) -> Option<&'a mut Checkout> {
+        let mut all = std::iter::once(active).chain(&mut self.parked);
+        all.find(|it| it.node_pools.cell == cell)
+    }
+
+    fn activate(&mut self, active: &mut Checkout, cell: CellName) {
+        if let Some(wanted) = self.parked.iter_mut().find(|it| it.node_pools.cell == cell) {
+            std::mem::swap(active, wanted);
+        }
+    }
+
+    /// The first value of `rows` is when the branch began, in seconds with six decimals.
+    fn note_begin(&self, branch: (CellName, u32), rows: &[Row]) {
+        let began = rows
+            .first()
+            .and_then(|row| row.first()?.as_ref()?.replace('.', "").parse().ok());
+        if let ((cell, pid), Some(began)) = (branch, began) {
+            self.watch.add(cell, Backend { pid, began });
+        }
+    }
+}
+
+impl Session {
+    /// The client's statement stays where it is meanwhile. `active` is the connection with which the relay goes on.
+    pub(crate) async fn carry_out(&mut self, task: Task, active: &mut Checkout) -> Next {
+        let mut span = self.span.take().unwrap_or_else(|| {
+            Box::new(Span {
+                parked: Vec::new(),
+                watch: Watch::new(&self.endpoint, &self.client),
+            })
+        });
+        let done = match task {
+            Task::Switch(cell) => self.switch(&mut span, active, cell).await,
+            Task::Undo => self.undo(&mut span).await,
+            Task::Commit => self.commit(&mut span, active).await,
+            Task::RollBack => self.roll_back(&mut span, active).await,
+        };
+        match done {
+            Ok(()) => {
+                self.span = self.relay.home().map(|_| span);
+                Next::Relay
+            }
+            Err(Failure::GivenWay) => Next::Leave,
+            Err(Failure::Refused(problem)) if !self.binding(active).is_bound() => {
+                self.reserved = None;
+                self.relay.fail(problem);
+                Next::Leave
+            }
+            Err(Failure::Refused(problem)) => Next::Step(Step::Lost(Some(Box::new(problem)))),
+            Err(Failure::Lost) => Next::Step(Step::Lost(None)),
+        }
+    }
+
+    async fn switch(&mut self, span: &mut Span, active: &mut Checkout, cell: CellName) -> Result<(), Failure> {
+        self.binding(active).park();
+        let may_join = self.relay.home() == Some(cell) || self.read_home(span, active).await?;
+        if active.server.backend.awaits_sync() {
+            self.ask(span, active, "").await?;
+        }
+        if !may_join {
+            return Ok(());
+        }
+        if span.branch(active, cell).is_none() {
+            match self.join(span, active, cell).await {
+                Ok(branch) => span.parked.push(branch),
+                Err(Failure::Refused(problem)) => {
+                    self.binding(active).cannot_switch(problem);
+                    return Ok(());
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        span.activate(active, cell);
+        let sql = self.binding(active).catch_up();
+        if !sql.is_empty() {
+            self.ask(span, active, &sql).await?;
+        }
+        self.resume(active);
+        Ok(())
+    }
+
+    fn resume(&mut self, active: &mut Checkout) {
+        self.binding(active).resume();
+        self.follow_types(&active.node_pools);
+        self.is(active.activity(), now());
+    }
+
+    /// Learns the transaction's settings, if they may have changed. Returns whether it can have several cells.
+    async fn read_home(&mut self, span: &mut Span, active: &mut Checkout) -> Result<bool, Failure> {
+        let (here, home) = (active.node_pools.cell, self.relay.home().ok_or(Failure::Lost)?);
+        span.activate(active, home);
+        let mut may_join = true;
+        if let Some(sql) = self.binding(active).question() {
+            let rows = self.ask(span, active, &sql).await?;
+            span.note_begin((home, active.server.pid()), &rows);
+            may_join = self.relay.hear_home(&rows);
+        }
+        span.activate(active, here);
+        Ok(may_join)
+    }
+
+    async fn ask(&mut self, span: &mut Span, branch: &mut Checkout, sql: &str) -> Result<Vec<Row>, Failure> {
+        let asker = Asker::new(&self.client, &span.watch);
+        let answer = asker.ask_or_cancel(branch, &[sql]).await;
+        asker.finish(&mut self.relay);
+        answer
+    }
+
+    async fn undo(&mut self, span: &mut Span) -> Result<(), Failure> {
+        for branch in &mut span.parked {
+            let sql = self.relay.owed(branch.node_pools.cell);
+            if !sql.is_empty() {
+                let asker = Asker::new(&self.client, &span.watch);
+                asker.ask(branch, &[&sql]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A connection that is lost has rolled back too.
+    async fn roll_back(&mut self, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {
+        let asker = Asker::new(&self.client, &span.watch);
+        let mut asked = Vec::new();
+        for branch in std::iter::once(&mut *active).chain(&mut span.parked) {
+            asked.push(asker.end(branch, "ROLLBACK"));
+        }
+        join_all(asked).await;
+        asker.finish(&mut self.relay);
+        self.end_span(span, active, End::RolledBack, None);
+        Ok(())
+    }
+
+    /// The home stays, and the other connections go back.
+    fn end_span(&mut self, span: &mut Span, active: &mut Checkout, end: End, warning: Option<Problem>) {
+        span.activate(active, self.relay.home().unwrap_or(active.node_pools.cell));
+        for mut branch in span.parked.drain(..) {
+            if self.binding(&mut branch).frees_branch() && !branch.is_closed {
+                branch.permit.give_back(branch.server, now());
+            }
+        }
+        self.resume(active);
+        warning.inspect(|it| self.relay.warn(it));
+        self.binding(active).span_ended(end);
+    }
+}

@@ -1,0 +1,310 @@
+//! Gives the commit of `shard/span` the connections of a transaction. Nothing is decided here.
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
+
+use ring::digest::{SHA256, digest};
+use synapse_engine_identity::CellName;
+use synapse_shard_gate::{Answer, NodeRequest, PartRequest};
+use synapse_shard_relay::{CommitId, End, Problem, rolled_back};
+use synapse_shard_span::{Branch, Id, Outcome, Part, commit};
+use tokio::time::{sleep, timeout};
+
+use super::Span;
+use super::ask::{Asker, Failure};
+use crate::borrow::RETRY_DELAY;
+use crate::session::{Checkout, Session};
+use crate::{Endpoint, lock};
+
+/// What all branches of one commit share.
+struct Commit<'a> {
+    endpoint: &'a Endpoint,
+    asker: Asker<'a>,
+    /// The id is its digest.
+    secret: u128,
+    /// An expression for the role that will commit a part, and therefore has to prepare it.
+    role: String,
+    /// Whether a quorum has only to store a commit. It has stored a part already.
+    is_quick: bool,
+    warning: Mutex<Option<Problem>>,
+    has_parts: AtomicBool,
+}
+
+struct Connection<'a> {
+    commit: &'a Commit<'a>,
+    checkout: &'a mut Checkout,
+    vote: String,
+    /// Whether it has written, as far as the grammar can tell, and another branch would decide.
+    may_prepare: bool,
+    may_have_written: bool,
+    commit_id: Option<CommitId>,
+    /// The writer's stream of parts.
+    stream: Option<Result<u64, Failure>>,
+    state: State,
+}
+
+#[derive(Clone, Copy)]
+enum State {
+    Open,
+    Prepared(Part),
+    Ended,
+}
+
+impl Session {
+    pub(super) async fn commit(&mut self, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {
+        self.binding(active).park();
+        // Deferred triggers may read the settings.
+        self.read_home(span, active).await?;
+        span.activate(active, self.relay.home().ok_or(Failure::Lost)?);
+        let (endpoint, client) = (Arc::clone(&self.endpoint), Arc::clone(&self.client));
+        let shared = Commit {
+            endpoint: &endpoint,
+            asker: Asker::new(&client, &span.watch),
+            secret: rand::random(),
+            role: self.relay.session_role(),
+            is_quick: self.opening.get("synchronous_commit") == Some(b"remote_write")
+                && !self.relay.has_set("synchronous_commit"),
+            warning: Mutex::default(),
+            has_parts: AtomicBool::new(false),
+        };
+        let all = Vec::from_iter(std::iter::once(&mut *active).chain(&mut span.parked));
+        let writers = Vec::from_iter(
+            all.iter()
+                .map(|it| it.node_pools.cell)
+                .filter(|it| self.relay.wrote_in(*it)),
+        );
+        let (id, decider) = (shared.id(), writers.iter().min_by_key(|it| !it.is_main()));
+        let mut connections = Vec::new();
+        for checkout in all {
+            let cell = checkout.node_pools.cell;
+            connections.push(Connection {
+                vote: self.binding(checkout).vote((writers.len() > 1).then_some(id.0)),
+                may_prepare: writers.contains(&cell) && decider != Some(&cell),
+                may_have_written: writers.contains(&cell),
+                commit: &shared,
+                commit_id: None,
+                stream: None,
+                state: State::Open,
+                checkout,
+            });
+        }
+        let outcome = commit(id, &mut connections).await;
+        drop(connections);
+        let (has_parts, warning) = (shared.has_parts.load(Relaxed), lock(&shared.warning).take());
+        shared.asker.finish(&mut self.relay);
+        let end = match outcome {
+            Outcome::Committed => {
+                endpoint.metrics.distributed.add(has_parts.into());
+                End::Committed
+            }
+            Outcome::Aborted(Failure::Refused(problem)) if !active.is_closed => End::Failed(problem),
+            Outcome::Aborted(_) if self.binding(active).is_bound() && !active.is_closed => End::Failed(rolled_back(
+                "The session has state that cannot move, so the endpoint cannot repeat it.",
+            )),
+            Outcome::Aborted(failure) => return Err(failure),
+            Outcome::Unknown(Failure::Refused(problem)) if !active.is_closed => End::Unknown(problem),
+            Outcome::Unknown(failure @ Failure::Refused(_)) => return Err(failure),
+            Outcome::Unknown(Failure::Lost | Failure::GivenWay) => unreachable!("the decider says why it is in doubt"),
+        };
+        self.end_span(span, active, end, warning);
+        Ok(())
+    }
+}
+
+fn unfinished() -> Problem {
+    Problem::new(
+        "01000",
+        "the transaction has committed, and one of its cells does not show that yet",
+    )
+    .hint("That cell's writer will complete it. `synapsectl status` says more.")
+}
+
+impl Commit<'_> {
+    /// `synapse.note_commit` computes the same.
+    fn id(&self) -> Id {
+        let digest = digest(&SHA256, &self.secret.to_be_bytes());
+        Id(digest.as_ref().first_chunk().copied().map_or(0, i64::from_be_bytes))
+    }
+
+    fn note(&self, cells: &[CellName], decides: bool) -> String {
+        let cells = Vec::from_iter(cells.iter().map(|it| format!("'{it}'"))).join(", ");
+        format!(
+            "SELECT synapse.note_commit('{:032x}', ARRAY[{cells}], {decides})",
+            self.secret
+        )
+    }
+}
+
+impl Connection<'_> {
+    fn refused(&self, code: &str, why: &str) -> Problem {
+        let what = format!(
+            "cell {} cannot commit its part of a transaction in several cells",
+            self.cell()
+        );
+        Problem::new(code, what).detail(why)
+    }
+
+    /// Otherwise a failover could bring it back late, without the other cells' parts.
+    fn require_provisional(&self) -> Result<(), Failure> {
+        let why = "The transaction has truncated a table there, or the cell's commits do not wait for a quorum.";
+        let problem = || {
+            self.refused("0A000", why)
+                .hint("Give that cell's statements a transaction of their own.")
+        };
+        let is_provisional = self.commit_id.is_some_and(|it| it.provisional);
+        is_provisional.then_some(()).ok_or_else(|| Failure::Refused(problem()))
+    }
+
+    async fn until_stored(&mut self, stream: u64, id: Id) -> Result<(), Failure> {
+        let (node_pools, limit) = (
+            Arc::clone(&self.checkout.node_pools),
+            self.commit.endpoint.config.wait_timeout,
+        );
+        let stored = async {
+            loop {
+                match node_pools
+                    .contact
+                    .ask(NodeRequest::Part(PartRequest::Stored(stream, id)))
+                    .await
+                {
+                    Ok(Answer::Whether(false)) => {}
+                    answer => return answer,
+                }
+            }
+        };
+        let problem = match timeout(limit, node_pools.gone.run_until_cancelled(stored)).await {
+            Ok(Some(Ok(Answer::Whether(true)))) => return Ok(()),
+            Ok(Some(Ok(Answer::Refused(why)))) => self.refused("0A000", &format!("There {why}.")),
+            Ok(_) => return Err(Failure::Lost),
+            Err(_) => self.refused("40001", &format!("No quorum has got its rows within {limit:?}.")),
+        };
+        Err(Failure::Refused(problem))
+    }
+
+    /// Waits until the cell's present writer has ended a part. Returns whether it has.
+    async fn until_settled(&mut self, id: Id) -> bool {
+        let (endpoint, cell) = (self.commit.endpoint, self.cell());
+        let settled = async {
+            loop {
+                let writer = endpoint.watch(|cells| cells.of(cell).writer.clone()).await;
+                let asked = writer.contact.ask(NodeRequest::Part(PartRequest::Settle(id)));
+                if let Some(Ok(Answer::Whether(true))) = writer.gone.run_until_cancelled(asked).await {
+                    return;
+                }
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        timeout(endpoint.config.wait_timeout, settled).await.is_ok()
+    }
+}
+
+impl Branch for Connection<'_> {
+    type Error = Failure;
+
+    fn cell(&self) -> CellName {
+        self.checkout.node_pools.cell
+    }
+
+    /// A branch that has only read is asked too: its locks must have held until now.
+    async fn vote(&mut self, _: Id) -> Result<bool, Failure> {
+        let (node_pools, may_prepare) = (Arc::clone(&self.checkout.node_pools), self.may_prepare);
+        let ready = async {
+            let asked = may_prepare.then(|| node_pools.contact.ask(NodeRequest::Part(PartRequest::Ready)))?;
+            Some(node_pools.gone.run_until_cancelled(asked).await.and_then(Result::ok))
+        };
+        let queries = [&*self.vote];
+        let (rows, ready) = tokio::join!(self.commit.asker.ask_or_cancel(self.checkout, &queries), ready);
+        self.stream = ready.map(|answer| match answer {
+            Some(Answer::Stream(number)) => Ok(number),
+            Some(Answer::Refused(why)) => Err(Failure::Refused(
+                self.refused("55000", &format!("Its writer says: {why}.")),
+            )),
+            Some(_) | None => Err(Failure::Lost),
+        });
+        let last = rows?.pop().filter(|_| self.may_have_written);
+        self.commit_id = last.and_then(|row| CommitId::read(row.iter().map(Option::as_deref)));
+        Ok(self.commit_id.is_some())
+    }
+
+    async fn prepare(&mut self, part: Part) -> Result<(), Failure> {
+        let stream = self.stream.take().unwrap_or(Err(Failure::Lost))?;
+        self.require_provisional()?;
+        // The store waits for the quorum instead.
+        let sql = format!(
+            "{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
+            self.commit.note(&[part.decider], false),
+            self.commit.role
+        );
+        // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
+        let queries = [&*sql, &format!("PREPARE TRANSACTION '{part}'")];
+        self.state = State::Ended;
+        self.commit.asker.ask(self.checkout, &queries).await?;
+        self.state = State::Prepared(part);
+        self.until_stored(stream, part.id).await
+    }
+
+    async fn decide(&mut self, others: &[CellName]) -> Outcome<Failure> {
+        let note = self.commit.note(others, true);
+        let queries = match others {
+            [] => &["COMMIT"][..],
+            [_, ..] => match self.require_provisional() {
+                Ok(()) => &[&*note, "COMMIT"],
+                Err(failure) => return Outcome::Aborted(failure),
+            },
+        };
+        self.commit.has_parts.store(!others.is_empty(), Relaxed);
+        self.state = State::Ended;
+        match (self.commit.asker.ask(self.checkout, queries).await, self.commit_id) {
+            (Ok(_), _) => Outcome::Committed,
+            (Err(Failure::Lost), Some(commit_id)) => match self
+                .commit
+                .endpoint
+                .ask_outcome(&self.checkout.node_pools, commit_id)
+                .await
+            {
+                Ok(Some(late)) => {
+                    *lock(&self.commit.warning) = late;
+                    Outcome::Committed
+                }
+                Ok(None) => Outcome::Aborted(Failure::Lost),
+                Err(problem) => Outcome::Unknown(Failure::Refused(problem)),
+            },
+            (Err(failure), _) => Outcome::Aborted(failure),
+        }
+    }
+
+    async fn finish(&mut self, part: Part) {
+        let sql = format!("COMMIT PREPARED '{part}'");
+        let queries = match self.commit.is_quick {
+            true => &["SET synchronous_commit = local", &sql, "RESET synchronous_commit"][..],
+            false => &[&*sql],
+        };
+        // Its writer may have been faster, or the session may have another role now.
+        if self.commit.asker.ask(self.checkout, queries).await.is_err() && !self.until_settled(part.id).await {
+            *lock(&self.commit.warning) = Some(unfinished());
+        }
+    }
+
+    async fn release(&mut self) {
+        if let Some(failure) = self.commit.asker.end(self.checkout, "COMMIT").await {
+            tracing::debug!(?failure, "a branch that has only read has not committed");
+        }
+    }
+
+    async fn roll_back(&mut self) {
+        match self.state {
+            State::Open => drop(self.commit.asker.end(self.checkout, "ROLLBACK").await),
+            State::Prepared(part) => {
+                // It would wait for the quorum, which may be the reason. If it fails, the writer ends the part.
+                let sql = format!("ROLLBACK PREPARED '{part}'");
+                let queries = ["SET synchronous_commit = local", &sql, "RESET synchronous_commit"];
+                let failure = self.commit.asker.ask(self.checkout, &queries).await.err();
+                tracing::debug!(%part, ?failure, "a prepared part is rolled back");
+                if !self.commit.is_quick {
+                    self.checkout.close();
+                }
+            }
+            State::Ended => {}
+        }
+    }
+}

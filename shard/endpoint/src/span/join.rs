@@ -1,0 +1,153 @@
+//! Gets a transaction its connection to a further cell.
+//!
+//! Two full pools can wait for each other. So a transaction that waits long for a place gives its own back, and its repeat takes
+//! all its places first, in the order of the cells.
+
+use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_relay::Problem;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::Span;
+use super::ask::{Asker, Failure, interrupted};
+use crate::clients::Activity;
+use crate::lock;
+use crate::node_pools::Access;
+use crate::plan::Plan;
+use crate::session::{Checkout, Connection, Session};
+
+const PLACE_MAX: Duration = Duration::from_secs(1);
+/// A pool's idle connections may all be dead, and a used one may not take the session's settings.
+const ATTEMPTS_MAX: usize = 3;
+
+/// The connections that a repeat takes before it begins.
+#[derive(Default)]
+pub(crate) struct Reserved {
+    cells: BTreeSet<CellName>,
+    taken: Vec<Checkout>,
+}
+
+impl Reserved {
+    pub(crate) fn take(&mut self, cell: CellName) -> Option<Checkout> {
+        self.taken.extract_if(.., |it| it.node_pools.cell == cell).next()
+    }
+}
+
+impl Drop for Reserved {
+    fn drop(&mut self) {
+        for checkout in self.taken.drain(..) {
+            checkout.permit.give_back(checkout.server, Instant::now());
+        }
+    }
+}
+
+impl Session {
+    /// Returns a branch that is up to date.
+    pub(super) async fn join(
+        &mut self,
+        span: &mut Span,
+        active: &mut Checkout,
+        cell: CellName,
+    ) -> Result<Checkout, Failure> {
+        let (mut failure, before) = (Failure::Lost, self.next);
+        for _ in 0..ATTEMPTS_MAX {
+            let mut branch = match self.reserved.as_mut().and_then(|it| it.take(cell)) {
+                Some(branch) => branch,
+                None => self.further(span, active, cell).await?,
+            };
+            self.next = before;
+            self.note_route(&mut branch);
+            branch.server.backend.follow_catalog(self.endpoint.catalog.version());
+            if let Some([handover, begin]) = self.binding(&mut branch).open_branch() {
+                let asker = Asker::new(&self.client, &span.watch);
+                let opened = async {
+                    if !handover.is_empty() {
+                        asker.ask(&mut branch, &[&handover]).await?;
+                    }
+                    asker.ask(&mut branch, &[&begin]).await
+                };
+                match opened.await {
+                    Ok(rows) => {
+                        span.note_begin((cell, branch.server.pid()), &rows);
+                        return Ok(branch);
+                    }
+                    Err(why) => failure = why,
+                }
+            }
+            self.next = Connection::New;
+        }
+        self.next = before;
+        Err(failure)
+    }
+
+    async fn further(&mut self, span: &mut Span, active: &mut Checkout, cell: CellName) -> Result<Checkout, Failure> {
+        let (client, access) = (Arc::clone(&self.client), active.access);
+        let is_full = async {
+            sleep(PLACE_MAX).await;
+            while !matches!(lock(&client.activity).0, Activity::Waiting(Some(_))) {
+                sleep(PLACE_MAX).await;
+            }
+        };
+        let (asked, mut cells) = (Instant::now(), BTreeSet::from([cell, active.node_pools.cell]));
+        cells.extend(span.parked.iter().map(|it| it.node_pools.cell));
+        tokio::select! {
+            branch = self.borrow_in(cell, access, asked) => return branch.map_err(Failure::Refused),
+            () = is_full => {}
+        }
+        if access == Access::Write && self.binding(active).gives_way() {
+            cells.extend(self.reserved.iter().flat_map(|it| &it.cells));
+            self.reserved = Some(Box::new(Reserved {
+                cells,
+                taken: Vec::new(),
+            }));
+            self.endpoint.metrics.rerouted.add(1);
+            return Err(Failure::GivenWay);
+        }
+        self.borrow_in(cell, access, asked).await.map_err(Failure::Refused)
+    }
+
+    /// Takes the places for a repeat. Returns false if the transaction has failed instead.
+    pub(crate) async fn reserve(&mut self) -> bool {
+        let (asked, Some(mut reserved)) = (Instant::now(), self.reserved.take()) else {
+            return true;
+        };
+        for cell in reserved.cells.clone() {
+            match self.borrow_in(cell, Access::Write, asked).await {
+                Ok(checkout) => reserved.taken.push(checkout),
+                Err(problem) => {
+                    self.relay.fail(problem);
+                    return false;
+                }
+            }
+        }
+        self.reserved = Some(reserved);
+        true
+    }
+
+    async fn borrow_in(&mut self, cell: CellName, access: Access, asked: Instant) -> Result<Checkout, Problem> {
+        let plan = match (access, self.client.who.port) {
+            (Access::Write, _) => Plan::Write,
+            (Access::Read, Access::Write) => Plan::Read,
+            (Access::Read, Access::Read) => self.plan(),
+        };
+        let (client, deadline, mut failure) = (
+            Arc::clone(&self.client),
+            asked + self.endpoint.config.wait_timeout,
+            None,
+        );
+        let borrowed = tokio::select! {
+            biased;
+            problem = poll_fn(|_| interrupted(&client).map_or(Poll::Pending, Poll::Ready)) => {
+                client.cancel_done();
+                return Err(problem);
+            }
+            borrowed = timeout_at(deadline, self.wait(Some(cell), plan, asked, &mut failure)) => borrowed,
+        };
+        borrowed.unwrap_or_else(|_| Err(self.timed_out(failure)))
+    }
+}

@@ -1,0 +1,74 @@
+//! Finds the changes of sharded tables among the messages of a logical stream. It does no IO.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use synapse_shard_map::ShardSet;
+use synapse_wal_pgoutput::{Message, RelationMessage, TupleData, Value};
+
+use crate::changes::{Changes, Layout};
+use crate::tables::Tables;
+
+const CHANGED: &str = "a sharded table was changed or truncated";
+
+pub(crate) struct Decoder {
+    /// By a table's OID on the stream's server: where the stream has each column of its layout.
+    columns: HashMap<u32, (Arc<Layout>, Vec<usize>)>,
+    pub(crate) changes: Changes,
+}
+
+impl Decoder {
+    pub(crate) fn new(shards: ShardSet) -> Self {
+        Decoder {
+            columns: HashMap::new(),
+            changes: Changes::new(shards),
+        }
+    }
+
+    /// Returns false for a change of a table that is none of these.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others carry no rows")]
+    pub(crate) fn take(&mut self, tables: &Tables, message: &Message) -> Result<bool, String> {
+        match message {
+            Message::Relation(relation) => self.describe(tables, relation).map(|()| true),
+            Message::Insert(it) => self.change(it.relation.0, None, Some(&it.new)),
+            Message::Delete(it) => self.change(it.relation.0, Some(it.old.tuple()), None),
+            Message::Update(it) => {
+                let old = it.old.as_ref().map_or(&it.new, |old| old.tuple());
+                self.change(it.relation.0, Some(old), Some(&it.new))
+            }
+            Message::Truncate(it) if it.relations.iter().any(|oid| self.columns.contains_key(&oid.0)) => {
+                Err(CHANGED.to_owned())
+            }
+            _ => Ok(true),
+        }
+    }
+
+    fn describe(&mut self, tables: &Tables, relation: &RelationMessage) -> Result<(), String> {
+        let mut all = tables.0.values();
+        if let Some(table) = all.find(|table| table.name == [relation.schema, relation.name]) {
+            let place = |name: &String| relation.columns.iter().position(|column| column.name == name);
+            let places: Option<_> = table.layout.columns.iter().map(place).collect();
+            let columns = (Arc::clone(&table.layout), places.ok_or(CHANGED)?);
+            self.columns.insert(relation.oid.0, columns);
+        }
+        Ok(())
+    }
+
+    fn change(&mut self, table: u32, old: Option<&TupleData>, new: Option<&TupleData>) -> Result<bool, String> {
+        let Some((layout, places)) = self.columns.get(&table) else {
+            return Ok(false);
+        };
+        let (old, new) = (pick(old, places)?, pick(new, places)?);
+        self.changes.push(layout, old.as_deref(), new.as_deref()).map(|()| true)
+    }
+}
+
+fn pick<'a>(row: Option<&TupleData<'a>>, places: &[usize]) -> Result<Option<Vec<Value<'a>>>, &'static str> {
+    let values = |row: &TupleData<'a>| {
+        places
+            .iter()
+            .map(|at| row.values.get(*at).copied())
+            .collect::<Option<_>>()
+    };
+    row.map(|row| values(row).ok_or(CHANGED)).transpose()
+}

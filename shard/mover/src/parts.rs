@@ -1,0 +1,133 @@
+//! Gives the rules of `shard/span` this cell's server, for one term of its writer. Nothing is decided here.
+
+mod host;
+mod redo;
+mod store;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_writer::Tenure;
+use synapse_shard_gate::{Answer, PartRequest};
+use synapse_shard_span::{Decision, Id, Part, Settler, forget};
+use tokio::time::{Instant, sleep};
+
+use crate::node::Node;
+use store::Store;
+
+/// A part that has lost its endpoint keeps its locks for up to twice this time.
+const SETTLE_EVERY: Duration = Duration::from_millis(500);
+/// Before the gate opens, clients wait for each attempt.
+const OPEN_EVERY: Duration = Duration::from_millis(50);
+/// Failures for a shorter time are no problem: the other cell may fail over.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+#[derive(Debug)]
+pub(crate) struct Parts {
+    node: Arc<Node>,
+    tenure: Tenure,
+    store: Store,
+    settler: tokio::sync::Mutex<Settler>,
+    seen: Mutex<Seen>,
+}
+
+/// What the last attempt has left.
+#[derive(Debug, Default)]
+struct Seen {
+    is_open: bool,
+    /// Since when attempts fail, and why the last one has.
+    failing: Option<(Instant, String)>,
+}
+
+impl Parts {
+    pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
+        Parts {
+            store: Store::new(Arc::clone(&node), tenure.clone()),
+            settler: tokio::sync::Mutex::default(),
+            seen: Mutex::default(),
+            node,
+            tenure,
+        }
+    }
+
+    pub(crate) async fn run(&self) {
+        while !self.attempt(self.inherit().await) {
+            sleep(OPEN_EVERY).await;
+        }
+        self.seen.lock().expect(UNPOISONED).is_open = true;
+        self.tenure.open();
+        while !self.is_installed().await.unwrap_or(false) {
+            sleep(PATIENCE).await;
+        }
+        let settling = async {
+            loop {
+                sleep(SETTLE_EVERY).await;
+                self.attempt(self.settle(None).await.map(|_| true));
+            }
+        };
+        let forgetting = async {
+            loop {
+                sleep(SETTLE_EVERY).await;
+                if let Err(error) = forget(self).await {
+                    tracing::debug!(%error, "the decisions on another cell's parts are kept for now");
+                }
+            }
+        };
+        tokio::join!(settling, forgetting, self.store.run());
+    }
+
+    /// Returns whether no part of an earlier term is left.
+    async fn inherit(&self) -> Result<bool, Error> {
+        Ok(!self.is_installed().await? || self.settle(None).await?.is_empty())
+    }
+
+    async fn settle(&self, urgent: Option<Id>) -> Result<BTreeSet<Part>, Error> {
+        self.settler.lock().await.settle(self, urgent).await
+    }
+
+    fn attempt(&self, outcome: Result<bool, Error>) -> bool {
+        let failing = &mut self.seen.lock().expect(UNPOISONED).failing;
+        let since = failing.take().map_or_else(Instant::now, |(since, _)| since);
+        outcome.unwrap_or_else(|error| {
+            *failing = Some((since, error.to_string()));
+            false
+        })
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        let seen = self.seen.lock().expect(UNPOISONED);
+        let (_, why) = seen.failing.as_ref().filter(|(since, _)| since.elapsed() > PATIENCE)?;
+        let effect = match seen.is_open {
+            true => "its rows stay locked",
+            false => "this cell takes no writes",
+        };
+        Some(format!(
+            "a transaction in several cells cannot end, so {effect}: {why}; hint: `synapsectl cell settle` shows it"
+        ))
+    }
+
+    pub(crate) async fn settle_by_hand(&self, id: Id, decision: Decision) -> Result<bool, Error> {
+        let was_there = self.settler.lock().await.settle_by_hand(self, id, decision).await?;
+        tracing::warn!(
+            id = id.0,
+            ?decision,
+            was_there,
+            "an operator has decided a transaction in several cells"
+        );
+        Ok(was_there)
+    }
+
+    pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
+        match request {
+            PartRequest::Ready => Ok(self.store.ready().await),
+            PartRequest::Stored(stream, id) => self.store.has(stream, id).await,
+            PartRequest::Settle(id) => {
+                let left = self.settle(Some(id)).await?;
+                Ok(Answer::Whether(left.iter().all(|it| it.id != id)))
+            }
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! The statements behind the rules of `shard/span`.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::parts;
+use synapse_shard_span::{Host, Id, Part, Question, Reply, Stored};
+use tokio_postgres::Row;
+use tokio_postgres::types::{ToSql, Type};
+
+use super::{Parts, redo};
+use crate::messages::{self, OfWriter};
+use crate::{OpenPart, failure};
+
+/// How long the other cell may take for a commit.
+const ANSWER_MAX: Duration = Duration::from_secs(3);
+/// A database that version 0.1.0 has set up lacks the tables.
+const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.parts') IS NOT NULL";
+const SWEEP: &str = "WITH committed AS (DELETE FROM synapse.commits WHERE NOT decides RETURNING id), \
+    gone AS (DELETE FROM synapse.parts WHERE id IN (TABLE committed)) TABLE committed";
+const OPEN: &str = "SELECT id FROM unnest($1) AS id WHERE NOT pg_try_advisory_xact_lock_shared(id)";
+const FORGET: &str = "DELETE FROM synapse.commits WHERE decides AND cell = $1 AND id = ANY ($2) RETURNING id";
+/// Peers are asked only for a commit that changes a row. The next sweep deletes it.
+const CONFIRM: &str = "INSERT INTO synapse.commits VALUES ($1, '', false) RETURNING id";
+const OPEN_PARTS: &str = "SELECT id, decider, state, extract(epoch FROM now() - prepared)::float8 FROM synapse.distributed_transactions ORDER BY prepared";
+
+type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
+
+fn numbers(ids: &[Id]) -> Vec<i64> {
+    ids.iter().map(|id| id.0).collect()
+}
+
+fn ids(rows: &[Row]) -> Result<BTreeSet<Id>, Error> {
+    rows.iter().map(|row| Ok(Id(row.try_get(0)?))).collect()
+}
+
+/// Any role can write rows of its own into `synapse.commits`, so a name may be none.
+fn with_cells(rows: &[Row]) -> impl Iterator<Item = (CellName, Id)> {
+    rows.iter()
+        .filter_map(|row| Some((row.get::<_, &str>(1).parse().ok()?, Id(row.get(0)))))
+}
+
+impl Parts {
+    async fn read(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
+        let session = self.node.session().await?;
+        let rows = session.query_typed(sql, parameters).await?;
+        self.node.keep(session);
+        Ok(rows)
+    }
+
+    /// The statement returns a row if it has written.
+    async fn write(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
+        let session = self.node.session().await?;
+        session.batch_execute("BEGIN").await?;
+        let rows = session.query_typed(sql, parameters).await?;
+        match rows.is_empty() {
+            true => session.batch_execute("ROLLBACK").await?,
+            false => self.tenure.commit(&session).await?,
+        }
+        self.node.keep(session);
+        Ok(rows)
+    }
+
+    pub(super) async fn is_installed(&self) -> Result<bool, Error> {
+        Ok(!self.read(IS_INSTALLED, &[]).await?.is_empty())
+    }
+
+    pub(crate) async fn open_parts(&self) -> Result<Vec<OpenPart>, Error> {
+        let part = |row: &Row| {
+            Ok(OpenPart {
+                id: row.try_get::<_, i64>(0)?.to_string(),
+                cell: self.node.shared.cell(),
+                decider: row.try_get(1)?,
+                state: row.try_get(2)?,
+                seconds: row.try_get(3)?,
+            })
+        };
+        self.read(OPEN_PARTS, &[]).await?.iter().map(part).collect()
+    }
+
+    /// No name of a cell is used twice, so one without members asks for no decision again.
+    fn has_ended(&self, cell: CellName) -> bool {
+        let agreed = self.node.membership.state();
+        agreed.is_some_and(|agreed| agreed.cells().any(|(it, members)| it == cell && members.count() == 0))
+    }
+}
+
+impl Host for Parts {
+    type Error = Error;
+
+    async fn stored(&self) -> Result<BTreeSet<Part>, Error> {
+        let rows = self.read("SELECT DISTINCT id, decider FROM synapse.parts", &[]).await?;
+        Ok(with_cells(&rows).map(|(decider, id)| Part { id, decider }).collect())
+    }
+
+    async fn prepared(&self) -> Result<BTreeSet<Part>, Error> {
+        let session = self.node.session().await?;
+        let prepared = parts::prepared(&session).await?;
+        self.node.keep(session);
+        Ok(prepared)
+    }
+
+    async fn sweep(&self) -> Result<BTreeSet<Id>, Error> {
+        ids(&self.write(SWEEP, &[]).await?)
+    }
+
+    async fn end(&self, part: Part, commits: bool) -> Result<(), Error> {
+        tracing::info!(%part, commits, "the writer ends a prepared part that its endpoint has left");
+        parts::end(&self.node.shared, part, commits).await
+    }
+
+    async fn take(&self, part: Part, commits: bool) -> Result<(), Error> {
+        if !commits {
+            let discard = "DELETE FROM synapse.parts WHERE id = $1 RETURNING id";
+            return self.write(discard, &[(&part.id.0, Type::INT8)]).await.map(drop);
+        }
+        tracing::info!(%part, "the writer commits a part from its stored rows");
+        let written = redo::write(&self.node, &self.tenure, part.id).await;
+        written.map_err(|error| failure(format!("{part} cannot be written: {error}")))
+    }
+
+    async fn open(&self, all: &[Id]) -> Result<BTreeSet<Id>, Error> {
+        ids(&self.read(OPEN, &[(&numbers(all), Type::INT8_ARRAY)]).await?)
+    }
+
+    async fn decisions(&self) -> Result<BTreeSet<(CellName, Id)>, Error> {
+        let rows = self
+            .read("SELECT id, cell FROM synapse.commits WHERE decides", &[])
+            .await?;
+        Ok(with_cells(&rows).collect())
+    }
+
+    async fn forget(&self, cell: CellName, ids: &[Id]) -> Result<(), Error> {
+        let (cell, ids) = (cell.as_str(), numbers(ids));
+        let forgotten = self
+            .write(FORGET, &[(&cell, Type::TEXT), (&ids, Type::INT8_ARRAY)])
+            .await;
+        forgotten.map(drop)
+    }
+
+    async fn confirm(&self) -> Result<(), Error> {
+        let id: i64 = rand::random();
+        self.write(CONFIRM, &[(&id, Type::INT8)]).await.map(drop)
+    }
+
+    async fn ask(&self, cell: CellName, question: Question) -> Result<Reply, Error> {
+        if let Question::Parts(ids) = &question
+            && self.has_ended(cell)
+        {
+            let parts = ids.iter().map(|id| (*id, Stored::No)).collect();
+            return Ok(Reply {
+                parts,
+                ..Reply::default()
+            });
+        }
+        let question = messages::Question::Writer(OfWriter::Commits(question));
+        let reply = async { self.node.ask(self.node.writer_of(cell)?, &question, ANSWER_MAX).await };
+        reply
+            .await
+            .map_err(|error| failure(format!("cell {cell} does not answer: {error}")))
+    }
+}

@@ -1,0 +1,85 @@
+//! The endpoint's steps of a commit. If it stops anywhere, the writers end what is left.
+
+use futures_util::future::join_all;
+use synapse_engine_identity::CellName;
+
+use crate::{Id, Part};
+
+/// The open transaction in one cell, on a connection that can be lost at any moment.
+pub trait Branch {
+    /// Why a step has failed.
+    type Error;
+
+    /// Its cell.
+    fn cell(&self) -> CellName;
+    /// Runs what the transaction has deferred, and returns whether it has written. From now on its commit is provisional, and its
+    /// writer finds it open by this id.
+    fn vote(&mut self, id: Id) -> impl Future<Output = Result<bool, Self::Error>>;
+    /// Prepares it. Returns when a quorum of its cell has its rows.
+    fn prepare(&mut self, part: Part) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Commits it, together with the decision for these cells.
+    fn decide(&mut self, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
+    /// Commits the prepared part. Returns when clients of its cell see it.
+    fn finish(&mut self, part: Part) -> impl Future<Output = ()>;
+    /// Commits a branch that has only read.
+    fn release(&mut self) -> impl Future<Output = ()>;
+    /// Rolls back what is open or prepared, as far as it can.
+    fn roll_back(&mut self) -> impl Future<Output = ()>;
+}
+
+/// What has become of a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome<E> {
+    /// No failover takes it back.
+    Committed,
+    /// No cell has anything of it, or ever will.
+    Aborted(E),
+    /// All cells will have it, or none.
+    Unknown(E),
+}
+
+/// Commits a transaction. Of the branches that have written, that of `main` decides, or else the first.
+pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> {
+    let votes = join_all(branches.iter_mut().map(|it| it.vote(id))).await;
+    let votes: Vec<bool> = match votes.into_iter().collect() {
+        Ok(votes) => votes,
+        Err(why) => {
+            join_all(branches.iter_mut().map(Branch::roll_back)).await;
+            return Outcome::Aborted(why);
+        }
+    };
+    let (mut writers, mut readers) = (Vec::new(), Vec::new());
+    for (branch, has_written) in branches.iter_mut().zip(votes) {
+        if has_written { &mut writers } else { &mut readers }.push(branch);
+    }
+    // Only `main` has what cannot be prepared, such as notifications and temporary tables.
+    writers.sort_by_key(|it| !it.cell().is_main());
+    let outcome = match writers.split_first_mut() {
+        Some((decider, others)) => two_phases(id, *decider, others).await,
+        None => Outcome::Committed,
+    };
+    // They end last. Otherwise an advisory lock would be free before the rows that it guards are visible.
+    match outcome {
+        Outcome::Committed => join_all(readers.into_iter().map(Branch::release)).await,
+        Outcome::Aborted(_) => join_all(writers.into_iter().chain(readers).map(Branch::roll_back)).await,
+        Outcome::Unknown(_) => join_all(readers.into_iter().map(Branch::roll_back)).await,
+    };
+    outcome
+}
+
+async fn two_phases<B: Branch>(id: Id, decider: &mut B, others: &mut [&mut B]) -> Outcome<B::Error> {
+    let part = Part {
+        id,
+        decider: decider.cell(),
+    };
+    let prepared = join_all(others.iter_mut().map(|it| it.prepare(part))).await;
+    if let Some(why) = prepared.into_iter().find_map(Result::err) {
+        return Outcome::Aborted(why);
+    }
+    let cells = Vec::from_iter(others.iter().map(|it| it.cell()));
+    let outcome = decider.decide(&cells).await;
+    if matches!(outcome, Outcome::Committed) {
+        join_all(others.iter_mut().map(|it| it.finish(part))).await;
+    }
+    outcome
+}

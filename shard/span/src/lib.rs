@@ -1,0 +1,32 @@
+//! Transactions in several cells: how they commit, and how their deadlocks are found.
+//!
+//! *What it is.* A transaction has a [`Branch`] in each cell that it uses. Of those that have written, one *decides*. Each of the
+//! others is prepared as a [`Part`]. An endpoint runs [`commit`]. Each cell's writer runs a [`Settler`], and gives an [`answer`] to
+//! the others.
+//!
+//! *The picture.* Floor 2. It is pure.
+//!
+//! ```text
+//! decider   vote ------------------------------------> decision, COMMIT, quorum
+//! others    vote -> PREPARE -> rows stored, quorum --^                         `-> COMMIT PREPARED -> the client is told
+//! ```
+//!
+//! *The laws.*
+//! - **One commit decides.** A transaction commits if and only if its decider's commit stands. A quorum has each part before.
+//! - **Settle before opening.** A new writer ends all stored parts before it takes a client.
+//! - **Only the present writer answers.** It proves that by a commit with a quorum, after it has read its answer.
+//! - **A decision outlives its parts.** It is forgotten when no part of it is stored any more.
+//!
+//! *What it is not.* It knows no SQL, and does not choose a statement's cell.
+//!
+//! *Where to start.* [`commit`], then [`Settler::settle`].
+
+mod commit;
+mod part;
+mod settle;
+mod waits;
+
+pub use commit::{Branch, Outcome, commit};
+pub use part::{Id, Part};
+pub use settle::{Decision, Host, Question, Reply, Settler, Stored, answer, forget};
+pub use waits::{Backend, Graph, Name, Process, Wait};

@@ -1,0 +1,18 @@
+use proptest::prelude::*;
+
+use super::{Id, Part};
+
+proptest! {
+    #[test]
+    fn a_part_is_found_by_its_name(id: i64, cell in "main|[a-z][a-z0-9]{0,8}") {
+        let part = Part { id: Id(id), decider: cell.parse().unwrap() };
+        prop_assert_eq!(Part::named(&part.to_string()), Some(part));
+    }
+
+    /// The daemon puts the name into a statement.
+    #[test]
+    fn no_other_spelling_names_a_part(name in "synapse part [-+0-9' ]{0,3} for [a-zB' ]{0,3}") {
+        let is_plain = |part: Part| part.to_string() == name && !name.contains('\'');
+        prop_assert!(Part::named(&name).is_none_or(is_plain));
+    }
+}

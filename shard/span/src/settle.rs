@@ -1,0 +1,193 @@
+//! The rules by which a cell's writer ends the parts that no endpoint ends, and forgets its decisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+
+use crate::{Id, Part};
+
+/// A cell's writer in one term. It has all that stands of earlier terms, and none of their prepared parts.
+///
+/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional.
+pub trait Host {
+    /// Why a call has failed.
+    type Error;
+
+    /// The parts whose rows this cell stores.
+    fn stored(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
+    /// The parts that this server has prepared.
+    fn prepared(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
+    /// Deletes the stored rows of the parts that have committed here, and returns those.
+    fn sweep(&self) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
+    /// Commits a prepared part, or rolls it back, unless it has ended.
+    fn end(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Deletes a part's stored rows. If it commits, the same transaction writes them into their tables.
+    fn take(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// Those of these transactions that have voted on this server, and have not ended.
+    fn open(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
+    /// The commits that this cell has decided, for each other cell that has a part of them.
+    fn decisions(&self) -> impl Future<Output = Result<BTreeSet<(CellName, Id)>, Self::Error>>;
+    /// Deletes these decisions.
+    fn forget(&self, cell: CellName, ids: &[Id]) -> impl Future<Output = Result<(), Self::Error>>;
+
+    /// Commits something with a quorum. So all that it has read stands, and it had no successor.
+    fn confirm(&self) -> impl Future<Output = Result<(), Self::Error>>;
+    /// Has [`answer`] run on a present or former writer of that cell.
+    fn ask(&self, cell: CellName, question: Question) -> impl Future<Output = Result<Reply, Self::Error>>;
+}
+
+/// What one cell asks another about some commits.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Question {
+    /// What has it decided?
+    Decisions(Vec<Id>),
+    /// Does it still store its parts?
+    Parts(Vec<Id>),
+}
+
+/// What a decider knows of a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Decision {
+    /// It stands.
+    Committed,
+    /// It never will, or the asker's part of it has ended long ago.
+    Aborted,
+}
+
+/// What a cell says of its part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stored {
+    /// A later writer may still ask for the decision.
+    Yes,
+    /// None will.
+    No,
+}
+
+/// It has an entry for each commit of the question, but for those that are still open.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Reply {
+    /// For [`Question::Decisions`].
+    pub decisions: BTreeMap<Id, Decision>,
+    /// For [`Question::Parts`].
+    pub parts: BTreeMap<Id, Stored>,
+}
+
+/// Answers the writer of another cell.
+///
+/// # Errors
+/// When the host fails, or is no longer the writer.
+pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> Result<Reply, H::Error> {
+    let mut reply = Reply::default();
+    match question {
+        Question::Decisions(ids) => {
+            // In this order: a transaction that is not open has left its row, or never will.
+            let (open, decided) = (host.open(&ids).await?, host.decisions().await?);
+            let of = |id| match decided.contains(&(asker, id)) {
+                true => (id, Decision::Committed),
+                false => (id, Decision::Aborted),
+            };
+            reply.decisions = ids.into_iter().filter(|id| !open.contains(id)).map(of).collect();
+        }
+        Question::Parts(ids) => {
+            let stored = BTreeSet::from_iter(host.stored().await?.iter().map(|it| it.id));
+            let of = |id| (id, if stored.contains(&id) { Stored::Yes } else { Stored::No });
+            reply.parts = ids.into_iter().map(of).collect();
+        }
+    }
+    host.confirm().await.map(|()| reply)
+}
+
+/// The law **a decision outlives its parts**. A writer calls it regularly.
+///
+/// # Errors
+/// The first failure. It has tried the other cells all the same.
+pub async fn forget<H: Host>(host: &H) -> Result<(), H::Error> {
+    let mut outcome = Ok(());
+    for (cell, ids) in by_cell(host.decisions().await?) {
+        let forgotten = async {
+            let parts = host.ask(cell, Question::Parts(ids)).await?.parts.into_iter();
+            let ended = Vec::from_iter(parts.filter_map(|(id, stored)| (stored == Stored::No).then_some(id)));
+            match ended.is_empty() {
+                true => Ok(()),
+                false => host.forget(cell, &ended).await,
+            }
+        };
+        outcome = outcome.and(forgotten.await);
+    }
+    outcome
+}
+
+/// Ends a cell's parts. A term has one.
+#[derive(Debug, Default)]
+pub struct Settler {
+    /// The parts that were prepared at its last look. The others most likely have their endpoint.
+    seen: BTreeSet<Part>,
+}
+
+impl Settler {
+    /// Asks for the decisions on the parts that nobody else ends, and on this one, and ends them. Returns those that are left.
+    /// A writer takes no client before there have once been none.
+    ///
+    /// # Errors
+    /// The first failure. It has tried the parts of other deciders all the same.
+    pub async fn settle<H: Host>(&mut self, host: &H, urgent: Option<Id>) -> Result<BTreeSet<Part>, H::Error> {
+        let (mut left, prepared) = Self::look(host).await?;
+        let seen = std::mem::replace(&mut self.seen, prepared.clone());
+        let is_due = |it: &&Part| !prepared.contains(it) || seen.contains(it) || Some(it.id) == urgent;
+        let mut outcome = Ok(());
+        for (decider, ids) in by_cell(left.iter().filter(is_due).map(|it| (it.decider, it.id))) {
+            let ended = async {
+                for (id, decision) in host.ask(decider, Question::Decisions(ids)).await?.decisions {
+                    let part = Part { id, decider };
+                    Self::end(host, part, prepared.contains(&part), decision).await?;
+                    left.remove(&part);
+                }
+                Ok(())
+            };
+            outcome = outcome.and(ended.await);
+        }
+        outcome.map(|()| left)
+    }
+
+    /// Ends a part as an operator says, whose decider is lost. Returns whether there is such a part.
+    ///
+    /// # Errors
+    /// When the host fails.
+    pub async fn settle_by_hand<H: Host>(&mut self, host: &H, id: Id, decision: Decision) -> Result<bool, H::Error> {
+        let (left, prepared) = Self::look(host).await?;
+        match left.into_iter().find(|it| it.id == id) {
+            Some(part) => Self::end(host, part, prepared.contains(&part), decision)
+                .await
+                .map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    /// The parts that have not committed here, and those of them that are prepared.
+    async fn look<H: Host>(host: &H) -> Result<(BTreeSet<Part>, BTreeSet<Part>), H::Error> {
+        // In this order: a part is prepared before it is stored, and has committed before it ceases to be prepared.
+        let (stored, prepared, committed) = (host.stored().await?, host.prepared().await?, host.sweep().await?);
+        let left = stored.union(&prepared).filter(|it| !committed.contains(&it.id));
+        Ok((left.copied().collect(), prepared))
+    }
+
+    async fn end<H: Host>(host: &H, part: Part, is_prepared: bool, decision: Decision) -> Result<(), H::Error> {
+        match (is_prepared, decision) {
+            (true, Decision::Committed) => host.end(part, true).await,
+            (true, Decision::Aborted) => {
+                host.end(part, false).await?;
+                host.take(part, false).await
+            }
+            (false, _) => host.take(part, decision == Decision::Committed).await,
+        }
+    }
+}
+
+fn by_cell(all: impl IntoIterator<Item = (CellName, Id)>) -> BTreeMap<CellName, Vec<Id>> {
+    let mut cells = BTreeMap::<_, Vec<_>>::new();
+    all.into_iter()
+        .for_each(|(cell, id)| cells.entry(cell).or_default().push(id));
+    cells
+}
