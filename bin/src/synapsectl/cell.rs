@@ -6,7 +6,7 @@ use clap::Subcommand;
 use serde_json::json;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, bytes, row};
-use synapse_shard_mover::{Cell as Status, OpenPart};
+use synapse_shard_mover::{Cell as Status, LockWait, OpenPart, Waits};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::Exit;
@@ -16,6 +16,8 @@ use crate::exit::Exit;
 pub(crate) enum Cell {
     /// Show each cell's nodes, shards and move
     List,
+    /// Show who waits for whose locks on all writers, and the last deadlocks between cells
+    Waits,
     /// Show the open parts of transactions in several cells, or end one whose deciding cell is lost
     ///
     /// Writers end such parts by themselves, as soon as the deciding cell answers.
@@ -36,6 +38,10 @@ impl Cell {
                 let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
                 output.pass(&body, || text(&cells))?;
             }
+            Cell::Waits => {
+                let (all, body) = reach.ask::<Waits>("/v1/cells/waits", PATIENCE)?;
+                output.pass(&body, || waits(&all))?;
+            }
             Cell::Settle { commit, roll_back } => match commit.as_ref().or(roll_back.as_ref()) {
                 None => {
                     let (open, body) = reach.ask::<Vec<OpenPart>>("/v1/cells/parts", PATIENCE)?;
@@ -52,6 +58,40 @@ impl Cell {
         }
         Ok(Exit::Done.into())
     }
+}
+
+fn waits(all: &Waits) -> String {
+    let table = |waits: &[LockWait]| {
+        let line = |it: &LockWait| {
+            let [waiter, blocker] = [&it.waiter_of, &it.blocker_of].map(|name| name.as_deref().unwrap_or("-"));
+            row([
+                it.cell.as_str(),
+                &it.waiter.to_string(),
+                waiter,
+                &it.blocker.to_string(),
+                blocker,
+            ])
+        };
+        let head = row(["CELL", "PROCESS", "OF", "WAITS FOR", "OF"]);
+        aligned(&Vec::from_iter(std::iter::once(head).chain(waits.iter().map(line))))
+    };
+    let present = match all.waits.is_empty() {
+        true => "No process waits for a lock.\n".to_owned(),
+        false => table(&all.waits),
+    };
+    let silent = all
+        .silent
+        .iter()
+        .map(|cell| format!("The writer of cell {cell} has not answered.\n"));
+    let deadlocks = all.deadlocks.iter();
+    let deadlocks = deadlocks.map(|it| {
+        format!(
+            "\nA deadlock {} s ago. Its first process has failed.\n{}",
+            it.seconds_ago,
+            table(&it.cycle)
+        )
+    });
+    std::iter::once(present).chain(silent).chain(deadlocks).collect()
 }
 
 fn parts(open: &[OpenPart]) -> String {

@@ -153,6 +153,11 @@ fn of_shards() -> Vec<Route> {
             "Decides a transaction whose deciding cell is lost",
             moves::settle,
         ),
+        get(
+            "/v1/cells/waits",
+            "Waits for locks, and deadlocks between cells",
+            moves::waits,
+        ),
         change("/v1/shards/move", "Plans or begins a move of shards", moves::begin),
         change(
             "/v1/shards/cancel",

@@ -1,6 +1,6 @@
 //! The writer's side of transactions in several cells: the law **settle before opening**, and who waits for whom.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,6 +14,8 @@ use crate::Writer;
 
 /// An endpoint names its processes again several times within this time, for as long as they wait.
 const NAMED_FOR: Duration = Duration::from_secs(2);
+/// So many deadlocks are remembered for operators.
+const DEADLOCKS_MAX: usize = 16;
 const WAITS: &str = "WITH a AS MATERIALIZED (\
         SELECT pid, leader_pid, wait_event_type, coalesce(extract(epoch FROM xact_start) * 1000000, 0)::int8 AS began FROM pg_stat_activity) \
     SELECT l.pid::oid, l.began, (extract(epoch FROM waitstart) * 1000000)::int8, b.pid::oid, b.began \
@@ -32,6 +34,7 @@ pub(crate) struct Parts {
     /// The gate whose term has ended the parts that it has inherited.
     pub(crate) settled: Option<u64>,
     names: BTreeMap<Backend, (Name, Instant)>,
+    deadlocks: VecDeque<(Instant, Vec<Wait>)>,
 }
 
 impl Writer {
@@ -45,8 +48,24 @@ impl Writer {
         keeper.ok_or(Error::Stopping)?.answer(request).await
     }
 
-    /// The waits for locks on this server, with the names that all endpoints have given.
-    pub(crate) async fn waits(&self, named: Vec<(Backend, Name)>) -> Result<Vec<Wait>, Error> {
+    pub(crate) fn note_deadlock(&self, cycle: Vec<Wait>) {
+        let deadlocks = &mut self.state().parts.deadlocks;
+        deadlocks.truncate(DEADLOCKS_MAX - 1);
+        deadlocks.push_front((Instant::now(), cycle));
+    }
+
+    /// The last deadlocks between cells whose victims have waited on this server, and how long ago they were.
+    #[must_use]
+    pub fn deadlocks(&self) -> Vec<(Duration, Vec<Wait>)> {
+        let aged = |(at, cycle): &(Instant, Vec<Wait>)| (at.elapsed(), cycle.clone());
+        self.state().parts.deadlocks.iter().map(aged).collect()
+    }
+
+    /// The waits for locks on this server, with the names that endpoints give here and have given lately.
+    ///
+    /// # Errors
+    /// When the server cannot be read.
+    pub async fn waits(&self, named: Vec<(Backend, Name)>) -> Result<Vec<Wait>, Error> {
         {
             let (names, now) = (&mut self.state().parts.names, Instant::now());
             names.retain(|_, (_, heard)| now - *heard < NAMED_FOR);

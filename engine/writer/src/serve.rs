@@ -243,6 +243,10 @@ impl Writer {
             }
             NodeRequest::Part(request) => self.answer_about_part(request).await?,
             NodeRequest::Waits(named) => Answer::Waits(self.waits(named).await?),
+            NodeRequest::Deadlock(cycle) => {
+                self.note_deadlock(cycle);
+                return Ok(None);
+            }
             NodeRequest::Outcome(doubt) => Answer::Outcome(self.outcome(doubt).await?),
         }))
     }

@@ -9,7 +9,7 @@
 //! with another key can change the result. A name that can have several meanings is not resolved. **No unseen reader**: code that
 //! may use a sharded table needs all shards, unless it says otherwise.
 //!
-//! *What it is not.* It hashes no key, knows no cell, and prints no SQL.
+//! *What it is not.* It hashes no key, and knows no cell. It prints no tree: a [`Split`] cuts the client's own text.
 //!
 //! *Where to start.* [`Route::of`].
 #![expect(
@@ -20,12 +20,15 @@
 mod keys;
 mod names;
 mod obstacle;
+mod pieces;
 mod route;
 mod scope;
+mod split;
 mod tables;
 mod ties;
 
 pub use keys::{Key, Origin, Text, Value};
 pub use obstacle::Obstacle;
 pub use route::Route;
+pub use split::{Rows, Source, Split};
 pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables};

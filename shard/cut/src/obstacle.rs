@@ -48,9 +48,7 @@ impl Obstacle {
                 format!("Add {table}.{key} = value, or join {table} to such a table by shard keys or a foreign key.")
             }
             Obstacle::Computed(_, key) => {
-                format!(
-                    "Give {key} a constant or a parameter. Draw a new one first with nextval, in a transaction of its own."
-                )
+                format!("Give {key} a constant or a parameter, or send a lone INSERT ... VALUES without subqueries.")
             }
             Obstacle::Unreadable => "Send a plain value of the key's own type, and a text in UTF8.".to_owned(),
             Obstacle::OwnEquality => "Drop that operator, or give it another name.".to_owned(),
@@ -58,7 +56,10 @@ impl Obstacle {
             Obstacle::Code(_) => "Name the tables of a view directly. If a function needs only one shard key, \
                 say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]"
                 .to_owned(),
-            Obstacle::Copy(_) => "Use INSERT, or COPY (SELECT ... WHERE key = value) TO.".to_owned(),
+            Obstacle::Copy(_) => {
+                "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."
+                    .to_owned()
+            }
             Obstacle::Utility => "Run it in each cell: connect with options='-c synapse.cell=NAME'.".to_owned(),
             Obstacle::Unparsed => "Check its syntax. It must be shorter than 512 kB.".to_owned(),
         }

@@ -7,7 +7,7 @@ use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind as Kind};
 use pg_raw_parse::{Node, StmtList};
 
 use crate::keys::Values;
-use crate::{Key, Obstacle, Tables, Text};
+use crate::{Key, Obstacle, Split, Tables, Text};
 
 /// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +18,8 @@ pub struct Route {
     pub obstacle: Option<Obstacle>,
     /// A name because of which it needs the cell `main`.
     pub main: Option<String>,
+    /// How its rows can be divided among the cells.
+    pub split: Option<Split>,
     /// Whether it locks rows. No guard sees that.
     pub locks_rows: bool,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -79,7 +81,9 @@ impl Route {
                 Does::UsesRows | Does::Other => {}
             }
         }
+        let only = tree.stmts().next().filter(|_| tree.len() == 1);
         Route {
+            split: only.and_then(|it| router.split(it)),
             literals_matter: values.literals_matter.get(),
             ..router.route
         }

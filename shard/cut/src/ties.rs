@@ -18,7 +18,7 @@ use crate::keys::Values;
 use crate::names::children;
 use crate::scope::{Item, Name, Scope, Table};
 use crate::tables::Meaning;
-use crate::{Key, Origin, Tables};
+use crate::{Key, Origin, Sharded, Tables};
 use conditions::{Condition, Side};
 
 /// Queries, joins and `OR` that nest deeper are not looked at.
@@ -254,12 +254,7 @@ impl<'a> Ties<'a> {
         let Some(Table { relation, sharded, .. }) = level.items.first().and_then(|it| it.table) else {
             return level;
         };
-        let is_key = |it| matches!(it, Node::ResTarget(column) if column.name() == Some(&sharded.key));
-        let position = match insert.cols().is_empty() {
-            true => Some(sharded.position),
-            false => insert.cols().iter().position(is_key),
-        };
-        let (Node::SelectStmt(rows), Some(position)) = (insert.select_stmt(), position) else {
+        let (Node::SelectStmt(rows), Some(position)) = (insert.select_stmt(), key_position(insert, sharded)) else {
             self.inserted.push((relation, false));
             return level;
         };
@@ -277,6 +272,15 @@ impl<'a> Ties<'a> {
             self.inserted.push((relation, only_adds));
         }
         level
+    }
+}
+
+/// The place of the shard key among the columns of an `INSERT`.
+pub(crate) fn key_position(insert: &InsertStmt, table: &Sharded) -> Option<usize> {
+    let is_key = |it| matches!(it, Node::ResTarget(column) if column.name() == Some(&table.key));
+    match insert.cols().is_empty() {
+        true => Some(table.position),
+        false => insert.cols().iter().position(is_key),
     }
 }
 
@@ -300,7 +304,7 @@ fn column(rows: &SelectStmt, position: usize) -> Vec<Option<Node<'_>>> {
 }
 
 /// The array behind one column of `SELECT * FROM unnest(…)`. Django inserts many rows in that way.
-fn unnested(rows: &SelectStmt, position: usize) -> Option<Node<'_>> {
+pub(crate) fn unnested(rows: &SelectStmt, position: usize) -> Option<Node<'_>> {
     let (Node::ColumnRef(all), Node::RangeFunction(from)) =
         (rows.target_list().first()?.val(), rows.from_clause().first()?)
     else {

@@ -122,12 +122,14 @@ async fn find_victims(endpoint: &Endpoint, waiting: &[(Arc<Watched>, State)]) {
     }
     let lasting = look(endpoint, waiting).await.lasting_since(&first);
     for (watched, before) in waiting {
-        let Some(cycle) = cycle(&lasting, before).map(|it| describe(&it)) else {
+        let Some(waits) = cycle(&lasting, before) else {
             continue;
         };
+        let (cycle, writer) = (describe(&waits), lock(&endpoint.cells).of(waits[0].cell).writer.clone());
         let mut state = lock(&watched.state);
         if state.since == before.since {
-            tracing::warn!(client = %watched.client.who.address, cycle, "a deadlock between cells; the youngest transaction fails");
+            let is_shown = writer.is_some_and(|it| it.contact.tell(NodeRequest::Deadlock(waits)));
+            tracing::warn!(client = %watched.client.who.address, cycle, is_shown, "a deadlock between cells; the youngest transaction fails");
             let problem = Problem::new("40P01", "deadlock detected").detail(&cycle);
             state.deadlock = Some(problem.hint("Run the transaction again. Locking rows in one order avoids this."));
             watched.client.wake();

@@ -32,7 +32,11 @@ pub(crate) enum Event {
 }
 
 /// Returns how many bytes have come. With 0 the task is woken when there are some.
-fn read(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, take: impl FnOnce(&[u8])) -> io::Result<usize> {
+pub(crate) fn read(
+    socket: &mut Box<dyn Duplex>,
+    context: &mut Context<'_>,
+    take: impl FnOnce(&[u8]),
+) -> io::Result<usize> {
     BUFFER.with_borrow_mut(|buffer| {
         let mut buffer = ReadBuf::new(buffer);
         match (Pin::new(socket).poll_read(context, &mut buffer)?, buffer.filled()) {
@@ -47,7 +51,7 @@ fn read(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, take: impl FnOn
 }
 
 /// Returns how many bytes the socket has taken. If that is not all, the task is woken when it takes more.
-fn write(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, bytes: &[u8]) -> io::Result<usize> {
+pub(crate) fn write(socket: &mut Box<dyn Duplex>, context: &mut Context<'_>, bytes: &[u8]) -> io::Result<usize> {
     let mut count = 0;
     while count < bytes.len() {
         match Pin::new(&mut *socket).poll_write(context, &bytes[count..])? {

@@ -249,7 +249,7 @@ impl Session {
         match event {
             Event::Cancel => self.cancel(checkout).await,
             Event::Deadlock(problem) => {
-                self.binding(checkout).loses_deadlock(*problem);
+                self.binding(checkout).is_cancelled_for(*problem);
                 self.cancel(checkout).await;
             }
             Event::Read => self.catch_up(&checkout.node_pools).await?,

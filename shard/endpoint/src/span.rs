@@ -2,6 +2,7 @@
 
 mod ask;
 mod commit;
+mod copy;
 mod join;
 
 use futures_util::future::join_all;
@@ -62,12 +63,7 @@ impl Session {
                 watch: Watch::new(&self.endpoint, &self.client),
             })
         });
-        let done = match task {
-            Task::Switch(cell) => self.switch(&mut span, active, cell).await,
-            Task::Undo => self.undo(&mut span).await,
-            Task::Commit => self.commit(&mut span, active).await,
-            Task::RollBack => self.roll_back(&mut span, active).await,
-        };
+        let done = self.task(task, &mut span, active).await;
         match done {
             Ok(()) => {
                 self.span = self.relay.home().map(|_| span);
@@ -81,6 +77,20 @@ impl Session {
             }
             Err(Failure::Refused(problem)) => Next::Step(Step::Lost(Some(Box::new(problem)))),
             Err(Failure::Lost) => Next::Step(Step::Lost(None)),
+        }
+    }
+
+    async fn task(&mut self, task: Task, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {
+        if task != Task::Copy && span.copying().next().is_some() {
+            self.fail_copies(span).await?;
+        }
+        match task {
+            Task::Switch(cell) => self.switch(span, active, cell).await,
+            Task::Undo => self.undo(span).await,
+            Task::BeginCopies => self.begin_copies(span, active).await,
+            Task::Copy => self.copy(span, active).await,
+            Task::Commit => self.commit(span, active).await,
+            Task::RollBack => self.roll_back(span, active).await,
         }
     }
 

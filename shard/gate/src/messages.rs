@@ -164,6 +164,8 @@ pub enum NodeRequest {
     Part(PartRequest),
     /// Who waits for a lock there? These processes are branches of the endpoint's transactions that wait in some cell.
     Waits(Vec<(Backend, Name)>),
+    /// The endpoint ends this deadlock. The first wait is the victim's, in this node's cell. It gets no answer.
+    Deadlock(Vec<Wait>),
 }
 
 /// What an endpoint asks about the parts of its commits.

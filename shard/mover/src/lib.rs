@@ -31,10 +31,12 @@ mod status;
 mod stream;
 mod tables;
 mod term;
+mod waits;
 
 pub use moves::Moves;
 pub use plan::{Plan, PlannedMove};
 pub use status::{Cell, Moving, OpenPart, Progress};
+pub use waits::{Deadlock, LockWait, Waits};
 
 use synapse_engine_local::error::Error;
 

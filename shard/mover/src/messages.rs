@@ -41,6 +41,8 @@ pub(crate) enum OfWriter {
     Step(Request<Rows>, Option<Vec<String>>),
     /// `synapse_shard_span::Reply`.
     Commits(synapse_shard_span::Question),
+    /// `(Vec<Wait>, Vec<(Duration, Vec<Wait>)>)`: the present waits, and the last deadlocks.
+    Waits,
     /// `Vec<OpenPart>`.
     OpenParts,
     /// `bool`: whether it had such a part.

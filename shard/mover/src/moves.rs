@@ -297,6 +297,7 @@ impl Writing {
             OfWriter::Send(shards, target) => encode(&self.take_order(shards, target).await?),
             OfWriter::Cancel => encode(&self.order.borrow().as_ref().map(|it| it.cancelled.cancel()).is_some()),
             OfWriter::Commits(question) => encode(&synapse_shard_span::answer(&self.parts, asker, question).await?),
+            OfWriter::Waits => encode(&(node.writer.waits(Vec::new()).await?, node.writer.deadlocks())),
             OfWriter::OpenParts => encode(&self.parts.open_parts().await?),
             OfWriter::Settle(id, decision) => encode(&self.parts.settle_by_hand(id, decision).await?),
             OfWriter::Step(request, definitions) => {

@@ -17,7 +17,7 @@ use crate::status::{Cell, Moving, OpenPart, Progress};
 use crate::tables::{Readiness, difference};
 use crate::{Moves, failure};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 /// A sample reads 128 MB, and the catalogue may be large.
 const SCAN_PATIENCE: Duration = Duration::from_secs(600);
 
@@ -49,7 +49,7 @@ pub struct PlannedMove {
 
 impl Moves {
     /// The cells that have members. It is empty in a cluster that has never had a second one.
-    fn names(&self) -> Vec<CellName> {
+    pub(crate) fn names(&self) -> Vec<CellName> {
         let agreed = self.node.membership.state().filter(|_| self.has_cells());
         let cells = agreed.iter().flat_map(|agreed| agreed.cells());
         cells

@@ -191,6 +191,7 @@ impl Binding<'_> {
             (FromServer::DataRow, Some(Answer::CommitId)) => self.relay.transaction.commit = Commit::answered(message),
             (FromServer::CommandComplete, Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
             (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),
+            (_, Some(Answer::Part)) => self.hear_part(message),
             _ => {}
         }
         if matches!(
@@ -217,7 +218,12 @@ impl Binding<'_> {
     }
 
     fn pass(&mut self, message: Response<'_>) {
-        match self.relay.for_client(message) {
+        let is_tag = message.tag == FromServer::CommandComplete;
+        match is_tag
+            .then(|| self.relay.copied(message))
+            .flatten()
+            .or_else(|| self.relay.for_client(message))
+        {
             None => self.relay.output.push(message.tag, message.body),
             Some(body) => self.relay.output.push(message.tag, &body),
         }
@@ -279,9 +285,9 @@ impl Binding<'_> {
             return;
         }
         let Binding { relay, backend } = self;
-        let deadlock = relay.exchange.deadlock.take();
+        let cause = relay.exchange.cancelled_for.take();
         match backend.expected.front() {
-            Some(_) if let Some(problem) = deadlock.filter(|_| message.field(Field::Code) == b"57014") => {
+            Some(_) if let Some(problem) = cause.filter(|_| message.field(Field::Code) == b"57014") => {
                 relay.output.push(FromServer::Error, &problem.body("ERROR"));
             }
             Some(Expected {
@@ -328,6 +334,7 @@ impl Binding<'_> {
         let exchange = &mut relay.exchange;
         (exchange.outcome, exchange.flow, exchange.owed) =
             (exchange.outcome.after_error(), exchange.flow.min(Flow::Eager), None);
+        (exchange.splitting, exchange.copying) = (None, None);
         relay.transaction.undone = true;
         if let Some(span) = relay.span() {
             span.failed(backend.cell);

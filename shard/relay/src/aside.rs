@@ -14,6 +14,10 @@ pub struct Aside {
     pub rows: Vec<Row>,
     /// The first one.
     pub error: Option<Problem>,
+    /// Whether the server has begun to read the data of a `COPY`.
+    pub is_copying: bool,
+    /// The number in the last command tag.
+    pub count: u64,
     /// Notices and notifications, which [`Relay::pass_on`] takes.
     pub for_client: Vec<u8>,
     /// Whether the connection is of no more use. A commit on it is in doubt.
@@ -32,6 +36,20 @@ impl Backend {
             mark: usize::MAX,
         });
         (self.has_unnamed, self.flushed) = (false, false);
+    }
+
+    /// Sends messages of a `COPY`.
+    pub fn copy(&mut self, messages: &[u8]) {
+        synapse_shard_buffers::append(&mut self.outgoing, messages);
+    }
+
+    /// Fails its `COPY`. A server that has done so itself ignores this.
+    pub fn fail_copy(&mut self) {
+        put(
+            &mut self.outgoing,
+            FromClient::CopyFail,
+            &[b"another cell has failed\0"],
+        );
     }
 
     /// Whether the server may be in the middle of an exchange. Its statement timeout then runs on.
@@ -64,6 +82,8 @@ impl Backend {
                 (FromServer::Notice | FromServer::Notification, _) => {
                     put(&mut aside.for_client, message.tag, &[message.body])
                 }
+                (FromServer::CopyIn, _) => aside.is_copying = true,
+                (FromServer::CommandComplete, _) => aside.count = message.count(),
                 (FromServer::ReadyForQuery, _) => drop(self.expected.pop_front()),
                 _ => {}
             }

@@ -133,6 +133,8 @@ pub(crate) enum Answer {
     Columns,
     /// Its rows. The command tag waits for the commit.
     Rows,
+    /// The rows of a statement that is split, or their keys.
+    Part,
     /// The transaction's id.
     CommitId,
     /// An error that was provoked. The client gets this one in its place.

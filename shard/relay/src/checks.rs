@@ -17,6 +17,8 @@ const COLUMN: &str = "synapse: the route";
 pub(crate) struct Check {
     pub(crate) route: Arc<Route>,
     pub(crate) shards: ShardSet,
+    /// Whether it does not run as it is. Its parts have their own checks.
+    pub(crate) is_split: bool,
 }
 
 /// The checks within the text of a `Query`. No message can come before one in its transaction.
@@ -32,7 +34,7 @@ pub(crate) struct Spliced {
 
 impl Binding<'_> {
     /// The statement that the cell has to run first, unless it has in this transaction.
-    fn check(&mut self, Check { route, shards }: &Check) -> Option<String> {
+    fn check(&mut self, Check { route, shards, .. }: &Check) -> Option<String> {
         let routing = self.relay.transaction.routing.as_mut()?;
         let locked = if route.locks_rows { *shards } else { ShardSet::EMPTY };
         let is_new = (*shards - routing.entered) | (locked - routing.locked) != ShardSet::EMPTY;

@@ -22,7 +22,7 @@ const INFERRED: [u32; 2] = [0, 705];
 pub(crate) struct Arguments<'a> {
     pub(crate) sql: &'a [u8],
     /// The types of the parameters, as far as they are known.
-    types: Vec<u32>,
+    pub(crate) types: Vec<u32>,
     /// The rest of a `Bind`.
     pub(crate) bound: &'a [u8],
 }
@@ -63,23 +63,41 @@ impl<'a> Arguments<'a> {
     }
 
     fn shards(&self, route: &Route, is_utf8: bool) -> Option<ShardSet> {
-        let has_literals = route.keys.iter().any(|key| matches!(key.value, Value::Literal(_)));
-        let literals: Vec<Range<usize>> = if has_literals { literals(self.sql)? } else { Vec::new() };
+        let (mut shards, mut are_read) = (Vec::new(), true);
+        self.read(route, route.keys.iter(), is_utf8, &mut shards, |_, is_read| {
+            are_read &= is_read
+        });
+        are_read.then(|| shards.into_iter().collect())
+    }
+
+    /// Adds the shards of these keys, in their order. `after` hears of each key whether it could be read.
+    pub(crate) fn read<'k>(
+        &self,
+        route: &Route,
+        keys: impl Iterator<Item = &'k Key> + Clone,
+        is_utf8: bool,
+        shards: &mut Vec<Shard>,
+        mut after: impl FnMut(&mut Vec<Shard>, bool),
+    ) {
+        let has_literals = keys.clone().any(|key| matches!(key.value, Value::Literal(_)));
+        let literals: Vec<Range<usize>> = has_literals.then(|| literals(self.sql)).flatten().unwrap_or_default();
         let (codes, bound) = formats(self.bound).unwrap_or_default();
-        let (bound, mut shards) = (Vec::from_iter(values(bound)), Vec::new());
-        for key in &route.keys {
+        let bound = Vec::from_iter(values(bound));
+        let read = |key: &Key, shards: &mut Vec<Shard>| {
             let reader = Reader { key, is_utf8 };
             match &key.value {
-                Value::Constant(value) => reader.text(value.as_bytes(), &mut shards)?,
+                Value::Constant(value) => reader.text(value.as_bytes(), shards),
                 Value::Literal(at) => match self.sql.get(literals.get(*at)?.clone())? {
-                    [b'\'', value @ .., b'\''] => reader.text(value, &mut shards)?,
+                    [b'\'', value @ .., b'\''] => reader.text(value, shards),
                     digits => reader
-                        .text(digits, &mut shards)
-                        .filter(|()| key.key_type == KeyType::Integer)?,
+                        .text(digits, shards)
+                        .filter(|()| key.key_type == KeyType::Integer),
                 },
                 // A key is never NULL, and the server refuses a parameter that is missing.
                 Value::Parameter(at) => {
-                    let Some(Some(value)) = bound.get(*at) else { continue };
+                    let Some(Some(value)) = bound.get(*at) else {
+                        return Some(());
+                    };
                     let is_binary = codes.get(*at).or(codes.first()) == Some(&[0, 1]);
                     let of_type = self.types.get(*at).copied().unwrap_or_default();
                     // Another use of the parameter may have given it its type.
@@ -90,14 +108,17 @@ impl<'a> Arguments<'a> {
                         _ => INFERRED.contains(&of_type) && (!is_binary || is_alone()),
                     };
                     match (is_readable, is_binary) {
-                        (false, _) => return None,
-                        (true, false) => reader.text(value, &mut shards)?,
-                        (true, true) => reader.binary(value, &mut shards)?,
+                        (false, _) => None,
+                        (true, false) => reader.text(value, shards),
+                        (true, true) => reader.binary(value, shards),
                     }
                 }
             }
+        };
+        for key in keys {
+            let is_read = read(key, shards).is_some();
+            after(shards, is_read);
         }
-        Some(shards.into_iter().collect())
     }
 }
 

@@ -50,6 +50,7 @@ mod routing;
 mod settings;
 mod settle;
 mod span;
+mod split;
 mod state;
 mod statements;
 mod types;

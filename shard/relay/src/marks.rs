@@ -15,7 +15,7 @@ enum Mark {
 pub(crate) struct Marks(Vec<Mark>);
 
 /// A cell that does not run the present statement.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Follower {
     /// How many marks it has, once it has run `owed`.
     has: usize,

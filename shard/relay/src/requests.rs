@@ -7,6 +7,7 @@ use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Ve
 use crate::backend::{Answer, Expected, Pin};
 use crate::keys::Arguments;
 use crate::output::RECORD_BYTES_MAX;
+use crate::split::Splitting;
 use crate::state::{Flow, Phase, QuorumWait, SimpleQuery, Status};
 use crate::types::Rows;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
@@ -79,7 +80,8 @@ impl Binding<'_> {
             // The server ignores these during COPY.
             (FromClient::Flush | FromClient::Sync, _) if exchange.flow == Flow::Copying => {}
             (tag, _) if exchange.flow == Flow::Copying => {
-                exchange.flow = if tag == FromClient::CopyData {
+                self.mirror(message)?;
+                self.relay.exchange.flow = if tag == FromClient::CopyData {
                     Flow::Copying
                 } else {
                     Flow::Eager
@@ -136,6 +138,14 @@ impl Binding<'_> {
         if begins_statement && !self.relay.exchange.session_effects.is_empty() {
             self.goes_on_after_reset();
         }
+        if self.relay.map.is_some() && self.is_split(message) {
+            let (portal, limit) = text(message.body);
+            let limit = limit
+                .first_chunk()
+                .and_then(|it| usize::try_from(i32::from_be_bytes(*it)).ok());
+            let portal = (message.tag == FromClient::Execute).then_some(portal);
+            return self.split(portal, limit.filter(|it| *it > 0).unwrap_or(usize::MAX));
+        }
         if let Some(home) = self.relay.home() {
             self.find_branch(message, home, cache)?;
         }
@@ -166,6 +176,21 @@ impl Binding<'_> {
         Ok(())
     }
 
+    /// Whether this message runs a statement that is split.
+    fn is_split(&mut self, message: Request<'_>) -> bool {
+        let portal = text(message.body).0;
+        if let Some(span) = self.relay.span().filter(|it| !it.splits.is_empty()) {
+            match (message.tag, portal) {
+                (FromClient::Execute, name) if span.splits.contains_key(name) => {
+                    self.relay.exchange.splitting = span.splits.remove(name);
+                }
+                (FromClient::Close, [PORTAL, name @ ..]) | (FromClient::Bind, name) => drop(span.splits.remove(name)),
+                _ => {}
+            }
+        }
+        self.relay.exchange.splitting.is_some()
+    }
+
     fn function_call(&mut self, call: &[u8], cache: &Cache) -> Sent {
         let function = call.first_chunk().copied().map_or(0, u32::from_be_bytes);
         let session_effects = cache.of_function_call(function);
@@ -191,6 +216,11 @@ impl Binding<'_> {
         self.relay.exchange.query = SimpleQuery::Begun;
         let verdict = cache.verdict(sql, self.relay.lexing);
         let check = self.route(&verdict, &Arguments::of_query(sql))?;
+        if check.as_ref().is_some_and(|it| it.is_split) {
+            self.relay.names.set(b"", None);
+            self.relay.exchange.splitting = Some(Splitting::of_query(&verdict, sql));
+            return self.split(None, usize::MAX);
+        }
         self.provide_for(&verdict)?;
         let is_first = !self.relay.transaction.commit.may_have_happened();
         let commits = self.relay.exchange.block == Status::Idle
@@ -243,6 +273,13 @@ impl Binding<'_> {
             self.skim(&verdict.session_effects, definition.as_deref().unwrap_or_default());
             self.skim(&verdict.session_effects, arguments);
         }
+        let is_split = check.as_ref().is_some_and(|it| it.is_split);
+        let splitting = self
+            .relay
+            .names
+            .get(name)
+            .filter(|_| is_split)
+            .map(|it| Splitting::of_bind(it, arguments));
         let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
         self.send_check(check.as_ref());
         self.send(
@@ -251,6 +288,9 @@ impl Binding<'_> {
             Answer::Passed,
         );
         self.note_portal(portal);
+        if let Some(splitting) = splitting {
+            self.relay.routing().span.splits.insert(portal.into(), splitting);
+        }
         let transaction = &mut self.relay.transaction;
         match verdict {
             _ if portal.is_empty() => transaction.unnamed_portal = verdict,
@@ -281,7 +321,7 @@ impl Binding<'_> {
         Ok(())
     }
 
-    fn sync(&mut self) -> Sent {
+    pub(crate) fn sync(&mut self) -> Sent {
         if self.relay.exchange.block == Status::Idle {
             self.before_commit()?;
         }

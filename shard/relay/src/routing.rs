@@ -23,7 +23,7 @@ use crate::wire::{Field, FromClient, FromServer, Request, Response, put, text};
 use crate::{Binding, Pooling, Problem, Relay, Step};
 
 /// The SQLSTATE of `synapse.enter` and of the guard.
-const WRONG_CELL: &[u8] = b"57P99";
+pub(crate) const WRONG_CELL: &[u8] = b"57P99";
 /// How the guard's refusal of an old snapshot begins. The server does not translate it.
 const OLD_SNAPSHOT: &[u8] = b"shards have moved since";
 
@@ -76,6 +76,13 @@ impl Routing {
     pub(crate) fn for_repeat(mut self: Box<Self>) -> Box<Self> {
         (self.entered, self.locked, self.span) = Default::default();
         self
+    }
+
+    /// A server has computed something that would differ in a repeat.
+    pub(crate) fn has_answered(&mut self) {
+        if self.stage != Stage::Placed {
+            self.stage = Stage::Answered;
+        }
     }
 
     /// What leads to the cell of its last statement.
@@ -225,7 +232,7 @@ impl Relay {
         self.transaction.routing.get_or_insert_default()
     }
 
-    fn is_utf8(&self) -> bool {
+    pub(crate) fn is_utf8(&self) -> bool {
         matches!(self.told.get("client_encoding"), Some(b"UTF8" | b"SQL_ASCII"))
     }
 
@@ -296,13 +303,26 @@ impl Binding<'_> {
     ) -> Result<Option<Check>, Stalled> {
         let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
         let problem = match self.relay.map.as_ref().map(|map| map.find(needs)) {
+            // While one cell has all shards, no key has to be known.
+            Some(Found::Several(..)) if route.split.is_some() => {
+                let (shards, is_split) = (ShardSet::EMPTY, true);
+                return Ok(Some(Check {
+                    route,
+                    shards,
+                    is_split,
+                }));
+            }
             Some(Found::Several(one, other)) => Some(several(&route, obstacle, [one, other])),
             Some(found) if !needs.is_empty() => self.place(needs, found, verdict)?,
             Some(_) | None => verdict.map_or(Ok(None), |it| self.place_without_needs(it))?,
         };
         let Some(problem) = problem else {
-            let shards = needs.shards;
-            return Ok(Some(Check { route, shards }));
+            let (shards, is_split) = (needs.shards, false);
+            return Ok(Some(Check {
+                route,
+                shards,
+                is_split,
+            }));
         };
         self.drain()?;
         if matches!(obstacle, Some(Obstacle::Unparsed | Obstacle::Unreadable)) {
@@ -330,7 +350,12 @@ impl Binding<'_> {
     }
 
     /// `found` is the cell of the statement alone.
-    fn place(&mut self, needs: Needs, found: Found, verdict: Option<&Verdict>) -> Result<Option<Problem>, Stalled> {
+    pub(crate) fn place(
+        &mut self,
+        needs: Needs,
+        found: Found,
+        verdict: Option<&Verdict>,
+    ) -> Result<Option<Problem>, Stalled> {
         let (here, home, can_start_over) = (self.backend.cell, self.relay.home(), self.can_start_over());
         let all = self.relay.routing().needs | needs;
         let together = self.relay.map.as_ref().map_or(found, |map| map.find(all));
@@ -499,7 +524,7 @@ fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 
         .hint("Send a statement for each shard key, and another for unsharded tables. They can share a transaction.")
 }
 
-fn moved() -> Problem {
+pub(crate) fn moved() -> Problem {
     Problem::new(
         "40001",
         "the shards of this transaction are moving, and it cannot be repeated",

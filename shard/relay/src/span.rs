@@ -14,6 +14,7 @@ use synapse_shard_map::ShardSet;
 use crate::marks::{Follower, Marks};
 use crate::relay::verdict;
 use crate::requests::{Sent, Stalled};
+use crate::split::Splitting;
 use crate::state::Status;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, text};
 use crate::{Binding, Problem, Relay, Settings, Step};
@@ -29,6 +30,10 @@ pub enum Task {
     Switch(CellName),
     /// The other branches undo what the present one has undone: [`Relay::owed`].
     Undo,
+    /// The other branches begin their `COPY`: [`Relay::take_copies`].
+    BeginCopies,
+    /// They get its data: [`Relay::take_copied`], then [`Relay::note_copied`] or [`Binding::copy_fails`].
+    Copy,
     /// All commit: [`Binding::vote`], then [`Binding::span_ended`].
     Commit,
     /// All roll back, then [`Binding::span_ended`].
@@ -58,6 +63,8 @@ pub(crate) struct Span {
     obstacle: Option<&'static str>,
     /// The cells of its portals and cursors.
     portals: BTreeMap<Box<[u8]>, CellName>,
+    /// The portals whose statements are split. No server runs these.
+    pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
 }
 
 #[derive(Debug, Default)]
@@ -89,7 +96,7 @@ impl Span {
                 self.marks.roll_back_to(name, followers);
                 self.undone();
             }
-            _ => (self.marks, self.portals) = Default::default(),
+            _ => (self.marks, self.portals, self.splits) = Default::default(),
         }
         if self.marks.count() > FOLLOWED_MAX && self.home.is_none() {
             (self.marks, self.obstacle) = (Marks::default(), Some("It has more than 10,000 open savepoints."));
@@ -114,6 +121,18 @@ impl Span {
 
     pub(crate) fn take_task(&mut self) -> Option<Step> {
         std::mem::take(&mut self.has_undone).then_some(Step::Span(Task::Undo))
+    }
+
+    /// A parked branch writes.
+    pub(crate) fn writes_in(&mut self, cell: CellName) {
+        self.branches.entry(cell).or_default().wrote = true;
+    }
+
+    /// Whether a parked branch has all savepoints.
+    fn is_level(&self, cell: CellName) -> bool {
+        self.branches
+            .get(&cell)
+            .is_some_and(|it| it.follower == self.marks.follower())
     }
 
     fn is_up_to_date(&self, cell: CellName) -> bool {
@@ -194,6 +213,17 @@ impl Binding<'_> {
                 .extend(relay.settings.iter().map(|(name, _)| name.to_owned()));
         }
         span.version += u64::from(needs_home(verdict) || undoes(verdict));
+    }
+
+    pub(crate) fn has_entered(&mut self, cell: CellName, shards: ShardSet) -> bool {
+        let (is_here, routing) = (cell == self.backend.cell, self.relay.routing());
+        let (span, parked) = (&routing.span, routing.span.branches.get(&cell).map(|it| it.checked.0));
+        let entered = if is_here {
+            routing.entered
+        } else {
+            parked.unwrap_or_default()
+        };
+        shards - entered == ShardSet::EMPTY && span.is_up_to_date(cell) && (is_here || span.is_level(cell))
     }
 
     pub(crate) fn note_portal(&mut self, name: &[u8]) {

@@ -12,6 +12,7 @@ use crate::names::Shape;
 use crate::one_node::RoleWatch;
 use crate::routing::Routing;
 use crate::settle::Change;
+use crate::split::{Copying, Splitting};
 use crate::types::Rows;
 
 /// What `ReadyForQuery` says.
@@ -69,8 +70,11 @@ pub(crate) struct Exchange {
     pub(crate) block: Status,
     /// Whether that block is ours. It joins several cells for a client that has opened none, and ends with the exchange.
     pub(crate) is_implicit: bool,
-    /// The client gets this error for the cancel that has ended a deadlock.
-    pub(crate) deadlock: Option<Box<Problem>>,
+    /// The endpoint has cancelled its statement. The client gets this error instead.
+    pub(crate) cancelled_for: Option<Box<Problem>>,
+    /// The statement at the cursor, if its rows go to several cells.
+    pub(crate) splitting: Option<Box<Splitting>>,
+    pub(crate) copying: Option<Box<Copying>>,
     /// The effect of the last statement that it has executed.
     pub(crate) last: Option<Effect>,
     pub(crate) session_effects: Vec<SessionEffect>,

@@ -121,7 +121,7 @@ impl Binding<'_> {
         shape
     }
 
-    fn ask_for_shape(&mut self, name: &[u8], shape: &Shape, digest: u64) {
+    pub(crate) fn ask_for_shape(&mut self, name: &[u8], shape: &Shape, digest: u64) {
         let so_far = Box::new(Description {
             digest,
             ..Description::default()

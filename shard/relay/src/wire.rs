@@ -61,6 +61,13 @@ impl<'a> Response<'a> {
             .unwrap_or_default()
     }
 
+    /// The number at the end of a command tag.
+    pub(crate) fn count(self) -> u64 {
+        let last = text(self.body).0.rsplit(|byte| *byte == b' ').next();
+        last.and_then(|it| str::from_utf8(it).ok()?.parse().ok())
+            .unwrap_or_default()
+    }
+
     /// The values of a `DataRow` in text.
     pub(crate) fn values(self) -> impl Iterator<Item = Option<&'a str>> {
         values(self.body).map(|value| str::from_utf8(value?).ok())

@@ -9,6 +9,7 @@ use super::{bank, start_cells};
 use crate::cluster::{Cluster, Server};
 use crate::has;
 use crate::raw::Raw;
+use crate::twin::Twin;
 
 const WAITS: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND usename = 'app'";
 const POOL: usize = 3;
@@ -32,6 +33,9 @@ async fn a_transaction_in_three_cells_gives_the_answers_of_one_server() {
     twin.direct.value(&format!("{}; {}", bank::SCHEMA, bank::ROWS)).await;
 
     let mut wrong = transcript(&cluster, include_str!("transactions.txt")).await;
+    wrong.extend(transcript(&cluster, include_str!("splits.txt")).await);
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    wrong.extend(copies(&mut twin).await);
     let mut random = StdRng::seed_from_u64(1);
     for _ in 0..synapse_wal_testing::volume(150, 3_000) {
         let scripts = generated(&mut random);
@@ -51,6 +55,62 @@ async fn a_transaction_in_three_cells_gives_the_answers_of_one_server() {
     full_pools_do_not_wait_for_each_other(&cluster).await;
 }
 
+/// Each has several pieces of data, and all but the first fail somewhere. Returns what has differed.
+async fn copies(twin: &mut Twin) -> Vec<String> {
+    let mut wrong = Vec::new();
+    let rows = |first: usize| String::from_iter((first..first + 12_000).map(|n| format!("|d {},{n},0\n", n % 9 + 1)));
+    for (at, (start, bad, end)) in [
+        ("Q {}", "", "c"),
+        ("P {}|B|E|S", "", "c|S"),
+        ("Q {}", "|d 1,100008,0\n", "c"),
+        ("Q {}", "|d 2,100009,0\n", "c"),
+        ("P {}|B|E|S", "|d 3,100001,0\n", "c|S"),
+        ("Q {}", "|d ,0,0\n", "c"),
+        ("Q {}", "|d x\n", "c"),
+        ("Q {}", "", "f no\0"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let start = start.replace(
+            "{}",
+            "COPY entries (k, transfer, amount) FROM STDIN (FORMAT csv) WHERE k < 8 OR k IS NULL OR k = 9; -- all",
+        );
+        let is_block = at % 2 == 1;
+        let mut answers = Vec::new();
+        for client in [&mut twin.direct, &mut twin.pooled] {
+            client
+                .query(if is_block { "BEGIN; SAVEPOINT x" } else { "SELECT" })
+                .await;
+            client.send(&start).await;
+            let mut answer = client.read("G").await;
+            client
+                .send(&format!("{}{bad}|{end}", &rows(100_000 * (at + 1))[1..]))
+                .await;
+            answer += &client.read("Z").await;
+            if is_block {
+                answer += &client.query(if at == 1 { "COMMIT" } else { "ROLLBACK TO x" }).await;
+                answer += &client.query("COMMIT").await;
+            }
+            for k in 1..=3 {
+                answer += &client
+                    .query(&format!("SELECT count(*) FROM entries WHERE k = {k}"))
+                    .await;
+            }
+            answers.push((
+                answer,
+                client
+                    .error
+                    .split('\0')
+                    .find(|it| it.starts_with("WCOPY"))
+                    .map(String::from),
+            ));
+        }
+        wrong.extend((answers[0] != answers[1]).then(|| format!("{start} {bad}: {answers:#?}")));
+    }
+    wrong
+}
+
 /// The exchanges of one transaction.
 fn generated(random: &mut StdRng) -> Vec<String> {
     let is_block = random.random_bool(0.8);
@@ -62,7 +122,10 @@ fn generated(random: &mut StdRng) -> Vec<String> {
         );
         match random.random_range(0..if is_block { 17 } else { 10 }) {
             0..=2 => format!("UPDATE accounts SET balance = balance + {n} WHERE k = {k} RETURNING balance"),
-            3 | 4 => format!("INSERT INTO entries VALUES ({k}, {n}, 0)"),
+            3 => format!("INSERT INTO entries VALUES ({k}, {n}, 0)"),
+            4 => {
+                format!("INSERT INTO entries VALUES ({k}, {n}, 0), ({n} + 1, 10 + {k}, 0), (7, {k}{n}, 0) RETURNING k")
+            }
             5 | 6 => format!("DELETE FROM entries WHERE k = {k}"),
             7 => format!("INSERT INTO jobs VALUES ({n}) ON CONFLICT DO NOTHING"),
             8 => format!("SELECT balance, current_setting('app.n', true) FROM accounts WHERE k = {k} FOR UPDATE"),
@@ -111,6 +174,7 @@ async fn the_youngest_of_a_deadlock_fails(cluster: &Cluster) {
     for node in ["b1", "c1"] {
         cluster.until_value(node, WAITS, "1").await;
     }
+    assert_eq!(cluster.ctl("n1", &["cell", "waits"]).await.lines().count(), 3);
     oldest.send(&format!("Q {}", update(2))).await;
     assert_eq!(youngest.read("Z").await, "E40P01 ZE");
     assert_eq!(
@@ -125,6 +189,7 @@ async fn the_youngest_of_a_deadlock_fails(cluster: &Cluster) {
         assert_eq!(client.query("COMMIT").await, "COMMIT ZI");
     }
     assert_eq!(youngest.query("COMMIT").await, "ROLLBACK ZI");
+    has(&cluster.ctl("n1", &["cell", "waits"]).await, "A deadlock");
 }
 
 async fn undone_work_keeps_no_lock(cluster: &Cluster) {

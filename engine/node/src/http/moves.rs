@@ -9,7 +9,7 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_mover::{Cell, OpenPart, Plan};
+use synapse_shard_mover::{Cell, OpenPart, Plan, Waits};
 use synapse_shard_span::{Decision, Id};
 
 use super::Api;
@@ -47,6 +47,10 @@ pub(crate) struct SettleRequest {
 
 pub(crate) async fn parts(State(api): State<Arc<Api>>) -> Json<Vec<OpenPart>> {
     Json(api.daemon.moves.open_parts().await)
+}
+
+pub(crate) async fn waits(State(api): State<Arc<Api>>) -> Json<Waits> {
+    Json(api.daemon.moves.waits().await)
 }
 
 pub(crate) async fn settle(

@@ -121,3 +121,36 @@ CREATE OR REPLACE FUNCTION synapse.reference_table("table" regclass) RETURNS voi
 LANGUAGE sql RETURN synapse.change_own_kind("table", 'reference', NULL, false);
 CREATE OR REPLACE FUNCTION synapse.unshard_table("table" regclass) RETURNS void
 LANGUAGE sql RETURN synapse.change_own_kind("table", 'unsharded', NULL, false);
+
+-- The default of a table's shard key, for an endpoint that has to know a new row's cell. It sets no search path, because the
+-- default is the caller's code.
+CREATE OR REPLACE FUNCTION synapse.next_key(p_table regclass) RETURNS text
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    v_key pg_catalog.text;
+BEGIN
+    EXECUTE (SELECT pg_catalog.format('SELECT (%s)::pg_catalog.text',
+                        coalesce(pg_catalog.pg_get_expr(adbin, adrelid), pg_catalog.pg_get_expr(typdefaultbin, 0), 'synapse.next_identity($1)'))
+               FROM synapse.key_of(p_table) AS k (attrelid, attnum) NATURAL JOIN pg_catalog.pg_attribute
+               JOIN pg_catalog.pg_type t ON t.oid OPERATOR(pg_catalog.=) atttypid
+               LEFT JOIN pg_catalog.pg_attrdef ON adrelid OPERATOR(pg_catalog.=) attrelid AND adnum OPERATOR(pg_catalog.=) attnum)
+       INTO v_key USING p_table;
+    RETURN v_key;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.key_of(p_table regclass, OUT relation oid, OUT key smallint)
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT relation::oid, key FROM synapse.kinds WHERE relation = p_table $$;
+
+-- Whoever may insert has no right to the sequence of an identity column. Null for another column.
+CREATE OR REPLACE FUNCTION synapse.next_identity(p_table regclass) RETURNS bigint
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), p_table, 'INSERT') THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied for table %s', p_table);
+    END IF;
+    RETURN (SELECT nextval(pg_get_serial_sequence(root::text, shard_key)) FROM synapse.all_kinds k
+              JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE relation = p_table AND attidentity <> '');
+END $$;

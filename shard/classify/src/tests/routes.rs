@@ -177,3 +177,41 @@ proptest! {
         }
     }
 }
+
+const ITEMS: [&str; 10] = [
+    "DEFAULT",
+    "'),('''",
+    r"E'\\\'),('",
+    "e'a'\n'\\'),('",
+    "$$),($$",
+    "$a$ $$),( $a$",
+    "$1",
+    "(ARRAY[1, 2])[1]",
+    "\"f),(\"(1, 2)",
+    "1 - -1 /* , */ + 'ä'",
+];
+const GAPS: [&str; 4] = ["", " ", "/* ),( /* ' */ */", "-- ),('\n"];
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn the_rows_of_an_insert_are_cut_where_the_grammar_sees_them(
+        rows in prop::collection::vec((0..ITEMS.len(), 0..GAPS.len(), 0..GAPS.len()), 1..6),
+        end in prop::sample::select(&["", ";", " ON CONFLICT (k) DO NOTHING", " RETURNING (k), 1 -- )"][..]),
+    ) {
+        let row = |(item, before, after): &(usize, usize, usize)| format!("{}({}{}, 1)", GAPS[*before], ITEMS[*item], GAPS[*after]);
+        let sql = format!("INSERT INTO a AS values_ (id, k) VALUES {}{end}", Vec::from_iter(rows.iter().map(row)).join(","));
+        let verdict = cache(Freshness::Current).verdict(sql.as_bytes(), Lexing::default());
+        let split = verdict.route.as_ref().unwrap().split.as_ref().unwrap();
+        for (at, (item, ..)) in rows.iter().enumerate() {
+            let only = split.rows(sql.as_bytes()).unwrap().only(&[(at, Some(b"7"))]);
+            let wanted = format!("INSERT INTO a AS values_ (id, k) VALUES ({},7){end}", ITEMS[*item]);
+            prop_assert_eq!(String::from_utf8(only).unwrap(), wanted);
+        }
+        // No other text makes it panic.
+        for length in 0..sql.len() {
+            split.rows(&sql.as_bytes()[..length]).inspect(|it| drop(it.only(&[(0, None)])));
+        }
+    }
+}

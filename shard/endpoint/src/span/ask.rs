@@ -1,17 +1,19 @@
 //! Runs queries of the endpoint on the branches of a transaction.
 
 use std::future::poll_fn;
+use std::io;
 use std::sync::Mutex;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
-use synapse_shard_pool::write_all;
+use synapse_shard_pool::Server;
 use synapse_shard_relay::{Aside, Problem, Relay, Row};
-use tokio::io::{AsyncReadExt, empty};
+use tokio::io::empty;
 
 use crate::clients::Client;
 use crate::deadlocks::Watch;
 use crate::lock;
+use crate::pump::{read, write};
 use crate::session::Checkout;
 
 /// Why a task has failed.
@@ -25,6 +27,14 @@ pub(super) enum Failure {
     GivenWay,
 }
 
+/// For what an exchange waits, unless the server has ended it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Until {
+    Answered,
+    Copying,
+    Sent,
+}
+
 /// It can ask several branches at once.
 pub(super) struct Asker<'a> {
     client: &'a Client,
@@ -35,6 +45,21 @@ pub(super) struct Asker<'a> {
 }
 
 impl Checkout {
+    /// It reads while it writes, so a server with much to say is not held up.
+    fn poll_aside(&mut self, aside: &mut Aside, until: Until, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Server { socket, backend, .. } = &mut *self.server;
+        loop {
+            backend.sent(write(socket, context, backend.output())?);
+            let heard = read(socket, context, |bytes| backend.hear_aside(aside, bytes))?;
+            let is_over = !backend.is_busy() || until == Until::Sent || until == Until::Copying && aside.is_copying;
+            if aside.is_lost || is_over && backend.output().is_empty() {
+                return Poll::Ready(Ok(()));
+            } else if heard == 0 {
+                return Poll::Pending;
+            }
+        }
+    }
+
     /// The server rolls back what is open.
     pub(super) fn close(&mut self) {
         (self.server.socket, self.is_closed) = (Box::new(empty()), true);
@@ -54,18 +79,19 @@ impl<'a> Asker<'a> {
 
     /// Returns the rows of all queries. Each is a transaction of its own unless one is open, and runs also after an error.
     pub(super) async fn ask(&self, branch: &mut Checkout, queries: &[&str]) -> Result<Vec<Row>, Failure> {
-        self.exchange(branch, queries, false).await
+        queries.iter().for_each(|sql| branch.server.backend.ask(sql));
+        Ok(self.exchange(branch, Until::Answered, false).await?.rows)
     }
 
     /// The same for queries that commit nothing, and may wait for locks. A cancel request and a deadlock end them.
     pub(super) async fn ask_or_cancel(&self, branch: &mut Checkout, queries: &[&str]) -> Result<Vec<Row>, Failure> {
-        self.watch.waits(true);
-        match self.exchange(branch, queries, true).await {
-            Err(Failure::Refused(problem)) if problem.code == "57014" => {
-                Err(Failure::Refused(lock(&self.interruption).clone().unwrap_or(problem)))
-            }
-            answer => answer,
-        }
+        queries.iter().for_each(|sql| branch.server.backend.ask(sql));
+        Ok(self.exchange(branch, Until::Answered, true).await?.rows)
+    }
+
+    /// A step of a `COPY`. Returns how many rows it has taken, once it has ended.
+    pub(super) async fn copy(&self, branch: &mut Checkout, until: Until) -> Result<u64, Failure> {
+        Ok(self.exchange(branch, until, true).await?.count)
     }
 
     /// Ends a branch. After an error its connection is closed, so nothing stays open.
@@ -82,41 +108,36 @@ impl<'a> Asker<'a> {
         }
     }
 
-    async fn exchange(
-        &self,
-        branch: &mut Checkout,
-        queries: &[&str],
-        mut may_cancel: bool,
-    ) -> Result<Vec<Row>, Failure> {
-        queries.iter().for_each(|sql| branch.server.backend.ask(sql));
-        let (mut aside, mut buffer, gone) = (Aside::default(), vec![0; 1024], branch.node_pools.gone.clone());
+    /// Sends what a branch has to send, and takes its answers.
+    async fn exchange(&self, branch: &mut Checkout, until: Until, mut may_cancel: bool) -> Result<Aside, Failure> {
+        let (mut aside, gone) = (Aside::default(), branch.node_pools.gone.clone());
+        if may_cancel {
+            self.watch.waits(true);
+        }
         let answered = async {
-            let server = &mut *branch.server;
-            let count = server.backend.output().len();
-            write_all(&mut server.socket, server.backend.output()).await.ok()?;
-            server.backend.sent(count);
-            while branch.server.backend.is_busy() && !aside.is_lost {
+            loop {
                 tokio::select! {
                     biased;
-                    read = branch.server.socket.read(&mut buffer) => {
-                        let count = read.ok().filter(|count| *count > 0)?;
-                        branch.server.backend.hear_aside(&mut aside, &buffer[..count]);
-                    }
-                    () = poll_fn(|_| self.poll_interruption()), if may_cancel => {
-                        may_cancel = false;
-                        branch.cancel().await.then_some(())?;
-                    }
+                    done = poll_fn(|context| branch.poll_aside(&mut aside, until, context)) => return done.ok(),
+                    () = poll_fn(|_| self.poll_interruption()), if may_cancel => {}
                 }
+                may_cancel = false;
+                branch.cancel().await.then_some(())?;
             }
-            Some(())
         };
         let is_answered = gone.run_until_cancelled(answered).await.flatten().is_some();
-        lock(&self.for_client).extend(aside.for_client);
+        lock(&self.for_client).append(&mut aside.for_client);
         if !is_answered || aside.is_lost {
             branch.close();
             return Err(Failure::Lost);
         }
-        aside.error.map_or(Ok(aside.rows), |it| Err(Failure::Refused(it)))
+        let cause = lock(&self.interruption).clone();
+        match aside.error.take() {
+            Some(problem) => Err(Failure::Refused(
+                cause.filter(|_| problem.code == "57014").unwrap_or(problem),
+            )),
+            None => Ok(aside),
+        }
     }
 
     /// Whoever interrupts wakes the session's task.

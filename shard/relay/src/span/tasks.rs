@@ -186,8 +186,8 @@ impl Binding<'_> {
     }
 
     /// The statement is about to be cancelled. The client gets this error for it.
-    pub fn loses_deadlock(&mut self, problem: Problem) {
-        self.relay.exchange.deadlock = Some(Box::new(problem));
+    pub fn is_cancelled_for(&mut self, problem: Problem) {
+        self.relay.exchange.cancelled_for = Some(Box::new(problem));
     }
 
     /// What a parked branch runs before the commit. If it may have written, its last row is a [`CommitId`](crate::CommitId).

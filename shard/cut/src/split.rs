@@ -1,0 +1,296 @@
+//! An `INSERT` or a `COPY` whose rows can lie in several cells. Each cell gets the client's own text, with its rows only.
+
+use std::ops::Range;
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{InsertStmt, RangeVar};
+use pg_raw_parse::raw::OverridingKind;
+
+use crate::names::children;
+use crate::pieces::{Piece, pieces};
+use crate::route::Router;
+use crate::tables::Meaning;
+use crate::ties::{key_position, unnested};
+use crate::{Key, KeyType, Obstacle, Origin, Sharded};
+
+/// A statement that only adds rows to one sharded table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Split {
+    /// The table, as SQL.
+    table: String,
+    /// Its shard key, as SQL.
+    key: String,
+    key_type: KeyType,
+    /// The place of the key among the columns that it names, or among all.
+    position: Option<usize>,
+    /// Whether it says `OVERRIDING SYSTEM VALUE`.
+    overrides: bool,
+    /// Where its rows come from.
+    pub source: Source,
+}
+
+/// Where the rows of a statement come from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// `VALUES`, with each row's key if that is a plain value.
+    Values(Vec<Option<Key>>),
+    /// `SELECT * FROM unnest(…)`. The route has its keys in their order.
+    Arrays,
+    /// `COPY FROM STDIN`.
+    Copy,
+}
+
+/// Where the parts of an `INSERT … VALUES` stand in its text.
+#[derive(Debug)]
+pub struct Rows<'a> {
+    split: &'a Split,
+    sql: &'a [u8],
+    /// The closing bracket of its list of columns.
+    columns_end: Option<usize>,
+    /// From the word `VALUES`, or `DEFAULT`, to the end of the last row.
+    clause: Range<usize>,
+    /// The items of each row.
+    rows: Vec<Vec<Range<usize>>>,
+}
+
+fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+impl Router<'_> {
+    /// For a text of this one statement, once that has its route.
+    pub(crate) fn split(&self, statement: Node<'_>) -> Option<Split> {
+        let is_in_the_way = |it: &Obstacle| !matches!(it, Obstacle::Computed(..) | Obstacle::Copy(_));
+        if self.route.main.is_some() || self.route.obstacle.as_ref().is_some_and(is_in_the_way) {
+            return None;
+        }
+        let (relation, insert) = match statement {
+            Node::InsertStmt(it) if it.with_clause().is_none() => (it.relation()?, Some(it)),
+            Node::CopyStmt(it) if it.is_from => (it.relation()?, None),
+            _ => return None,
+        };
+        let Meaning::Sharded(table, _) = self.tables.meaning(relation) else {
+            return None;
+        };
+        let (position, source) = match (insert, statement) {
+            (Some(insert), _) => (key_position(insert, table), self.source(insert, table)?),
+            // Each cell would draw another key for a row.
+            (None, Node::CopyStmt(it)) if it.options().iter().all(|it| it.defname() != Some("default")) => {
+                let names_key = it.attlist().iter().any(|it| it.as_str() == Some(&table.key));
+                (it.attlist().is_empty() || names_key).then_some((None, Source::Copy))?
+            }
+            (None, _) => return None,
+        };
+        self.reads_nothing(statement).then(|| Split {
+            table: name_of(relation),
+            key: quoted(&table.key),
+            key_type: table.key_type,
+            overrides: insert.is_some_and(|it| it.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
+            position,
+            source,
+        })
+    }
+
+    fn source(&self, insert: &InsertStmt, table: &Sharded) -> Option<Source> {
+        let position = key_position(insert, table);
+        let Node::SelectStmt(select) = insert.select_stmt() else {
+            return Some(Source::Values(vec![None]));
+        };
+        if insert.override_ == OverridingKind::OVERRIDING_USER_VALUE {
+            return None;
+        }
+        let rows = select.values_lists();
+        if rows.is_empty() {
+            let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
+            return unnested(select, position?).filter(|_| has_keys).map(|_| Source::Arrays);
+        }
+        let is_star = |node: Node<'_>| match node {
+            Node::ColumnRef(it) => it.fields().iter().any(|it| matches!(it, Node::A_Star(_))),
+            Node::A_Indirection(it) => it.indirection().iter().any(|it| matches!(it, Node::A_Star(_))),
+            _ => false,
+        };
+        let key = |row: Node<'_>| {
+            let items = row.as_node_list().filter(|it| !it.iter().any(is_star))?;
+            let item = position.and_then(|at| items.get(at));
+            Some(item.and_then(|it| self.values.key(it, table.key_type, Origin::Inserted)))
+        };
+        let has_only_rows = select.sort_clause().is_empty() && select.with_clause().is_none();
+        let is_limited = [select.limit_count(), select.limit_offset()]
+            .iter()
+            .any(|it| !matches!(it, Node::None));
+        let keys = rows.iter().map(key).collect::<Option<_>>();
+        keys.filter(|_| has_only_rows && !is_limited).map(Source::Values)
+    }
+
+    /// Whether no value comes from a query, or from a function that needs a certain shard.
+    fn reads_nothing(&self, statement: Node<'_>) -> bool {
+        let mut open = vec![match statement {
+            Node::CopyStmt(it) => it.where_clause(),
+            _ => statement,
+        }];
+        while let Some(node) = open.pop() {
+            match node {
+                Node::SubLink(_) => return false,
+                Node::FuncCall(call) => {
+                    let name = call.funcname().iter().next_back().and_then(Node::as_str);
+                    let is_placed = |it| self.tables.arguments.contains_key(it) || self.tables.calls.contains_key(it);
+                    if name.is_some_and(is_placed) {
+                        return false;
+                    }
+                }
+                _ => {}
+            }
+            open.extend(children(node));
+        }
+        true
+    }
+}
+
+fn name_of(relation: &RangeVar) -> String {
+    Vec::from_iter(relation.schemaname().into_iter().chain(relation.relname()).map(quoted)).join(".")
+}
+
+impl Split {
+    fn cast(&self) -> &'static str {
+        match self.key_type {
+            KeyType::Integer => "::pg_catalog.int8",
+            KeyType::Text => "::pg_catalog.text",
+            KeyType::Uuid => "::pg_catalog.uuid",
+        }
+    }
+
+    /// Finds the rows of `VALUES`. `None` unless they are as many as the grammar has seen.
+    #[must_use]
+    pub fn rows<'a>(&'a self, sql: &'a [u8]) -> Option<Rows<'a>> {
+        let (Source::Values(keys), all) = (&self.source, pieces(sql, 0..sql.len())?) else {
+            return None;
+        };
+        // A table can be called `values`. Then that word comes twice.
+        let begins_rows = |at: &usize| {
+            let has_rows = all.get(at + 1).is_some_and(|it| it.is(b'(')) || all[at - 1].is_word(sql, "default");
+            all[*at].is_word(sql, "values") && has_rows && !all[at - 1].is_word(sql, "into") && !all[at - 1].is(b'.')
+        };
+        let word = (1..all.len()).find(|at| begins_rows(at) && !all[at - 1].is_word(sql, "as"))?;
+        let is_default = all[word - 1].is_word(sql, "default");
+        let listed = all[word + 1..]
+            .chunks(2)
+            .enumerate()
+            .take_while(|(at, _)| !is_default && (*at == 0 || all[word + 2 * at].is(b',')));
+        let groups = Vec::from_iter(listed.map(|(_, it)| &it[0]));
+        let items = |group: &&Piece| {
+            let inside = pieces(sql, group.is(b'(').then(|| group.inside())?)?;
+            let items = inside.split(|it| it.is(b','));
+            items.map(|it| Some(it.first()?.at.start..it.last()?.at.end)).collect()
+        };
+        let rows = match is_default {
+            true => vec![Vec::new()],
+            false => groups.iter().map(items).collect::<Option<_>>()?,
+        };
+        (rows.len() == keys.len()).then(|| Rows {
+            columns_end: all[..word].iter().find(|it| it.is(b'(')).map(|it| it.at.end - 1),
+            clause: all[word - usize::from(is_default)].at.start
+                ..groups.last().map_or(all[word].at.end, |it| it.at.end),
+            split: self,
+            sql,
+            rows,
+        })
+    }
+
+    /// The text of a `COPY`, or of an `INSERT` of arrays, for the rows of some shards. `bits` has a 1 for each of them. With
+    /// `are_left_out` it takes all other rows, also those without a key. So each row reaches one cell, whose guard checks it.
+    #[must_use]
+    pub fn filtered(&self, sql: &[u8], bits: &str, are_left_out: bool) -> Option<Vec<u8>> {
+        let (all, not) = (pieces(sql, 0..sql.len())?, if are_left_out { "NOT " } else { "" });
+        let is_taken = |key: &str| {
+            format!(
+                "pg_catalog.get_bit(B'{bits}', synapse.shard_of({key}{}))::pg_catalog.bool IS {not}TRUE",
+                self.cast()
+            )
+        };
+        if self.source == Source::Copy {
+            let (end, is_taken) = (all.last()?.at.end, is_taken(&self.key));
+            return Some(
+                match all.iter().find(|it| it.is_word(sql, "where")).map(|it| it.at.end) {
+                    Some(own) => [&sql[..own], b" (", &sql[own..end], b") AND ", is_taken.as_bytes()].concat(),
+                    None => [&sql[..end], b" WHERE ", is_taken.as_bytes()].concat(),
+                },
+            );
+        }
+        let from = all.iter().position(|it| it.is_word(sql, "from"))?;
+        let ([.., select, _], [_, _, arrays, rest @ ..]) = all.split_at(from) else {
+            return None;
+        };
+        let is_plain = select.is_word(sql, "select")
+            && rest
+                .first()
+                .is_none_or(|it| it.is_word(sql, "on") || it.is_word(sql, "returning"));
+        let (position, end) = (self.position.filter(|_| is_plain)?, arrays.at.end);
+        let names = Vec::from_iter((0..=position).map(|at| format!("c{at}"))).join(", ");
+        let filter = format!(
+            " AS synapse_rows ({names}) WHERE {} ",
+            is_taken(&format!("c{position}"))
+        );
+        Some([&sql[..end], filter.as_bytes(), &sql[end..]].concat())
+    }
+}
+
+impl Rows<'_> {
+    /// The key of a row as the client has written it, unless it is to be the column's default.
+    fn written(&self, row: usize) -> Option<&[u8]> {
+        let item = &self.sql[self.rows[row].get(self.split.position?)?.clone()];
+        Some(item).filter(|it| !it.eq_ignore_ascii_case(b"default"))
+    }
+
+    /// A query that computes the keys of these rows, in this order. It gives each as SQL, and its shard.
+    #[must_use]
+    pub fn keys_of(&self, rows: &[usize]) -> Vec<u8> {
+        let default = format!("synapse.next_key($synapse${}$synapse$)", self.split.table);
+        let key = |row: &usize| {
+            [
+                b"(",
+                self.written(*row).unwrap_or(default.as_bytes()),
+                b")",
+                self.split.cast().as_bytes(),
+            ]
+            .concat()
+        };
+        let keys = Vec::from_iter(rows.iter().map(key)).join(&b',');
+        let select = b"SELECT pg_catalog.quote_nullable(it), synapse.shard_of(it) FROM pg_catalog.unnest(ARRAY[";
+        [select, &keys[..], b"]) AS it"].concat()
+    }
+
+    /// The statement with only these rows. Those that come with a key get it in place of what they had.
+    #[must_use]
+    pub fn only(&self, rows: &[(usize, Option<&[u8]>)]) -> Vec<u8> {
+        let (sql, split, is_default) = (self.sql, self.split, self.rows[0].is_empty());
+        let mut text = match (split.position, self.columns_end) {
+            (None, Some(end)) => [&sql[..end], b", ", split.key.as_bytes(), &sql[end..self.clause.start]].concat(),
+            _ => sql[..self.clause.start].to_vec(),
+        };
+        if is_default {
+            text.extend(format!("({}) ", split.key).bytes());
+        }
+        let is_drawn = |(row, key): &(usize, Option<&[u8]>)| key.is_some() && self.written(*row).is_none();
+        if !split.overrides && rows.iter().any(is_drawn) {
+            text.extend(b"OVERRIDING SYSTEM VALUE ");
+        }
+        let row = |(row, key): &(usize, Option<&[u8]>)| {
+            let mut items = Vec::from_iter(self.rows[*row].iter().map(|it| &sql[it.clone()]));
+            if let Some(key) = key {
+                let at = split.position.filter(|_| !is_default).unwrap_or(items.len());
+                items.resize(items.len().max(at + 1), b"DEFAULT");
+                items[at] = key;
+            }
+            [&b"("[..], &items.join(&b','), b")"].concat()
+        };
+        text.extend(
+            [
+                b"VALUES ",
+                &Vec::from_iter(rows.iter().map(row)).join(&b',')[..],
+                &sql[self.clause.end..],
+            ]
+            .concat(),
+        );
+        text
+    }
+}

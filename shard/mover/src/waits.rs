@@ -1,0 +1,82 @@
+//! What operators see of the waits for locks in all cells.
+
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+use synapse_shard_span::{Process, Wait};
+
+use crate::Moves;
+use crate::messages::OfWriter;
+use crate::plan::PATIENCE;
+
+/// Who waits for whom on the writers.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Waits {
+    /// At this moment.
+    pub waits: Vec<LockWait>,
+    /// The last deadlocks between cells, beginning with the latest. A new writer knows none.
+    pub deadlocks: Vec<Deadlock>,
+    /// The cells whose writers have not answered.
+    pub silent: Vec<CellName>,
+}
+
+/// One process waits for another.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LockWait {
+    /// The cell of both.
+    pub cell: CellName,
+    /// The process id of the one that waits.
+    pub waiter: u32,
+    /// Its transaction, if that has several cells. The name is the same in each.
+    pub waiter_of: Option<String>,
+    /// The process id of the other.
+    pub blocker: u32,
+    /// Its transaction, if that has several cells, and waits too.
+    pub blocker_of: Option<String>,
+}
+
+/// A cycle that an endpoint has ended.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Deadlock {
+    /// How long ago.
+    pub seconds_ago: u64,
+    /// The first process that waits was the victim.
+    pub cycle: Vec<LockWait>,
+}
+
+fn shown(waits: Vec<Wait>) -> Vec<LockWait> {
+    let name = |it: Process| it.of.map(|name| format!("{:08x}", name.number >> 32));
+    let shown = |it: Wait| LockWait {
+        cell: it.cell,
+        waiter: it.waiter.backend.pid,
+        waiter_of: name(it.waiter),
+        blocker: it.blocker.backend.pid,
+        blocker_of: name(it.blocker),
+    };
+    waits.into_iter().map(shown).collect()
+}
+
+impl Moves {
+    /// Asks the writers of all cells.
+    pub fn waits(&self) -> BoxFuture<'_, Waits> {
+        type Answer = (Vec<Wait>, Vec<(Duration, Vec<Wait>)>);
+        let of = async |cell| (cell, self.ask::<Answer>(cell, OfWriter::Waits, PATIENCE).await);
+        Box::pin(async move {
+            let mut all = Waits::default();
+            for (cell, answer) in join_all(self.names().into_iter().map(of)).await {
+                all.silent.extend(answer.is_err().then_some(cell));
+                let (waits, deadlocks) = answer.unwrap_or_default();
+                all.waits.extend(shown(waits));
+                all.deadlocks.extend(deadlocks.into_iter().map(|(ago, cycle)| Deadlock {
+                    seconds_ago: ago.as_secs(),
+                    cycle: shown(cycle),
+                }));
+            }
+            all.deadlocks.sort_by_key(|it| it.seconds_ago);
+            all
+        })
+    }
+}
