@@ -26,7 +26,9 @@ pub(crate) fn of(statement: Node<'_>) -> Option<Control> {
         Node::VariableSetStmt(it) => Control::Sets(it.name()?.to_lowercase()),
         Node::DeclareCursorStmt(it) => Control::Declares(it.portalname()?.to_owned()),
         Node::FetchStmt(it) => Control::Fetches(it.portalname()?.to_owned()),
-        Node::ClosePortalStmt(it) => Control::Fetches(it.portalname()?.to_owned()),
+        Node::ClosePortalStmt(it) => it
+            .portalname()
+            .map_or(Control::ClosesAll, |name| Control::Fetches(name.to_owned())),
         _ => return None,
     })
 }

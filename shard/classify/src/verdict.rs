@@ -125,6 +125,8 @@ pub enum Control {
     Declares(String),
     /// `FETCH`, `MOVE` or `CLOSE` of this cursor.
     Fetches(String),
+    /// `CLOSE ALL`.
+    ClosesAll,
 }
 
 /// Why a session's state is inspected.

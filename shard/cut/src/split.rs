@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{InsertStmt, RangeVar};
+use pg_raw_parse::nodes::{InsertStmt, RangeVar, SelectStmt};
 use pg_raw_parse::raw::OverridingKind;
 
 use crate::names::children;
 use crate::pieces::{Piece, pieces};
 use crate::route::Router;
 use crate::tables::Meaning;
-use crate::ties::{key_position, unnested};
+use crate::ties::{bare_column, key_position, listed, unnested};
 use crate::{Key, KeyType, Obstacle, Origin, Sharded};
 
 /// A statement that only adds rows to one sharded table.
@@ -36,6 +36,8 @@ pub enum Source {
     Values(Vec<Option<Key>>),
     /// `SELECT * FROM unnest(…)`. The route has its keys in their order.
     Arrays,
+    /// `SELECT … FROM (VALUES …)`, with the key in this column, as SQL. The route has its keys in their order.
+    Listed(String),
     /// `COPY FROM STDIN`.
     Copy,
 }
@@ -100,7 +102,11 @@ impl Router<'_> {
             return None;
         }
         let rows = select.values_lists();
-        if rows.is_empty() {
+        if let Some(it) = position.and_then(|at| listed(select, at)) {
+            let are_bare = select.target_list().iter().all(|it| bare_column(it.val()).is_some());
+            let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(it.rows);
+            return is_plain.then(|| Source::Listed(quoted(it.name)));
+        } else if rows.is_empty() {
             let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
             return unnested(select, position?).filter(|_| has_keys).map(|_| Source::Arrays);
         }
@@ -114,12 +120,8 @@ impl Router<'_> {
             let item = position.and_then(|at| items.get(at));
             Some(item.and_then(|it| self.values.key(it, table.key_type, Origin::Inserted)))
         };
-        let has_only_rows = select.sort_clause().is_empty() && select.with_clause().is_none();
-        let is_limited = [select.limit_count(), select.limit_offset()]
-            .iter()
-            .any(|it| !matches!(it, Node::None));
         let keys = rows.iter().map(key).collect::<Option<_>>();
-        keys.filter(|_| has_only_rows && !is_limited).map(Source::Values)
+        keys.filter(|_| has_only_rows(select)).map(Source::Values)
     }
 
     /// Whether no value comes from a query, or from a function that needs a certain shard.
@@ -144,6 +146,30 @@ impl Router<'_> {
         }
         true
     }
+}
+
+fn has_only_rows(values: &SelectStmt) -> bool {
+    let limits = [values.limit_count(), values.limit_offset()];
+    values.sort_clause().is_empty()
+        && values.with_clause().is_none()
+        && limits.iter().all(|it| matches!(it, Node::None))
+}
+
+/// Where the `WHERE` of a `SELECT … FROM (VALUES …)` belongs, if nothing follows that joins or drops rows, or gives them another
+/// order. SQLAlchemy's counter keeps it.
+fn end_of_list(sql: &[u8], all: &[Piece]) -> Option<usize> {
+    let from = all.iter().position(|it| it.is_word(sql, "from"))?;
+    let names = (from + 2..all.len()).find(|at| all[*at].is(b'('))?;
+    let rest = match &all[names + 1..] {
+        [order, _, counter, rest @ ..] if order.is_word(sql, "order") && counter.is_word(sql, "sen_counter") => rest,
+        rest => rest,
+    };
+    (ends_select(sql, rest) && !all[..from].iter().any(|it| it.is_word(sql, "distinct"))).then_some(all[names].at.end)
+}
+
+fn ends_select(sql: &[u8], rest: &[Piece]) -> bool {
+    rest.first()
+        .is_none_or(|it| it.is_word(sql, "on") || it.is_word(sql, "returning"))
 }
 
 fn name_of(relation: &RangeVar) -> String {
@@ -196,7 +222,7 @@ impl Split {
         })
     }
 
-    /// The text of a `COPY`, or of an `INSERT` of arrays, for the rows of some shards. `bits` has a 1 for each of them. With
+    /// The text of a `COPY`, or of an `INSERT … SELECT`, for the rows of some shards. `bits` has a 1 for each of them. With
     /// `are_left_out` it takes all other rows, also those without a key. So each row reaches one cell, whose guard checks it.
     #[must_use]
     pub fn filtered(&self, sql: &[u8], bits: &str, are_left_out: bool) -> Option<Vec<u8>> {
@@ -216,14 +242,15 @@ impl Split {
                 },
             );
         }
+        if let Source::Listed(column) = &self.source {
+            let (end, filter) = (end_of_list(sql, &all)?, format!(" WHERE {} ", is_taken(column)));
+            return Some([&sql[..end], filter.as_bytes(), &sql[end..]].concat());
+        }
         let from = all.iter().position(|it| it.is_word(sql, "from"))?;
         let ([.., select, _], [_, _, arrays, rest @ ..]) = all.split_at(from) else {
             return None;
         };
-        let is_plain = select.is_word(sql, "select")
-            && rest
-                .first()
-                .is_none_or(|it| it.is_word(sql, "on") || it.is_word(sql, "returning"));
+        let is_plain = select.is_word(sql, "select") && ends_select(sql, rest);
         let (position, end) = (self.position.filter(|_| is_plain)?, arrays.at.end);
         let names = Vec::from_iter((0..=position).map(|at| format!("c{at}"))).join(", ");
         let filter = format!(

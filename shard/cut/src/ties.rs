@@ -259,9 +259,10 @@ impl<'a> Ties<'a> {
             return level;
         };
         let key = |value: Option<Node<'_>>| self.values.key(value?, sharded.key_type, Origin::Inserted);
-        let keys = match unnested(rows, position) {
-            Some(array) => self.values.array(array, sharded.key_type),
-            None => column(rows, position).into_iter().map(key).collect(),
+        let keys = match (unnested(rows, position), listed(rows, position)) {
+            (Some(array), _) => self.values.array(array, sharded.key_type),
+            (None, Some(it)) => column(it.rows, it.position).into_iter().map(key).collect(),
+            (None, None) => column(rows, position).into_iter().map(key).collect(),
         };
         if let Some(keys) = keys {
             self.keys.extend(keys);
@@ -316,4 +317,38 @@ pub(crate) fn unnested(rows: &SelectStmt, position: usize) -> Option<Node<'_>> {
     let is_unnest = call.funcname().iter().map(Node::as_str).eq([Some("unnest")]);
     let is_all = matches!(all.fields().first(), Some(Node::A_Star(_))) && rows.from_clause().len() == 1;
     call.args().get(position).filter(|_| is_unnest && is_all)
+}
+
+/// A column of a `VALUES` in `FROM`.
+pub(crate) struct Listed<'a> {
+    pub(crate) rows: &'a SelectStmt,
+    pub(crate) name: &'a str,
+    position: usize,
+}
+
+/// The name of a column that stands alone, or in a cast.
+pub(crate) fn bare_column(target: Node<'_>) -> Option<&str> {
+    match target {
+        Node::TypeCast(it) if !matches!(it.arg(), Node::TypeCast(_)) => bare_column(it.arg()),
+        Node::ColumnRef(it) if it.fields().len() == 1 => it.fields().first()?.as_str(),
+        _ => None,
+    }
+}
+
+/// What is behind one column of `SELECT a::int, … FROM (VALUES …) AS v (a, …)`. SQLAlchemy inserts many rows in that way. If a cast
+/// changes a key, the guard of the cell refuses its row.
+pub(crate) fn listed(select: &SelectStmt, position: usize) -> Option<Listed<'_>> {
+    let (Node::RangeSubselect(from), 1) = (select.from_clause().first()?, select.from_clause().len()) else {
+        return None;
+    };
+    let Node::SelectStmt(rows) = from.subquery() else {
+        return None;
+    };
+    let name = bare_column(column(select, position).pop()??).filter(|_| !rows.values_lists().is_empty())?;
+    let position = from
+        .alias()?
+        .colnames()
+        .iter()
+        .position(|it| it.as_str() == Some(name))?;
+    Some(Listed { rows, name, position })
 }

@@ -218,12 +218,10 @@ impl Binding<'_> {
     }
 
     fn pass(&mut self, message: Response<'_>) {
-        let is_tag = message.tag == FromServer::CommandComplete;
-        match is_tag
-            .then(|| self.relay.copied(message))
-            .flatten()
-            .or_else(|| self.relay.for_client(message))
-        {
+        if message.tag == FromServer::CommandComplete && self.relay.has_copied(message) {
+            return;
+        }
+        match self.relay.for_client(message) {
             None => self.relay.output.push(message.tag, message.body),
             Some(body) => self.relay.output.push(message.tag, &body),
         }

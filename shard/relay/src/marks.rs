@@ -4,6 +4,8 @@
 
 use synapse_shard_classify::quoted;
 
+const CLOSE_ALL: &str = "CLOSE ALL";
+
 #[derive(Debug, PartialEq, Eq)]
 enum Mark {
     Savepoint(String),
@@ -89,6 +91,13 @@ impl Follower {
         if self.has > savepoint {
             self.has = has;
             self.owed.push(sql());
+        }
+    }
+
+    /// No rollback opens a cursor again, so this is no mark.
+    pub(crate) fn close_all(&mut self) {
+        if self.owed.last().is_none_or(|it| it != CLOSE_ALL) {
+            self.owed.push(CLOSE_ALL.to_owned());
         }
     }
 

@@ -462,16 +462,16 @@ impl Binding<'_> {
         let can_repeat = transaction.repeats < REPEATS_MAX
             && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound());
         let problem = match self.relay.routing().refusal {
-            Refusal::Lasting if !is_old => Problem::new("0A000", "the statement writes a row of another cell")
-                .detail(&format!("The {}.", Problem::of(error).message))
-                .hint("Write the rows of one shard key in each statement, also in its triggers."),
+            Refusal::Lasting if !is_old => row_of_another_cell(&Problem::of(error)),
             Refusal::None | Refusal::New | Refusal::Known if can_repeat => {
                 self.relay.routing().refusal = Refusal::New;
                 self.relay.transaction.reads_on_writer = true;
                 self.skip_to_leave();
                 return true;
             }
-            Refusal::None | Refusal::New | Refusal::Known | Refusal::Lasting => moved(),
+            Refusal::None | Refusal::New | Refusal::Known | Refusal::Lasting => {
+                self.relay.refused_row(&Problem::of(error))
+            }
         };
         self.relay.output.push(FromServer::Error, &problem.body("ERROR"));
         self.skip_to_sync();
@@ -522,6 +522,12 @@ fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 
     Problem::new("0A000", format!("the statement needs the cells {one} and {other}"))
         .detail(&detail.unwrap_or_default())
         .hint("Send a statement for each shard key, and another for unsharded tables. They can share a transaction.")
+}
+
+pub(crate) fn row_of_another_cell(refusal: &Problem) -> Problem {
+    Problem::new("0A000", "the statement writes a row of another cell")
+        .detail(&format!("The {}.", refusal.message))
+        .hint("Write the rows of one shard key in each statement, also in its triggers.")
 }
 
 pub(crate) fn moved() -> Problem {

@@ -63,6 +63,10 @@ pub(crate) struct Span {
     obstacle: Option<&'static str>,
     /// The cells of its portals and cursors.
     portals: BTreeMap<Box<[u8]>, CellName>,
+    /// The cursors that no rollback can have closed.
+    cursors: BTreeSet<String>,
+    /// Whether it has declared a cursor `WITH HOLD`, which the commit runs to its end.
+    holds_cursor: bool,
     /// The portals whose statements are split. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
 }
@@ -84,6 +88,7 @@ impl Span {
             Control::Savepoint(_) => tag == b"SAVEPOINT",
             Control::Release(_) => tag == b"RELEASE",
             Control::Constraints(_) => tag == b"SET CONSTRAINTS",
+            Control::ClosesAll => tag == b"CLOSE CURSOR ALL",
             _ => matches!(tag, b"ROLLBACK" | b"COMMIT" | b"PREPARE TRANSACTION"),
         })?;
         let others = self.branches.iter_mut().filter(|(it, _)| **it != cell);
@@ -96,7 +101,8 @@ impl Span {
                 self.marks.roll_back_to(name, followers);
                 self.undone();
             }
-            _ => (self.marks, self.portals, self.splits) = Default::default(),
+            Control::ClosesAll => followers.for_each(Follower::close_all),
+            _ => (self.marks, self.portals, self.splits, self.cursors) = Default::default(),
         }
         if self.marks.count() > FOLLOWED_MAX && self.home.is_none() {
             (self.marks, self.obstacle) = (Marks::default(), Some("It has more than 10,000 open savepoints."));
@@ -114,6 +120,7 @@ impl Span {
 
     fn undone(&mut self) {
         self.has_undone = self.home.is_some();
+        self.cursors.clear();
         self.branches
             .values_mut()
             .for_each(|it| it.checked = Default::default());
@@ -133,6 +140,17 @@ impl Span {
         self.branches
             .get(&cell)
             .is_some_and(|it| it.follower == self.marks.follower())
+    }
+
+    /// The error of a `DECLARE` whose name is taken in another cell.
+    fn taken_name(&self, verdict: &Verdict, cell: CellName) -> Option<Problem> {
+        let is_elsewhere = |name: &String| self.portals.get(name.as_bytes()).is_some_and(|it| *it != cell);
+        match verdict.controls.first()? {
+            Control::Declares(name) if self.cursors.contains(name) && is_elsewhere(name) => {
+                Some(Problem::new("42P03", format!("cursor \"{name}\" already exists")))
+            }
+            _ => None,
+        }
     }
 
     fn is_up_to_date(&self, cell: CellName) -> bool {
@@ -200,9 +218,18 @@ impl Binding<'_> {
                     span.names.extend(names.iter().cloned());
                     span.is_set_by_code = true;
                 }
-                Control::Declares(name) => drop(span.portals.insert(name.as_bytes().into(), backend.cell)),
+                Control::Declares(name) => {
+                    span.portals.insert(name.as_bytes().into(), backend.cell);
+                    span.cursors.insert(name.clone());
+                    span.holds_cursor |= verdict.session_effects.contains(&SessionEffect::Pins);
+                }
+                Control::ClosesAll => {
+                    (span.portals, span.cursors) = Default::default();
+                    span.sent.push_back(Control::ClosesAll);
+                }
                 Control::Fetches(name) if verdict.session_effects.contains(&SessionEffect::Unpins) => {
                     span.portals.remove(name.as_bytes());
+                    span.cursors.remove(name);
                 }
                 Control::Fetches(_) => {}
                 _ => span.sent.push_back(control.clone()),
@@ -299,6 +326,8 @@ impl Binding<'_> {
         let (span, is_isolated) = (&routing.span, routing.is_isolated);
         if span.home.is_none() && cell == here {
             return Ok(None);
+        } else if let Some(problem) = verdict.and_then(|it| span.taken_name(it, cell)) {
+            return Ok(Some(problem));
         }
         let (is_away, has) = (cell != span.home.unwrap_or(here), |is: fn(&Verdict) -> bool| {
             verdict.is_some_and(is)

@@ -5,6 +5,7 @@
 mod copy;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::repeat;
 use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
@@ -138,15 +139,11 @@ impl Splitting {
         }
     }
 
-    /// With `ON CONFLICT` some rows can be missing. No client can match the others by position then.
+    /// `ON CONFLICT` and triggers can leave rows out. Nothing says which, so the others of that cell may come too early.
     fn put_in_order(&mut self) {
-        let (parts, is_whole) = (std::mem::take(&mut self.parts), |it: &Part| {
-            it.returned.len() == it.rows.len()
-        });
-        let are_whole = parts.iter().all(is_whole);
-        let numbered = |part: Part| part.rows.into_iter().chain(std::iter::repeat(0)).zip(part.returned);
-        let mut all = Vec::from_iter(parts.into_iter().flat_map(numbered));
-        all.sort_by_key(|(number, _)| are_whole.then_some(*number));
+        let numbered = |part: Part| part.rows.into_iter().chain(repeat(usize::MAX)).zip(part.returned);
+        let mut all = Vec::from_iter(std::mem::take(&mut self.parts).into_iter().flat_map(numbered));
+        all.sort_by_key(|(number, _)| *number);
         self.returned = all.into_iter().map(|(_, row)| row).collect();
     }
 }
@@ -303,8 +300,12 @@ impl Binding<'_> {
                     let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, it.keys[*row].1.as_deref())));
                     rows.as_ref()?.only(&keyed)
                 }
-                (Source::Arrays | Source::Copy, 0) => split.filtered(&it.sql, &(all - shards).bits(), true)?,
-                (Source::Arrays | Source::Copy, _) => split.filtered(&it.sql, &shards.bits(), false)?,
+                (Source::Arrays | Source::Listed(_) | Source::Copy, 0) => {
+                    split.filtered(&it.sql, &(all - shards).bits(), true)?
+                }
+                (Source::Arrays | Source::Listed(_) | Source::Copy, _) => {
+                    split.filtered(&it.sql, &shards.bits(), false)?
+                }
             };
             Some(Part {
                 rows: numbers,

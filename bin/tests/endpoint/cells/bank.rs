@@ -20,10 +20,14 @@ pub(super) const SCHEMA: &str = "
                           PRIMARY KEY (k, transfer));
     CREATE TABLE tenants (name text, id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY);
     CREATE TABLE \"values\" (\"the key\" uuid PRIMARY KEY DEFAULT gen_random_uuid(), n int);
+    CREATE TABLE drafts (k int PRIMARY KEY, step int);
+    CREATE FUNCTION draft() RETURNS trigger LANGUAGE plpgsql
+        AS $$ BEGIN NEW.k := NEW.k + NEW.step; IF NEW.k IS NULL THEN RETURN NULL; END IF; RETURN NEW; END $$;
+    CREATE TRIGGER draft BEFORE INSERT ON drafts FOR EACH ROW EXECUTE FUNCTION draft();
     CREATE TABLE jobs (id int PRIMARY KEY);
     CREATE FUNCTION set_tenant(name text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.tenant', name, true) $$";
 const SHARD: &str = "SELECT synapse.shard_table('accounts', 'k'), synapse.shard_table('entries', 'k'),
-    synapse.shard_table('tenants', 'id'), synapse.shard_table('values', 'the key')";
+    synapse.shard_table('tenants', 'id'), synapse.shard_table('values', 'the key'), synapse.shard_table('drafts', 'k')";
 /// An update sends no notes, so a stored part lacks them.
 pub(super) const ROWS: &str = "INSERT INTO accounts SELECT k, 0, repeat('n', 3000) FROM generate_series(1, 9) AS k";
 pub(super) const PREPARED: &str = "SELECT count(*) FROM synapse.distributed_transactions";

@@ -99,7 +99,7 @@ impl Binding<'_> {
         let (cell, is_bound, wrote) = (self.backend.cell, self.is_bound(), self.relay.transaction.wrote);
         let routing = self.relay.routing();
         let span = &mut routing.span;
-        span.home.get_or_insert(cell);
+        let wrote = *span.home.get_or_insert(cell) == cell && span.holds_cursor || wrote;
         span.is_home_bound = is_bound;
         let branch = span.branches.entry(cell).or_default();
         (branch.follower, branch.wrote) = (span.marks.follower(), wrote);
@@ -200,6 +200,11 @@ impl Binding<'_> {
                 None => self.mark().to_owned(),
             };
             statements.push("SET CONSTRAINTS ALL IMMEDIATE".to_owned());
+            // The cursor can fail the commit, so its branch must not end after the decision, as one that has only read does.
+            let span = &self.relay.routing().span;
+            if span.holds_cursor && span.home == Some(self.backend.cell) {
+                statements.push("SELECT pg_catalog.pg_current_xact_id()".to_owned());
+            }
             statements.extend(self.told_with_commit());
             statements.push([COMMIT_ID, &mark, WARNED].concat());
         }

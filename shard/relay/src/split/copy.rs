@@ -4,13 +4,13 @@
 //! endpoint gives the others the same messages.
 
 use synapse_engine_identity::CellName;
-use synapse_shard_map::{Found, ShardSet};
+use synapse_shard_map::{Found, Shard, ShardSet};
 
 use super::{Splitting, cannot_cut};
 use crate::backend::Answer;
 use crate::requests::{ALL_ROWS, NO_ARGUMENTS, Sent, Stalled};
-use crate::routing::{WRONG_CELL, moved};
-use crate::wire::{FromClient, Request, Response, put};
+use crate::routing::{WRONG_CELL, moved, row_of_another_cell};
+use crate::wire::{FromClient, FromServer, Request, Response, put};
 use crate::{Binding, Problem, Relay, Step, Task};
 
 /// The other branches get the data in pieces of this size.
@@ -22,12 +22,15 @@ pub(crate) struct Copying {
     own: Vec<u8>,
     /// Those for the others, until the endpoint takes them.
     others: Vec<(CellName, String)>,
+    /// What each branch takes.
+    shards: Vec<(CellName, ShardSet)>,
     /// The messages that the others lack.
     messages: Vec<u8>,
     /// Whether the last one is among them, or has gone.
     has_ended: bool,
     /// How many rows the others have taken.
     rows: u64,
+    is_query: bool,
 }
 
 impl Relay {
@@ -50,10 +53,34 @@ impl Relay {
         self.exchange.copying.iter_mut().for_each(|it| it.rows += rows);
     }
 
-    /// The command tag for all branches, if this message has that of the one in use.
-    pub(crate) fn copied(&mut self, tag: Response<'_>) -> Option<Vec<u8>> {
-        let others = self.exchange.copying.take_if(|it| it.has_ended)?.rows;
-        Some(format!("COPY {}\0", others + tag.count()).into_bytes())
+    /// Returns whether this is the command tag of a `COPY` in the branch in use. If so, the client gets the one for all branches.
+    /// A `Query` that is a transaction has it only after its commit.
+    pub(crate) fn has_copied(&mut self, tag: Response<'_>) -> bool {
+        let Some(copying) = self.exchange.copying.take_if(|it| it.has_ended) else {
+            return false;
+        };
+        let tag = format!("COPY {}\0", copying.rows + tag.count()).into_bytes();
+        match copying.is_query && self.exchange.is_implicit {
+            true => self.exchange.owed = Some(tag),
+            false => self.output.push(FromServer::CommandComplete, &tag),
+        }
+        true
+    }
+
+    /// What it means that a cell has refused a row of a `COPY`. No move explains a shard that the cell was not to take.
+    pub(crate) fn refused_row(&self, refusal: &Problem) -> Problem {
+        let is_foreign = |(cell, shards): &(CellName, ShardSet)| {
+            let shard = refusal
+                .message
+                .strip_prefix(&format!("cell {cell} does not write shard "));
+            shard
+                .and_then(|it| it.parse().ok())
+                .is_some_and(|it| !shards.contains(Shard(it)))
+        };
+        match self.exchange.copying.iter().flat_map(|it| &it.shards).any(is_foreign) {
+            true => row_of_another_cell(refusal),
+            false => moved(),
+        }
     }
 }
 
@@ -62,6 +89,7 @@ impl Binding<'_> {
         let Some(copying) = &mut self.relay.exchange.copying else {
             return self.begin_copies(it);
         };
+        copying.is_query = is_query;
         let sql = copying.own.clone();
         self.runs(it.verdict.effect)?;
         self.backend.has_unnamed = false;
@@ -79,7 +107,7 @@ impl Binding<'_> {
     /// Each attempt goes by the latest map, until every cell has entered its shards.
     fn begin_copies(&mut self, it: &Splitting) -> Sent {
         let (cells, split) = (self.cells_of(ShardSet::ALL), it.route().1);
-        let mut others = Vec::new();
+        let mut entered = Vec::new();
         for shards in &cells {
             let cell = match self.found(*shards) {
                 Found::Cell(cell) if self.has_entered(cell, *shards) => cell,
@@ -87,9 +115,9 @@ impl Binding<'_> {
                     return self.begin_part(it, *shards).and(Err(Stalled));
                 }
             };
-            others.push((cell, *shards));
+            entered.push((cell, *shards));
         }
-        if others[0].0 != self.backend.cell {
+        if entered[0].0 != self.backend.cell {
             return self.enter(it, cells[0]).and(Err(Stalled));
         }
         let text = |(cell, shards): &(CellName, ShardSet)| {
@@ -97,7 +125,7 @@ impl Binding<'_> {
             Some((*cell, String::from_utf8(sql).ok()?))
         };
         let own = split.filtered(&it.sql, &(ShardSet::ALL - cells[0]).bits(), true);
-        let Some((own, others)) = own.zip(others[1..].iter().map(text).collect::<Option<Vec<_>>>()) else {
+        let Some((own, others)) = own.zip(entered[1..].iter().map(text).collect::<Option<Vec<_>>>()) else {
             return self.refuse_statement(cannot_cut());
         };
         others
@@ -107,6 +135,7 @@ impl Binding<'_> {
         self.relay.exchange.copying = Some(Box::new(Copying {
             own,
             others,
+            shards: entered,
             ..Copying::default()
         }));
         self.relay.step = Some(Step::Span(Task::BeginCopies));
@@ -144,11 +173,11 @@ impl Binding<'_> {
             FromClient::CopyFail,
             &[b"another cell has refused a row\0"],
         );
+        let problem = match problem.code.as_bytes() == WRONG_CELL {
+            true => self.relay.refused_row(&problem),
+            false => problem,
+        };
         self.relay.exchange.copying = None;
-        self.is_cancelled_for(if problem.code.as_bytes() == WRONG_CELL {
-            moved()
-        } else {
-            problem
-        });
+        self.is_cancelled_for(problem);
     }
 }
