@@ -1,6 +1,6 @@
 use super::{Counts, Law, Mutant, run};
 
-const SEEDS: u64 = 1_000;
+const SEEDS: u64 = 300;
 
 #[test]
 fn every_law_holds_while_transactions_commit_in_several_cells() {
@@ -26,7 +26,7 @@ fn each_promise_of_an_endpoint_and_a_writer_is_needed() {
         (Mutant::UncertainRowAnswers, Law::AllOrNothing),
         (Mutant::LostAnswerIsAbort, Law::AllOrNothing),
         (Mutant::EndpointAsksForRow, Law::OutcomeIsTrue),
-        (Mutant::UnknownIsAbort, Law::AllOrNothing),
+        (Mutant::UnknownIsAbort, Law::OutcomeIsTrue),
         (Mutant::ToldBeforeFinished, Law::ToldIsSeen),
         (Mutant::ForgottenBeforeCertain, Law::AllOrNothing),
         (Mutant::ForgottenOnOldWord, Law::AllOrNothing),
