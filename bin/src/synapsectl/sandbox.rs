@@ -55,9 +55,12 @@ pub(crate) struct Up {
     /// The cluster's directory; created if it does not exist
     #[arg(long)]
     dir: PathBuf,
-    /// Number of nodes
+    /// Number of nodes in each cell
     #[arg(long, default_value_t = 3)]
     nodes: usize,
+    /// Number of cells: main, b, c and so on. More than one implies --endpoint
+    #[arg(long, default_value_t = 1)]
+    cells: usize,
     /// The first port: node i (from 0) has PostgreSQL at base + 10 i, its link at + 1, its API at + 2
     #[arg(long, default_value_t = BASE_PORT_DEFAULT)]
     base_port: u16,
@@ -237,12 +240,13 @@ impl From<Up> for library::Options {
     fn from(up: Up) -> Self {
         library::Options {
             nodes: up.nodes,
+            cells: up.cells,
             base_port: up.base_port,
             pg_bin: up.pg_bin.unwrap_or_default(),
             database: up.database,
             synapsed: up.synapsed,
             schema_changes: up.schema_changes,
-            endpoint: up.endpoint,
+            endpoint: up.endpoint.or_else(|| (up.cells > 1).then(String::new)),
             ..library::Options::new(up.dir)
         }
     }

@@ -47,6 +47,22 @@ fn an_ordinary_user_runs_a_sandbox() {
     }
 }
 
+#[test]
+fn a_sandbox_of_two_cells_comes_up_again_with_its_data() {
+    let dir = tempfile::Builder::new().prefix("syn").tempdir_in("/tmp").unwrap();
+    let (user, sandbox) = (User::ordinary(dir.path()), dir.path().join("sandbox"));
+    let run = |arguments: &[&str]| user.synapsectl(dir.path(), &sandbox, arguments);
+    let base = first_free_base(2).unwrap().to_string();
+    let up = ["up", "--cells", "2", "--nodes", "1", "--base-port", &base];
+    let shown = run(&up);
+    assert!(shown.contains("\nb1  ") && shown.contains("\nendpoint  "), "{shown}");
+    let record: serde_json::Value = serde_json::from_slice(&fs::read(sandbox.join("sandbox.json")).unwrap()).unwrap();
+    assert_eq!(record["nodes"][1]["cell"], "b");
+    run(&["down", "--keep-data"]);
+    assert_eq!(run(&up), shown);
+    run(&["down"]);
+}
+
 /// Whether a process has ended. A zombie counts as ended: it is in the list until init reads its status.
 fn has_ended(pid: &str) -> bool {
     // The state follows the program's name, which is in parentheses.

@@ -16,6 +16,7 @@
 //!
 //! *Where to start.* [`Sandbox::up`], then `node.rs` for one node's life and `demo` for the guided tour.
 
+mod cells;
 mod certificates;
 mod control;
 pub mod demo;

@@ -8,6 +8,7 @@ use futures_util::future::try_join_all;
 use synapse_engine_identity::{CellName, NodeId};
 
 use crate::Narrator;
+use crate::cells;
 use crate::certificates;
 use crate::engine::Health;
 use crate::error::{Error, Result};
@@ -31,8 +32,10 @@ const TOKEN_BYTES: usize = 32;
 pub struct Options {
     /// The sandbox's directory. It is made if it does not exist.
     pub dir: PathBuf,
-    /// How many nodes: 1 to 15.
+    /// How many nodes each cell has: 1 to 15.
     pub nodes: usize,
+    /// How many cells. They are named `main`, `b`, `c` and so on. Several need `endpoint`.
+    pub cells: usize,
     /// The first port.
     pub base_port: u16,
     /// Where PostgreSQL's binaries are.
@@ -60,6 +63,7 @@ impl Options {
         Options {
             dir,
             nodes: 3,
+            cells: 1,
             base_port: BASE_PORT_DEFAULT,
             pg_bin: PgBin::Find,
             database: "app".to_owned(),
@@ -81,9 +85,21 @@ impl Sandbox {
     /// [`Error::NotEnterable`] are returned before anything is started. After [`Error::NotReady`] nothing is left
     /// running.
     pub async fn up(options: &Options, narrate: Narrator<'_>) -> Result<Sandbox> {
+        let later = match Record::exists(&options.dir) {
+            true => Vec::new(),
+            false => cells::further_nodes(options)?,
+        };
         let mut sandbox = Sandbox::plan(options)?;
         sandbox.install()?;
-        let outcome = sandbox.bring_up(narrate).await;
+        let outcome = async {
+            sandbox.bring_up(narrate).await?;
+            for (cell, name) in later {
+                let server = PgBin::All(options.pg_bin.server_for(&name)?.bin);
+                sandbox.add_to(cell, &name, &server, narrate).await?;
+            }
+            Ok(())
+        };
+        let outcome = outcome.await;
         if let Err(error) = outcome {
             narrate("failed; stopping the processes that were started");
             sandbox.stop_all().await?;
@@ -198,7 +214,9 @@ fn fresh(dir: &Path, options: &Options) -> Result<Record> {
         Err(error) => return Err(Error::io("list", dir)(error)),
     }
     let names: Vec<String> = (1..=options.nodes).map(|number| format!("n{number}")).collect();
-    options.pg_bin.check_names(names.iter().map(String::as_str))?;
+    let further = cells::further_nodes(options)?;
+    let all = names.iter().chain(further.iter().map(|(_, name)| name));
+    options.pg_bin.check_names(all.map(String::as_str))?;
     let node = |(index, name): (usize, &String)| {
         let server = options.pg_bin.server_for(name)?;
         node_record(dir, name, plan.of(index)?, &server, &options.database)

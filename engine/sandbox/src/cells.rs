@@ -1,0 +1,53 @@
+//! The cells that `up` adds to `main`.
+
+use synapse_engine_identity::CellName;
+
+use crate::error::{Error, Result};
+use crate::ports::PortPlan;
+use crate::up::Options;
+
+/// The default of `[replication] max-nodes`. Each node takes one of these places, and each cell one more.
+const PLACES: usize = 16;
+
+/// The nodes outside of `main`, in the order in which they are added.
+pub(crate) fn further_nodes(options: &Options) -> Result<Vec<(CellName, String)>> {
+    let Options { nodes, cells, .. } = *options;
+    if cells == 1 {
+        return Ok(Vec::new());
+    }
+    let most = (PLACES / nodes.saturating_add(1)).max(1);
+    if !(1..=most).contains(&cells) {
+        let what = format!("--cells {cells}: expected 1 to {most} with --nodes {nodes}");
+        return Err(Error::Usage { what });
+    }
+    PortPlan::new(options.base_port, nodes * cells)?;
+    let of_cell = |letter: char| {
+        let cell: CellName = letter.to_string().parse().expect("a letter is a name");
+        (1..=nodes).map(move |number| (cell, format!("{letter}{number}")))
+    };
+    Ok(('b'..).take(cells - 1).flat_map(of_cell).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_are_named_by_letters_and_must_fit_the_cluster() {
+        let planned = |nodes, cells| {
+            let options = Options {
+                nodes,
+                cells,
+                ..Options::new("/d".into())
+            };
+            let nodes = further_nodes(&options).map_err(|error| error.exit_code())?;
+            Ok(Vec::from_iter(nodes.iter().map(|(cell, name)| format!("{cell}/{name}"))).join(" "))
+        };
+        assert_eq!(planned(2, 3).as_deref(), Ok("b/b1 b/b2 c/c1 c/c2"));
+        assert_eq!(planned(15, 1).as_deref(), Ok(""));
+        assert!(planned(3, 4).is_ok());
+        for (nodes, cells) in [(3, 0), (3, 5), (0, 2), (usize::MAX, 2), (1, usize::MAX)] {
+            assert_eq!(planned(nodes, cells), Err(2), "{nodes} {cells}");
+        }
+    }
+}
