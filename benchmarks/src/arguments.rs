@@ -40,6 +40,8 @@ pub(crate) enum Command {
     Endpoint(Options),
     /// What a quorum adds to a commit, against a physical synchronous standby
     Quorum(Options),
+    /// Moves, and work in several cells, against one cell without shards
+    Shards(Options),
     /// Archiving WAL, against pgBackRest and pg_receivewal
     Archive(Options),
     /// Reading WAL record by record, against pg_waldump

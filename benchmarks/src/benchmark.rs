@@ -9,6 +9,7 @@ mod members;
 mod overhead;
 mod quorum;
 mod schema;
+mod shards;
 mod steady;
 mod tables;
 
@@ -49,6 +50,8 @@ pub enum Name {
     Endpoint,
     /// Quorum commit.
     Quorum,
+    /// Moves, and work in several cells.
+    Shards,
     /// Archiving WAL.
     Archive,
     /// Reading WAL.
@@ -61,7 +64,7 @@ pub enum Name {
 
 impl Name {
     /// All benchmarks, in the order in which `all` runs them.
-    pub const ALL: [Name; 15] = [
+    pub const ALL: [Name; 16] = [
         Name::Capture,
         Name::Catchup,
         Name::Steady,
@@ -73,6 +76,7 @@ impl Name {
         Name::Schema,
         Name::Endpoint,
         Name::Quorum,
+        Name::Shards,
         Name::Archive,
         Name::Walparse,
         Name::Backup,
@@ -94,6 +98,7 @@ impl Name {
             Name::Schema => "schema",
             Name::Endpoint => "endpoint",
             Name::Quorum => "quorum",
+            Name::Shards => "shards",
             Name::Archive => "archive",
             Name::Walparse => "walparse",
             Name::Backup => "backup",
@@ -113,6 +118,7 @@ impl Name {
             Name::Schema => schema::measure(session).await,
             Name::Endpoint => endpoint::measure(session).await,
             Name::Quorum => quorum::measure(session).await,
+            Name::Shards => shards::measure(session).await,
             Name::Members => members::measure(session).await,
             Name::Archive => archive::measure(session).await,
             Name::Walparse => walparse::measure(session).await,

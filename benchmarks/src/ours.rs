@@ -42,10 +42,22 @@ impl Ours {
         nodes: usize,
         endpoint: Option<&str>,
     ) -> anyhow::Result<Ours> {
+        Ours::up_in_cells(session, place, 1, nodes, endpoint).await
+    }
+
+    /// As [`Ours::up_with`], with that many nodes in each cell.
+    pub(crate) async fn up_in_cells(
+        session: &Session<'_>,
+        place: &Path,
+        cells: usize,
+        nodes: usize,
+        endpoint: Option<&str>,
+    ) -> anyhow::Result<Ours> {
         let options = Options {
             nodes,
+            cells,
             // This leaves room for one more node that may join.
-            base_port: first_free_base(nodes + 1)?,
+            base_port: first_free_base(cells * nodes + 1)?,
             database: sql::DATABASE.to_owned(),
             synapsed: Some(session.options.daemon()),
             pg_bin: PgBin::All(session.server.bin.clone()),
@@ -201,7 +213,12 @@ impl Ours {
 
     /// Waits until the first node's journal holds everything before this position durably.
     pub(crate) async fn wait_journalled(&self, until: Lsn) -> anyhow::Result<()> {
-        let daemon = Daemon::of(self.record_of(0)?);
+        self.wait_journalled_on(0, until).await
+    }
+
+    /// The same for any node.
+    pub(crate) async fn wait_journalled_on(&self, index: usize, until: Lsn) -> anyhow::Result<()> {
+        let daemon = Daemon::of(self.record_of(index)?);
         let deadline = Instant::now() + JOURNAL_MAX;
         loop {
             let confirmed = daemon.status().await?.slot.confirmed_lsn;
@@ -269,7 +286,7 @@ pub(crate) async fn down(sandbox: Sandbox, raw: &Raw, label: &str) -> anyhow::Re
     Ok(sandbox.down(false, &|_| ()).await?)
 }
 
-fn synapsectl(session: &Session<'_>, config: &Path, arguments: &[&str]) -> Command {
+pub(crate) fn synapsectl(session: &Session<'_>, config: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(session.options.daemon().with_file_name("synapsectl"));
     command.arg("--config").arg(config).args(arguments);
     command

@@ -12,7 +12,7 @@ pub(crate) const SANDBOX: &[(&str, &str)] = &[
     ("max_connections", "200"),
     ("max_wal_senders", "20"),
     ("max_replication_slots", "20"),
-    ("max_prepared_transactions", "10"),
+    ("max_prepared_transactions", "100"),
     ("fsync", "on"),
     ("wal_retrieve_retry_interval", "50ms"),
     ("timezone", "UTC"),
