@@ -10,12 +10,21 @@ use synapse_shard_mover::{Cell as Status, LockWait, OpenPart, Waits};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::Exit;
+use crate::shard::Rebalance;
 
 /// Show the cells: groups of nodes that hold the same shards
 #[derive(Subcommand)]
 pub(crate) enum Cell {
     /// Show each cell's nodes, shards and move
     List,
+    /// Move all shards of a cell to the others, and even those. Then its nodes can be removed
+    Drain {
+        /// The cell
+        name: String,
+        /// Move them
+        #[arg(long)]
+        confirm: bool,
+    },
     /// Show who waits for whose locks on all writers, and the last deadlocks between cells
     Waits,
     /// Show the open parts of transactions in several cells, or end one whose deciding cell is lost
@@ -32,11 +41,15 @@ pub(crate) enum Cell {
 }
 
 impl Cell {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         match self {
             Cell::List => {
                 let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
                 output.pass(&body, || text(&cells))?;
+            }
+            Cell::Drain { name, confirm } => {
+                let without = vec![name];
+                return Rebalance { without, confirm }.run(reach, output).await;
             }
             Cell::Waits => {
                 let (all, body) = reach.ask::<Waits>("/v1/cells/waits", PATIENCE)?;

@@ -59,7 +59,7 @@ impl Command {
             Command::Schema(command) => command.run(reach, output).await,
             Command::Table(command) => command.run(reach, output),
             Command::Shard(command) => command.run(reach, output).await,
-            Command::Cell(command) => command.run(reach, output),
+            Command::Cell(command) => command.run(reach, output).await,
             Command::Apply(command) => command.run(reach, output),
             Command::Conflict(command) => command.run(reach, output),
             Command::Link(command) => command.run(reach, output),

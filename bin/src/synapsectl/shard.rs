@@ -16,6 +16,7 @@ use synapse_shard_tables::{Kind, Location, Plan, ShardSize, Sizes, TableKind};
 
 use crate::api::{PATIENCE, Reach, escaped};
 use crate::exit::{Exit, Failure};
+pub(crate) use moving::Rebalance;
 
 /// A plan may join whole tables.
 const SCAN_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
@@ -38,6 +39,7 @@ pub(crate) enum Shard {
         key: String,
     },
     Move(moving::Move),
+    Rebalance(Rebalance),
     /// Undo the moves that are running, unless they have switched already
     Cancel,
 }
@@ -50,6 +52,7 @@ impl Shard {
                 output.pass(&body, || format!("{}\n{}", cells(&sizes), shards(&sizes, all)))?;
             }
             Shard::Move(command) => return command.run(reach, output).await,
+            Shard::Rebalance(command) => return command.run(reach, output).await,
             Shard::Cancel => moving::cancel(reach, output)?,
             Shard::Of { key } => {
                 let (found, body) =

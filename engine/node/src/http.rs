@@ -160,6 +160,11 @@ fn of_shards() -> Vec<Route> {
         ),
         change("/v1/shards/move", "Plans or begins a move of shards", moves::begin),
         change(
+            "/v1/shards/rebalance",
+            "Plans the moves that even the cells",
+            moves::rebalance,
+        ),
+        change(
             "/v1/shards/cancel",
             "Undoes the moves that can be undone",
             moves::cancel,

@@ -26,6 +26,7 @@ mod node;
 mod parts;
 mod placement;
 mod plan;
+mod rebalance;
 mod rows;
 mod status;
 mod stream;

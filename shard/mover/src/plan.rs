@@ -19,12 +19,12 @@ use crate::{Moves, failure};
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
 /// A sample reads 128 MB, and the catalogue may be large.
-const SCAN_PATIENCE: Duration = Duration::from_secs(600);
+pub(crate) const SCAN_PATIENCE: Duration = Duration::from_secs(600);
 
-/// The moves that would bring shards into a cell.
+/// The moves that would bring shards into a cell, or even the cells.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Plan {
-    /// In their order. It is empty if the cell serves the shards.
+    /// In their order. It is empty if the shards are where they belong.
     pub moves: Vec<PlannedMove>,
     /// What has to change first.
     pub obstacles: Vec<String>,
@@ -58,7 +58,7 @@ impl Moves {
             .collect()
     }
 
-    async fn status(&self, cell: CellName) -> Result<(Placement, Progress), Error> {
+    pub(crate) async fn status(&self, cell: CellName) -> Result<(Placement, Progress), Error> {
         self.ask(cell, OfWriter::Status, PATIENCE).await
     }
 
@@ -225,7 +225,7 @@ impl Moves {
     }
 
     /// The first of `cells` is the target.
-    async fn obstacles(&self, cells: &[Placement]) -> Result<BTreeSet<String>, Error> {
+    pub(crate) async fn obstacles(&self, cells: &[Placement]) -> Result<BTreeSet<String>, Error> {
         let (mut found, mut wanted) = (BTreeSet::new(), None);
         for &Placement { cell, moving, .. } in cells {
             let Readiness { definitions, obstacles } =
@@ -239,6 +239,6 @@ impl Moves {
     }
 }
 
-fn in_cell<T>(cell: CellName, outcome: Result<T, Error>) -> Result<T, Error> {
+pub(crate) fn in_cell<T>(cell: CellName, outcome: Result<T, Error>) -> Result<T, Error> {
     outcome.map_err(|error| failure(format!("in cell {cell}: {error}")))
 }

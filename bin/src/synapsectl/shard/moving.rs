@@ -1,4 +1,4 @@
-//! `shard move` and `shard cancel`.
+//! `shard move`, `shard rebalance` and `shard cancel`.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
 const ONE_CELL: &str = "note: while several cells serve shards, endpoints refuse a statement without a shard key on a sharded \
-    table, a transaction that needs two cells, and schema changes\n";
+    table, and schema changes\n";
 
 /// Move shards to another cell while they are written. After ^C the present move goes on, and no further one begins
 #[derive(Args)]
@@ -37,6 +37,17 @@ pub(crate) struct Move {
     confirm: bool,
 }
 
+/// Move shards until all cells have equal shares of the rows. After ^C the present move goes on, and no further one begins
+#[derive(Args)]
+pub(crate) struct Rebalance {
+    /// A cell that is to have no shards; may be repeated
+    #[arg(long, value_name = "CELL")]
+    pub(crate) without: Vec<String>,
+    /// Move them
+    #[arg(long)]
+    pub(crate) confirm: bool,
+}
+
 #[derive(Serialize)]
 struct Moved {
     #[serde(flatten)]
@@ -48,10 +59,18 @@ struct Moved {
 impl Move {
     pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         let mut moved = Vec::new();
-        let (plan, body) = loop {
-            let (plan, body) = self.ask(reach)?;
+        let left = self.carry_out(reach, &mut moved).await?;
+        let done = format!("Cell {} serves the shards {}.\n", self.to, self.shards);
+        report(&moved, &left, &done, output)
+    }
+
+    /// Returns the plan for the shards that it has not moved.
+    async fn carry_out(&self, reach: &Reach, moved: &mut Vec<Moved>) -> anyhow::Result<Plan> {
+        let request = json!({ "shards": self.shards, "to": self.to, "confirm": self.confirm });
+        loop {
+            let plan = ask(reach, "/v1/shards/move", &request)?;
             let Some(it) = plan.moves.first().filter(|_| plan.begun).cloned() else {
-                break (plan, body);
+                return Ok(plan);
             };
             narrate(&format!(
                 "moving shards {} from {} to {}",
@@ -59,41 +78,60 @@ impl Move {
             ));
             let pause_ms = follow(reach, &it).await?;
             moved.push(Moved { it, pause_ms });
-        };
-        if plan.moves.is_empty() && plan.obstacles.is_empty() {
-            let done = format!("Cell {} serves the shards {}.\n", self.to, self.shards);
-            output.print(&json!({ "moved": moved }), || {
-                String::from_iter(moved.iter().map(line)) + &done
-            })?;
-            return Ok(Exit::Done.into());
         }
-        output.pass(&body, || text(&plan))?;
-        let rest = if moved.is_empty() {
-            "nothing was moved"
-        } else {
-            "the other shards were not moved"
-        };
-        Err(match plan.obstacles.len() as u64 {
-            0 => Failure::new(Exit::Refused, rest).hint("add --confirm"),
-            count => Failure::new(Exit::No, format!("{rest}, because of {}", counted(count, "obstacle"))),
-        }
-        .into())
     }
+}
 
-    fn ask(&self, reach: &Reach) -> anyhow::Result<(Plan, String)> {
-        let request = json!({ "shards": self.shards, "to": self.to, "confirm": self.confirm });
-        let mut body = String::new();
-        reach
-            .changing("/v1/shards/move", &request)?
-            .follow(SCAN_PATIENCE, |line| {
-                body.push_str(&line);
-                true
-            })?;
-        Ok((
-            serde_json::from_str(&body).context("cannot read the daemon's answer")?,
-            body,
-        ))
+impl Rebalance {
+    /// It plans once: sizes from a sample could send a shard back and forth.
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let mut left = ask(reach, "/v1/shards/rebalance", &json!({ "without": self.without }))?;
+        let mut moved = Vec::new();
+        while self.confirm && left.obstacles.is_empty() && !left.moves.is_empty() {
+            let next = Move {
+                shards: left.moves[0].shards.clone(),
+                to: left.moves[0].target.to_string(),
+                confirm: true,
+            };
+            left.obstacles = next.carry_out(reach, &mut moved).await?.obstacles;
+            left.moves.drain(..usize::from(left.obstacles.is_empty()));
+        }
+        let empty = self
+            .without
+            .iter()
+            .map(|cell| format!("Cell {cell} serves no shard.\n"));
+        let done = String::from_iter(empty) + "The shards are spread as evenly as they can be.\n";
+        report(&moved, &left, &done, output)
     }
+}
+
+fn ask(reach: &Reach, path: &str, request: &serde_json::Value) -> anyhow::Result<Plan> {
+    let mut body = String::new();
+    reach.changing(path, request)?.follow(SCAN_PATIENCE, |line| {
+        body.push_str(&line);
+        true
+    })?;
+    serde_json::from_str(&body).context("cannot read the daemon's answer")
+}
+
+fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::Result<ExitCode> {
+    if left.moves.is_empty() && left.obstacles.is_empty() {
+        output.print(&json!({ "moved": moved }), || {
+            String::from_iter(moved.iter().map(line)) + done
+        })?;
+        return Ok(Exit::Done.into());
+    }
+    output.print(left, || text(left))?;
+    let rest = if moved.is_empty() {
+        "nothing was moved"
+    } else {
+        "the other shards were not moved"
+    };
+    Err(match left.obstacles.len() as u64 {
+        0 => Failure::new(Exit::Refused, rest).hint("add --confirm"),
+        count => Failure::new(Exit::No, format!("{rest}, because of {}", counted(count, "obstacle"))),
+    }
+    .into())
 }
 
 /// Waits until both cells have ended a move, and returns its pause. Only their placements say how it has ended.

@@ -58,11 +58,30 @@ async fn shards_move_under_load_and_both_cells_together_equal_one_server() {
             .any(|line| line.split_whitespace().take(2).eq(["b", "64"])),
         "{sizes}"
     );
+    evens_and_drains(&cluster, &mut shop).await;
     assert_eq!(
         shop.close(&cluster).await,
         [""; 0],
         "the clients of endpoints notice no move"
     );
+}
+
+async fn evens_and_drains(cluster: &Cluster, shop: &mut Shop) {
+    for (arguments, wanted) in [
+        ("cell drain b", "exit 5: "),
+        ("cell drain c --confirm", "there is no cell c"),
+        (
+            "shard rebalance --without main --without b --confirm",
+            "no cell would be left",
+        ),
+        ("cell drain b --confirm", "Cell b serves no shard."),
+        ("cell list", " 0-255\n"),
+        ("shard rebalance --confirm", "have moved from main"),
+        ("shard rebalance", "as evenly as they can be"),
+    ] {
+        shop.goes_on(cluster).await;
+        has(&cluster.ctl("b1", &Vec::from_iter(arguments.split(' '))).await, wanted);
+    }
 }
 
 #[tokio::test]

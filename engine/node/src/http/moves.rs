@@ -28,6 +28,14 @@ pub(crate) struct MoveRequest {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+pub(crate) struct RebalanceRequest {
+    /// The cells that are to have no shards.
+    #[serde(default)]
+    without: BTreeSet<CellName>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct CancelRequest {}
 
 #[derive(Serialize, JsonSchema)]
@@ -81,8 +89,7 @@ pub(crate) async fn begin(
     let (moves, to) = (&api.daemon.moves, request.to);
     let shards: synapse_shard_map::ShardSet = request.shards.parse().map_err(Failure::usage)?;
     let plan = moves.plan(shards, to).await.map_err(Failure::unreachable)?;
-    let unknown = || Failure::unknown(format!("there is no cell {to}")).hint("`synapsectl cell list` names the cells");
-    let mut plan = plan.ok_or_else(unknown)?;
+    let mut plan = plan.ok_or_else(|| no_cell(to))?;
     if let Some(first) = plan
         .moves
         .first()
@@ -92,6 +99,24 @@ pub(crate) async fn begin(
         plan.begun = true;
     }
     Ok(Json(plan))
+}
+
+fn no_cell(name: CellName) -> Failure {
+    Failure::unknown(format!("there is no cell {name}")).hint("`synapsectl cell list` names the cells")
+}
+
+pub(crate) async fn rebalance(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<RebalanceRequest>, JsonRejection>,
+) -> Result<Json<Plan>, Failure> {
+    let Json(RebalanceRequest { without }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let plan = api
+        .daemon
+        .moves
+        .rebalancing(without)
+        .await
+        .map_err(Failure::unreachable)?;
+    plan.map(Json).map_err(no_cell)
 }
 
 pub(crate) async fn cancel(
