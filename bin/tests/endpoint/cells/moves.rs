@@ -234,9 +234,9 @@ async fn keeps_equal_keys_apart(mut cluster: Cluster, shard: &str) {
     );
 
     // A node that joins gets the placement with the rows.
-    let app = "CREATE ROLE app LOGIN; CREATE TABLE s (id int PRIMARY KEY, k int NOT NULL)";
+    let table = "CREATE TABLE s (id int PRIMARY KEY, k int NOT NULL)";
     cluster.add_to("b", "b2", Server::Own).await;
-    cluster.sql_alone("b2", app).await;
+    cluster.sql_alone("b2", table).await;
     cluster
         .until_value("b2", "SELECT bit_count(serves) FROM synapse.present_placement", "1")
         .await;
