@@ -12,6 +12,8 @@ use crate::rounds::signal;
 
 const DECIDES: &str =
     "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'relation' AND query LIKE '%note_commit%'";
+/// The clients' deadlocks within one cell take a second each.
+const MOVE: [&str; 4] = ["writer", "move", "--timeout", "20s"];
 
 /// A transfer from cell b to `main` whose part is stored. It is decided when `lock` is dropped.
 struct Held {
@@ -144,13 +146,34 @@ async fn transfers_stay_whole_when_writers_fail_over_between_the_phases() {
     }
     for node in ["n1", "b1"] {
         cluster.writer_of(if node == "n1" { &MAIN } else { &B }).await;
-        has(&cluster.ctl(node, &["writer", "move"]).await, "exit 0");
+        has(&cluster.ctl(node, &MOVE).await, "exit 0");
         load.goes_on(&cluster).await;
     }
     let mut all = load.stop().await;
+    a_handover_waits_for_no_lock_of_those_who_wait_for_it(&cluster).await;
     a_void_second_phase_is_done_again(&mut cluster, &mut told).await;
     all.append(&mut told);
     bank::audit(&cluster, &[&MAIN, &B], &all).await;
+}
+
+async fn a_handover_waits_for_no_lock_of_those_who_wait_for_it(cluster: &Cluster) {
+    let (mut outside, mut inside) = (cluster.client("n1").await, cluster.client("n1").await);
+    let (update, writer) = (
+        "Q UPDATE accounts SET notes = notes WHERE k = 1",
+        cluster.writer_of(&B).await.0,
+    );
+    cluster.writer_of(&MAIN).await;
+    outside.run(&format!("Q BEGIN|{update}")).await;
+    inside.run("Q BEGIN|Q TABLE jobs").await;
+    inside.send(&format!("{update}|Q COMMIT")).await;
+    let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'transactionid' AND usename = 'app'";
+    cluster.until_value(&writer, waits, "1").await;
+    let moved = tokio::spawn(cluster.ctl("n1", &MOVE));
+    let is_closing = async || (cluster.metric("n1", "synapse_endpoint_ready", "").await == 0.0).then_some(());
+    cluster.until("main takes no new transaction", is_closing).await;
+    has(&outside.run("Q TABLE jobs|Q COMMIT").await, "SELECT 0 ZT COMMIT ZI");
+    assert_eq!(inside.read("ZZ").await, "UPDATE 1 ZT COMMIT ZI");
+    has(&moved.await.unwrap(), "exit 0");
 }
 
 /// The client is told while only the lost writer has committed the part.

@@ -1,7 +1,8 @@
 //! Gets a transaction its connection to a further cell.
 //!
 //! Two full pools can wait for each other. So a transaction that waits long for a place gives its own back, and its repeat takes
-//! all its places first, in the order of the cells.
+//! all its places first, in the order of the cells. It does the same for a writer that hands over: that waits for its open
+//! transactions, and one of them may wait for a lock of this one.
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Span;
 use super::ask::{Asker, Failure, interrupted};
+use crate::cells::Cells;
 use crate::clients::Activity;
 use crate::lock;
 use crate::node_pools::Access;
@@ -22,6 +24,8 @@ use crate::plan::Plan;
 use crate::session::{Checkout, Connection, Session};
 
 const PLACE_MAX: Duration = Duration::from_secs(1);
+/// Several such waits can follow each other, and all have to fit into the patience of a handover.
+const HANDOVER_MAX: Duration = Duration::from_millis(250);
 /// A pool's idle connections may all be dead, and a used one may not take the session's settings.
 const ATTEMPTS_MAX: usize = 3;
 
@@ -93,11 +97,18 @@ impl Session {
                 sleep(PLACE_MAX).await;
             }
         };
+        let endpoint = Arc::clone(&self.endpoint);
+        let hands_over = async {
+            sleep(HANDOVER_MAX).await;
+            let is_closing = |cells: &mut Cells| cells.of(cell).gates_of_writers().find(|it| it.is_closing());
+            endpoint.watch(is_closing).await;
+        };
         let (asked, mut cells) = (Instant::now(), BTreeSet::from([cell, active.node_pools.cell]));
         cells.extend(span.parked.iter().map(|it| it.node_pools.cell));
         tokio::select! {
             branch = self.borrow_in(cell, access, asked) => return branch.map_err(Failure::Refused),
             () = is_full => {}
+            () = hands_over => {}
         }
         if access == Access::Write && self.binding(active).gives_way() {
             cells.extend(self.reserved.iter().flat_map(|it| &it.cells));
