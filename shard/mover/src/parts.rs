@@ -72,7 +72,7 @@ impl Parts {
             loop {
                 sleep(SETTLE_EVERY).await;
                 if let Err(error) = forget(self).await {
-                    tracing::debug!(%error, "the decisions on another cell's parts are kept for now");
+                    tracing::debug!(%error, "cannot delete the decisions on another cell's parts; retrying");
                 }
             }
         };

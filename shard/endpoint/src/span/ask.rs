@@ -140,7 +140,7 @@ impl<'a> Asker<'a> {
         }
     }
 
-    /// Whoever interrupts wakes the session's task.
+    /// It registers no waker: a cancel request and a deadlock both wake the session's task.
     fn poll_interruption(&self) -> Poll<()> {
         let mut interruption = lock(&self.interruption);
         if interruption.is_none() {
