@@ -55,11 +55,9 @@ impl Bench<'_> {
     async fn fill(&self) -> anyhow::Result<()> {
         let table = |name| format!("CREATE TABLE {name} {COLUMNS}");
         let tables = [table("accounts"), table("loaded"), HISTORY.to_owned()];
-        for cell in 0..3 {
-            let client = server(&self.sharded, cell).await?;
-            sql::run(&client, &tables).await?;
-            sql::run(&client, &[SHARD]).await?;
-        }
+        let client = endpoint(&self.sharded).await?;
+        sql::run(&client, &tables).await?;
+        sql::run(&client, &[SHARD]).await?;
         sql::run(&server(&self.unsharded, 0).await?, &tables).await?;
         for ours in [&self.sharded, &self.unsharded] {
             let client = server(ours, 0).await?;

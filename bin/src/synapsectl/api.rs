@@ -118,8 +118,18 @@ impl Reach {
         path: &str,
         body: &serde_json::Value,
     ) -> anyhow::Result<(T, String)> {
+        self.change_slowly(path, body, PATIENCE)
+    }
+
+    /// The same for one that takes long.
+    pub(crate) fn change_slowly<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &serde_json::Value,
+        patience: Duration,
+    ) -> anyhow::Result<(T, String)> {
         let url = self.url(path)?;
-        let request = post(&agent(PATIENCE), &url, &self.token()?);
+        let request = post(&agent(patience), &url, &self.token()?);
         reply(&url, request.send(body.to_string()))?.parse()
     }
 }

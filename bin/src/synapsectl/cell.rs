@@ -1,23 +1,45 @@
 //! `cell`.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, bytes, row};
-use synapse_shard_mover::{Cell as Status, LockWait, OpenPart, Waits};
+use synapse_bin_console::columns::{aligned, bytes, counted, row};
+use synapse_shard_mover::{Cell as Status, CellPlan, LockWait, OpenPart, Waits};
 
 use crate::api::{PATIENCE, Reach};
-use crate::exit::Exit;
+use crate::exit::{Exit, Failure};
 use crate::shard::Rebalance;
 
-/// Show the cells: groups of nodes that hold the same shards
+/// A new cell gets all reference tables.
+const ADD_PATIENCE: Duration = Duration::from_secs(3_600);
+
+/// Show and change the cells: groups of nodes that hold the same shards
 #[derive(Subcommand)]
 pub(crate) enum Cell {
     /// Show each cell's nodes, shards and move
     List,
-    /// Move all shards of a cell to the others, and even those. Then its nodes can be removed
+    /// Let a cell follow the schema, the roles and the reference tables of main, so that it can have shards
+    ///
+    /// Its nodes must run, with the roles and the schema of main, and without rows.
+    Add {
+        /// The cell
+        name: String,
+        /// Add it
+        #[arg(long)]
+        confirm: bool,
+    },
+    /// Take a cell without shards out. Schema changes no longer need it, and its nodes can be removed
+    Remove {
+        /// The cell
+        name: String,
+        /// Remove it
+        #[arg(long)]
+        confirm: bool,
+    },
+    /// Move all shards of a cell to the others, and even those
     Drain {
         /// The cell
         name: String,
@@ -47,6 +69,8 @@ impl Cell {
                 let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
                 output.pass(&body, || text(&cells))?;
             }
+            Cell::Add { name, confirm } => change(reach, output, ["add", "added"], &name, confirm)?,
+            Cell::Remove { name, confirm } => change(reach, output, ["remove", "removed"], &name, confirm)?,
             Cell::Drain { name, confirm } => {
                 let without = vec![name];
                 return Rebalance { without, confirm }.run(reach, output).await;
@@ -71,6 +95,29 @@ impl Cell {
         }
         Ok(Exit::Done.into())
     }
+}
+
+fn change(reach: &Reach, output: Output, [verb, done]: [&str; 2], cell: &str, confirm: bool) -> anyhow::Result<()> {
+    let request = json!({ "cell": cell, "confirm": confirm });
+    let (plan, body): (CellPlan, _) = reach.change_slowly(&format!("/v1/cells/{verb}"), &request, ADD_PATIENCE)?;
+    output.pass(&body, || match (plan.done, &plan.obstacles[..]) {
+        (true, _) => format!("Cell {cell} is {done}.\n"),
+        (false, []) => format!("Cell {cell} can be {done}.\n"),
+        (false, all) => obstacles(all),
+    })?;
+    let not = format!("cell {cell} was not {done}");
+    match (plan.done, plan.obstacles.len() as u64) {
+        (true, _) => Ok(()),
+        (false, 0) => Err(Failure::new(Exit::Refused, not).hint("add --confirm").into()),
+        (false, count) => {
+            Err(Failure::new(Exit::No, format!("{not}, because of {}", counted(count, "obstacle"))).into())
+        }
+    }
+}
+
+pub(crate) fn obstacles(all: &[String]) -> String {
+    let line = |it: &String| format!("obstacle: {}\n", it.replace("; hint: ", "\n  hint: "));
+    String::from_iter(all.iter().map(line))
 }
 
 fn waits(all: &Waits) -> String {
@@ -134,7 +181,13 @@ fn text(cells: &[Status]) -> String {
     }));
     let notes = cells.iter().filter_map(|cell| {
         let failure = || Some(format!("its last move has failed: {}", cell.progress.failure.as_ref()?));
-        Some(format!("cell {}: {}\n", cell.name, doing(cell).or_else(failure)?))
+        let is_apart =
+            || (cell.added == Some(false)).then(|| format!("not added; hint: synapsectl cell add {}", cell.name));
+        Some(format!(
+            "cell {}: {}\n",
+            cell.name,
+            doing(cell).or_else(is_apart).or_else(failure)?
+        ))
     });
     aligned(&rows) + &String::from_iter(notes)
 }

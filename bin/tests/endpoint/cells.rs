@@ -1,6 +1,7 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
 mod bank;
+mod broadcasts;
 mod commits;
 mod failures;
 mod moves;
@@ -57,6 +58,16 @@ impl Cluster {
         }
         let role = "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app";
         self.sql_alone(node, role).await;
+    }
+
+    /// Gives the cell of this node the table `t`, which `main` has, and adds it.
+    async fn add_cell(&self, node: &str) {
+        let mut client = self.cell_client(node).await;
+        client.value("CREATE TABLE t (id bigint PRIMARY KEY, v int)").await;
+        has(
+            &self.ctl("n1", &["cell", "add", &node[..1], "--confirm"]).await,
+            "exit 0",
+        );
     }
 
     /// Waits until all these nodes can write, and one does. Returns that one, with its epoch.

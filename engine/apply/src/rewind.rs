@@ -79,10 +79,7 @@ impl Applier {
 
     async fn close_term(&self, epoch: u64) -> Result<(), Error> {
         self.until_committed().await?;
-        // Whatever was decided: the next writer has their rows.
-        for part in parts::prepared(&self.catalog).await? {
-            parts::end(&self.shared, part, false).await?;
-        }
+        parts::roll_back_all(&self.shared, &self.catalog).await?;
         self.until_journalled().await?;
         self.shared
             .change_state(|state| state.term = Some(OwnTerm { epoch, marks: false }))

@@ -22,6 +22,14 @@ pub async fn prepared(client: &Client) -> Result<BTreeSet<Part>, Error> {
     Ok(rows.iter().filter_map(|row| Part::named(row.get(0))).collect())
 }
 
+/// For a node that does not write. Whatever was decided: the next writer has their rows.
+pub async fn roll_back_all(shared: &Shared, client: &Client) -> Result<(), Error> {
+    for part in prepared(client).await? {
+        end(shared, part, false).await?;
+    }
+    Ok(())
+}
+
 /// Commits one, or rolls it back, unless it has ended. It fails while another session ends it.
 pub async fn end(shared: &Shared, part: Part, commits: bool) -> Result<(), Error> {
     let (session, name) = (sql::connect(shared, "part").await?, part.to_string());

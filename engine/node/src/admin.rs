@@ -36,5 +36,6 @@ pub async fn run_admin_script(config: &Config, admin: Dsn) -> Result<(), Error> 
             admin.user()
         )));
     }
+    setup::roll_back_parts(&client).await?;
     Ok(client.batch_execute(&admin_script(config)).await?)
 }

@@ -143,6 +143,12 @@ fn of_shards() -> Vec<Route> {
             shards::set_kinds,
         ),
         get("/v1/cells", "The cells, with their shards and moves", moves::cells),
+        change("/v1/cells/add", "Plans or adds a cell that has nodes", moves::add),
+        change(
+            "/v1/cells/remove",
+            "Plans or removes a cell without shards",
+            moves::remove,
+        ),
         get(
             "/v1/cells/parts",
             "The open parts of transactions in several cells",

@@ -10,8 +10,8 @@ use synapse_engine_local::check::wanted;
 use synapse_engine_local::damage::RESYNC;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
 use synapse_engine_local::state::Join;
+use synapse_engine_local::{parts, sql};
 use synapse_engine_setup::Recorded;
 use synapse_wal_types::Lsn;
 use tokio_postgres::Client;
@@ -52,6 +52,8 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
         None if !state.set_up => shared.change_state(|state| state.set_up = true)?,
         None => {}
     }
+    // The locks of a schema change would stop all that follows.
+    parts::roll_back_all(shared, &client).await?;
     let installed = synapse_engine_setup::install(
         &mut client,
         &wanted(&shared.config, shared.me.incarnation, state.ordinal)?,

@@ -1,13 +1,18 @@
 //! The cells that `up` adds to `main`.
 
+use std::time::{Duration, Instant};
+
 use synapse_engine_identity::CellName;
 
 use crate::error::{Error, Result};
 use crate::ports::PortPlan;
 use crate::up::Options;
+use crate::{Sandbox, http};
 
 /// The default of `[replication] max-nodes`. Each node takes one of these places, and each cell one more.
 const PLACES: usize = 16;
+const ADD_MAX: Duration = Duration::from_secs(120);
+const ADD_EVERY: Duration = Duration::from_millis(250);
 
 /// The nodes outside of `main`, in the order in which they are added.
 pub(crate) fn further_nodes(options: &Options) -> Result<Vec<(CellName, String)>> {
@@ -26,6 +31,30 @@ pub(crate) fn further_nodes(options: &Options) -> Result<Vec<(CellName, String)>
         (1..=nodes).map(move |number| (cell, format!("{letter}{number}")))
     };
     Ok(('b'..).take(cells - 1).flat_map(of_cell).collect())
+}
+
+impl Sandbox {
+    /// Lets a cell follow the schema of `main`. Its nodes need a moment to choose their writer.
+    pub(crate) async fn add_cell(&self, cell: CellName) -> Result<()> {
+        let (node, began) = (&self.record.nodes[0], Instant::now());
+        let token = std::fs::read_to_string(&node.token_file).map_err(Error::io("read", &node.token_file))?;
+        let request = serde_json::json!({ "cell": cell, "confirm": true }).to_string();
+        loop {
+            let answer = http::post(
+                format!("{}/v1/cells/add", node.api),
+                token.trim().to_owned(),
+                request.clone(),
+            )
+            .await?;
+            if serde_json::from_str::<serde_json::Value>(&answer.body).is_ok_and(|it| it["done"] == true) {
+                return Ok(());
+            } else if began.elapsed() > ADD_MAX {
+                let what = format!("cell {cell} cannot be added: {}", answer.body);
+                return Err(Error::Refused { what });
+            }
+            tokio::time::sleep(ADD_EVERY).await;
+        }
+    }
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ END $$;";
 
 /// Makes the role, and runs the script that the daemon prints for the administrator. It can be repeated.
 pub(crate) async fn make(client: &Client, admin_script: &str) -> Result<(), tokio_postgres::Error> {
+    synapse_engine_setup::roll_back_parts(client).await?;
     client.batch_execute("SET synapse.ddl = 'alone'").await?;
     client.batch_execute(SQL).await?;
     client.batch_execute(admin_script).await

@@ -93,9 +93,13 @@ impl Sandbox {
         sandbox.install()?;
         let outcome = async {
             sandbox.bring_up(narrate).await?;
-            for (cell, name) in later {
-                let server = PgBin::All(options.pg_bin.server_for(&name)?.bin);
-                sandbox.add_to(cell, &name, &server, narrate).await?;
+            for nodes in later.chunk_by(|one, other| one.0 == other.0) {
+                for (cell, name) in nodes {
+                    let server = PgBin::All(options.pg_bin.server_for(name)?.bin);
+                    sandbox.add_to(*cell, name, &server, narrate).await?;
+                }
+                narrate(&format!("adding cell {}", nodes[0].0));
+                sandbox.add_cell(nodes[0].0).await?;
             }
             Ok(())
         };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::messages::{Among, Fact};
 
@@ -11,7 +11,7 @@ use synapse_engine_local::messages::{Among, Fact};
 const LISTED_BYTES_MAX: usize = 1 << 20;
 
 /// Where the nodes differ.
-#[derive(Debug, Default, Serialize, JsonSchema)]
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Diff {
     /// Whether all nodes have answered, and nothing differs.
     pub equal: bool,
@@ -30,7 +30,7 @@ pub struct Diff {
 }
 
 /// One thing that is not the same everywhere.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Difference {
     /// Kind and name, like `table public.orders`.
     pub object: String,
@@ -41,7 +41,7 @@ pub struct Difference {
 }
 
 /// What some nodes have in common.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Variant {
     /// The nodes.
     pub nodes: Vec<NodeId>,

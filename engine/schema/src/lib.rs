@@ -37,8 +37,10 @@ mod describe;
 mod compare;
 
 mod diff;
+mod snapshot;
 
 pub use changes::Changes;
 pub use compare::{Diff, Difference, Variant};
 pub use describe::describe;
 pub use diff::diff;
+pub use snapshot::Snapshot;

@@ -4,9 +4,14 @@
 -- code, and waits for lock 6. It does so in a deferred trigger, because endpoints are slow until it has ended.
 
 CREATE OR REPLACE FUNCTION synapse.announce_code() RETURNS trigger
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET lock_timeout = '3s'
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '3s'
 AS $$
 BEGIN
+    -- SET CONSTRAINTS has called it, and the transaction's next statement needs a route. Its last take_broadcast calls it again.
+    IF synapse.noted('broadcasts', NULL) IS NOT NULL THEN
+        PERFORM synapse.note('announce_code', NULL), synapse.note('announces_later', 'on');
+        RETURN NULL;
+    END IF;
     PERFORM pg_advisory_xact_lock_shared(1400456200, 5);
     BEGIN
         PERFORM pg_advisory_xact_lock_shared(1400456200, 6);

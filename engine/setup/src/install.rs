@@ -127,7 +127,7 @@ impl InstalledSchema {
                         to_regclass('synapse.dropped') IS NOT NULL \
                         AND EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse_drop'), \
                         to_regclass('synapse.reserved') IS NOT NULL, \
-                        to_regclass('synapse.kinds') IS NOT NULL",
+                        to_regclass('synapse.cells') IS NOT NULL",
                 &[],
             )
             .await

@@ -28,6 +28,7 @@ mod identity;
 mod install;
 mod options;
 mod origin;
+mod parts;
 mod pattern;
 mod role;
 mod sequences;
@@ -52,6 +53,7 @@ pub use identity::{DatabaseIdentity, Recorded, Refusal, identity_check, recorded
 pub use install::{Installed, admin_script, install};
 pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
+pub use parts::roll_back_parts;
 pub use pattern::{InvalidPattern, Pattern, excluded};
 pub use role::{backup_script, role_script};
 pub use sequences::{
@@ -74,7 +76,7 @@ pub const PLACEMENT: &str = "placement";
 /// The table in it in which each branch of a transaction in several cells notes its commit.
 pub const COMMITS: &str = "commits";
 /// The replicated tables in it that are empty without a second cell.
-pub const OF_CELLS: [&str; 3] = [PLACEMENT, COMMITS, "parts"];
+pub const OF_CELLS: [&str; 4] = [PLACEMENT, COMMITS, "parts", "cells"];
 /// The table in it whose inserted rows carry schema changes to peers.
 pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].

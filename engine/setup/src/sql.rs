@@ -52,13 +52,16 @@ const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 7] = [
+const SHARDS: [&str; 10] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/foreign_keys.sql"),
     include_str!("../sql/shard/obstacles.sql"),
     include_str!("../sql/shard/moves.sql"),
     include_str!("../sql/shard/parts.sql"),
+    include_str!("../sql/shard/broadcast.sql"),
+    include_str!("../sql/shard/reference.sql"),
+    include_str!("../sql/shard/follow.sql"),
     include_str!("../sql/shard/guard.sql"),
 ];
 /// What everybody may use of them.
@@ -110,7 +113,8 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.free_capture, synapse.replay_roles, synapse.role_digests, synapse.empty_unlogged, \
     synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
-    synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table";
+    synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
+    synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {

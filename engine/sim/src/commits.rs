@@ -1,6 +1,7 @@
 //! Runs the commits of `shard/span` between two or three cells, while endpoints and writers fail.
 //!
 //! A cell is a model of what the other worlds prove: a log whose end may become void, and a former writer that does not know it.
+//! A final commit is never void: it arrives late, or is lost with a former writer that is removed.
 //! Statements and requests outlive the callers that have given up on them.
 
 mod branch;
@@ -13,6 +14,7 @@ use std::rc::Rc;
 use synapse_shard_span::{Settler, forget};
 
 use crate::tasks::Owner;
+use cell::{Node, Term};
 use host::Writer;
 use world::World;
 
@@ -68,6 +70,12 @@ pub enum Mutant {
     ForgottenBeforeCertain,
     /// A former writer says that it stores no part.
     ForgottenOnOldWord,
+    /// A writer looks for a final transaction on its own server only.
+    OwnServerOnly,
+    /// It hears all members, and does not wait for their commits.
+    LateCommitNotAwaited,
+    /// It writes a final part from its stored rows without the turn.
+    RedoneWithoutTurn,
 }
 
 /// What a run has come by.
@@ -79,6 +87,8 @@ pub struct Counts {
     pub aborted: usize,
     /// Parts that a writer has committed from their stored rows.
     pub rewritten: usize,
+    /// Final commits that have reached a later writer.
+    pub late: usize,
     /// Writers that were replaced.
     pub failovers: usize,
 }
@@ -88,6 +98,7 @@ impl std::ops::AddAssign for Counts {
         self.committed += other.committed;
         self.aborted += other.aborted;
         self.rewritten += other.rewritten;
+        self.late += other.late;
         self.failovers += other.failovers;
     }
 }
@@ -126,10 +137,28 @@ async fn disturb(world: Rc<World>) {
         if world.choose(2) == 0 {
             world.tasks.kill(Owner::Daemon(cell));
         }
+        let former = world.cells[cell].term();
         world.cells[cell].fail_over(|bound| world.choose(bound));
+        world
+            .tasks
+            .spawn(Owner::World, come_back(Rc::clone(&world), cell, former));
         begin_term(&world, cell);
     }
     world.require(Law::PartsEnd, world.comes_to_rest(|| world.is_at_rest()).await);
+}
+
+/// A former writer is back, and rolls back its prepared parts. Or it is removed, with the commits that only it has.
+async fn come_back(world: Rc<World>, cell: usize, former: Rc<Term>) {
+    world.pause([20, 300, 3_000][world.choose(3)]).await;
+    if world.choose(4) == 0 {
+        former.node.set(Node::Removed);
+        world.cells[cell].lose_finals_of(&former);
+    } else {
+        former.node.set(Node::Answers);
+        world.pause(300).await;
+    }
+    former.prepared.set(0);
+    world.changed.wake();
 }
 
 /// Its errors are those that the world has put in, and the laws judge what they leave.
@@ -159,6 +188,9 @@ async fn replicate(world: Rc<World>, cell: usize) {
         world.changed.until(|| (!cell.has_settled()).then_some(())).await;
         world.pause(if world.strikes(30) { 1_000 } else { 10 }).await;
         let term = cell.term();
+        if world.choose(4) == 0 {
+            cell.deliver_finals();
+        }
         term.certain
             .update(|before| term.end() - world.choose(term.end() - before + 1));
         world.changed.wake();

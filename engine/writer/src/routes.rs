@@ -15,9 +15,9 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
     UNION ALL SELECT concat(k.xmin, a.xmin) FROM synapse.kinds k JOIN pg_attribute a ON attrelid = relation AND attnum > 0 \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
 
-/// Only `main` has the rows of a reference table.
 const RELATIONS: &str = "SELECT c.oid, relname::text, nspname::text, c.relkind = 'v', shard_key::text, key_type, \
-        (SELECT count(*) FROM pg_attribute WHERE attrelid = relation AND attnum BETWEEN 1 AND key - 1 AND NOT attisdropped) \
+        (SELECT count(*) FROM pg_attribute WHERE attrelid = relation AND attnum BETWEEN 1 AND key - 1 AND NOT attisdropped), \
+        kind = 'reference' IS TRUE \
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN synapse.all_kinds ON relation = c.oid \
     WHERE c.oid >= 16384 AND c.relkind NOT IN ('i', 'I', 't', 'c') AND nspname !~ '^pg_|^synapse$'";
 const FOREIGN_KEYS: &str = "SELECT conrelid, nspname::text, relname::text, array_agg(own.attname::text), array_agg(its.attname::text) \
@@ -105,6 +105,7 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
                 position: usize::try_from(row.try_get::<_, i64>(6)?).unwrap_or_default(),
                 foreign_keys: foreign_keys.remove(&row.try_get(0)?).unwrap_or_default(),
             }),
+            (false, ..) if row.try_get(7)? => Kind::Reference,
             (false, ..) => Kind::Main,
         };
         let (name, schema) = (row.try_get(1)?, row.try_get(2)?);

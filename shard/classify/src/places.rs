@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_cut::{KeyType, Kind, Place, Shards, Tables};
+use synapse_shard_cut::{Broadcast, KeyType, Kind, Place, Relation, Shards, Tables};
 
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
@@ -31,10 +31,13 @@ impl Found {
     }
 
     fn of_sharded(key_type: KeyType) -> Self {
-        let (main, shards, key_types) = (false, Shards::All, 1 << key_type as u8);
+        let place = Place {
+            shards: Shards::All,
+            ..Place::default()
+        };
         Found {
-            place: Place { main, shards },
-            key_types,
+            place,
+            key_types: 1 << key_type as u8,
         }
     }
 
@@ -59,6 +62,9 @@ impl Sources {
                 }
             }
         }
+        let is_reference = |relations: &[Relation]| relations.iter().any(|it| it.kind == Kind::Reference);
+        let references = tables.relations.iter().filter(|(_, it)| is_reference(it));
+        open.extend(references.map(|(name, _)| (Use::Write, name.as_str(), Found::at(Place::BROADCASTS))));
         for (source, target) in &self.cascades {
             users
                 .entry((Use::Write, key(target)))
@@ -101,7 +107,7 @@ fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
         let found = places.entry(key(name)).or_default();
         for relation in relations {
             *found = found.and(match &relation.kind {
-                Kind::View => Found::default(),
+                Kind::View | Kind::Reference => Found::default(),
                 Kind::Main => Found::at(Place::MAIN),
                 Kind::Sharded(table) => Found::of_sharded(table.key_type),
             });
@@ -110,12 +116,21 @@ fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
     places
 }
 
+fn changes_schema(code: &Code) -> bool {
+    let is_verb = |word: &str| matches!(word, "create" | "alter" | "drop" | "grant" | "revoke");
+    code.uses.iter().any(|(how, word)| *how != Use::Call && is_verb(word))
+}
+
 fn own_place(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
     let own = Place {
         main: code.own.has(Leaves::HOLDS) && !code.own.has(Leaves::OPAQUE) || code.own.has(Leaves::CHANGES_ROLES),
         shards: match code.own.has(Leaves::OPAQUE) {
             true => Shards::All,
             false => Shards::None,
+        },
+        broadcast: match code.own.has(Leaves::OPAQUE) || code.own.has(Leaves::CHANGES_ROLES) || changes_schema(code) {
+            true => Broadcast::Code,
+            false => Broadcast::None,
         },
     };
     let of_word = |(how, word): &(Use, String)| match how {

@@ -17,6 +17,7 @@
     reason = "PostgreSQL has hundreds of kinds of nodes"
 )]
 
+mod broadcast;
 mod keys;
 mod names;
 mod obstacle;
@@ -27,6 +28,7 @@ mod split;
 mod tables;
 mod ties;
 
+pub use broadcast::Broadcast;
 pub use keys::{Key, Origin, Text, Value};
 pub use obstacle::Obstacle;
 pub use route::Route;

@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::ptr;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{FuncCall, RangeVar};
+use pg_raw_parse::nodes::{FuncCall, LockingClause, RangeVar};
+use pg_raw_parse::raw::LockClauseStrength;
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
 use crate::route::Router;
 use crate::tables::Meaning;
 use crate::ties::Ties;
-use crate::{Obstacle, Origin, Place, Shards};
+use crate::{Broadcast, Obstacle, Origin, Place, Shards};
 
 pub(crate) fn children(node: Node<'_>) -> Vec<Node<'_>> {
     let mut children = Vec::new();
@@ -27,12 +28,18 @@ pub(crate) fn children(node: Node<'_>) -> Vec<Node<'_>> {
     children
 }
 
+fn covers(clause: &LockingClause, relation: &RangeVar) -> bool {
+    let name = relation.alias().and_then(|it| it.aliasname()).or(relation.relname());
+    let is_it = |node: Node<'_>| matches!(node, Node::RangeVar(it) if it.relname() == name);
+    clause.locked_rels().is_empty() || clause.locked_rels().iter().any(is_it)
+}
+
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
     pub(crate) fn query(&mut self, root: Node<'_>) {
         let values = self.values;
         let ties = Ties::of(root, self.tables, values);
-        let (mut open, mut named) = (vec![root], Vec::new());
+        let (mut open, mut named, mut locks) = (vec![root], Vec::new(), Vec::new());
         self.route.keys.extend_from_slice(&ties.keys);
         self.runs("an operator or a cast", self.tables.implicit);
         while let Some(node) = open.pop() {
@@ -42,11 +49,19 @@ impl Router<'_> {
                     self.creates(into.rel());
                     continue;
                 }
+                Node::LockingClause(clause) => locks.push(clause),
                 _ => self.node(node),
             }
             open.extend(children(node));
         }
+        self.route.locks_rows |= !locks.is_empty();
+        locks.retain(|it| it.strength >= LockClauseStrength::LCS_FORNOKEYUPDATE);
         for relation in named {
+            // Two sessions must not both lock their own copy of a row.
+            let is_copy = matches!(self.tables.meaning(relation), Meaning::Reference | Meaning::NoRows);
+            if is_copy && locks.iter().any(|it| covers(it, relation)) {
+                self.needs_main(relation.relname().unwrap_or_default());
+            }
             let at = ptr::from_ref(relation);
             let inserted = ties.inserted.iter().find(|(target, _)| *target == at);
             match inserted {
@@ -66,7 +81,6 @@ impl Router<'_> {
             Node::UpdateStmt(it) => self.writes(it.relation()),
             Node::DeleteStmt(it) => self.writes(it.relation()),
             Node::MergeStmt(it) => self.writes(it.relation()),
-            Node::LockingClause(_) => self.route.locks_rows = true,
             Node::FuncCall(call) => self.call(call),
             // `t.f` and `(value).f` can mean `f(t)`.
             Node::ColumnRef(it) => it.fields().iter().skip(1).for_each(|it| self.may_call(it)),
@@ -85,7 +99,7 @@ impl Router<'_> {
         let name = relation.relname().unwrap_or_default();
         self.has_names = true;
         match self.tables.meaning(relation) {
-            Meaning::NoRows => {}
+            Meaning::NoRows | Meaning::Reference => {}
             Meaning::Main => self.needs_main(name),
             Meaning::Sharded(table, _) => self.needs_all(obstacle(name.to_owned(), table.key.clone())),
             Meaning::Several => {
@@ -97,6 +111,13 @@ impl Router<'_> {
     }
 
     pub(crate) fn writes(&mut self, relation: Option<&RangeVar>) {
+        if let Some(it) = relation.filter(|it| matches!(self.tables.meaning(it), Meaning::Reference)) {
+            self.broadcasts(Broadcast::Rows, it.relname().unwrap_or_default());
+        }
+        self.runs_writes(relation);
+    }
+
+    pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>) {
         self.runs_code_of(&self.tables.writes, relation.and_then(RangeVar::relname));
     }
 
@@ -133,6 +154,7 @@ impl Router<'_> {
         if place.main {
             self.needs_main(name);
         }
+        self.route.broadcast = self.route.broadcast.max(place.broadcast);
         match place.shards {
             Shards::None => {}
             Shards::Own => self.needs_a_key = Some(name.to_owned()),

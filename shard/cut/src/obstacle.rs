@@ -17,8 +17,10 @@ pub enum Obstacle {
     Code(String),
     /// It copies this table.
     Copy(String),
-    /// It is no query: a schema change, maintenance, or a block of code.
+    /// It locks a sharded table, or runs a statement that `PREPARE` has made.
     Utility,
+    /// It changes all cells, and has a shard key.
+    KeyedBroadcast,
     /// The grammar has not read it.
     Unparsed,
 }
@@ -36,6 +38,7 @@ impl Obstacle {
             Obstacle::Code(name) => format!("the code behind {name} may use any shard"),
             Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
             Obstacle::Utility => "this statement would have to run in every cell".to_owned(),
+            Obstacle::KeyedBroadcast => "the text changes all cells, and uses sharded rows too".to_owned(),
             Obstacle::Unparsed => "the endpoint cannot parse this statement".to_owned(),
         }
     }
@@ -60,7 +63,10 @@ impl Obstacle {
                 "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."
                     .to_owned()
             }
-            Obstacle::Utility => "Run it in each cell: connect with options='-c synapse.cell=NAME'.".to_owned(),
+            Obstacle::Utility => "Lock rows by their shard key, and let your driver prepare statements.".to_owned(),
+            Obstacle::KeyedBroadcast => {
+                "Send a statement for each of the two. They can share a transaction.".to_owned()
+            }
             Obstacle::Unparsed => "Check its syntax. It must be shorter than 512 kB.".to_owned(),
         }
     }

@@ -1,13 +1,16 @@
 //! What each kind of statement needs.
 
 use std::cell::Cell;
+use std::ops::Range;
 
-use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar};
+use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar, TruncateStmt};
 use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind as Kind};
 use pg_raw_parse::{Node, StmtList};
 
+use crate::broadcast::{body, is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
-use crate::{Key, Obstacle, Split, Tables, Text};
+use crate::tables::Meaning;
+use crate::{Broadcast, Key, Obstacle, Split, Tables, Text};
 
 /// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -20,6 +23,14 @@ pub struct Route {
     pub main: Option<String>,
     /// How its rows can be divided among the cells.
     pub split: Option<Split>,
+    /// What it may change in all cells.
+    pub broadcast: Broadcast,
+    /// If it does: its statements between a first `BEGIN` and a last `COMMIT`, where it has one of these.
+    pub body: Option<Range<usize>>,
+    /// Whether it has a statement that each cell has to run by itself, outside of a transaction.
+    pub each_cell: bool,
+    /// Whether it has one statement.
+    pub is_lone: bool,
     /// Whether it locks rows. No guard sees that.
     pub locks_rows: bool,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -64,7 +75,10 @@ impl Route {
         let mut is_checked = false;
         for statement in tree {
             let keys = router.route.keys.len();
+            let before = std::mem::take(&mut router.route.broadcast);
             let does = router.statement(statement.stmt());
+            let is_broadcast = router.route.broadcast > Broadcast::None;
+            router.route.broadcast = router.route.broadcast.max(before);
             let code = router.needs_a_key.take().filter(|_| router.route.keys.len() == keys);
             router.needs_all(code.map(Obstacle::Code));
             let has_names = std::mem::take(&mut router.has_names);
@@ -73,7 +87,10 @@ impl Route {
                 router.utility();
             }
             match does {
-                Does::UsesRows if has_names && !std::mem::replace(&mut is_checked, true) => {
+                Does::UsesRows | Does::Other
+                    if (is_broadcast || has_names && does == Does::UsesRows)
+                        && !std::mem::replace(&mut is_checked, true) =>
+                {
                     let start = usize::try_from(statement.stmt_location).unwrap_or_default();
                     router.route.checks.push(if tree.len() == 1 { 0 } else { start });
                 }
@@ -81,9 +98,12 @@ impl Route {
                 Does::UsesRows | Does::Other => {}
             }
         }
+        router.place_broadcast();
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
         Route {
             split: only.and_then(|it| router.split(it)),
+            body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),
+            is_lone: only.is_some(),
             literals_matter: values.literals_matter.get(),
             ..router.route
         }
@@ -103,6 +123,7 @@ impl Route {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Does {
     UsesRows,
     Releases,
@@ -121,6 +142,25 @@ impl Router<'_> {
     fn utility(&mut self) {
         self.needs_main("this statement");
         self.needs_all(Some(Obstacle::Utility));
+        self.route.broadcast = self.route.broadcast.max(Broadcast::Code);
+    }
+
+    pub(crate) fn broadcasts(&mut self, what: Broadcast, name: &str) {
+        self.needs_main(name);
+        self.route.broadcast = self.route.broadcast.max(what);
+    }
+
+    /// A statement with a key stays in its cell. If its code does change all cells, the server refuses that.
+    fn place_broadcast(&mut self) {
+        match (self.route.broadcast, self.route.keys.is_empty()) {
+            (Broadcast::None, _) => {}
+            (Broadcast::Code, _) if self.route.obstacle.is_some() => {}
+            (Broadcast::Code, true) => self.needs_main("code that may change all cells"),
+            (Broadcast::Code, false) => self.route.broadcast = Broadcast::None,
+            (Broadcast::Rows | Broadcast::Block | Broadcast::Schema, has_no_key) => {
+                self.needs_all((!has_no_key).then_some(Obstacle::KeyedBroadcast));
+            }
+        }
     }
 
     fn statement(&mut self, node: Node<'_>) -> Does {
@@ -138,10 +178,9 @@ impl Router<'_> {
                 self.creates(it.into().and_then(|into| into.rel()));
                 return self.statement(it.query());
             }
-            Node::TruncateStmt(it) if it.behavior == DropBehavior::DROP_RESTRICT => {
-                it.relations().iter().for_each(|it| self.whole_table(it));
-            }
-            Node::TruncateStmt(_) | Node::DoStmt(_) | Node::ExecuteStmt(_) | Node::RefreshMatViewStmt(_) => {
+            Node::TruncateStmt(it) => self.truncate(it),
+            Node::DoStmt(_) | Node::RefreshMatViewStmt(_) => self.broadcasts(Broadcast::Block, "this statement"),
+            Node::ExecuteStmt(_) => {
                 self.has_names = true;
                 self.utility();
             }
@@ -154,9 +193,14 @@ impl Router<'_> {
         Does::UsesRows
     }
 
-    /// A check would take a snapshot before the lock, or open a transaction block. The servers refuse a change during a move.
+    /// These enter no shard: a check would take a snapshot before the lock, or open a transaction block.
     fn other(&mut self, node: Node<'_>) {
         match node {
+            _ if runs_in_each_cell(node) => {
+                self.needs_main("this statement");
+                self.route.each_cell = true;
+            }
+            _ if is_of_one_server(node) => self.needs_main("this statement"),
             Node::VariableSetStmt(_)
             | Node::VariableShowStmt(_)
             | Node::ConstraintsSetStmt(_)
@@ -169,13 +213,13 @@ impl Router<'_> {
             Node::NotifyStmt(_) => self.needs_main("NOTIFY"),
             Node::PrepareStmt(_) => self.needs_main("PREPARE"),
             Node::LoadStmt(_) => self.needs_main("LOAD"),
-            Node::LockStmt(it) => it.relations().iter().for_each(|it| self.whole_table(it)),
+            Node::LockStmt(it) => it.relations().iter().for_each(|it| self.lock(it)),
             Node::CreateStmt(it) => self.create_table(it),
             Node::DropStmt(it) if self.drops_temporary_tables(it) => {
                 self.has_names = true;
                 self.needs_main("a temporary table");
             }
-            _ => self.utility(),
+            _ => self.broadcasts(Broadcast::Schema, "a schema change"),
         }
     }
 
@@ -202,16 +246,30 @@ impl Router<'_> {
         self.query(copy.query());
     }
 
-    fn whole_table(&mut self, node: Node<'_>) {
+    fn lock(&mut self, node: Node<'_>) {
         if let Node::RangeVar(relation) = node {
             self.uses(relation, |_, _| Some(Obstacle::Utility));
+            self.needs_main(relation.relname().unwrap_or_default());
+        }
+    }
+
+    fn truncate(&mut self, truncate: &TruncateStmt) {
+        self.has_names = true;
+        for node in truncate.relations().iter() {
+            let Node::RangeVar(relation) = node else { continue };
+            let is_in_main = matches!(self.tables.meaning(relation), Meaning::Main)
+                && truncate.behavior == DropBehavior::DROP_RESTRICT;
+            let what = if is_in_main { Broadcast::None } else { Broadcast::Schema };
+            self.broadcasts(what, relation.relname().unwrap_or_default());
             self.writes(Some(relation));
         }
     }
 
     /// No catalogue knows a new temporary table. So its defaults and constraints must not need a shard.
     fn create_table(&mut self, table: &CreateStmt) {
-        self.creates(table.relation());
+        if !self.creates(table.relation()) {
+            return;
+        }
         let keys = self.route.keys.len();
         let mut open = Vec::from_iter(table.table_elts().iter().chain(table.inh_relations().iter()));
         while let Some(part) = open.pop() {
@@ -223,8 +281,8 @@ impl Router<'_> {
                 Node::Constraint(it) => [it.raw_expr(), it.where_clause()]
                     .into_iter()
                     .for_each(|it| self.query(it)),
-                Node::TableLikeClause(it) if it.options != 0 => self.writes(it.relation()),
-                Node::RangeVar(it) => self.writes(Some(it)),
+                Node::TableLikeClause(it) if it.options != 0 => self.runs_writes(it.relation()),
+                Node::RangeVar(it) => self.runs_writes(Some(it)),
                 _ => {}
             }
         }
@@ -233,13 +291,15 @@ impl Router<'_> {
         }
     }
 
-    pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) {
+    /// Returns whether the table is temporary.
+    pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) -> bool {
         let is_temporary =
-            |it: &RangeVar| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp");
-        match relation.is_some_and(is_temporary) {
+            relation.is_some_and(|it| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp"));
+        match is_temporary {
             true => self.needs_main("a temporary table"),
-            false => self.utility(),
+            false => self.broadcasts(Broadcast::Schema, "a schema change"),
         }
+        is_temporary
     }
 
     fn drops_temporary_tables(&self, drop: &DropStmt) -> bool {

@@ -5,8 +5,10 @@ use std::collections::{HashMap, HashSet};
 use pg_raw_parse::nodes::RangeVar;
 use serde::{Deserialize, Serialize};
 
+use crate::Broadcast;
+
 /// Functions of PostgreSQL and its `contrib` that run a query which is given as a value, or move a sequence.
-const OF_ALL_CELLS: [&str; 12] = [
+const OF_ALL_CELLS: [&str; 9] = [
     "query_to_xml",
     "table_to_xml",
     "schema_to_xml",
@@ -16,10 +18,9 @@ const OF_ALL_CELLS: [&str; 12] = [
     "crosstab",
     "connectby",
     "setval",
-    "shard_table",
-    "unshard_table",
-    "reference_table",
 ];
+/// Those that change the schema.
+const OF_SCHEMA: [&str; 3] = ["shard_table", "unshard_table", "reference_table"];
 /// Those whose state is in one server.
 const OF_MAIN: [&str; 6] = [
     "pg_advisory_",
@@ -67,6 +68,8 @@ pub enum Kind {
     View,
     /// In the cell `main`.
     Main,
+    /// In every cell.
+    Reference,
     /// In the cells of their shards.
     Sharded(Sharded),
 }
@@ -120,6 +123,8 @@ pub struct Place {
     pub main: bool,
     /// Which rows of sharded tables it uses.
     pub shards: Shards,
+    /// What it may change in all cells.
+    pub broadcast: Broadcast,
 }
 
 /// Which rows of sharded tables code uses.
@@ -139,11 +144,19 @@ impl Place {
     pub const MAIN: Place = Place {
         main: true,
         shards: Shards::None,
+        broadcast: Broadcast::None,
+    };
+    /// Code that may write a reference table, or change the schema.
+    pub const BROADCASTS: Place = Place {
+        main: false,
+        shards: Shards::None,
+        broadcast: Broadcast::Code,
     };
     /// Code that may do anything.
     pub const EVERYWHERE: Place = Place {
         main: true,
         shards: Shards::All,
+        broadcast: Broadcast::Code,
     };
 
     /// What needs both.
@@ -152,6 +165,7 @@ impl Place {
         Place {
             main: self.main || other.main,
             shards: self.shards.max(other.shards),
+            broadcast: self.broadcast.max(other.broadcast),
         }
     }
 
@@ -162,6 +176,10 @@ impl Place {
         match (is_among(&OF_ALL_CELLS), is_among(&OF_MAIN)) {
             (true, _) => Place::EVERYWHERE,
             (false, true) => Place::MAIN,
+            (false, false) if OF_SCHEMA.contains(&name) => Place {
+                broadcast: Broadcast::Schema,
+                ..Place::MAIN
+            },
             (false, false) => Place::default(),
         }
     }
@@ -174,6 +192,7 @@ pub(crate) enum Meaning<'a> {
     NoRows,
     /// Also a name that the catalogue lacks: a temporary table.
     Main,
+    Reference,
     /// Tables that are sharded alike. The schema is known if there is only one.
     Sharded(&'a Sharded, Option<&'a str>),
     /// A sharded table, or another relation.
@@ -196,6 +215,7 @@ impl Tables {
         match sharded[..] {
             [] if all.is_empty() && is_of_server => Meaning::NoRows,
             [] if all.is_empty() || all.iter().any(|it| it.kind == Kind::Main) => Meaning::Main,
+            [] if all.iter().any(|it| it.kind == Kind::Reference) => Meaning::Reference,
             [] => Meaning::NoRows,
             [one] if all.len() == 1 => Meaning::Sharded(one, Some(&all[0].schema)),
             [one, ..] if sharded.len() == all.len() && sharded.iter().all(|it| form(it) == form(one)) => {
@@ -210,7 +230,7 @@ impl Kind {
     fn sharded(&self) -> Option<&Sharded> {
         match self {
             Kind::Sharded(table) => Some(table),
-            Kind::View | Kind::Main => None,
+            Kind::View | Kind::Main | Kind::Reference => None,
         }
     }
 }

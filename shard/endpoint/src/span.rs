@@ -1,6 +1,7 @@
 //! The connections of a transaction in several cells. The relay works on one, and the others are parked here.
 
 mod ask;
+mod broadcast;
 mod commit;
 mod copy;
 mod join;
@@ -19,6 +20,8 @@ pub(crate) use join::Reserved;
 pub(crate) struct Span {
     parked: Vec<Checkout>,
     pub(crate) watch: Watch,
+    /// The digests of the changes of `main` that the other cells have followed.
+    batches: Vec<[u8; 32]>,
 }
 
 /// How a turn goes on after a task.
@@ -60,6 +63,7 @@ impl Session {
         let mut span = self.span.take().unwrap_or_else(|| {
             Box::new(Span {
                 parked: Vec::new(),
+                batches: Vec::new(),
                 watch: Watch::new(&self.endpoint, &self.client),
             })
         });
@@ -89,8 +93,10 @@ impl Session {
             Task::Undo => self.undo(span).await,
             Task::BeginCopies => self.begin_copies(span, active).await,
             Task::Copy => self.copy(span, active).await,
+            Task::Broadcast => self.broadcast(span, active).await,
+            Task::EachCell => self.run_in_each_cell(span, active).await,
             Task::Commit => self.commit(span, active).await,
-            Task::RollBack => self.roll_back(span, active).await,
+            Task::RollBack => self.roll_back(span, active, End::RolledBack).await,
         }
     }
 
@@ -161,7 +167,7 @@ impl Session {
     }
 
     /// A connection that is lost has rolled back too.
-    async fn roll_back(&mut self, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {
+    async fn roll_back(&mut self, span: &mut Span, active: &mut Checkout, end: End) -> Result<(), Failure> {
         let asker = Asker::new(&self.client, &span.watch);
         let mut asked = Vec::new();
         for branch in std::iter::once(&mut *active).chain(&mut span.parked) {
@@ -169,7 +175,7 @@ impl Session {
         }
         join_all(asked).await;
         asker.finish(&mut self.relay);
-        self.end_span(span, active, End::RolledBack, None);
+        self.end_span(span, active, end, None);
         Ok(())
     }
 

@@ -169,7 +169,7 @@ pub enum NodeRequest {
 }
 
 /// What an endpoint asks about the parts of its commits.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum PartRequest {
     /// The writer is to store the parts that are prepared from now on. It answers with the number of the stream that reads them.
     Ready,
@@ -177,6 +177,10 @@ pub enum PartRequest {
     Stored(u64, Id),
     /// The writer is to end this part as its decider says. Has it ended?
     Settle(Id),
+    /// The open transaction of this process may follow the changes of `main` that have this SHA-256.
+    Admit([u8; 32], u32),
+    /// Any later writer may follow these, for a part that is stored.
+    AdmitStored(Vec<[u8; 32]>),
 }
 
 /// What a node answers.

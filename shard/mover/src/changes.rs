@@ -73,8 +73,8 @@ pub(crate) struct Layout {
     pub(crate) name: String,
     pub(crate) columns: Vec<String>,
     pub(crate) key: Vec<usize>,
-    pub(crate) shard_key: usize,
-    pub(crate) key_type: KeyType,
+    /// `None` for a reference table.
+    pub(crate) shard_key: Option<(usize, KeyType)>,
 }
 
 /// All that has happened to one key since its table's last step.
@@ -106,7 +106,7 @@ impl Changes {
     ///
     /// An update can change a row's shard: an applier writes a delete and an insert of one key as such.
     pub(crate) fn push(&mut self, table: &Layout, old: Option<&[Value]>, new: Option<&[Value]>) -> Result<(), String> {
-        let named = old.filter(|_| table.key.contains(&table.shard_key));
+        let named = old.filter(|_| table.shard_key.is_none_or(|(at, _)| table.key.contains(&at)));
         let (moved, moves) = (self.has(table, named)?, self.has(table, new)?);
         let old = old
             .filter(|_| moved != Some(false))
@@ -164,10 +164,13 @@ impl Changes {
 
     /// Whether a row is of the moving shards. `None` if the stream does not say.
     fn has(&self, table: &Layout, row: Option<&[Value]>) -> Result<Option<bool>, String> {
-        let Some(Value::Text(text)) = row.map(|row| row[table.shard_key]) else {
+        let Some((at, key_type)) = table.shard_key else {
+            return Ok(row.map(|_| true));
+        };
+        let Some(Value::Text(text)) = row.map(|row| row[at]) else {
             return Ok(None);
         };
-        let key = table.key_type.parse(text);
+        let key = key_type.parse(text);
         let key = key.ok_or_else(|| format!("a shard key of {} cannot be read", table.name))?;
         Ok(Some(self.shards.contains(key.shard())))
     }

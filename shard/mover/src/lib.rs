@@ -17,6 +17,8 @@
 //!
 //! *Where to start.* `term` and `parts`, then `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
 
+mod adding;
+mod cells;
 mod changes;
 mod decoder;
 mod members;
@@ -34,6 +36,7 @@ mod tables;
 mod term;
 mod waits;
 
+pub use cells::CellPlan;
 pub use moves::Moves;
 pub use plan::{Plan, PlannedMove};
 pub use status::{Cell, Moving, OpenPart, Progress};

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
+use synapse_engine_schema::Snapshot;
 use synapse_shard_map::{Request, ShardSet};
 use synapse_shard_span::{Decision, Id};
 
@@ -23,6 +24,10 @@ pub(crate) enum Question {
     Part(u64, Bytes),
     /// The answer to that question.
     LastPart(u64, Bytes),
+    /// `(BTreeSet<Id>, VersionVector)`, from a member: which of these transactions are open there, and all that it has committed since.
+    Open(Vec<Id>),
+    /// `()`, from a member: its daemon may follow the batches with these digests.
+    Admit(Vec<[u8; 32]>),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -47,4 +52,16 @@ pub(crate) enum OfWriter {
     OpenParts,
     /// `bool`: whether it had such a part.
     Settle(Id, Decision),
+    /// `BTreeSet<CellName>`, from `main`: the cells that were added. With `true` no failover takes that answer back.
+    Added(bool),
+    /// `CellPlan`, from `main`. With `true` and without an obstacle it adds the cell.
+    Add(CellName, bool),
+    /// The same for its removal.
+    Remove(CellName, bool),
+    /// `Vec<String>`: what keeps it from being added, given the schema of `main` and the names of its reference tables.
+    Candidate(Snapshot, Vec<String>),
+    /// `()`, once a quorum has this batch of `synapse.take_broadcast`.
+    Follow(String),
+    /// `Diff`, of the objects whose kind and name contain the text.
+    Compare(Snapshot, String),
 }

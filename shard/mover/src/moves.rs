@@ -1,16 +1,18 @@
 //! Runs a cell's moves on its writer, and answers other nodes.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use synapse_engine_identity::{CellName, Origin};
+use synapse_engine_identity::{CellName, NodeId, Origin};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_membership::{Membership, Respondent};
+use synapse_engine_schema::Snapshot;
 use synapse_engine_writer::{PartKeeper, Writer};
 use synapse_shard_gate::{Answer, PartRequest};
 use synapse_shard_map::{Error as MoveError, Mover, Request, ShardSet};
@@ -20,7 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::messages::{OfWriter, Question};
 use crate::node::Node;
-use crate::parts::Parts;
+use crate::parts::{self, Parts};
+use crate::plan::{SCAN_PATIENCE, in_cell, not_added};
 use crate::status::Progress;
 use crate::tables::{self, Readiness};
 use crate::term::Term;
@@ -45,9 +48,11 @@ struct Order {
 
 /// This node as its cell's writer.
 #[derive(Debug)]
-struct Writing {
-    term: Term,
-    parts: Parts,
+pub(crate) struct Writing {
+    pub(crate) term: Term,
+    pub(crate) parts: Parts,
+    /// Held while a cell is added or removed.
+    pub(crate) changing_cells: tokio::sync::Mutex<()>,
     order: watch::Sender<Option<Order>>,
 }
 
@@ -56,8 +61,8 @@ struct Writing {
 pub struct Moves {
     pub(crate) node: Arc<Node>,
     writing: Mutex<Option<Arc<Writing>>>,
-    /// A cell has one move, and that has one question under way.
-    parts: Mutex<(u64, Vec<u8>)>,
+    /// The long question that each node is asking, with its number.
+    parts: Mutex<BTreeMap<NodeId, (u64, Vec<u8>)>>,
 }
 
 impl Moves {
@@ -119,6 +124,7 @@ impl Moves {
                 parts: Parts::new(Arc::clone(&self.node), tenure.clone()),
                 term: Term::new(Arc::clone(&self.node), tenure),
                 order: watch::Sender::default(),
+                changing_cells: tokio::sync::Mutex::default(),
             });
             *self.writing.lock().expect(UNPOISONED) = Some(Arc::clone(&writing));
             // It answers other nodes from the moment that there is a second cell.
@@ -149,9 +155,8 @@ impl Moves {
         question: OfWriter,
         patience: Duration,
     ) -> Result<T, Error> {
-        let writer = self.node.writer_of(cell)?;
-        if writer != self.node.shared.me {
-            return self.node.ask(writer, &Question::Writer(question), patience).await;
+        if self.node.writer_of(cell)? != self.node.shared.me {
+            return self.node.ask_writer(cell, question, patience).await;
         }
         Ok(decode(&self.answer_as_writer(cell, question).await?)?)
     }
@@ -166,18 +171,25 @@ impl Moves {
         loop {
             question = match question {
                 Question::Round(round) => return Ok(encode(&members::answer(&self.node, &round).await?)),
+                Question::Open(ids) => return Ok(encode(&parts::open_here(&self.node, &ids).await?)),
+                Question::Admit(digests) if cell == self.node.shared.cell() => {
+                    return Ok(encode(&parts::admit_here(&self.node, &digests, 0).await?));
+                }
+                Question::Admit(_) => return Err(failure(format!("{from} is in another cell"))),
                 Question::Writer(question) => return self.answer_as_writer(cell, question).await,
-                Question::Part(number, part) => return self.collect(number, &part).map(|()| encode(&())),
+                Question::Part(number, part) => return self.collect(from.node, number, &part).map(|()| encode(&())),
                 Question::LastPart(number, part) => {
-                    self.collect(number, &part)?;
-                    decode(&std::mem::take(&mut self.parts.lock().expect(UNPOISONED).1))?
+                    self.collect(from.node, number, &part)?;
+                    let whole = self.parts.lock().expect(UNPOISONED).remove(&from.node);
+                    decode(&whole.unwrap_or_default().1)?
                 }
             };
         }
     }
 
-    fn collect(&self, number: u64, part: &[u8]) -> Result<(), Error> {
-        let (known, bytes) = &mut *self.parts.lock().expect(UNPOISONED);
+    fn collect(&self, from: NodeId, number: u64, part: &[u8]) -> Result<(), Error> {
+        let mut parts = self.parts.lock().expect(UNPOISONED);
+        let (known, bytes) = parts.entry(from).or_default();
         if std::mem::replace(known, number) != number {
             bytes.clear();
         }
@@ -218,6 +230,9 @@ impl Writing {
         let (mut mover, mut ordered, mut failures) = (Mover::new(&self.term), self.order.subscribe(), 0_u32);
         loop {
             let problem = mover.recover().await.err().map(|error| error.to_string());
+            if let Err(error) = self.forget_ended_cells().await {
+                tracing::debug!(%error, "cannot remove a cell that has no member; retrying");
+            }
             failures = problem.as_ref().map_or(0, |_| failures.saturating_add(1));
             if failures == FAILURES_MAX {
                 tracing::warn!(problem, "cannot end or undo a move of shards; retrying");
@@ -300,6 +315,12 @@ impl Writing {
             OfWriter::Waits => encode(&(node.writer.waits(Vec::new()).await?, node.writer.deadlocks())),
             OfWriter::OpenParts => encode(&self.parts.open_parts().await?),
             OfWriter::Settle(id, decision) => encode(&self.parts.settle_by_hand(id, decision).await?),
+            OfWriter::Added(for_good) => encode(&self.added(for_good).await?),
+            OfWriter::Add(cell, confirm) => encode(&self.add(cell, confirm).await?),
+            OfWriter::Remove(cell, confirm) => encode(&self.remove(cell, confirm).await?),
+            OfWriter::Candidate(main, references) => encode(&self.candidate(main, &references).await?),
+            OfWriter::Follow(batch) => encode(&self.follow(&batch).await?),
+            OfWriter::Compare(theirs, filter) => encode(&theirs.compare(Snapshot::take(&node.shared, &filter).await?)),
             OfWriter::Step(request, definitions) => {
                 if let Some(theirs) = definitions {
                     let ours = term.tables(ShardSet::EMPTY).await?.definitions();
@@ -327,6 +348,15 @@ impl Writing {
         if now.moving.is_some() || self.order.borrow().is_some() {
             return Err(failure(MoveError::Busy(now.cell)));
         }
+        if !now.cell.is_main() {
+            let added = self
+                .term
+                .node
+                .ask_writer(CellName::MAIN, OfWriter::Added(true), SCAN_PATIENCE)
+                .await;
+            let added: BTreeSet<CellName> = in_cell(CellName::MAIN, added)?;
+            added.get(&now.cell).ok_or_else(|| failure(not_added(now.cell)))?;
+        }
         for (name, table) in self.term.tables(shards - now.serves).await?.0 {
             if self.term.pages(&table).await?.is_some() {
                 return Err(failure(format!(
@@ -337,19 +367,24 @@ impl Writing {
         Ok(())
     }
 
+    /// What keeps this cell from being one of several.
+    pub(crate) async fn unfitness(&self) -> Result<Vec<String>, Error> {
+        let (term, session) = (&self.term, self.term.node.session().await?);
+        let mut obstacles = tables::obstacles(&session).await?;
+        term.node.keep(session);
+        obstacles.extend(term.tenure.require_quorum_commit().err().map(|error| error.to_string()));
+        if !term.node.shared.schema.replicates() {
+            obstacles.push("schema changes are not replicated; hint: set [schema] changes = \"replicate\"".to_owned());
+        }
+        Ok(obstacles)
+    }
+
     async fn readiness(&self) -> Result<Readiness, Error> {
         let (term, mut it) = (&self.term, Readiness::default());
-        let session = term.node.session().await?;
-        it.obstacles = tables::obstacles(&session).await?;
-        let unsettled = members::unsettled(&term.node, &session).await?;
+        it.obstacles = self.unfitness().await?;
+        let unsettled = members::unsettled(&term.node, &term.node.session().await?).await?;
         it.obstacles
             .extend(unsettled.map(|what| format!("it would wait for {what}")));
-        it.obstacles
-            .extend(term.tenure.require_quorum_commit().err().map(|error| error.to_string()));
-        if !term.node.shared.schema.replicates() {
-            it.obstacles
-                .push("schema changes are not replicated; hint: set [schema] changes = \"replicate\"".to_owned());
-        }
         match term.tables(ShardSet::EMPTY).await {
             Ok(tables) => it.definitions = tables.definitions(),
             Err(error) => it.obstacles.push(error.to_string()),

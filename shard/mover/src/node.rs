@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use crate::failure;
-use crate::messages::{PART_BYTES, Question};
+use crate::messages::{OfWriter, PART_BYTES, Question};
 
 /// A lock on the placement is held for as long as a commit waits for its quorum.
 const SETTINGS: &str = "SET lock_timeout = '30s'; SET jit = off";
@@ -86,6 +86,23 @@ impl Node {
         let agreed = self.membership.state();
         let holder = agreed.and_then(|agreed| agreed.lease(&LeaseName::writer(cell))?.holder);
         holder.ok_or_else(|| failure("no node writes; hint: `synapsectl writer show` on a node of that cell"))
+    }
+
+    /// No name of a cell is used twice, so one without members stays so.
+    pub(crate) fn has_ended(&self, cell: CellName) -> bool {
+        let agreed = self.membership.state();
+        agreed.is_some_and(|agreed| agreed.cells().any(|(it, members)| it == cell && members.count() == 0))
+    }
+
+    /// Asks the writer of another cell.
+    pub(crate) async fn ask_writer<T: DeserializeOwned>(
+        &self,
+        cell: CellName,
+        question: OfWriter,
+        patience: Duration,
+    ) -> Result<T, Error> {
+        self.ask(self.writer_of(cell)?, &Question::Writer(question), patience)
+            .await
     }
 
     /// Asks another node.

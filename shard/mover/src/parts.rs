@@ -1,6 +1,7 @@
 //! Gives the rules of `shard/span` this cell's server, for one term of its writer. Nothing is decided here.
 
 mod host;
+mod member;
 mod redo;
 mod store;
 
@@ -16,6 +17,7 @@ use synapse_shard_span::{Decision, Id, Part, Settler, forget};
 use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
+pub(crate) use member::{admit_here, open_here};
 use store::Store;
 
 /// A part that has lost its endpoint keeps its locks for up to twice this time.
@@ -124,6 +126,12 @@ impl Parts {
         match request {
             PartRequest::Ready => Ok(self.store.ready().await),
             PartRequest::Stored(stream, id) => self.store.has(stream, id).await,
+            PartRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
+                .await
+                .map(|()| Answer::Whether(true)),
+            PartRequest::AdmitStored(digests) => {
+                member::admit(&self.node, digests).await.map(|()| Answer::Whether(true))
+            }
             PartRequest::Settle(id) => {
                 let left = self.settle(Some(id)).await?;
                 Ok(Answer::Whether(left.iter().all(|it| it.id != id)))

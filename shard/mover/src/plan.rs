@@ -70,6 +70,7 @@ impl Moves {
             let placement = status.as_ref().ok().map(|(placement, _)| *placement);
             Cell {
                 name,
+                added: None,
                 nodes: agreed.members(name).origins().map(|it| it.node).collect(),
                 writer: placement.and(writer.ok()).map(|it| it.node),
                 error: status.as_ref().err().map(ToString::to_string),
@@ -80,6 +81,7 @@ impl Moves {
         };
         let only = || Cell {
             name: CellName::MAIN,
+            added: Some(true),
             nodes: self.node.shared.nodes().into_iter().collect(),
             writer: self.node.writer.status().and_then(|it| it.node),
             error: None,
@@ -88,10 +90,14 @@ impl Moves {
             progress: Progress::default(),
         };
         Box::pin(async move {
-            match self.has_cells() {
-                true => join_all(self.names().into_iter().map(cell)).await,
-                false => vec![only()],
+            if !self.has_cells() {
+                return vec![only()];
             }
+            let (mut cells, added) = tokio::join!(join_all(self.names().into_iter().map(cell)), self.added());
+            for it in &mut cells {
+                it.added = added.as_ref().ok().map(|added| added.contains(&it.name));
+            }
+            cells
         })
     }
 
@@ -123,6 +129,12 @@ impl Moves {
         Box::pin(async move {
             if !self.names().contains(&target) {
                 return Ok((target.is_main()).then(Plan::default));
+            }
+            if !self.added().await?.contains(&target) {
+                return Ok(Some(Plan {
+                    obstacles: vec![not_added(target)],
+                    ..Plan::default()
+                }));
             }
             let (to, _) = in_cell(target, self.status(target).await)?;
             let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
@@ -241,4 +253,8 @@ impl Moves {
 
 pub(crate) fn in_cell<T>(cell: CellName, outcome: Result<T, Error>) -> Result<T, Error> {
     outcome.map_err(|error| failure(format!("in cell {cell}: {error}")))
+}
+
+pub(crate) fn not_added(cell: CellName) -> String {
+    format!("cell {cell} does not follow the schema of main; hint: synapsectl cell add {cell}")
 }

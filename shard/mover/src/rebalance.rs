@@ -28,7 +28,12 @@ impl Moves {
             } else if names.is_empty() && without.is_empty() {
                 return Ok(Ok(Plan::default()));
             }
-            for &cell in &names {
+            let added = if names.is_empty() {
+                BTreeSet::new()
+            } else {
+                self.added().await?
+            };
+            for &cell in &added {
                 let (placement, _) = in_cell(cell, self.status(cell).await)?;
                 let sizes: Sizes = in_cell(cell, self.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
                 let own = ShardSet::ALL
@@ -39,7 +44,7 @@ impl Moves {
                 placements.push(placement);
             }
             let mut plan = Plan::default();
-            match even(&served, names.into_iter().filter(|it| !without.contains(it)).collect()) {
+            match even(&served, added.into_iter().filter(|it| !without.contains(it)).collect()) {
                 Ok(moves) => plan.moves = moves,
                 Err(obstacle) => plan.obstacles.push(obstacle),
             }

@@ -10,6 +10,8 @@ use synapse_shard_map::Placement;
 pub struct Cell {
     /// Its name.
     pub name: CellName,
+    /// Whether it follows the schema of `main`, and can have shards. Null if `main` does not answer.
+    pub added: Option<bool>,
     /// Its members.
     pub nodes: Vec<NodeId>,
     /// The node that has answered.

@@ -16,8 +16,8 @@ use tokio_postgres::{Client, Row};
 use crate::changes::{KeyType, Layout};
 use crate::failure;
 
-const SHARDED: &str = "FROM synapse.all_kinds k JOIN pg_class rel ON rel.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
-    WHERE kind = 'sharded' AND k.relkind = 'r'";
+const KINDS: &str = "FROM synapse.all_kinds k JOIN pg_class rel ON rel.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
+    WHERE k.relkind = 'r'";
 const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles() \
     UNION SELECT 'no transaction could write in two cells; hint: set max_prepared_transactions to max_connections on all nodes, and restart' \
      WHERE current_setting('max_prepared_transactions') = '0' \
@@ -27,10 +27,8 @@ const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles
      WHERE contype IN ('p', 'u', 'x') AND condeferrable AND conparentid = 0 AND key <> ALL (conkey) AND NOT EXISTS (\
            SELECT FROM pg_constraint f JOIN synapse.kinds p ON p.relation = f.confrelid \
             WHERE f.conrelid = u.conrelid AND f.conkey <@ u.conkey AND p.kind = 'sharded') \
-    UNION SELECT format('%s refers to the reference table %s, whose rows other cells do not get; hint: drop the constraint %I', \
-                        c.root, p.root, conname) \
-      FROM pg_constraint JOIN synapse.all_kinds c ON c.relation = conrelid JOIN synapse.all_kinds p ON p.relation = confrelid \
-     WHERE conparentid = 0 AND (c.kind, p.kind) = ('sharded', 'reference') ORDER BY 1";
+    UNION SELECT 'a commit in several cells needs PostgreSQL 15; hint: upgrade its nodes' WHERE current_setting('server_version_num')::int < 150000 \
+    UNION SELECT 'the server does not count scans; hint: set track_counts = on' WHERE NOT current_setting('track_counts')::boolean ORDER BY 1";
 
 /// A table that holds rows: a sharded one without partitions, or a partition.
 #[derive(Debug)]
@@ -57,13 +55,24 @@ pub(crate) struct Readiness {
 impl Tables {
     pub(crate) async fn read(shared: &Shared, session: &mut Client, shards: ShardSet) -> Result<Self, Error> {
         let catalog = TableCatalog::read(session, &exclusions(shared), &shared.numbers).await?;
+        Self::of(session, &catalog, shards, "AND kind = 'sharded'").await
+    }
+
+    /// The sharded and reference tables with all their rows, as the open transaction has made them.
+    pub(crate) async fn of_transaction(shared: &Shared, session: &Client) -> Result<Self, Error> {
+        session.batch_execute("RESET ROLE; SET LOCAL search_path = pg_catalog; SET LOCAL enable_seqscan = on; SET LOCAL enable_hashjoin = on").await?;
+        let catalog = synapse_engine_setup::catalog_of(session, None, &exclusions(shared)).await?;
+        Self::of(session, &TableCatalog::new(catalog, &shared.numbers), ShardSet::ALL, "").await
+    }
+
+    async fn of(session: &Client, catalog: &TableCatalog, shards: ShardSet, condition: &str) -> Result<Self, Error> {
         let sql = format!(
-            "SELECT relation::text, nspname::text, relname::text, shard_key::text, key_type, quote_ident(shard_key) {SHARDED}"
+            "SELECT relation::text, nspname::text, relname::text, shard_key::text, key_type, quote_ident(shard_key) {KINDS} {condition}"
         );
         let rows = session.query_typed(&sql, &[]).await?;
         let tables = rows
             .iter()
-            .map(|row| Ok((row.try_get(0)?, Sharded::of(row, &catalog, shards)?)));
+            .map(|row| Ok((row.try_get(0)?, Sharded::of(row, catalog, shards)?)));
         tables.collect::<Result<_, Error>>().map(Tables)
     }
 
@@ -99,31 +108,34 @@ impl Sharded {
         let types = BTreeMap::from_iter(writable.map(|it| (it.name.as_str(), it.type_sql.as_str())));
         let place = |name: &str| types.keys().position(|it| *it == name).ok_or_else(unfit);
         let key = Vec::from_iter(table.key.iter().map(|id| table.at(*id).name.as_str()));
-        let (shard_key, key_type): (&str, Option<&str>) = (row.try_get(3)?, row.try_get(4)?);
-        let key_type = key_type.filter(|_| !key.is_empty()).ok_or_else(unfit)?;
+        let (shard_key, key_type): (Option<&str>, Option<&str>) = (row.try_get(3)?, row.try_get(4)?);
+        let hashed = |name| Ok::<_, Error>((place(name)?, key_type.and_then(KeyType::named).ok_or_else(unfit)?));
         let layout = Layout {
             columns: types.keys().map(ToString::to_string).collect(),
             key: key.iter().map(|name| place(name)).collect::<Result<_, _>>()?,
-            shard_key: place(shard_key)?,
-            key_type: KeyType::named(key_type).ok_or_else(unfit)?,
+            shard_key: shard_key.map(hashed).transpose()?,
             name: name.clone(),
         };
+        layout.key.first().ok_or_else(unfit)?;
         let columns = Vec::from_iter(types.iter().map(|(name, of)| format!("{name} {of}"))).join(", ");
-        // With `= 1` the planner would expect half a percent of the rows.
-        let condition = format!(
-            "get_bit(B'{}', synapse.shard_of(t.{}::pg_catalog.{})) <> 0",
-            shards.bits(),
-            row.try_get::<_, &str>(5)?,
-            key_type.replace("bigint", "int8")
-        );
+        let condition = match row.try_get::<_, Option<&str>>(5)?.zip(key_type) {
+            // With `= 1` the planner would expect half a percent of the rows.
+            Some((column, key_type)) => format!(
+                "get_bit(B'{}', synapse.shard_of(t.{column}::pg_catalog.{})) <> 0",
+                shards.bits(),
+                key_type.replace("bigint", "int8")
+            ),
+            None => "true".to_owned(),
+        };
         let ids = types.keys().filter_map(|name| table.column(name));
         Ok(Sharded {
             name: [row.try_get(1)?, row.try_get(2)?],
             layout: Arc::new(layout),
             rows: Subset::new(Arc::clone(table), ids.collect(), condition),
             definition: format!(
-                "{name} ({columns}) with the key ({}), sharded by {shard_key}",
-                key.join(", ")
+                "{name} ({columns}) with the key ({}), sharded by {}",
+                key.join(", "),
+                shard_key.unwrap_or_default()
             ),
         })
     }
@@ -131,7 +143,9 @@ impl Sharded {
 
 /// Changes with each change of a sharded table's columns or indexes, and with which tables are sharded.
 pub(crate) async fn version(session: &Client) -> Result<Option<String>, Error> {
-    let sql = format!("SELECT string_agg(form || ' ' || (\n{TABLE_VERSION}), ' ' ORDER BY rel.oid) {SHARDED}");
+    let sql = format!(
+        "SELECT string_agg(form || ' ' || (\n{TABLE_VERSION}), ' ' ORDER BY rel.oid) {KINDS} AND kind = 'sharded'"
+    );
     Ok(session.query_typed_one(&sql, &[]).await?.try_get(0)?)
 }
 
@@ -163,6 +177,6 @@ pub(crate) fn difference(cells: [(CellName, &[String]); 2]) -> Option<String> {
         (other, one)
     };
     Some(format!(
-        "cell {has} has the table {table}, and cell {lacks} has not; hint: create and shard the same tables in both"
+        "cell {has} has the table {table}, and cell {lacks} has not; hint: synapsectl schema diff"
     ))
 }

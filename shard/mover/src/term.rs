@@ -14,7 +14,7 @@ use tokio_postgres::Client;
 
 use crate::changes::Rows;
 use crate::members::{Awaited, settle};
-use crate::messages::{OfWriter, Question};
+use crate::messages::OfWriter;
 use crate::node::Node;
 use crate::status::Progress;
 use crate::stream::Stream;
@@ -174,8 +174,9 @@ impl Term {
             true => Some(self.tables(ShardSet::EMPTY).await?.definitions()),
             false => None,
         };
-        let question = Question::Writer(OfWriter::Step(request, definitions));
-        self.node.ask(self.node.writer_of(cell)?, &question, patience).await
+        self.node
+            .ask_writer(cell, OfWriter::Step(request, definitions), patience)
+            .await
     }
 
     async fn catch_up(&self, stream: &mut Stream) -> Result<(), Error> {

@@ -221,6 +221,10 @@ impl Binding<'_> {
         if message.tag == FromServer::CommandComplete && self.relay.has_copied(message) {
             return;
         }
+        if message.tag == FromServer::CommandComplete && std::mem::take(&mut self.relay.exchange.framing.owes_tag) {
+            self.relay.exchange.owed = Some(message.body.to_vec());
+            return self.completed(text(message.body).0);
+        }
         match self.relay.for_client(message) {
             None => self.relay.output.push(message.tag, message.body),
             Some(body) => self.relay.output.push(message.tag, &body),

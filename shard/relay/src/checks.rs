@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use synapse_shard_cut::Route;
+use synapse_shard_cut::{Broadcast, Route};
 use synapse_shard_map::ShardSet;
 
 use crate::Binding;
@@ -19,6 +19,18 @@ pub(crate) struct Check {
     pub(crate) shards: ShardSet,
     /// Whether it does not run as it is. Its parts have their own checks.
     pub(crate) is_split: bool,
+    pub(crate) broadcast: Broadcast,
+}
+
+impl Check {
+    pub(crate) fn of(route: Arc<Route>, shards: ShardSet) -> Self {
+        Check {
+            route,
+            shards,
+            is_split: false,
+            broadcast: Broadcast::None,
+        }
+    }
 }
 
 /// The checks within the text of a `Query`. No message can come before one in its transaction.
@@ -34,7 +46,15 @@ pub(crate) struct Spliced {
 
 impl Binding<'_> {
     /// The statement that the cell has to run first, unless it has in this transaction.
-    fn check(&mut self, Check { route, shards, .. }: &Check) -> Option<String> {
+    fn check(
+        &mut self,
+        Check {
+            route,
+            shards,
+            broadcast,
+            ..
+        }: &Check,
+    ) -> Option<String> {
         let routing = self.relay.transaction.routing.as_mut()?;
         let locked = if route.locks_rows { *shards } else { ShardSet::EMPTY };
         let is_new = (*shards - routing.entered) | (locked - routing.locked) != ShardSet::EMPTY;
@@ -44,15 +64,18 @@ impl Binding<'_> {
         } else if is_due {
             (routing.entered, routing.locked) = (routing.entered | *shards, routing.locked | locked);
         }
-        is_due.then(|| {
-            let list = Vec::from_iter(shards.iter().map(|it| it.to_string())).join(",");
-            let enter = format!("SELECT synapse.enter('{{{list}}}') AS \"{COLUMN}\"");
-            match route.locks_rows {
-                true => format!(
-                    "{enter}, pg_catalog.count(synapse.may_write(it)) FROM pg_catalog.unnest('{{{list}}}'::pg_catalog.int4[]) AS it"
-                ),
-                false => enter,
-            }
+        let begin = routing.span.broadcasting.begin(*broadcast, route);
+        if !is_due {
+            return begin.map(|it| format!("SELECT {it} AS \"{COLUMN}\""));
+        }
+        let list = Vec::from_iter(shards.iter().map(|it| it.to_string())).join(",");
+        let begin = begin.map(|it| format!(", {it}")).unwrap_or_default();
+        let enter = format!("SELECT synapse.enter('{{{list}}}') AS \"{COLUMN}\"{begin}");
+        Some(match route.locks_rows {
+            true => format!(
+                "{enter}, pg_catalog.count(synapse.may_write(it)) FROM pg_catalog.unnest('{{{list}}}'::pg_catalog.int4[]) AS it"
+            ),
+            false => enter,
         })
     }
 

@@ -32,6 +32,7 @@
 mod answers;
 mod aside;
 mod backend;
+mod broadcast;
 mod checks;
 mod commit;
 mod defaults;
@@ -41,6 +42,7 @@ mod keys;
 mod loss;
 mod marks;
 mod memory;
+mod misrouted;
 mod names;
 mod one_node;
 mod output;

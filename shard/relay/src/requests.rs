@@ -215,13 +215,26 @@ impl Binding<'_> {
         self.drain()?;
         self.relay.exchange.query = SimpleQuery::Begun;
         let verdict = cache.verdict(sql, self.relay.lexing);
-        let check = self.route(&verdict, &Arguments::of_query(sql))?;
+        let body = verdict.route.as_ref().and_then(|it| it.body.clone());
+        match body
+            .filter(|it| self.relay.map.is_some() && it.end <= sql.len() && self.relay.exchange.block != Status::Failed)
+        {
+            Some(body) => {
+                let body = self.cut_body(sql, body);
+                self.run_query(&body, &cache.verdict(&body, self.relay.lexing))
+            }
+            None => self.run_query(sql, &verdict),
+        }
+    }
+
+    fn run_query(&mut self, sql: &[u8], verdict: &Arc<Verdict>) -> Sent {
+        let check = self.route(verdict, &Arguments::of_query(sql))?;
         if check.as_ref().is_some_and(|it| it.is_split) {
             self.relay.names.set(b"", None);
-            self.relay.exchange.splitting = Some(Splitting::of_query(&verdict, sql));
+            self.relay.exchange.splitting = Some(Splitting::of_query(verdict, sql));
             return self.split(None, usize::MAX);
         }
-        self.provide_for(&verdict)?;
+        self.provide_for(verdict)?;
         let is_first = !self.relay.transaction.commit.may_have_happened();
         let commits = self.relay.exchange.block == Status::Idle
             && (verdict.effect == Effect::Write || self.relay.transaction.wrote);
@@ -235,7 +248,7 @@ impl Binding<'_> {
             verdict.effect
         })?;
         self.leaves(&verdict.session_effects);
-        self.note_controls(&verdict);
+        self.note_controls(verdict);
         self.skim(&verdict.session_effects, sql);
         self.relay.exchange.rows = Rows::of(&verdict.session_effects);
         self.relay.names.set(b"", None);

@@ -11,21 +11,16 @@ use synapse_shard_cut::{Obstacle, Route};
 use synapse_shard_map::{Found, Map, Needs, ShardSet, Version};
 use synapse_shard_oids::FIRST_USER_OID;
 
-use crate::backend::{Answer, Expected, InternalQuery, Pin};
+use crate::backend::{Answer, InternalQuery};
 use crate::checks::Check;
 use crate::keys::Arguments;
-use crate::loss::REPEATS_MAX;
+use crate::misrouted::moved;
 use crate::names::Named;
 use crate::requests::{Sent, Stalled};
 use crate::span::{Span, needs_home};
-use crate::state::{Outcome, Status};
-use crate::wire::{Field, FromClient, FromServer, Request, Response, put, text};
+use crate::state::Status;
+use crate::wire::{FromClient, FromServer, Request, text};
 use crate::{Binding, Pooling, Problem, Relay, Step};
-
-/// The SQLSTATE of `synapse.enter` and of the guard.
-pub(crate) const WRONG_CELL: &[u8] = b"57P99";
-/// How the guard's refusal of an old snapshot begins. The server does not translate it.
-const OLD_SNAPSHOT: &[u8] = b"shards have moved since";
 
 /// What is known of a transaction's cells. All but its span and the shards that it has entered and locked outlasts a repeat.
 #[derive(Debug, Default)]
@@ -42,7 +37,7 @@ pub(crate) struct Routing {
     /// Whether it has begun again in the cell of a statement that changes the session.
     has_moved_home: bool,
     stage: Stage,
-    refusal: Refusal,
+    pub(crate) refusal: Refusal,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,7 +56,7 @@ enum Stage {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Refusal {
+pub(crate) enum Refusal {
     #[default]
     None,
     /// Its cell has just refused it, and has not been asked for its placement since.
@@ -302,27 +297,28 @@ impl Binding<'_> {
         verdict: Option<&Verdict>,
     ) -> Result<Option<Check>, Stalled> {
         let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
+        self.await_broadcast(needs)?;
         let problem = match self.relay.map.as_ref().map(|map| map.find(needs)) {
             // While one cell has all shards, no key has to be known.
             Some(Found::Several(..)) if route.split.is_some() => {
-                let (shards, is_split) = (ShardSet::EMPTY, true);
                 return Ok(Some(Check {
-                    route,
-                    shards,
-                    is_split,
+                    is_split: true,
+                    ..Check::of(route, ShardSet::EMPTY)
                 }));
             }
             Some(Found::Several(one, other)) => Some(several(&route, obstacle, [one, other])),
             Some(found) if !needs.is_empty() => self.place(needs, found, verdict)?,
             Some(_) | None => verdict.map_or(Ok(None), |it| self.place_without_needs(it))?,
         };
-        let Some(problem) = problem else {
-            let (shards, is_split) = (needs.shards, false);
-            return Ok(Some(Check {
-                route,
-                shards,
-                is_split,
-            }));
+        let problem = match problem.map_or_else(|| self.begin_broadcast(&route, needs, verdict), Err) {
+            Ok(broadcast) => {
+                self.run_in_other_cells(&route, arguments.sql, verdict)?;
+                return Ok(Some(Check {
+                    broadcast,
+                    ..Check::of(route, needs.shards)
+                }));
+            }
+            Err(problem) => problem,
         };
         self.drain()?;
         if matches!(obstacle, Some(Obstacle::Unparsed | Obstacle::Unreadable)) {
@@ -427,71 +423,6 @@ impl Binding<'_> {
             self.send(FromClient::Bind, &[b"\0\0", arguments.bound], Answer::Hidden);
         }
     }
-
-    /// The transaction begins again when the server has rolled it back. A connection with the session's state is closed instead.
-    fn leave_cell(&mut self) {
-        if self.has_changed_state() || self.relay.pooling == Pooling::Session {
-            (self.backend.pin, self.relay.step) = (Pin::Lasting, Some(Step::Elsewhere));
-        }
-        self.relay.begin_again();
-    }
-
-    /// The server has answered a query that leaves its cell.
-    pub(crate) fn has_left(&mut self, status: &[u8]) {
-        self.backend.expected.pop_front();
-        match status {
-            b"I" => self.relay.step = Some(Step::Elsewhere),
-            _ => self.backend.internal_query(InternalQuery::Leave, "ROLLBACK"),
-        }
-    }
-
-    /// Returns whether an error says that the shards are elsewhere. If so, it has been acted on.
-    pub(crate) fn follows_shards(&mut self, error: Response<'_>) -> bool {
-        let is_old = error.field(Field::Code) == b"40001" && error.field(Field::Message).starts_with(OLD_SNAPSHOT);
-        if self.relay.map.is_none() || error.field(Field::Code) != WRONG_CELL && !is_old {
-            return false;
-        }
-        let Relay {
-            exchange,
-            transaction,
-            output,
-            ..
-        } = &*self.relay;
-        // Behind a check, only `COMMIT` can have committed a part of a `Query`.
-        let is_undone = exchange.spliced.as_ref().is_some_and(|it| it.is_first) && exchange.outcome == Outcome::Open;
-        let can_repeat = transaction.repeats < REPEATS_MAX
-            && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound());
-        let problem = match self.relay.routing().refusal {
-            Refusal::Lasting if !is_old => row_of_another_cell(&Problem::of(error)),
-            Refusal::None | Refusal::New | Refusal::Known if can_repeat => {
-                self.relay.routing().refusal = Refusal::New;
-                self.relay.transaction.reads_on_writer = true;
-                self.skip_to_leave();
-                return true;
-            }
-            Refusal::None | Refusal::New | Refusal::Known | Refusal::Lasting => {
-                self.relay.refused_row(&Problem::of(error))
-            }
-        };
-        self.relay.output.push(FromServer::Error, &problem.body("ERROR"));
-        self.skip_to_sync();
-        true
-    }
-
-    fn skip_to_leave(&mut self) {
-        let skipped = std::mem::take(&mut self.backend.expected);
-        if !skipped.iter().any(|it| matches!(it.answer, Answer::Ready)) {
-            put(&mut self.backend.outgoing, FromClient::Sync, &[]);
-        }
-        if skipped.iter().any(|it| matches!(it.answer, Answer::Discarded)) {
-            self.backend.last_draw = Some((0, 0));
-        }
-        self.backend.expected.push_back(Expected {
-            answer: Answer::InternalQuery(InternalQuery::Leave),
-            mark: usize::MAX,
-        });
-        self.leave_cell();
-    }
 }
 
 fn reads_last_value(verdict: &Verdict) -> bool {
@@ -522,18 +453,4 @@ fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 
     Problem::new("0A000", format!("the statement needs the cells {one} and {other}"))
         .detail(&detail.unwrap_or_default())
         .hint("Send a statement for each shard key, and another for unsharded tables. They can share a transaction.")
-}
-
-pub(crate) fn row_of_another_cell(refusal: &Problem) -> Problem {
-    Problem::new("0A000", "the statement writes a row of another cell")
-        .detail(&format!("The {}.", refusal.message))
-        .hint("Write the rows of one shard key in each statement, also in its triggers.")
-}
-
-pub(crate) fn moved() -> Problem {
-    Problem::new(
-        "40001",
-        "the shards of this transaction are moving, and it cannot be repeated",
-    )
-    .hint("Run it again.")
 }

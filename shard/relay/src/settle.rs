@@ -139,6 +139,7 @@ impl Binding<'_> {
             _ => Status::Failed,
         };
         match (self.relay.exchange.quorum == QuorumWait::Missed, status) {
+            (false, Status::InBlock) if self.relay.map.is_some() && self.broadcasts_before_ready() => return,
             (false, _) if self.relay.exchange.is_implicit => return self.end_span(status == Status::InBlock),
             (false, _) => {}
             (true, Status::Idle) => self.backend.internal_query(InternalQuery::Confirm, CONFIRM),

@@ -11,6 +11,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Cache, Control, Effect, SessionEffect, Suspicion, Verdict};
 use synapse_shard_map::ShardSet;
 
+use crate::broadcast::Broadcasting;
 use crate::marks::{Follower, Marks};
 use crate::relay::verdict;
 use crate::requests::{Sent, Stalled};
@@ -34,6 +35,10 @@ pub enum Task {
     BeginCopies,
     /// They get its data: [`Relay::take_copied`], then [`Relay::note_copied`] or [`Binding::copy_fails`].
     Copy,
+    /// The other cells follow what `main` has changed: [`Relay::take_broadcast`], then [`Binding::broadcast_ended`].
+    Broadcast,
+    /// They run the next statement, each on a connection of its own: [`Relay::take_for_each_cell`].
+    EachCell,
     /// All commit: [`Binding::vote`], then [`Binding::span_ended`].
     Commit,
     /// All roll back, then [`Binding::span_ended`].
@@ -67,6 +72,7 @@ pub(crate) struct Span {
     cursors: BTreeSet<String>,
     /// Whether it has declared a cursor `WITH HOLD`, which the commit runs to its end.
     holds_cursor: bool,
+    pub(crate) broadcasting: Broadcasting,
     /// The portals whose statements are split. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
 }
@@ -120,6 +126,7 @@ impl Span {
 
     fn undone(&mut self) {
         self.has_undone = self.home.is_some();
+        self.broadcasting.undone();
         self.cursors.clear();
         self.branches
             .values_mut()

@@ -346,11 +346,7 @@ impl Binding<'_> {
             return self.refuse_statement(problem);
         }
         let route = it.route().0;
-        self.send_check(Some(&Check {
-            route,
-            shards,
-            is_split: false,
-        }));
+        self.send_check(Some(&Check::of(route, shards)));
         Ok(())
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
 use crate::Problem;
+use crate::broadcast::Framing;
 use crate::checks::Spliced;
 use crate::commit::Commit;
 use crate::names::Shape;
@@ -75,6 +76,7 @@ pub(crate) struct Exchange {
     /// The statement at the cursor, if its rows go to several cells.
     pub(crate) splitting: Option<Box<Splitting>>,
     pub(crate) copying: Option<Box<Copying>>,
+    pub(crate) framing: Framing,
     /// The effect of the last statement that it has executed.
     pub(crate) last: Option<Effect>,
     pub(crate) session_effects: Vec<SessionEffect>,

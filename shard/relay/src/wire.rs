@@ -233,6 +233,20 @@ impl Problem {
         self.with(Field::Hint, hint)
     }
 
+    /// Says where it has happened, in the place of what the server has said of that.
+    #[must_use]
+    pub fn in_context(mut self, context: &str) -> Self {
+        // The context, and the query within a function with its position.
+        let stays = |field: &&[u8]| field.first().is_some_and(|kind| !b"Wqp".contains(kind));
+        let fields = self.more.split(|byte| *byte == 0).filter(stays);
+        let context = format!("W{context}");
+        self.more = fields
+            .chain([context.as_bytes()])
+            .flat_map(|it| it.iter().copied().chain([0]))
+            .collect();
+        self
+    }
+
     pub(crate) fn with(mut self, field: Field, text: &str) -> Self {
         if !text.is_empty() {
             self.more

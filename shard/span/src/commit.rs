@@ -12,9 +12,9 @@ pub trait Branch {
 
     /// Its cell.
     fn cell(&self) -> CellName;
-    /// Runs what the transaction has deferred, and returns whether it has written. From now on its commit is provisional, and its
-    /// writer finds it open by this id.
-    fn vote(&mut self, id: Id) -> impl Future<Output = Result<bool, Self::Error>>;
+    /// Runs what the transaction has deferred, and says what its commit would be. From now on its server finds it open by
+    /// this id.
+    fn vote(&mut self, id: Id) -> impl Future<Output = Result<Vote, Self::Error>>;
     /// Prepares it. Returns when a quorum of its cell has its rows.
     fn prepare(&mut self, part: Part) -> impl Future<Output = Result<(), Self::Error>>;
     /// Commits it, together with the decision for these cells.
@@ -25,6 +25,17 @@ pub trait Branch {
     fn release(&mut self) -> impl Future<Output = ()>;
     /// Rolls back what is open or prepared, as far as it can.
     fn roll_back(&mut self) -> impl Future<Output = ()>;
+}
+
+/// What a branch's commit would be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Vote {
+    /// It has only read.
+    Nothing,
+    /// It is void unless it reaches a quorum.
+    Provisional,
+    /// It cannot be undone, as a schema change cannot. Without a quorum it arrives when its node is back.
+    Final,
 }
 
 /// What has become of a commit.
@@ -41,7 +52,7 @@ pub enum Outcome<E> {
 /// Commits a transaction. Of the branches that have written, that of `main` decides, or else the first.
 pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> {
     let votes = join_all(branches.iter_mut().map(|it| it.vote(id))).await;
-    let votes: Vec<bool> = match votes.into_iter().collect() {
+    let votes: Vec<Vote> = match votes.into_iter().collect() {
         Ok(votes) => votes,
         Err(why) => {
             join_all(branches.iter_mut().map(Branch::roll_back)).await;
@@ -49,13 +60,19 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
         }
     };
     let (mut writers, mut readers) = (Vec::new(), Vec::new());
-    for (branch, has_written) in branches.iter_mut().zip(votes) {
-        if has_written { &mut writers } else { &mut readers }.push(branch);
+    let is_final = votes.contains(&Vote::Final);
+    for (branch, vote) in branches.iter_mut().zip(votes) {
+        if vote == Vote::Nothing {
+            &mut readers
+        } else {
+            &mut writers
+        }
+        .push(branch);
     }
     // Only `main` has what cannot be prepared, such as notifications and temporary tables.
     writers.sort_by_key(|it| !it.cell().is_main());
     let outcome = match writers.split_first_mut() {
-        Some((decider, others)) => two_phases(id, *decider, others).await,
+        Some((decider, others)) => two_phases(id, is_final, *decider, others).await,
         None => Outcome::Committed,
     };
     // They end last. Otherwise an advisory lock would be free before the rows that it guards are visible.
@@ -67,10 +84,11 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
     outcome
 }
 
-async fn two_phases<B: Branch>(id: Id, decider: &mut B, others: &mut [&mut B]) -> Outcome<B::Error> {
+async fn two_phases<B: Branch>(id: Id, is_final: bool, decider: &mut B, others: &mut [&mut B]) -> Outcome<B::Error> {
     let part = Part {
         id,
         decider: decider.cell(),
+        is_final,
     };
     let prepared = join_all(others.iter_mut().map(|it| it.prepare(part))).await;
     if let Some(why) = prepared.into_iter().find_map(Result::err) {

@@ -15,6 +15,7 @@
 //! - **One commit decides.** A transaction commits if and only if its decider's commit stands. A quorum has each part before.
 //! - **Settle before opening.** A new writer ends all stored parts before it takes a client.
 //! - **Only the present writer answers.** It proves that by a commit with a quorum, after it has read its answer.
+//! - **A final commit may be anywhere.** Before a writer says that one has not happened, it hears every member of its cell.
 //! - **A decision outlives its parts.** It is forgotten when no part of it is stored any more.
 //!
 //! *What it is not.* It knows no SQL, and does not choose a statement's cell.
@@ -26,7 +27,7 @@ mod part;
 mod settle;
 mod waits;
 
-pub use commit::{Branch, Outcome, commit};
+pub use commit::{Branch, Outcome, Vote, commit};
 pub use part::{Id, Part};
 pub use settle::{Decision, Host, Question, Reply, Settler, Stored, answer, forget};
 pub use waits::{Backend, Graph, Name, Process, Wait};

@@ -9,7 +9,7 @@ use crate::{Id, Part};
 
 /// A cell's writer in one term. It has all that stands of earlier terms, and none of their prepared parts.
 ///
-/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional.
+/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional, but that of a final part.
 pub trait Host {
     /// Why a call has failed.
     type Error;
@@ -22,11 +22,15 @@ pub trait Host {
     fn sweep(&self) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
     /// Commits a prepared part, or rolls it back, unless it has ended.
     fn end(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Deletes a part's stored rows. If it commits, the same transaction writes them into their tables.
+    /// Deletes a part's stored rows. If it commits, the same transaction writes them into their tables. For a final part
+    /// it first has every member's transactions, and keeps other such commits out.
     fn take(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
 
     /// Those of these transactions that have voted on this server, and have not ended.
     fn open(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
+    /// The same on any member, prepared ones too. Afterwards this writer has all that these have committed, and those that were
+    /// removed.
+    fn open_anywhere(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
     /// The commits that this cell has decided, for each other cell that has a part of them.
     fn decisions(&self) -> impl Future<Output = Result<BTreeSet<(CellName, Id)>, Self::Error>>;
     /// Deletes these decisions.
@@ -45,6 +49,8 @@ pub enum Question {
     Decisions(Vec<Id>),
     /// Does it still store its parts?
     Parts(Vec<Id>),
+    /// What has it decided of commits that are final?
+    FinalDecisions(Vec<Id>),
 }
 
 /// What a decider knows of a commit.
@@ -68,7 +74,7 @@ pub enum Stored {
 /// It has an entry for each commit of the question, but for those that are still open.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Reply {
-    /// For [`Question::Decisions`].
+    /// For [`Question::Decisions`] and [`Question::FinalDecisions`].
     pub decisions: BTreeMap<Id, Decision>,
     /// For [`Question::Parts`].
     pub parts: BTreeMap<Id, Stored>,
@@ -82,13 +88,16 @@ pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> R
     let mut reply = Reply::default();
     match question {
         Question::Decisions(ids) => {
-            // In this order: a transaction that is not open has left its row, or never will.
-            let (open, decided) = (host.open(&ids).await?, host.decisions().await?);
-            let of = |id| match decided.contains(&(asker, id)) {
-                true => (id, Decision::Committed),
-                false => (id, Decision::Aborted),
+            let open = host.open(&ids).await?;
+            reply.decisions = decisions(host, asker, ids, &open).await?;
+        }
+        Question::FinalDecisions(ids) => {
+            let decided = host.decisions().await?;
+            let open = match ids.iter().all(|id| decided.contains(&(asker, *id))) {
+                true => BTreeSet::new(),
+                false => host.open_anywhere(&ids).await?,
             };
-            reply.decisions = ids.into_iter().filter(|id| !open.contains(id)).map(of).collect();
+            reply.decisions = decisions(host, asker, ids, &open).await?;
         }
         Question::Parts(ids) => {
             let stored = BTreeSet::from_iter(host.stored().await?.iter().map(|it| it.id));
@@ -99,13 +108,28 @@ pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> R
     host.confirm().await.map(|()| reply)
 }
 
+/// `open` was read before: a transaction that is not open has left its row, or never will.
+async fn decisions<H: Host>(
+    host: &H,
+    asker: CellName,
+    ids: Vec<Id>,
+    open: &BTreeSet<Id>,
+) -> Result<BTreeMap<Id, Decision>, H::Error> {
+    let decided = host.decisions().await?;
+    let of = |id| match decided.contains(&(asker, id)) {
+        true => (id, Decision::Committed),
+        false => (id, Decision::Aborted),
+    };
+    Ok(ids.into_iter().filter(|id| !open.contains(id)).map(of).collect())
+}
+
 /// The law **a decision outlives its parts**. A writer calls it regularly.
 ///
 /// # Errors
 /// The first failure. It has tried the other cells all the same.
 pub async fn forget<H: Host>(host: &H) -> Result<(), H::Error> {
     let mut outcome = Ok(());
-    for (cell, ids) in by_cell(host.decisions().await?) {
+    for (cell, ids) in grouped(host.decisions().await?) {
         let forgotten = async {
             let parts = host.ask(cell, Question::Parts(ids)).await?.parts.into_iter();
             let ended = Vec::from_iter(parts.filter_map(|(id, stored)| (stored == Stored::No).then_some(id)));
@@ -137,12 +161,19 @@ impl Settler {
         let seen = std::mem::replace(&mut self.seen, prepared.clone());
         let is_due = |it: &&Part| !prepared.contains(it) || seen.contains(it) || Some(it.id) == urgent;
         let mut outcome = Ok(());
-        for (decider, ids) in by_cell(left.iter().filter(is_due).map(|it| (it.decider, it.id))) {
+        let due = left.iter().filter(is_due).map(|it| ((it.decider, it.is_final), it.id));
+        for ((decider, is_final), ids) in grouped(due) {
             let ended = async {
-                for (id, decision) in host.ask(decider, Question::Decisions(ids)).await?.decisions {
-                    let part = Part { id, decider };
-                    Self::end(host, part, prepared.contains(&part), decision).await?;
-                    left.remove(&part);
+                let question = if is_final {
+                    Question::FinalDecisions
+                } else {
+                    Question::Decisions
+                };
+                for (id, decision) in host.ask(decider, question(ids)).await?.decisions {
+                    let part = Part { id, decider, is_final };
+                    if Self::end(host, part, prepared.contains(&part), decision).await? {
+                        left.remove(&part);
+                    }
                 }
                 Ok(())
             };
@@ -151,16 +182,14 @@ impl Settler {
         outcome.map(|()| left)
     }
 
-    /// Ends a part as an operator says, whose decider is lost. Returns whether there is such a part.
+    /// Ends a part as an operator says, whose decider is lost. Returns whether it has.
     ///
     /// # Errors
     /// When the host fails.
     pub async fn settle_by_hand<H: Host>(&mut self, host: &H, id: Id, decision: Decision) -> Result<bool, H::Error> {
         let (left, prepared) = Self::look(host).await?;
         match left.into_iter().find(|it| it.id == id) {
-            Some(part) => Self::end(host, part, prepared.contains(&part), decision)
-                .await
-                .map(|()| true),
+            Some(part) => Self::end(host, part, prepared.contains(&part), decision).await,
             None => Ok(false),
         }
     }
@@ -173,21 +202,30 @@ impl Settler {
         Ok((left.copied().collect(), prepared))
     }
 
-    async fn end<H: Host>(host: &H, part: Part, is_prepared: bool, decision: Decision) -> Result<(), H::Error> {
+    /// Returns false while a former writer has it prepared. That one rolls it back, unless its endpoint comes first.
+    async fn end<H: Host>(host: &H, part: Part, is_prepared: bool, decision: Decision) -> Result<bool, H::Error> {
         match (is_prepared, decision) {
-            (true, Decision::Committed) => host.end(part, true).await,
+            (true, Decision::Committed) => host.end(part, true).await?,
             (true, Decision::Aborted) => {
                 host.end(part, false).await?;
-                host.take(part, false).await
+                host.take(part, false).await?;
             }
-            (false, _) => host.take(part, decision == Decision::Committed).await,
+            (false, Decision::Committed) if part.is_final => {
+                if !host.open_anywhere(&[part.id]).await?.is_empty() {
+                    return Ok(false);
+                } else if !host.sweep().await?.contains(&part.id) {
+                    host.take(part, true).await?;
+                }
+            }
+            (false, _) => host.take(part, decision == Decision::Committed).await?,
         }
+        Ok(true)
     }
 }
 
-fn by_cell(all: impl IntoIterator<Item = (CellName, Id)>) -> BTreeMap<CellName, Vec<Id>> {
-    let mut cells = BTreeMap::<_, Vec<_>>::new();
+fn grouped<K: Ord>(all: impl IntoIterator<Item = (K, Id)>) -> BTreeMap<K, Vec<Id>> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
     all.into_iter()
-        .for_each(|(cell, id)| cells.entry(cell).or_default().push(id));
-    cells
+        .for_each(|(key, id)| groups.entry(key).or_default().push(id));
+    groups
 }

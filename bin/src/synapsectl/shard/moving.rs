@@ -14,7 +14,7 @@ use synapse_shard_mover::{Cell, Plan, PlannedMove};
 
 use super::SCAN_PATIENCE;
 use crate::api::{PATIENCE, Reach};
-use crate::cell::doing;
+use crate::cell::{doing, obstacles};
 use crate::exit::{Exit, Failure};
 
 const LOOK_EVERY: Duration = Duration::from_millis(200);
@@ -22,7 +22,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
 const ONE_CELL: &str = "note: while several cells serve shards, endpoints refuse a statement without a shard key on a sharded \
-    table, and schema changes\n";
+    table\n";
 
 /// Move shards to another cell while they are written. After ^C the present move goes on, and no further one begins
 #[derive(Args)]
@@ -106,12 +106,7 @@ impl Rebalance {
 }
 
 fn ask(reach: &Reach, path: &str, request: &serde_json::Value) -> anyhow::Result<Plan> {
-    let mut body = String::new();
-    reach.changing(path, request)?.follow(SCAN_PATIENCE, |line| {
-        body.push_str(&line);
-        true
-    })?;
-    serde_json::from_str(&body).context("cannot read the daemon's answer")
+    Ok(reach.change_slowly(path, request, SCAN_PATIENCE)?.0)
 }
 
 fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::Result<ExitCode> {
@@ -196,12 +191,8 @@ fn text(plan: &Plan) -> String {
             &bytes(it.bytes),
         ])
     }));
-    let obstacles = plan
-        .obstacles
-        .iter()
-        .map(|it| format!("obstacle: {}\n", it.replace("; hint: ", "\n  hint: ")));
     let leaves_main = plan.moves.iter().any(|it| it.source.is_main());
-    aligned(&rows) + if leaves_main { ONE_CELL } else { "" } + &String::from_iter(obstacles)
+    aligned(&rows) + if leaves_main { ONE_CELL } else { "" } + &obstacles(&plan.obstacles)
 }
 
 #[derive(Deserialize)]

@@ -40,13 +40,10 @@ const PACE: Duration = Duration::from_millis(40);
 
 /// The second cell gets the keys 1, 4 and 7, and a third one 3, 6 and 9. `nodes` has one of each cell.
 pub(super) async fn open(cluster: &Cluster, nodes: &[&str]) {
-    for node in nodes {
-        cluster
-            .cell_client(node)
-            .await
-            .value(&format!("{SCHEMA}; {SHARD}"))
-            .await;
+    for node in &nodes[1..] {
+        cluster.add_cell(node).await;
     }
+    cluster.client("n1").await.value(&format!("{SCHEMA}; {SHARD}")).await;
     cluster.cell_client("n1").await.value(ROWS).await;
     for (node, first) in nodes[1..].iter().zip([1, 3]) {
         let shards =

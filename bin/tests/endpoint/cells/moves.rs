@@ -93,21 +93,26 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     let shard = cluster.value("n1", "SELECT synapse.shard_of(1)").await.unwrap();
     has(&cluster.shard_move("n1", "256", "b").await, "exit 2: ");
     has(&cluster.shard_move("n1", "1", "c").await, "there is no cell c");
-    has(
-        &cluster.shard_move("n1", &shard, "b").await,
-        "cell main has the table public.s (id integer, k integer)",
-    );
+    has(&cluster.shard_move("n1", &shard, "b").await, "synapsectl cell add b");
     b.value(TABLE).await;
+    cluster.add_cell("b1").await;
     has(&b.query("INSERT INTO s VALUES (1, 1)").await, "E57P99");
     let plan = cluster.ctl("n1", &["shard", "move", &shard, "--to", "b"]).await;
     has(&plan, "exit 5: ");
     has(&plan, "endpoints refuse a statement without a shard key");
-    let reference = "CREATE TABLE r (id int PRIMARY KEY); SELECT synapse.reference_table('r'); ALTER TABLE s ADD r int REFERENCES r UNIQUE DEFERRABLE";
-    main.value(reference).await;
-    let refused = cluster.shard_move("n1", &shard, "b").await;
-    has(&refused, "refers to the reference table");
-    has(&refused, "s_r_key of public.s is deferrable");
-    main.value("ALTER TABLE s DROP r; DROP TABLE r").await;
+    let mut all = cluster.client("n1").await;
+    all.value("ALTER TABLE s ADD r int UNIQUE DEFERRABLE").await;
+    has(
+        &cluster.shard_move("n1", &shard, "b").await,
+        "s_r_key of public.s is deferrable",
+    );
+    main.value("SET synapse.ddl = 'cell'; ALTER TABLE s DROP r").await;
+    has(
+        &cluster.shard_move("n1", &shard, "b").await,
+        "has the table public.s (id integer, k integer",
+    );
+    has(&cluster.ctl("b1", &["schema", "diff"]).await, "column r");
+    b.value("SET synapse.ddl = 'cell'; ALTER TABLE s DROP r").await;
     keeps_rows_that_were_in_the_target(&cluster, &shard).await;
     let (writer, _) = cluster.writer_of(&["n1", "n2"]).await;
     waits_and_is_cancelled(&cluster, &writer, &shard).await;
@@ -116,8 +121,7 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
 }
 
 async fn keeps_rows_that_were_in_the_target(cluster: &Cluster, shard: &str) {
-    let filled =
-        "CREATE TABLE u AS SELECT 1 AS k; ALTER TABLE u ADD PRIMARY KEY (k); SELECT synapse.shard_table('u', 'k')";
+    let filled = "SET synapse.ddl = 'cell'; CREATE TABLE u AS SELECT 1 AS k; ALTER TABLE u ADD PRIMARY KEY (k); SELECT synapse.shard_table('u', 'k')";
     has(
         &cluster.try_sql("b1", filled).await.unwrap_err().to_string(),
         "public.u has had rows",
@@ -140,7 +144,7 @@ async fn keeps_rows_that_were_in_the_target(cluster: &Cluster, shard: &str) {
 
 /// A long transaction holds a move up, and no other client. The tables stay as they are meanwhile.
 async fn waits_and_is_cancelled(cluster: &Cluster, writer: &str, shard: &str) {
-    let mut main = cluster.cell_client("n1").await;
+    let mut main = cluster.client("n1").await;
     let open = cluster.open(writer, "UPDATE s SET id = 1 WHERE id = 1").await;
     let moving = tokio::spawn(cluster.shard_move("b1", shard, "b"));
     cluster.until_cells("n1", "the transaction of process").await;
@@ -155,7 +159,10 @@ async fn waits_and_is_cancelled(cluster: &Cluster, writer: &str, shard: &str) {
         "SELECT synapse.unshard_table('s')",
     ] {
         has(&main.query(sql).await, "E55000");
-        let refused = cluster.try_sql("b1", sql).await.unwrap_err();
+        let refused = cluster
+            .try_sql("b1", &format!("SET synapse.ddl = 'cell'; {sql}"))
+            .await
+            .unwrap_err();
         has(&refused.to_string(), "shards are moving");
     }
     has(&cluster.shard_move("n1", "0-255", "b").await, "has another move");
@@ -218,11 +225,9 @@ async fn keeps_equal_keys_apart(mut cluster: Cluster, shard: &str) {
     let (mut main, mut b) = (cluster.cell_client("n1").await, cluster.cell_client("b1").await);
     has(&cluster.ctl("n1", &["shard", "of", "1"]).await, " b ");
     has(&main.query("INSERT INTO s VALUES (4, 1)").await, "E57P99");
-    let unshard = cluster.try_sql("n1", "SELECT synapse.unshard_table('s')").await;
-    has(
-        &unshard.unwrap_err().to_string(),
-        "other cells may have rows of public.s",
-    );
+    let mut all = cluster.client("n1").await;
+    has(&all.query("SELECT synapse.unshard_table('s')").await, "E55000");
+    has(&all.error, "other cells may have rows of public.s");
     b.value("INSERT INTO s VALUES (2, 1)").await;
     has(&cluster.shard_move("n1", shard, "main").await, "duplicate key");
     let rows = "SELECT string_agg(s::text, ' ' ORDER BY id) FROM s";
@@ -234,7 +239,7 @@ async fn keeps_equal_keys_apart(mut cluster: Cluster, shard: &str) {
     );
 
     // A node that joins gets the placement with the rows.
-    let table = "CREATE TABLE s (id int PRIMARY KEY, k int NOT NULL)";
+    let table = "CREATE TABLE s (id int PRIMARY KEY, k int NOT NULL); CREATE TABLE t (id bigint PRIMARY KEY, v int)";
     cluster.add_to("b", "b2", Server::Own).await;
     cluster.sql_alone("b2", table).await;
     cluster

@@ -38,9 +38,9 @@ async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongl
     cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
     let mut twin = cluster.routed(cluster.port("b1"), &[]).await;
     twin.direct.value(SCHEMA).await;
+    cluster.add_cell("b1").await;
     twin.pooled.value(&format!("{SCHEMA}; {SHARD}")).await;
     let mut b = cluster.cell_client("b1").await;
-    b.value(&format!("{SCHEMA}; {SHARD}")).await;
     // While `main` has all shards, nothing is refused.
     for sql in [
         ROWS,
@@ -64,7 +64,7 @@ async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongl
     let unknown = Raw::try_connect(cluster.port("n1"), &[("synapse.cell", "c")]).await;
     has(&unknown.err().unwrap(), "knows no cell c");
     no_schema_change_misplaces_a_row(&mut b).await;
-    a_new_table_is_routed_at_once(&cluster, twin.pooled, b).await;
+    a_new_table_is_routed_at_once(&cluster, twin.pooled).await;
     a_stale_map_is_noticed_by_the_cell(&cluster).await;
 }
 
@@ -171,6 +171,7 @@ fn condition(random: &mut StdRng, key: u32, names: &[&'static str], depth: u32) 
 }
 
 async fn no_schema_change_misplaces_a_row(b: &mut Raw) {
+    b.value("SET synapse.ddl = 'cell'").await;
     b.value(
         "CREATE TABLE whole (k int PRIMARY KEY) PARTITION BY RANGE (k); SELECT synapse.shard_table('whole', 'k');
          CREATE TABLE part (k int PRIMARY KEY); INSERT INTO part VALUES (1), (2)",
@@ -189,7 +190,8 @@ async fn no_schema_change_misplaces_a_row(b: &mut Raw) {
 }
 
 /// The catalogue of the moment before would send these to `main`.
-async fn a_new_table_is_routed_at_once(cluster: &Cluster, mut client: Raw, mut b: Raw) {
+async fn a_new_table_is_routed_at_once(cluster: &Cluster, mut client: Raw) {
+    let (mut other, mut b) = (cluster.client("n1").await, cluster.cell_client("b1").await);
     for (sql, table) in [
         (
             "CREATE TABLE new (k int PRIMARY KEY); SELECT synapse.shard_table('new', 'k')",
@@ -197,10 +199,9 @@ async fn a_new_table_is_routed_at_once(cluster: &Cluster, mut client: Raw, mut b
         ),
         ("ALTER TABLE new RENAME TO newer", "newer"),
     ] {
-        b.value(sql).await;
+        other.value(sql).await;
         b.value(&format!("INSERT INTO {table} VALUES (1) ON CONFLICT DO NOTHING"))
             .await;
-        cluster.sql("n1", &format!("SET ROLE app; {sql}")).await;
         assert_eq!(
             client.value(&format!("SELECT count(*) FROM {table} WHERE k = 1")).await,
             "1"
@@ -247,6 +248,7 @@ async fn a_move_waits_for_an_endpoint_that_has_not_heard_of_the_second_cell() {
     cluster.until_mode("replicate").await;
     cluster.writer_of(&["b1"]).await;
     cluster.cell_client("b1").await.value(table).await;
+    cluster.add_cell("b1").await;
     let shard = cluster.value("n1", "SELECT synapse.shard_of(1)").await.unwrap();
     let moving = tokio::spawn(cluster.shard_move("n1", &shard, "b"));
     cluster.until_cells("n1", "an endpoint that uses n1").await;

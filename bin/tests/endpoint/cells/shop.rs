@@ -88,11 +88,10 @@ pub(super) struct Shop {
 impl Shop {
     /// Each node of `main` writes some of the first rows on its own port: it would restore their parents.
     pub(super) async fn open(cluster: &Cluster, cells: [&[&'static str]; 2]) -> Shop {
-        for nodes in cells {
-            let mut client = cluster.cell_client(nodes[0]).await;
-            client.value(TABLES).await;
-            client.value(SHARD).await;
-        }
+        cluster.add_cell(cells[1][0]).await;
+        let mut client = cluster.client("n1").await;
+        client.value(TABLES).await;
+        client.value(SHARD).await;
         let file = "SELECT id FROM generate_series(1, 9999) AS n, CAST(md5(n::text) AS uuid) AS id WHERE synapse.shard_of(id) = 0 LIMIT 1";
         let file = FILE.replace("{file}", &cluster.value("n1", file).await.unwrap());
         let file = file.replace("{size}", volume("900000", "3500000"));

@@ -9,7 +9,7 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_mover::{Cell, OpenPart, Plan, Waits};
+use synapse_shard_mover::{Cell, CellPlan, OpenPart, Plan, Waits};
 use synapse_shard_span::{Decision, Id};
 
 use super::Api;
@@ -51,6 +51,48 @@ pub(crate) struct SettleRequest {
     id: String,
     /// Otherwise its parts are rolled back.
     commit: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CellRequest {
+    cell: CellName,
+    /// Without it, or with an obstacle, nothing changes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+pub(crate) async fn add(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<CellRequest>, JsonRejection>,
+) -> Result<Json<CellPlan>, Failure> {
+    let Json(CellRequest { cell, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let plan = api
+        .daemon
+        .moves
+        .add_cell(cell, confirm)
+        .await
+        .map_err(Failure::unreachable)?;
+    let no_node = || no_cell(cell).hint(&format!("first start nodes with [node] cell = \"{cell}\""));
+    plan.map(Json).ok_or_else(no_node)
+}
+
+pub(crate) async fn remove(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<CellRequest>, JsonRejection>,
+) -> Result<Json<CellPlan>, Failure> {
+    let Json(CellRequest { cell, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    if cell.is_main() {
+        return Err(Failure::refused("main has the unsharded tables, so it stays")
+            .hint("`synapsectl cell drain main` takes its shards"));
+    }
+    let plan = api
+        .daemon
+        .moves
+        .remove_cell(cell, confirm)
+        .await
+        .map_err(Failure::unreachable)?;
+    plan.map(Json).ok_or_else(|| no_cell(cell))
 }
 
 pub(crate) async fn parts(State(api): State<Arc<Api>>) -> Json<Vec<OpenPart>> {

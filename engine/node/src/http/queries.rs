@@ -156,7 +156,8 @@ pub(crate) async fn schema_diff(
     query: Result<Query<DiffQuery>, QueryRejection>,
 ) -> Result<Json<synapse_engine_schema::Diff>, Failure> {
     let Query(DiffQuery { object }) = query.map_err(Failure::usage)?;
-    let diff = synapse_engine_schema::diff(&api.daemon.shared, &object).await?;
+    let mut diff = synapse_engine_schema::diff(&api.daemon.shared, &object).await?;
+    api.daemon.moves.compare_cells(&mut diff, &object).await;
     if diff.equal && diff.objects == 0 {
         return Err(Failure::unknown(format!(
             "no node has an object with {object:?} in its name"

@@ -86,6 +86,7 @@ BEGIN
     END IF;
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     s := synapse.present_ddl(tg_tag, v_context, false);
+    PERFORM synapse.refuse_scans();
     -- The statement may need roles that this transaction has changed.
     PERFORM synapse.follow_roles(true) FROM synapse.roles_before WHERE pid = pg_backend_pid() AND started = synapse.session_start();
     PERFORM synapse.note('dropped', NULL), synapse.note('seen', changes::text) FROM synapse.ddl_count;
@@ -96,10 +97,11 @@ BEGIN
     END IF;
     -- CONCURRENTLY commits on its way, and may take hours. It asks again at its end. DROP INDEX must not write before.
     IF synapse.is_concurrent(s) THEN
+        PERFORM synapse.require_each_cell() WHERE NOT synapse.seems_local(tg_tag, s);
         PERFORM synapse.ask('{}', '{}', synapse.roles_of(s)) WHERE tg_tag <> 'DROP INDEX' AND NOT synapse.seems_local(tg_tag, s);
     ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s) THEN
         -- Names have their meaning once the earlier changes of peers are here.
-        PERFORM synapse.ask('{}', '{}', synapse.roles_of(s));
+        PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', synapse.roles_of(s));
         v_behind := synapse.shared_tables(ARRAY(SELECT synapse.tables_behind(tg_tag, s)));
         PERFORM synapse.ask(synapse.shared_tables(array_agg(oid)) || v_behind, synapse.shared_tables(array_agg(oid) FILTER (WHERE readers)), '{}')
            FROM synapse.tables_ahead(tg_tag, s);
@@ -235,11 +237,15 @@ BEGIN
              concat(p_tag, ' IF EXISTS ', (SELECT string_agg(d, ', ') FROM jsonb_array_elements_text(v_dropped) AS d), substring(s.shape FROM ' cascade$'))
         ELSE synapse.portable(p_tag, s, v_table) END;
     PERFORM synapse.empty_first(s);
-    PERFORM synapse.emit('run', v_summary, v_body || jsonb_build_object('tag', p_tag, 'text', v_text,
+    v_body := v_body || jsonb_build_object('tag', p_tag, 'text', v_text,
         'roles', (SELECT jsonb_object_agg(rolname, rolcanlogin) FROM pg_roles WHERE oid IN (SELECT unnest(synapse.roles_of(s)))),
         'sequences', ARRAY(SELECT jsonb_build_object('name', seqrelid::regclass, 'min', seqmin, 'max', seqmax, 'start', seqstart)
                              FROM pg_sequence WHERE seqrelid = ANY (o.objects) AND p_tag LIKE 'ALTER %'),
-        'print', synapse.fingerprint(p_tag, o.classes, o.objects)));
+        'print', synapse.fingerprint(p_tag, o.classes, o.objects));
+    PERFORM synapse.emit('run', v_summary, v_body);
+    IF NOT synapse.is_concurrent(s) THEN
+        PERFORM synapse.keep('run', v_body) WHERE synapse.must_broadcast('schema change refused: it');
+    END IF;
     IF p_tag IN ('ALTER TABLE', 'ALTER TYPE') THEN
         PERFORM synapse.settle(p_tag, s, v_table);
         PERFORM synapse.check_counters(v_table) WHERE EXISTS (SELECT FROM synapse.policies);
@@ -264,6 +270,8 @@ BEGIN
     END IF;
     GET DIAGNOSTICS v_context = PG_CONTEXT;
     s := synapse.present_ddl(tg_tag, v_context, true);
+    -- Only main keeps the result of their query.
+    PERFORM synapse.refuse_scans() WHERE tg_tag ~ '^(CREATE TABLE AS|SELECT INTO|(CREATE|REFRESH) MATERIALIZED VIEW)$';
     IF synapse.ddl_way() = 'alone' THEN
         RETURN;
     ELSIF synapse.opening(tg_tag, s) IS NULL THEN

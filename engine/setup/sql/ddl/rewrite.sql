@@ -115,6 +115,11 @@ BEGIN
                                        'Fix these rows first, or add the constraint afterwards.', SQLSTATE);
         END;
         PERFORM synapse.emit('end');
+        PERFORM synapse.keep_rows(relation) FROM synapse.kinds WHERE CASE WHEN (relation, kind) = (v_table, 'reference') THEN synapse.concerns_cells() END;
+        PERFORM synapse.refuse_ddl(format('each cell would number its rows of %s from 1', relation),
+                                   'Create the sequence first, and add the column with DEFAULT nextval(...).')
+           FROM synapse.kinds WHERE (relation, kind) = (v_table, 'sharded') AND synapse.noted('following', NULL) IS NOT NULL
+            AND s.shape ~ ' ((small|big)?serial[248]?|identity)( |$)' AND pg_relation_size(v_table) > 0;
     END LOOP;
     PERFORM synapse.note('refill', NULL);
 END $$;

@@ -83,15 +83,14 @@ BEGIN
     END CASE;
 END $$;
 
--- Returns what it has left out, and why. Any role can change its own settings, so a refusal must not stop the link.
-CREATE OR REPLACE FUNCTION synapse.replay_roles(p_key bytea, p_changes jsonb, p_passwords boolean) RETURNS SETOF text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET client_min_messages = error SET jit = off SET synapse.ddl = 'ignore'
+-- Returns what it has left out, and why. p_daemon is the role of this node's daemon.
+CREATE OR REPLACE FUNCTION synapse.change_roles(p_changes jsonb, p_passwords boolean, p_daemon name) RETURNS SETOF text
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = error SET jit = off SET synapse.ddl = 'ignore'
 AS $$
 DECLARE
     c        record;
     v_exists boolean;
 BEGIN
-    PERFORM synapse.require_key(p_key);
     -- A concurrent ALTER ROLE, as of follow_password(), would fail this one.
     LOCK TABLE pg_authid IN SHARE ROW EXCLUSIVE MODE;
     FOR c IN SELECT * FROM jsonb_to_recordset(p_changes) AS changes (kind text, role name, item text, value jsonb, privileged boolean) LOOP
@@ -99,7 +98,7 @@ BEGIN
         CONTINUE WHEN CASE c.kind WHEN 'create' THEN v_exists WHEN 'password' THEN NOT p_passwords
                                   ELSE c.value IS NULL AND c.role IS NOT NULL AND NOT v_exists END;
         BEGIN
-            IF c.role = session_user AND c.kind IN ('password', 'options', 'rename', 'drop') THEN
+            IF c.role = p_daemon AND c.kind IN ('password', 'options', 'rename', 'drop') THEN
                 RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node signs in as this role';
             ELSIF NOT c.privileged AND c.value IS NOT NULL AND synapse.is_privileged(coalesce(c.item::name, c.role)) THEN
                 RAISE insufficient_privilege USING MESSAGE = format('%I has more rights on this node', coalesce(c.item, c.role::text));
@@ -109,9 +108,18 @@ BEGIN
                        OR dependent_objects_still_exist OR object_in_use OR cant_change_runtime_param THEN
             RETURN NEXT format('%s of %s: %s', concat_ws(' ', c.kind, c.item), coalesce('role ' || c.role, 'the database'), SQLERRM);
             -- It may own objects in another database of this server.
-            IF c.kind = 'drop' AND c.role <> session_user THEN
+            IF c.kind = 'drop' AND c.role <> p_daemon THEN
                 EXECUTE format('ALTER ROLE %I NOLOGIN', c.role);
             END IF;
         END;
     END LOOP;
+END $$;
+
+-- Any role can change its own settings, so a refusal must not stop the link.
+CREATE OR REPLACE FUNCTION synapse.replay_roles(p_key bytea, p_changes jsonb, p_passwords boolean) RETURNS SETOF text
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.require_key(p_key);
+    RETURN QUERY SELECT synapse.change_roles(p_changes, p_passwords, session_user);
 END $$;

@@ -129,7 +129,7 @@ BEGIN
         v_now := synapse.roles_now();
         v_changes := synapse.role_changes(p_before, v_now);
         -- Version 0.1.0 skips this kind, and would stop at a new one.
-        PERFORM synapse.emit('end', 'changes of roles', v_changes);
+        PERFORM synapse.emit('end', 'changes of roles', v_changes), synapse.keep_roles(v_changes);
         -- Later statements of this transaction need not ask whether the peers have these roles.
         PERFORM synapse.note('granted', (synapse.noted('granted', '{}')::bigint[] || synapse.ddl_items(5, array_agg(synapse.role_digest(coalesce(item, role)))))::text)
            FROM jsonb_to_recordset(v_changes) AS c (kind text, role name, item name) WHERE kind IN ('create', 'rename');

@@ -4,7 +4,7 @@
 --
 -- Advisory locks of class 1400456200: 1 is held while the daemon serves requests, 2 by all sessions that may pass a gate,
 -- 3 by a transaction that sends changes of roles, 4 by the writer (sequence/writer.sql), 5 and 6 around a change of
--- code (code.sql), 7 by a peer's REFRESH (refresh.sql).
+-- code (code.sql), 7 by a peer's REFRESH (refresh.sql), 8 by a change for all cells (shard/broadcast.sql).
 -- The classes above it spell a request (turn.sql).
 
 -- The daemon writes this. `fresh`: no earlier version has set up this database. `claim`: the local transaction that had the turn
@@ -68,15 +68,21 @@ BEGIN
     RETURN NULL;
 END $$;
 
-DO $$
+CREATE OR REPLACE FUNCTION synapse.keep_to_owners(VARIADIC p_tables regclass[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
 DECLARE
     v_table regclass;
 BEGIN
-    FOREACH v_table IN ARRAY '{synapse.ddl_places, synapse.ddl_outbox, synapse.ddl_jobs, synapse.ddl_key, synapse.roles_before}'::regclass[] LOOP
-        CONTINUE WHEN EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = v_table::oid AND tgenabled = 'A');
-        EXECUTE pg_catalog.format('CREATE OR REPLACE TRIGGER owners_only BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %1$s '
-                                  'EXECUTE FUNCTION synapse.owners_only(); ALTER TABLE %1$s ENABLE ALWAYS TRIGGER owners_only', v_table);
+    FOREACH v_table IN ARRAY p_tables LOOP
+        CONTINUE WHEN EXISTS (SELECT FROM pg_trigger WHERE tgrelid = v_table::oid AND tgenabled = 'A');
+        EXECUTE format('CREATE OR REPLACE TRIGGER owners_only BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %1$s '
+                       'EXECUTE FUNCTION synapse.owners_only(); ALTER TABLE %1$s ENABLE ALWAYS TRIGGER owners_only', v_table);
     END LOOP;
+END $$;
+
+DO $$ BEGIN
+    PERFORM synapse.keep_to_owners('synapse.ddl_places', 'synapse.ddl_outbox', 'synapse.ddl_jobs', 'synapse.ddl_key', 'synapse.roles_before');
 END $$;
 
 -- A restored copy of the database has no slot. It is no node: it needs no daemon, and its fences hold nobody back.
@@ -106,9 +112,11 @@ BEGIN
         RETURN v_way;
     ELSIF current_setting('synapse.adopting', true) = 'on' OR NOT synapse.replicates_ddl() THEN
         RETURN 'ignore';
+    ELSIF v_way = 'cell' THEN
+        RETURN 'replicate';
     ELSIF v_way NOT IN ('replicate', 'alone') THEN
         RAISE invalid_parameter_value USING MESSAGE = format('invalid value for synapse.ddl: %L', v_way),
-            HINT = 'Expected ''replicate'' or ''alone''.';
+            HINT = 'Expected ''replicate'', ''cell'' or ''alone''.';
     END IF;
     RETURN v_way;
 END $$;

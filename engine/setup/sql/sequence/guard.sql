@@ -129,7 +129,8 @@ CREATE OR REPLACE FUNCTION synapse.on_all_triggers() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key, synapse.refuse_truncate}';
+    v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key, synapse.truncates,
+                            synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded}';
     v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN

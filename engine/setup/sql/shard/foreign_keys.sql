@@ -94,7 +94,8 @@ AS $$
                   'WHERE %s LIMIT 1', 'a row of %s with the shard key %L refers to the row %4$s of %3$s with %5$L',
                   u.relation::regclass, f.child_key, f.parent, f.columns, f.parent_key, u.relation::regclass, f.parent, f.p_of_c, f.differ),
            format('Give both rows the same shard key, or drop the constraint %I.', f.name)
-      FROM synapse.unpaired u, synapse.spell_foreign_key(foreign_key) f
+      -- Without OFFSET the function could be called for other foreign keys too.
+      FROM (TABLE synapse.unpaired OFFSET 0) u, synapse.spell_foreign_key(foreign_key) f
      WHERE event = 'INSERT' AND convalidated AND pg_relation_size(u.relation) > 0
        -- Subtransactions have later ids. So has a very old row, once the ids have wrapped around.
        AND (p_all OR EXISTS (SELECT FROM (SELECT xmin FROM pg_constraint WHERE oid = foreign_key

@@ -1,4 +1,4 @@
--- The triggers of sharded tables. They are internal, so no dump has them, and they are rebuilt whenever the schema changes.
+-- The triggers of sharded and reference tables. They are internal, so no dump has them, and they are rebuilt whenever the schema changes.
 --
 -- The guard does its work in WHEN, so it queues no event. Its function runs only for a changed key.
 
@@ -21,7 +21,27 @@ CREATE OR REPLACE VIEW synapse.shard_triggers AS
            ('partition', 'BEFORE UPDATE', 'new.%1$I <> old.%1$I')) AS e (name, moment, condition)
      WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'partition')
     UNION ALL
-    SELECT relation, 'synapse_shard_truncate', 'BEFORE TRUNCATE', NULL, 'refuse_truncate', '' FROM synapse.all_kinds WHERE relkind = 'r' AND key_type IS NOT NULL
+    SELECT relation, e.*, NULL, 'truncates', '' FROM synapse.all_kinds,
+           (VALUES ('synapse_shard_truncate'::name, 'BEFORE TRUNCATE'), ('synapse_shard_truncated', 'AFTER TRUNCATE')) AS e WHERE relkind = 'r'
+    UNION ALL
+    SELECT relation, e.*, '' FROM synapse.all_kinds, (VALUES
+           ('synapse_shard_changes'::name, 'BEFORE INSERT OR UPDATE OR DELETE', NULL, 'reference_changes'::name),
+           ('synapse_shard_rows', 'AFTER INSERT OR UPDATE OR DELETE', 'current_setting(''synapse.ddl_keeps_rows'', true) = ''true''', 'keep_row')) AS e
+     WHERE kind = 'reference' AND relkind = 'r'
+    UNION ALL
+    SELECT confrelid, ('synapse_shard_' || lower(event) || 's')::name, 'BEFORE ' || event,
+           CASE event WHEN 'UPDATE' THEN pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))',
+               pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', ') FILTER (WHERE attgenerated = ''),
+               pg_catalog.string_agg(pg_catalog.format('new.%I', attname), ', ') FILTER (WHERE attgenerated = '')) END,
+           'referenced_row_goes', pg_catalog.md5(pg_catalog.string_agg(pg_catalog.concat_ws(' ', attnum, atttypid, atttypmod, attcollation), ' ' ORDER BY attnum))
+      FROM (SELECT DISTINCT confrelid, pg_catalog.unnest(confkey) AS referenced FROM pg_catalog.pg_constraint
+              JOIN synapse.kinds c ON c.relation = conrelid JOIN synapse.kinds p ON p.relation = confrelid
+             WHERE (c.kind, p.kind) = ('sharded', 'reference')) AS keys
+      JOIN pg_catalog.pg_attribute ON (attrelid, attnum) = (confrelid, referenced), (VALUES ('UPDATE'), ('DELETE')) AS e (event)
+     GROUP BY confrelid, event
+    UNION ALL
+    SELECT relation, 'synapse_shard_elsewhere', 'BEFORE INSERT', NULL, 'refuse_unsharded', '' FROM synapse.unsharded
+     WHERE NOT synapse.is_main() AND EXISTS (SELECT FROM synapse.kinds)
     UNION ALL
     SELECT relation, name, 'AFTER ' || event,
            CASE event WHEN 'UPDATE' THEN (
@@ -53,7 +73,8 @@ BEGIN
             CONTINUE;
         END IF;
         EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)', t.name, t.moment, t.relation::regclass,
-                       CASE t.moment WHEN 'BEFORE TRUNCATE' THEN 'STATEMENT' ELSE 'ROW' END, 'WHEN (' || t.condition || ')', t.function, t.argument);
+                       CASE WHEN t.function IN ('truncates', 'reference_changes') THEN 'STATEMENT' ELSE 'ROW' END,
+                       'WHEN (' || t.condition || ')', t.function, t.argument);
         UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
         -- The columns of WHEN could not be altered otherwise.
         DELETE FROM pg_depend WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass) AND refobjsubid <> 0;
@@ -65,7 +86,9 @@ CREATE OR REPLACE FUNCTION synapse.on_sharded() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF tg_tag !~ 'TABLE|INDEX|SCHEMA|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
+    -- It is the last of our event triggers.
+    PERFORM synapse.excuse_scans();
+    IF tg_tag !~ 'TABLE|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
        OR NOT EXISTS (SELECT FROM synapse.kinds) THEN
         RETURN;
     -- Without the turn, the statement was about temporary objects.

@@ -80,7 +80,7 @@ DECLARE
     v_tables oid[];
 BEGIN
     IF synapse.ddl_way() = 'replicate' THEN
-        PERFORM synapse.refuse_nested(), synapse.ask('{}', '{}', '{}');
+        PERFORM synapse.refuse_nested(), synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}');
         v_tables := synapse.shared_tables(ARRAY(SELECT synapse.with_heirs((t ->> 'table')::regclass) FROM jsonb_array_elements(p_tables) AS t));
         -- By synapse.kinds among the tables, the daemon knows that all nodes must be able to shard. Dropping a trigger stops readers.
         PERFORM synapse.ask(v_tables || 'synapse.kinds'::regclass::oid,
@@ -89,7 +89,15 @@ BEGIN
     ELSIF synapse.ddl_way() <> 'alone' AND p_tables @? '$[*] ? (@.kind != "unsharded")' THEN
         PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Sharding needs [schema] changes = "replicate".', '55000');
     END IF;
-    PERFORM synapse.refuse_misplaced(p_tables), synapse.set_kinds(p_tables), synapse.at_commit('check_kinds');
+    PERFORM synapse.refuse_misplaced(p_tables) WHERE synapse.noted('following', NULL) IS NULL;
+    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds');
+    IF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('schema change refused: it') THEN
+        PERFORM synapse.refuse_ddl(format('%s is too large to be sent to the other cells', "table"),
+                    'Create the reference table empty, and copy the rows in portions. Or raise synapse.ddl_resend_limit.', '54000')
+           FROM jsonb_to_recordset(p_tables) AS t ("table" regclass, kind text)
+          WHERE kind = 'reference' AND pg_table_size("table") > pg_size_bytes(synapse.noted('resend_limit', '256MB'));
+        PERFORM synapse.keep_kinds(p_tables), synapse.excuse_scans();
+    END IF;
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_kind text, p_key name, p_per_cell boolean) RETURNS void
@@ -105,7 +113,7 @@ BEGIN
         RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', p_table);
     END IF;
     -- The table's name is certain once the earlier changes of peers are here.
-    PERFORM synapse.ask('{}', '{}', '{}') WHERE synapse.ddl_way() = 'replicate';
+    PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}') WHERE synapse.ddl_way() = 'replicate';
     PERFORM synapse.change_kinds(jsonb_build_array(jsonb_build_object('table', p_table, 'kind', p_kind, 'shard_key', p_key, 'per_cell', p_per_cell)));
 EXCEPTION WHEN OTHERS THEN
     IF SQLERRM NOT LIKE 'schema change refused: %' THEN
@@ -143,7 +151,7 @@ CREATE OR REPLACE FUNCTION synapse.key_of(p_table regclass, OUT relation oid, OU
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT relation::oid, key FROM synapse.kinds WHERE relation = p_table $$;
 
--- Whoever may insert has no right to the sequence of an identity column. Null for another column.
+-- An INSERT needs no right to the sequence of an identity column, so this needs none either. Null for another column.
 CREATE OR REPLACE FUNCTION synapse.next_identity(p_table regclass) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -61,10 +61,6 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE OR REPLACE FUNCTION synapse.refuse_truncate() RETURNS trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM synapse.refuse_during_move(); RETURN NULL; END $$;
-
 -- The daemon's own writes pass the guard. After this call no shard leaves or is deleted until the transaction has ended.
 CREATE OR REPLACE FUNCTION synapse.keep_shards() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

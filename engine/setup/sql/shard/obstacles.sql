@@ -51,6 +51,12 @@ AS $$
                WHERE CASE WHEN relkind = 'r' THEN NOT synapse.has_key(relation) END
         UNION SELECT root, format('%s takes part in table inheritance', relation), 'Use declarative partitions.' FROM k
                WHERE relkind = 'r' AND NOT relispartition AND relation IN (SELECT inhrelid FROM pg_inherits UNION SELECT inhparent FROM pg_inherits)
+        UNION SELECT root, format('%s is partitioned, which a reference table cannot be', root), 'Shard it, or leave it unsharded.' FROM k
+               WHERE kind = 'reference' AND relkind = 'p'
+        UNION SELECT root, format('%s %s, so other cells could not write its rows as they are', root,
+                                  CASE WHEN relforcerowsecurity THEN 'forces row security' ELSE 'has a rule' END),
+                     'Do without that, or leave the table unsharded.' FROM k JOIN pg_class c ON c.oid = relation
+               WHERE kind = 'reference' AND (relforcerowsecurity OR relation IN (SELECT ev_class FROM pg_rewrite))
         UNION SELECT k.root, format('%s is a partition of %s, and is sharded otherwise', k.relation, k.root), 'Give both the same kind and key before you attach it.'
                 FROM k LEFT JOIN k r ON r.relation = k.root WHERE (k.kind, k.shard_key) IS DISTINCT FROM (r.kind, r.shard_key)
         UNION SELECT root, format('%s (%s) would hold in each cell only', indexrelid::regclass,
@@ -98,7 +104,7 @@ DECLARE
     v_hint text[];
     v_code text := '0A000';
 BEGIN
-    PERFORM synapse.note('check_kinds', NULL);
+    PERFORM synapse.note('check_kinds', NULL), synapse.refuse_scans();
     SELECT array_agg(why), array_agg(hint) INTO v_why, v_hint FROM synapse.obstacles();
     IF v_why IS NULL THEN
         SELECT array_agg(why), array_agg(hint), '23503' INTO v_why, v_hint, v_code FROM synapse.check_rows();
@@ -110,5 +116,6 @@ BEGIN
     ELSIF v_why IS NOT NULL THEN
         RAISE EXCEPTION 'schema change refused: %', v_why[1] USING ERRCODE = v_code, HINT = v_hint[1];
     END IF;
+    PERFORM synapse.excuse_scans();
     RETURN NULL;
 END $$;

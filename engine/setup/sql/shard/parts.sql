@@ -9,19 +9,21 @@ CREATE TABLE IF NOT EXISTS synapse.commits (
     PRIMARY KEY (id, cell)
 );
 
--- What a prepared part has changed, as messages of pgoutput, each behind its length.
+-- What a prepared part has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its transaction cannot
+-- become void.
 CREATE TABLE IF NOT EXISTS synapse.parts (
-    id      bigint  NOT NULL,
-    piece   integer NOT NULL,
-    decider text    NOT NULL,
-    changes bytea   NOT NULL,
+    id       bigint  NOT NULL,
+    piece    integer NOT NULL,
+    decider  text    NOT NULL,
+    is_final boolean NOT NULL,
+    changes  bytea   NOT NULL,
     PRIMARY KEY (id, piece)
 );
 
 DO $$ BEGIN PERFORM synapse.define_view('synapse.distributed_transactions', $view$
     SELECT id, decider, CASE WHEN prepared IS NULL THEN 'stored' ELSE 'prepared' END AS state, prepared, owner
       FROM (SELECT it[1]::bigint AS id, it[2] AS decider, prepared, owner
-              FROM pg_catalog.pg_prepared_xacts, pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for (.+)$') AS it
+              FROM pg_catalog.pg_prepared_xacts, pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for ([^ ]+)( final)?$') AS it
              WHERE database = pg_catalog.current_database() AND it[1]::numeric BETWEEN -9223372036854775808 AND 9223372036854775807) p
       FULL JOIN (SELECT id, decider FROM synapse.parts WHERE piece = 0) s USING (id, decider)
      WHERE NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = coalesce(p.id, s.id))

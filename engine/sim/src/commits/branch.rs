@@ -3,9 +3,9 @@
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_span::{Branch, Id, Outcome, Part, commit};
+use synapse_shard_span::{Branch, Id, Outcome, Part, Vote, commit};
 
-use super::cell::{Set, Term, bit};
+use super::cell::{Change, Node, Set, Term, bit};
 use super::world::{Attempt, World};
 use super::{Law, Mutant};
 
@@ -13,6 +13,7 @@ pub(super) async fn serve(world: Rc<World>) {
     while !world.is_calm() {
         world.pause(500).await;
         let (first, mut branches) = (world.choose(world.cells.len()), Vec::new());
+        let changes_schema = world.choose(4) == 0;
         for cell in (0..world.cells.len()).cycle().skip(first).take(world.cells.len()) {
             let term = world.cells[cell].term();
             if term.is_open.get() {
@@ -21,6 +22,7 @@ pub(super) async fn serve(world: Rc<World>) {
                 branches.push(Connection {
                     world: Rc::clone(&world),
                     writes: world.choose(6) > 0,
+                    is_final: changes_schema && world.choose(4) > 0,
                     alive: Some(Rc::new(())),
                     id: Id(0),
                     is_seen: true,
@@ -36,7 +38,7 @@ pub(super) async fn serve(world: Rc<World>) {
         let id = Id(number.try_into().expect("there are few"));
         world.attempts.borrow_mut().push(Attempt {
             cells: cells.map(|it| it.cell).collect(),
-            decider: None,
+            part: None,
             told: None,
         });
         let outcome = commit(id, &mut branches).await;
@@ -55,6 +57,7 @@ struct Connection {
     cell: usize,
     term: Rc<Term>,
     writes: bool,
+    is_final: bool,
     /// The server rolls back when the endpoint and its last statement have let go of this.
     alive: Option<Rc<()>>,
     id: Id,
@@ -64,7 +67,7 @@ struct Connection {
 
 impl Connection {
     /// Without an answer the connection is closed.
-    async fn run<T: 'static>(&mut self, statement: impl FnOnce(&Term, &Rc<()>) -> T + 'static) -> Result<T, ()> {
+    async fn run<T: 'static>(&mut self, statement: impl FnOnce(&Rc<Term>, &Rc<()>) -> T + 'static) -> Result<T, ()> {
         let (term, alive) = (Rc::clone(&self.term), self.alive.clone().ok_or(())?);
         let answer = self.world.elsewhere(async move { statement(&term, &alive) }).await;
         self.alive.take_if(|_| answer.is_none());
@@ -74,7 +77,12 @@ impl Connection {
     /// What the nodes can say of the decider's commit.
     fn outcome(&self) -> Option<bool> {
         let (term, has) = (&self.term, |commit| self.term.at(commit).written & bit(self.id) != 0);
+        let present = self.world.cells[self.cell].term();
         match term.ended.get() {
+            Some(_) if self.is_final && present.at(present.certain.get()).written & bit(self.id) != 0 => Some(true),
+            Some(_) if self.is_final => {
+                (term.node.get() == Node::Answers && !term.has_open(self.id) && !has(term.end())).then_some(false)
+            }
             Some(end) => Some(has(end)),
             None if has(term.certain.get()) => Some(true),
             None => (!term.has_open(self.id) && !has(term.end())).then_some(false),
@@ -89,18 +97,28 @@ impl Branch for Connection {
         self.world.cells[self.cell].id
     }
 
-    async fn vote(&mut self, id: Id) -> Result<bool, ()> {
+    async fn vote(&mut self, id: Id) -> Result<Vote, ()> {
         self.id = id;
-        let vote = move |term: &Term, alive: &Rc<()>| term.voted.borrow_mut().push((id, Rc::downgrade(alive)));
+        let vote = move |term: &Rc<Term>, alive: &Rc<()>| term.voted.borrow_mut().push((id, Rc::downgrade(alive)));
         self.run(vote).await?;
+        let vote = match (self.writes, self.is_final) {
+            (false, _) => Vote::Nothing,
+            (true, false) => Vote::Provisional,
+            (true, true) => Vote::Final,
+        };
+        if vote == Vote::Final {
+            self.world.cells[self.cell]
+                .votes_final
+                .update(|before| before | bit(id));
+        }
         // A deferred constraint fails.
-        (!self.world.strikes(50)).then_some(self.writes).ok_or(())
+        (!self.world.strikes(50)).then_some(vote).ok_or(())
     }
 
-    async fn prepare(&mut self, Part { id, decider }: Part) -> Result<(), ()> {
+    async fn prepare(&mut self, part @ Part { id, .. }: Part) -> Result<(), ()> {
         let number = usize::try_from(id.0).expect("there are few");
-        self.world.attempts.borrow_mut()[number].decider = Some(decider);
-        let prepare = move |term: &Term, _: &Rc<()>| {
+        self.world.attempts.borrow_mut()[number].part = Some(part);
+        let prepare = move |term: &Rc<Term>, _: &Rc<()>| {
             term.close(id);
             term.prepared.update(|before| before | bit(id));
         };
@@ -116,13 +134,11 @@ impl Branch for Connection {
 
     async fn decide(&mut self, others: &[CellName]) -> Outcome<()> {
         let (world, id) = (Rc::clone(&self.world), self.id);
-        let others = Vec::from_iter(others.iter().map(|it| world.number(*it)));
-        let decide = move |term: &Term, _: &Rc<()>| {
+        let has_part = std::array::from_fn(|at| world.cells.get(at).is_some_and(|it| others.contains(&it.id)));
+        let (there, cell, is_final) = (Rc::clone(&world), self.cell, self.is_final);
+        let decide = move |term: &Rc<Term>, _: &Rc<()>| {
             term.close(id);
-            term.commit(|database| {
-                database.write(id);
-                others.iter().for_each(|other| database.decisions[*other] |= bit(id));
-            })
+            there.cells[cell].commit(term, Change::Decides(id, has_part), is_final)
         };
         if let Ok(commit) = self.run(decide).await
             && (world.has(Mutant::SecondPhaseEarly) || world.soon(|| self.term.certain.get() >= commit).await)
@@ -155,7 +171,7 @@ impl Branch for Connection {
 
     async fn finish(&mut self, Part { id, .. }: Part) {
         let (world, cell) = (Rc::clone(&self.world), self.cell);
-        let finish = move |term: &Term, _: &Rc<()>| {
+        let finish = move |term: &Rc<Term>, _: &Rc<()>| {
             world.cells[cell].end_part(term, id, true, world.has(Mutant::LateCommitStands))
         };
         if self.run(finish).await == Ok(true) || self.world.has(Mutant::ToldBeforeFinished) {
@@ -175,7 +191,8 @@ impl Branch for Connection {
 
     async fn roll_back(&mut self) {
         let (world, cell, id) = (Rc::clone(&self.world), self.cell, self.id);
-        let end = move |term: &Term, _: &Rc<()>| term.close(id) || world.cells[cell].end_part(term, id, false, false);
+        let end =
+            move |term: &Rc<Term>, _: &Rc<()>| term.close(id) || world.cells[cell].end_part(term, id, false, false);
         self.run(end).await.ok();
     }
 }

@@ -33,12 +33,58 @@ pub(super) struct Database {
     pub(super) committed: Set,
     /// For each other cell.
     pub(super) decisions: [Set; CELLS_MAX],
+    /// Which of the cell's final commits it has.
+    finals: [Set; 2],
+}
+
+/// What a commit does.
+#[derive(Clone, Copy)]
+pub(super) enum Change {
+    /// For these other cells.
+    Decides(Id, [bool; CELLS_MAX]),
+    Finishes(Id),
+    Redoes(Id),
+}
+
+/// A commit that cannot become void.
+struct Final {
+    change: Change,
+    term: Rc<Term>,
+    is_lost: bool,
+}
+
+/// The node of a term's writer.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Node {
+    #[default]
+    Answers,
+    Silent,
+    Removed,
 }
 
 impl Database {
-    pub(super) fn write(&mut self, id: Id) {
+    pub(super) fn apply(&mut self, change: Change) {
+        let (Change::Decides(id, _) | Change::Finishes(id) | Change::Redoes(id)) = change;
         self.doubled |= self.written & bit(id);
         self.written |= bit(id);
+        match change {
+            Change::Decides(_, others) => {
+                let sets = self.decisions.iter_mut().zip(others);
+                sets.filter(|(_, has_part)| *has_part)
+                    .for_each(|(set, _)| *set |= bit(id));
+            }
+            Change::Finishes(_) => self.committed |= bit(id),
+            Change::Redoes(_) => (self.rewritten, self.stored) = (self.rewritten | bit(id), self.stored & !bit(id)),
+        }
+    }
+
+    fn has_final(&self, number: usize) -> bool {
+        self.finals[number / 128] >> (number % 128) & 1 == 1
+    }
+
+    fn apply_final(&mut self, number: usize, change: Change) {
+        self.finals[number / 128] |= 1 << (number % 128);
+        self.apply(change);
     }
 }
 
@@ -56,6 +102,7 @@ pub(super) struct Term {
     /// A transaction ends with the last statement of its connection.
     pub(super) voted: RefCell<Vec<(Id, Weak<()>)>>,
     pub(super) prepared: Shared<Set>,
+    pub(super) node: Shared<Node>,
 }
 
 impl Term {
@@ -108,6 +155,11 @@ impl Term {
 pub(super) struct Cell {
     pub(super) id: CellName,
     pub(super) terms: RefCell<Vec<Rc<Term>>>,
+    /// The transactions whose branch here has voted so.
+    pub(super) votes_final: Shared<Set>,
+    finals: RefCell<Vec<Final>>,
+    /// How many of these have reached a later writer.
+    pub(super) late: Shared<usize>,
 }
 
 impl Cell {
@@ -115,6 +167,9 @@ impl Cell {
         Cell {
             id: ["main", "b", "c"][number].parse().expect("it is a name"),
             terms: RefCell::new(vec![Term::after(0, Database::default())]),
+            votes_final: Shared::new(0),
+            finals: RefCell::default(),
+            late: Shared::new(0),
         }
     }
 
@@ -127,23 +182,65 @@ impl Cell {
         let last = self.term();
         let end = last.end() - choose(last.end() - last.certain.get() + 1);
         last.ended.set(Some(end));
+        last.node.set(Node::Silent);
         self.terms.borrow_mut().push(Term::after(last.number + 1, last.at(end)));
     }
 
     pub(super) fn has_settled(&self) -> bool {
         let term = self.term();
-        term.certain.get() == term.end()
+        term.certain.get() == term.end() && self.missing_finals().is_empty()
+    }
+
+    pub(super) fn commit(&self, term: &Rc<Term>, change: Change, is_final: bool) -> usize {
+        if !is_final {
+            return term.commit(|database| database.apply(change));
+        }
+        let (mut finals, is_lost) = (self.finals.borrow_mut(), term.node.get() == Node::Removed);
+        let number = finals.len();
+        finals.push(Final {
+            change,
+            term: Rc::clone(term),
+            is_lost,
+        });
+        term.commit(|database| database.apply_final(number, change))
+    }
+
+    /// Those that the present writer lacks, and can get.
+    fn missing_finals(&self) -> Vec<usize> {
+        let (finals, has) = (self.finals.borrow(), self.term().newest());
+        let is_missing =
+            |at: &usize| !has.has_final(*at) && !finals[*at].is_lost && finals[*at].term.node.get() != Node::Silent;
+        (0..finals.len()).filter(is_missing).collect()
+    }
+
+    pub(super) fn deliver_finals(&self) {
+        for number in self.missing_finals() {
+            let change = self.finals.borrow()[number].change;
+            self.term().commit(|database| database.apply_final(number, change));
+            self.late.update(|count| count + 1);
+        }
+    }
+
+    pub(super) fn lose_finals_of(&self, removed: &Term) {
+        let terms = self.terms.borrow();
+        for (number, it) in self.finals.borrow_mut().iter_mut().enumerate() {
+            let is_elsewhere = terms[removed.number + 1..]
+                .iter()
+                .any(|it| it.newest().has_final(number));
+            it.is_lost |= it.term.number == removed.number && !is_elsewhere;
+        }
+    }
+
+    pub(super) fn has_silent_member(&self) -> bool {
+        self.terms.borrow().iter().any(|it| it.node.get() == Node::Silent)
     }
 
     /// Ends a prepared part. With `is_late`, a former writer's commit is not void.
-    pub(super) fn end_part(&self, term: &Term, id: Id, commits: bool, is_late: bool) -> bool {
+    pub(super) fn end_part(&self, term: &Rc<Term>, id: Id, commits: bool, is_late: bool) -> bool {
         let was_prepared = term.prepared.replace(term.prepared.get() & !bit(id)) & bit(id) != 0;
         if was_prepared && commits {
-            let present = self.term();
-            if is_late { &present } else { term }.commit(|database| {
-                database.write(id);
-                database.committed |= bit(id);
-            });
+            let (present, is_final) = (self.term(), self.votes_final.get() & bit(id) != 0);
+            self.commit(if is_late { &present } else { term }, Change::Finishes(id), is_final);
         }
         was_prepared
     }

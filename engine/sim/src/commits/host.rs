@@ -7,7 +7,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_span::{Decision, Host, Id, Part, Question, Reply, answer};
 
 use super::Mutant;
-use super::cell::{Database, Set, Term, bit, ids};
+use super::cell::{Change, Database, Node, Set, Term, bit, ids};
 use super::world::World;
 
 pub(super) struct Writer {
@@ -36,15 +36,37 @@ impl Writer {
 
     fn parts(&self, set: Set) -> BTreeSet<Part> {
         let attempts = self.world.attempts.borrow();
-        let decider = |id: Id| attempts[usize::try_from(id.0).ok()?].decider;
         ids(set)
-            .filter_map(|id| {
-                Some(Part {
-                    id,
-                    decider: decider(id)?,
-                })
-            })
+            .filter_map(|id| attempts[usize::try_from(id.0).ok()?].part)
             .collect()
+    }
+
+    /// Runs on the writer's server. With the turn, the writer has all that its cell has committed.
+    async fn redo(&self, id: Id) -> Result<(), ()> {
+        let (world, term, cell) = (Rc::clone(&self.world), Rc::clone(&self.term), self.cell);
+        let redone = self.world.elsewhere(async move {
+            let cell = &world.cells[cell];
+            let seen = match world.has(Mutant::RedoneWithoutTurn) {
+                true => term.newest(),
+                false if cell.has_silent_member() => return None,
+                false => {
+                    cell.deliver_finals();
+                    cell.term().newest()
+                }
+            };
+            let is_stored = seen.stored & term.newest().stored & bit(id) != 0;
+            Some(if is_stored {
+                cell.commit(&term, Change::Redoes(id), true)
+            } else {
+                term.end()
+            })
+        });
+        let commit = redone.await.flatten().ok_or(())?;
+        self.world
+            .soon(|| self.term.certain.get() >= commit)
+            .await
+            .then_some(())
+            .ok_or(())
     }
 
     async fn commit<T: 'static>(&self, change: impl FnOnce(&mut Database) -> T + 'static) -> Result<T, ()> {
@@ -60,8 +82,8 @@ impl Writer {
 
     async fn hear(mut self, asker: CellName, question: Question) -> Result<Reply, ()> {
         self.is_careless = self.world.has(match (&question, self.term.is_present()) {
-            (Question::Decisions(_), true) => Mutant::UncertainRowAnswers,
-            (Question::Decisions(_), false) => Mutant::AnyWriterAnswers,
+            (Question::Decisions(_) | Question::FinalDecisions(_), true) => Mutant::UncertainRowAnswers,
+            (Question::Decisions(_) | Question::FinalDecisions(_), false) => Mutant::AnyWriterAnswers,
             (Question::Parts(_), true) => Mutant::ForgottenBeforeCertain,
             (Question::Parts(_), false) => Mutant::ForgottenOnOldWord,
         });
@@ -105,11 +127,13 @@ impl Host for Writer {
         self.world.elsewhere(end).await.map(drop).ok_or(())
     }
 
-    async fn take(&self, Part { id, .. }: Part, commits: bool) -> Result<(), ()> {
+    async fn take(&self, Part { id, is_final, .. }: Part, commits: bool) -> Result<(), ()> {
+        if commits && is_final {
+            return self.redo(id).await;
+        }
         let take = move |database: &mut Database| {
             if commits && database.stored & bit(id) != 0 {
-                database.write(id);
-                database.rewritten |= bit(id);
+                database.apply(Change::Redoes(id));
             }
             database.stored &= !bit(id);
         };
@@ -122,6 +146,30 @@ impl Host for Writer {
             .copied()
             .filter(|_| !self.world.has(Mutant::DeciderStillOpen));
         self.look(|term| ids.filter(|id| term.has_open(*id)).collect()).await
+    }
+
+    async fn open_anywhere(&self, ids: &[Id]) -> Result<BTreeSet<Id>, ()> {
+        let (cell, mut open) = (&self.world.cells[self.cell], BTreeSet::new());
+        let terms = cell.terms.borrow().clone();
+        let is_asked = |it: &&Rc<Term>| !self.world.has(Mutant::OwnServerOnly) || it.number == self.term.number;
+        self.look(|_| ()).await?;
+        for term in terms.iter().filter(is_asked) {
+            match term.node.get() {
+                Node::Silent => return Err(()),
+                Node::Removed => {}
+                Node::Answers => open.extend(
+                    ids.iter()
+                        .filter(|id| term.has_open(**id) || term.prepared.get() & bit(**id) != 0),
+                ),
+            }
+        }
+        self.look(|_| ()).await?;
+        if !self.term.is_present() {
+            return Err(());
+        } else if !self.world.has(Mutant::LateCommitNotAwaited) {
+            cell.deliver_finals();
+        }
+        Ok(open)
     }
 
     async fn decisions(&self) -> Result<BTreeSet<(CellName, Id)>, ()> {
@@ -148,7 +196,7 @@ impl Host for Writer {
                 decisions: ids.iter().map(|id| (*id, Decision::Aborted)).collect(),
                 ..Reply::default()
             }),
-            Question::Decisions(_) | Question::Parts(_) => Err(()),
+            Question::Decisions(_) | Question::FinalDecisions(_) | Question::Parts(_) => Err(()),
         };
         let (world, asker) = (Rc::clone(&self.world), self.world.cells[self.cell].id);
         let heard = self.world.elsewhere(async move {

@@ -9,7 +9,7 @@ fn every_law_holds_while_transactions_commit_in_several_cells() {
         all += run(seed, None).unwrap_or_else(|law| panic!("seed {seed} breaks: {law}"));
     }
     let least = all.committed.min(all.aborted).min(all.rewritten).min(all.failovers);
-    assert!(least as u64 > SEEDS, "{all:?}");
+    assert!(least as u64 > SEEDS && all.late as u64 > SEEDS / 10, "{all:?}");
 }
 
 #[test]
@@ -30,6 +30,9 @@ fn each_promise_of_an_endpoint_and_a_writer_is_needed() {
         (Mutant::ToldBeforeFinished, Law::ToldIsSeen),
         (Mutant::ForgottenBeforeCertain, Law::AllOrNothing),
         (Mutant::ForgottenOnOldWord, Law::AllOrNothing),
+        (Mutant::OwnServerOnly, Law::AllOrNothing),
+        (Mutant::LateCommitNotAwaited, Law::AllOrNothing),
+        (Mutant::RedoneWithoutTurn, Law::AllOrNothing),
     ] {
         let seed = (0..10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));

@@ -4,7 +4,7 @@ use std::cell::{Cell as Shared, RefCell};
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_span::Outcome;
+use synapse_shard_span::{Outcome, Part};
 
 use super::cell::{CELLS_MAX, Cell, Set};
 use super::{Counts, Law, Mutant};
@@ -15,7 +15,7 @@ use crate::storm::Storm;
 pub(super) struct Attempt {
     /// The cells in which it has written.
     pub(super) cells: Vec<usize>,
-    pub(super) decider: Option<CellName>,
+    pub(super) part: Option<Part>,
     pub(super) told: Option<Outcome<()>>,
 }
 
@@ -66,7 +66,8 @@ impl World {
         self.cells.iter().all(|cell| {
             let (term, last) = (cell.term(), cell.term().newest());
             let left = last.stored | last.committed | term.prepared.get();
-            term.is_open.get() && cell.has_settled() && left == 0 && last.decisions == [0; CELLS_MAX]
+            let is_whole = cell.has_settled() && !cell.has_silent_member();
+            term.is_open.get() && is_whole && left == 0 && last.decisions == [0; CELLS_MAX]
         })
     }
 
@@ -91,6 +92,7 @@ impl World {
             counts.aborted += usize::from(has.len() > 1 && !all);
         }
         counts.rewritten = last.iter().map(|it| it.rewritten.count_ones() as usize).sum();
+        counts.late = self.cells.iter().map(|it| it.late.get()).sum();
         counts.failovers = self.cells.iter().map(|it| it.term().number).sum();
         self.broken.get().map_or(Ok(counts), Err)
     }

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, Value};
+use synapse_shard_cut::{Argument, Broadcast, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, Value};
 
 use crate::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use, literals};
 
-/// `a`, `e` and `f` are sharded by `k`, and `f.a` refers to `a.id`. `s` has a text as its key. `u` is not sharded.
+/// `a`, `e` and `f` are sharded by `k`, and `f.a` refers to `a.id`. `s` has a text as its key. `u` is not sharded, and `r` is a reference table.
 fn cache(freshness: Freshness) -> Cache {
     let sharded = |key_type, refers: bool| {
         let to_a = ForeignKey {
@@ -33,6 +33,7 @@ fn cache(freshness: Freshness) -> Cache {
         ("other", "twin", Kind::Main),
         ("public", &long, sharded(KeyType::Integer, false)),
         ("public", &wordy, sharded(KeyType::Integer, false)),
+        ("public", "r", Kind::Reference),
         ("public", "u", Kind::Main),
         ("public", "v", Kind::View),
     ] {
@@ -57,6 +58,9 @@ fn cache(freshness: Freshness) -> Cache {
         (Use::Call, "own", "UPDATE e SET n = counts()"),
         (Use::Call, "keyed", "DELETE FROM a"),
         (Use::Call, "calls_keyed", "SELECT keyed(1, 2)"),
+        (Use::Call, "looks_up", "TABLE r"),
+        (Use::Call, "notes", "INSERT INTO r VALUES (1)"),
+        (Use::Call, "alters", "ALTER TABLE u ADD x int"),
         (Use::Write, "e", "own()"),
         (Use::Write, "s", "INSERT INTO u"),
     ] {
@@ -78,7 +82,7 @@ fn cache(freshness: Freshness) -> Cache {
     cache
 }
 
-/// The obstacle's kind, or else `main` and the keys.
+/// The obstacle's kind, or else `main`, what it does in all cells, and the keys.
 fn route(cache: &mut Cache, sql: &str) -> String {
     let route = cache.verdict(sql.as_bytes(), Lexing::default()).route.clone().unwrap();
     if let Some(obstacle) = &route.obstacle {
@@ -89,7 +93,13 @@ fn route(cache: &mut Cache, sql: &str) -> String {
         Value::Literal(at) => sql[literals(sql.as_bytes()).unwrap()[*at].clone()].replace('\'', ""),
         Value::Constant(value) => value.clone(),
     });
-    Vec::from_iter(route.main.iter().map(|_| "main".to_owned()).chain(keys)).join(" ")
+    let all = [
+        route.main.as_ref().map(|_| "main".to_owned()),
+        (route.broadcast > Broadcast::None).then(|| format!("{:?}", route.broadcast)),
+        route.each_cell.then(|| "each".to_owned()),
+        route.body.clone().map(|it| format!("[{}]", sql[it].trim())),
+    ];
+    Vec::from_iter(all.into_iter().flatten().chain(keys)).join(" ")
 }
 
 #[test]

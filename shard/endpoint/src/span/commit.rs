@@ -7,7 +7,7 @@ use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
 use synapse_shard_gate::{Answer, NodeRequest, PartRequest};
 use synapse_shard_relay::{CommitId, End, Problem, rolled_back};
-use synapse_shard_span::{Branch, Id, Outcome, Part, commit};
+use synapse_shard_span::{Branch, Id, Outcome, Part, Vote, commit};
 use tokio::time::{sleep, timeout};
 
 use super::Span;
@@ -28,6 +28,8 @@ struct Commit<'a> {
     is_quick: bool,
     warning: Mutex<Option<Problem>>,
     has_parts: AtomicBool,
+    /// See [`Span`].
+    batches: &'a [[u8; 32]],
 }
 
 struct Connection<'a> {
@@ -53,8 +55,15 @@ enum State {
 impl Session {
     pub(super) async fn commit(&mut self, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {
         self.binding(active).park();
+        if self.relay.broadcasts()
+            && let Some(problem) = self.broadcast_rest(span, active).await?
+        {
+            return self.roll_back(span, active, End::Failed(problem)).await;
+        }
         // Deferred triggers may read the settings.
-        self.read_home(span, active).await?;
+        if !span.parked.is_empty() {
+            self.read_home(span, active).await?;
+        }
         span.activate(active, self.relay.home().ok_or(Failure::Lost)?);
         let (endpoint, client) = (Arc::clone(&self.endpoint), Arc::clone(&self.client));
         let shared = Commit {
@@ -66,6 +75,7 @@ impl Session {
                 && !self.relay.has_set("synchronous_commit"),
             warning: Mutex::default(),
             has_parts: AtomicBool::new(false),
+            batches: &span.batches,
         };
         let all = Vec::from_iter(std::iter::once(&mut *active).chain(&mut span.parked));
         let writers = Vec::from_iter(
@@ -144,15 +154,15 @@ impl Connection<'_> {
         Problem::new(code, what).detail(why)
     }
 
-    /// Otherwise a failover could bring it back late, without the other cells' parts.
+    /// A final commit makes a failover wait for the lost node. Only a change of all cells is worth that.
     fn require_provisional(&self) -> Result<(), Failure> {
         let why = "The transaction has truncated a table there, or the cell's commits do not wait for a quorum.";
         let problem = || {
             self.refused("0A000", why)
                 .hint("Give that cell's statements a transaction of their own.")
         };
-        let is_provisional = self.commit_id.is_some_and(|it| it.provisional);
-        is_provisional.then_some(()).ok_or_else(|| Failure::Refused(problem()))
+        let is_allowed = self.commit_id.is_some_and(|it| it.provisional) || !self.commit.batches.is_empty();
+        is_allowed.then_some(()).ok_or_else(|| Failure::Refused(problem()))
     }
 
     async fn until_stored(&mut self, stream: u64, id: Id) -> Result<(), Failure> {
@@ -206,7 +216,7 @@ impl Branch for Connection<'_> {
     }
 
     /// A branch that has only read is asked too: its locks must have held until now.
-    async fn vote(&mut self, _: Id) -> Result<bool, Failure> {
+    async fn vote(&mut self, _: Id) -> Result<Vote, Failure> {
         let (node_pools, may_prepare) = (Arc::clone(&self.checkout.node_pools), self.may_prepare);
         let ready = async {
             let asked = may_prepare.then(|| node_pools.contact.ask(NodeRequest::Part(PartRequest::Ready)))?;
@@ -223,12 +233,28 @@ impl Branch for Connection<'_> {
         });
         let last = rows?.pop().filter(|_| self.may_have_written);
         self.commit_id = last.and_then(|row| CommitId::read(row.iter().map(Option::as_deref)));
-        Ok(self.commit_id.is_some())
+        Ok(match self.commit_id {
+            None => Vote::Nothing,
+            Some(it) if it.provisional => Vote::Provisional,
+            Some(_) => Vote::Final,
+        })
     }
 
     async fn prepare(&mut self, part: Part) -> Result<(), Failure> {
         let stream = self.stream.take().unwrap_or(Err(Failure::Lost))?;
         self.require_provisional()?;
+        if part.is_final {
+            let (node_pools, batches) = (&self.checkout.node_pools, self.commit.batches.to_vec());
+            let admitted = node_pools
+                .contact
+                .ask(NodeRequest::Part(PartRequest::AdmitStored(batches)));
+            node_pools
+                .gone
+                .run_until_cancelled(admitted)
+                .await
+                .and_then(Result::ok)
+                .ok_or(Failure::Lost)?;
+        }
         // The store waits for the quorum instead.
         let sql = format!(
             "{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
@@ -275,7 +301,7 @@ impl Branch for Connection<'_> {
 
     async fn finish(&mut self, part: Part) {
         let sql = format!("COMMIT PREPARED '{part}'");
-        let queries = match self.commit.is_quick {
+        let queries = match self.commit.is_quick && !part.is_final {
             true => &["SET synchronous_commit = local", &sql, "RESET synchronous_commit"][..],
             false => &[&*sql],
         };

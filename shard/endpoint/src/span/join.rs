@@ -140,7 +140,12 @@ impl Session {
         true
     }
 
-    async fn borrow_in(&mut self, cell: CellName, access: Access, asked: Instant) -> Result<Checkout, Problem> {
+    pub(super) async fn borrow_in(
+        &mut self,
+        cell: CellName,
+        access: Access,
+        asked: Instant,
+    ) -> Result<Checkout, Problem> {
         let plan = match (access, self.client.who.port) {
             (Access::Write, _) => Plan::Write,
             (Access::Read, Access::Write) => Plan::Read,

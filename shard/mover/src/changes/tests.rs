@@ -100,8 +100,7 @@ proptest! {
             name: "t".to_owned(),
             columns: Vec::new(),
             key: (0..key).collect(),
-            shard_key: 1,
-            key_type: KeyType::Integer,
+            shard_key: Some((1, KeyType::Integer)),
         };
         let mut source = Table { key, rows: BTreeMap::new() };
         let (mut target, mut changes) = (source.clone(), Changes::new(shards()));

@@ -10,17 +10,16 @@ use synapse_shard_span::{Host, Id, Part, Question, Reply, Stored};
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
 
-use super::{Parts, redo};
-use crate::messages::{self, OfWriter};
+use super::{Parts, member, redo};
+use crate::messages::OfWriter;
 use crate::{OpenPart, failure};
 
 /// How long the other cell may take for a commit.
-const ANSWER_MAX: Duration = Duration::from_secs(3);
+const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// A database that version 0.1.0 has set up lacks the tables.
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.parts') IS NOT NULL";
 const SWEEP: &str = "WITH committed AS (DELETE FROM synapse.commits WHERE NOT decides RETURNING id), \
     gone AS (DELETE FROM synapse.parts WHERE id IN (TABLE committed)) TABLE committed";
-const OPEN: &str = "SELECT id FROM unnest($1) AS id WHERE NOT pg_try_advisory_xact_lock_shared(id)";
 const FORGET: &str = "DELETE FROM synapse.commits WHERE decides AND cell = $1 AND id = ANY ($2) RETURNING id";
 /// Peers are asked only for a commit that changes a row. The next sweep deletes it.
 const CONFIRM: &str = "INSERT INTO synapse.commits VALUES ($1, '', false) RETURNING id";
@@ -79,20 +78,23 @@ impl Parts {
         };
         self.read(OPEN_PARTS, &[]).await?.iter().map(part).collect()
     }
-
-    /// No name of a cell is used twice, so one without members asks for no decision again.
-    fn has_ended(&self, cell: CellName) -> bool {
-        let agreed = self.node.membership.state();
-        agreed.is_some_and(|agreed| agreed.cells().any(|(it, members)| it == cell && members.count() == 0))
-    }
 }
 
 impl Host for Parts {
     type Error = Error;
 
     async fn stored(&self) -> Result<BTreeSet<Part>, Error> {
-        let rows = self.read("SELECT DISTINCT id, decider FROM synapse.parts", &[]).await?;
-        Ok(with_cells(&rows).map(|(decider, id)| Part { id, decider }).collect())
+        let rows = self
+            .read("SELECT DISTINCT id, decider, is_final FROM synapse.parts", &[])
+            .await?;
+        let part = |row: &Row| {
+            Some(Part {
+                id: Id(row.get(0)),
+                decider: row.get::<_, &str>(1).parse().ok()?,
+                is_final: row.get(2),
+            })
+        };
+        Ok(rows.iter().filter_map(part).collect())
     }
 
     async fn prepared(&self) -> Result<BTreeSet<Part>, Error> {
@@ -117,12 +119,17 @@ impl Host for Parts {
             return self.write(discard, &[(&part.id.0, Type::INT8)]).await.map(drop);
         }
         tracing::info!(%part, "the writer commits a part from its stored rows");
-        let written = redo::write(&self.node, &self.tenure, part.id).await;
-        written.map_err(|error| failure(format!("{part} cannot be written: {error}")))
+        let written = redo::write(&self.node, &self.tenure, part).await;
+        written.map_err(|error| failure(format!("{part} cannot be written: {error}")))?;
+        if part.is_final { self.confirm().await } else { Ok(()) }
     }
 
     async fn open(&self, all: &[Id]) -> Result<BTreeSet<Id>, Error> {
-        ids(&self.read(OPEN, &[(&numbers(all), Type::INT8_ARRAY)]).await?)
+        member::open_on_server(&self.node, all).await
+    }
+
+    async fn open_anywhere(&self, all: &[Id]) -> Result<BTreeSet<Id>, Error> {
+        member::open_anywhere(&self.node, all).await
     }
 
     async fn decisions(&self) -> Result<BTreeSet<(CellName, Id)>, Error> {
@@ -147,7 +154,7 @@ impl Host for Parts {
 
     async fn ask(&self, cell: CellName, question: Question) -> Result<Reply, Error> {
         if let Question::Parts(ids) = &question
-            && self.has_ended(cell)
+            && self.node.has_ended(cell)
         {
             let parts = ids.iter().map(|id| (*id, Stored::No)).collect();
             return Ok(Reply {
@@ -155,8 +162,7 @@ impl Host for Parts {
                 ..Reply::default()
             });
         }
-        let question = messages::Question::Writer(OfWriter::Commits(question));
-        let reply = async { self.node.ask(self.node.writer_of(cell)?, &question, ANSWER_MAX).await };
+        let reply = self.node.ask_writer(cell, OfWriter::Commits(question), ANSWER_MAX);
         reply
             .await
             .map_err(|error| failure(format!("cell {cell} does not answer: {error}")))

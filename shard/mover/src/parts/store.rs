@@ -35,8 +35,10 @@ const COMMIT_BYTES: usize = 1 << 20;
 const PIECES_MAX: usize = 32;
 /// A row is stored whole. As text a much larger one would exceed what the server can allocate.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
-const IS_SHARDED: &str = "SELECT FROM synapse.kinds WHERE relation = $1 AND kind = 'sharded'";
-const INSERT: &str = "INSERT INTO synapse.parts SELECT * FROM unnest($1, $2, $3, $4)";
+/// The prefix of the messages of `synapse.follow`.
+const FOLLOW: &str = "synapse-follow";
+const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1";
+const INSERT: &str = "INSERT INTO synapse.parts SELECT * FROM unnest($1, $2, $3, $4, $5)";
 
 #[derive(Debug)]
 pub(super) struct Store {
@@ -145,6 +147,7 @@ impl Store {
                 floor,
                 relations: HashMap::new(),
                 open: None,
+                follows: false,
             };
             let ended = tokio::select! {
                 ended = reader.run(stream, pieces) => ended,
@@ -176,6 +179,7 @@ impl Store {
             publications: vec![PUBLICATION.to_owned()],
             streaming: Streaming::Off,
             two_phase: true,
+            messages: true,
             ..LogicalStart::default()
         };
         let slot: SlotName = slot.parse().map_err(failure)?;
@@ -212,11 +216,13 @@ impl Store {
             let ids = Vec::from_iter(pieces.iter().map(|it| it.part.id.0));
             let numbers = Vec::from_iter(pieces.iter().map(|it| it.number));
             let deciders = Vec::from_iter(pieces.iter().map(|it| it.part.decider.as_str()));
+            let finals = Vec::from_iter(pieces.iter().map(|it| it.part.is_final));
             let changes = Vec::from_iter(pieces.iter().map(|it| &it.changes[..]));
             let columns = [
                 (&ids as _, Type::INT8_ARRAY),
                 (&numbers as _, Type::INT4_ARRAY),
                 (&deciders as _, Type::TEXT_ARRAY),
+                (&finals as _, Type::BOOL_ARRAY),
                 (&changes as _, Type::BYTEA_ARRAY),
             ];
             tokio::try_join!(biased; session.batch_execute("BEGIN"), session.execute_typed(INSERT, &columns))?;
@@ -237,7 +243,7 @@ struct Relation {
     message: Bytes,
     name: String,
     /// `None` until a part has changed it.
-    is_sharded: Option<bool>,
+    has_kind: Option<bool>,
 }
 
 /// Cuts the prepared parts of a stream into pieces.
@@ -248,6 +254,8 @@ struct Reader<'a> {
     relations: HashMap<u32, Relation>,
     /// The part that is being read, and the tables that it has the description of.
     open: Option<(Piece, BTreeSet<u32>)>,
+    /// Whether its present changes come from a batch of `main`. A final part stores that in their place.
+    follows: bool,
 }
 
 impl Reader<'_> {
@@ -279,15 +287,20 @@ impl Reader<'_> {
                 let relation = Relation {
                     message: Bytes::copy_from_slice(data),
                     name: format!("{}.{}", it.schema, it.name),
-                    is_sharded: None,
+                    has_kind: None,
                 };
                 self.relations.insert(it.oid.0, relation);
+                self.open
+                    .iter_mut()
+                    .for_each(|(_, described)| described.retain(|oid| *oid != it.oid.0));
                 return Ok(None);
             }
             Message::BeginPrepare(it) if it.prepare_lsn >= self.floor => {
                 self.open = Part::named(it.gid).map(|part| (Piece::empty(part, 0), BTreeSet::new()));
+                self.follows = false;
                 return Ok(None);
             }
+            Message::Message(it) if it.transactional && it.prefix == FOLLOW => return self.batch(it.content, data),
             Message::Prepare(_) => {
                 let last = self.open.take().map(|(piece, _)| piece);
                 return Ok(last.map(|it| Piece {
@@ -295,6 +308,7 @@ impl Reader<'_> {
                     ..it
                 }));
             }
+            _ if self.follows => return Ok(None),
             Message::Insert(it) => it.relation.0,
             Message::Update(it) => it.relation.0,
             Message::Delete(it) => it.relation.0,
@@ -304,22 +318,33 @@ impl Reader<'_> {
         self.change(table, data).await
     }
 
+    /// An empty one ends the batch before it.
+    fn batch(&mut self, content: &[u8], data: &[u8]) -> Result<Option<Piece>, Error> {
+        let Some((piece, described)) = self.open.as_mut().filter(|(it, _)| it.part.is_final) else {
+            return Ok(None);
+        };
+        self.follows = !content.is_empty();
+        described.clear();
+        piece.append(self.follows.then_some(data))
+    }
+
     async fn change(&mut self, table: u32, data: &[u8]) -> Result<Option<Piece>, Error> {
         let Some((piece, described)) = &mut self.open else {
             return Ok(None);
         };
         let relation = self.relations.get_mut(&table);
         let relation = relation.ok_or_else(|| failure("the stream has not described a table"))?;
-        if relation.name.split_once('.') == Some((SCHEMA, COMMITS)) {
+        let ours = relation.name.strip_prefix(SCHEMA).and_then(|it| it.strip_prefix('.'));
+        if ours.is_some_and(|it| it == COMMITS || piece.part.is_final) {
             return Ok(None);
         }
-        if relation.is_sharded.is_none() {
+        if relation.has_kind.is_none() {
             let session = self.node.session().await?;
-            let found = session.query_typed(IS_SHARDED, &[(&table, Type::OID)]).await?;
-            relation.is_sharded = Some(!found.is_empty());
+            let found = session.query_typed(HAS_KIND, &[(&table, Type::OID)]).await?;
+            relation.has_kind = Some(!found.is_empty());
             self.node.keep(session);
         }
-        if relation.is_sharded != Some(true) {
+        if relation.has_kind != Some(true) {
             let why = format!("it has changed {}, which is not sharded", relation.name);
             return Ok(self.refuse(why));
         }
@@ -331,13 +356,7 @@ impl Reader<'_> {
             return Ok(self.refuse(why));
         }
         let description = described.insert(table).then_some(&relation.message[..]);
-        for message in description.into_iter().chain([data]) {
-            let length = u32::try_from(message.len()).map_err(failure)?;
-            piece.changes.extend(length.to_be_bytes());
-            piece.changes.extend(message);
-        }
-        let next = Piece::empty(piece.part, piece.number + 1);
-        Ok((piece.changes.len() >= PIECE_BYTES).then(|| std::mem::replace(piece, next)))
+        piece.append(description.into_iter().chain([data]))
     }
 
     fn refuse(&mut self, why: String) -> Option<Piece> {
@@ -350,6 +369,17 @@ impl Reader<'_> {
 }
 
 impl Piece {
+    /// Returns itself when it is full, and is the next one then.
+    fn append<'a>(&mut self, messages: impl IntoIterator<Item = &'a [u8]>) -> Result<Option<Piece>, Error> {
+        for message in messages {
+            let length = u32::try_from(message.len()).map_err(failure)?;
+            self.changes.extend(length.to_be_bytes());
+            self.changes.extend(message);
+        }
+        let next = Piece::empty(self.part, self.number + 1);
+        Ok((self.changes.len() >= PIECE_BYTES).then(|| std::mem::replace(self, next)))
+    }
+
     fn empty(part: Part, number: i32) -> Self {
         Piece {
             part,

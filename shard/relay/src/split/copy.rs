@@ -8,8 +8,8 @@ use synapse_shard_map::{Found, Shard, ShardSet};
 
 use super::{Splitting, cannot_cut};
 use crate::backend::Answer;
+use crate::misrouted::{WRONG_CELL, moved, row_of_another_cell};
 use crate::requests::{ALL_ROWS, NO_ARGUMENTS, Sent, Stalled};
-use crate::routing::{WRONG_CELL, moved, row_of_another_cell};
 use crate::wire::{FromClient, FromServer, Request, Response, put};
 use crate::{Binding, Problem, Relay, Step, Task};
 

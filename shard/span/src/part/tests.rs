@@ -4,8 +4,8 @@ use super::{Id, Part};
 
 proptest! {
     #[test]
-    fn a_part_is_found_by_its_name(id: i64, cell in "main|[a-z][a-z0-9]{0,8}") {
-        let part = Part { id: Id(id), decider: cell.parse().unwrap() };
+    fn a_part_is_found_by_its_name(id: i64, is_final: bool, cell in "main|[a-z][a-z0-9]{0,8}") {
+        let part = Part { id: Id(id), decider: cell.parse().unwrap(), is_final };
         prop_assert_eq!(Part::named(&part.to_string()), Some(part));
     }
 

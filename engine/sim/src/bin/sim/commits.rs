@@ -18,8 +18,8 @@ pub(crate) fn run(asked: &Asked) -> ExitCode {
         }
     }
     println!(
-        "{} seeds, {} commits, {} aborted, {} parts written by a later writer, {} failovers: every law holds",
-        asked.seeds, all.committed, all.aborted, all.rewritten, all.failovers
+        "{} seeds, {} commits, {} aborted, {} parts written by a later writer, {} late commits, {} failovers: every law holds",
+        asked.seeds, all.committed, all.aborted, all.rewritten, all.late, all.failovers
     );
     ExitCode::SUCCESS
 }

@@ -1,0 +1,82 @@
+//! The statements that change all cells. They run in `main`, and its server says what the others have to do.
+
+use std::ops::Range;
+
+use pg_raw_parse::raw::{AlterTableType, TransactionStmtKind as Kind};
+use pg_raw_parse::{Node, StmtList};
+use serde::{Deserialize, Serialize};
+
+/// What a text may change in all cells. Each needs more care than the one before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Broadcast {
+    /// Nothing.
+    #[default]
+    None,
+    /// Its code has the words for it.
+    Code,
+    /// It writes a reference table.
+    Rows,
+    /// It may do anything: only the server sees what it reads.
+    Block,
+    /// It changes the schema or the roles.
+    Schema,
+}
+
+/// Whether a statement cannot be a part of a commit in several cells.
+pub(crate) fn runs_in_each_cell(node: Node<'_>) -> bool {
+    let detaches = |command: Node<'_>| match command {
+        Node::AlterTableCmd(it) => {
+            it.subtype == AlterTableType::AT_DetachPartitionFinalize
+                || matches!(it.def(), Node::PartitionCmd(partition) if partition.concurrent)
+        }
+        _ => false,
+    };
+    match node {
+        Node::IndexStmt(it) => it.concurrent,
+        Node::DropStmt(it) => it.concurrent,
+        Node::AlterTableStmt(it) => it.cmds().iter().any(detaches),
+        Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => true,
+        _ => false,
+    }
+}
+
+/// Whether a statement is about one server, which not even its peers follow.
+pub(crate) fn is_of_one_server(node: Node<'_>) -> bool {
+    matches!(
+        node,
+        Node::CreatedbStmt(_)
+            | Node::DropdbStmt(_)
+            | Node::CreateTableSpaceStmt(_)
+            | Node::DropTableSpaceStmt(_)
+            | Node::AlterSystemStmt(_)
+            | Node::CheckPointStmt(_)
+            | Node::CreateSubscriptionStmt(_)
+            | Node::AlterSubscriptionStmt(_)
+            | Node::DropSubscriptionStmt(_)
+    )
+}
+
+/// What stands between a first `BEGIN` and a last `COMMIT`, if a text has one of them.
+pub(crate) fn body(tree: &StmtList, length: usize) -> Option<Range<usize>> {
+    let kind = |node: Node<'_>| match node {
+        Node::TransactionStmt(it) if !it.chain => Some(it.kind),
+        _ => None,
+    };
+    let all = Vec::from_iter(
+        tree.into_iter()
+            .map(|it| (usize::try_from(it.stmt_location).unwrap_or_default(), kind(it.stmt()))),
+    );
+    let start = match all[..] {
+        [
+            (_, Some(Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START)),
+            (second, _),
+            ..,
+        ] => second,
+        _ => 0,
+    };
+    let end = match all[..] {
+        [_, .., (last, Some(Kind::TRANS_STMT_COMMIT))] => last,
+        _ => length,
+    };
+    Some(start..end).filter(|it| it.len() < length)
+}

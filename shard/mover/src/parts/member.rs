@@ -1,0 +1,97 @@
+//! What a writer needs of all members of its cell for a final part: one that changes the schema or the roles.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures_util::future::{join_all, try_join_all};
+use synapse_engine_failover::{Journal, Server};
+use synapse_engine_identity::{Origin, VersionVector};
+use synapse_engine_local::error::Error;
+use synapse_shard_span::Id;
+use tokio::time::timeout;
+use tokio_postgres::types::Type;
+
+use crate::failure;
+use crate::messages::Question;
+use crate::node::Node;
+
+/// For a member's answer, and for the writer to apply what that names.
+const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// A transaction holds this lock from its vote on, also when it is prepared.
+const OPEN: &str = "SELECT id FROM unnest($1) AS id WHERE NOT pg_try_advisory_xact_lock_shared(id)";
+
+pub(super) async fn open_on_server(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id>, Error> {
+    let (session, ids) = (node.session().await?, Vec::from_iter(ids.iter().map(|id| id.0)));
+    let rows = session.query_typed(OPEN, &[(&ids, Type::INT8_ARRAY)]).await?;
+    node.keep(session);
+    rows.iter().map(|row| Ok(Id(row.try_get(0)?))).collect()
+}
+
+/// In this order: the position covers a transaction that was no longer open.
+pub(crate) async fn open_here(node: &Node, ids: &[Id]) -> Result<(BTreeSet<Id>, VersionVector), Error> {
+    Ok((
+        open_on_server(node, ids).await?,
+        node.writer.position().await.map_err(failure)?,
+    ))
+}
+
+pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id>, Error> {
+    let members = node.shared.members();
+    if let Some(removed) = members.removed().next() {
+        return Err(failure(format!(
+            "the last transactions of {} have not arrived",
+            removed.node
+        )));
+    }
+    let ask = async |member: Origin| {
+        let answer = match member == node.shared.me {
+            true => open_here(node, ids).await,
+            false => node.ask(member, &Question::Open(ids.to_vec()), ANSWER_MAX).await,
+        };
+        let name = member.node;
+        answer.map_err(|error| {
+            failure(format!("only {name} knows whether it has committed a change of the schema, so start it again or remove it ({error})"))
+        })
+    };
+    let (mut open, mut committed) = (BTreeSet::new(), VersionVector::new());
+    for (theirs, position) in try_join_all(members.origins().map(ask)).await? {
+        open.extend(theirs);
+        committed.join(&position);
+    }
+    node.shared.applier_awaited.send_replace(());
+    let applied = timeout(ANSWER_MAX, node.writer.until_applied(&committed)).await;
+    applied.map_err(|_| {
+        failure(format!(
+            "{} has not applied the transactions of its cell yet",
+            node.shared.me.node
+        ))
+    })?;
+    Ok(open)
+}
+
+/// `pid` is 0 for the daemon itself.
+pub(crate) async fn admit_here(node: &Node, digests: &[[u8; 32]], pid: u32) -> Result<(), Error> {
+    let (session, digests) = (node.session().await?, Vec::from_iter(digests.iter().map(|it| &it[..])));
+    let parameters = [
+        (&&node.shared.schema.key[..] as _, Type::BYTEA),
+        (&digests as _, Type::BYTEA_ARRAY),
+        (&pid.cast_signed() as _, Type::INT4),
+    ];
+    // The transaction of a process does not outlast a crash.
+    let sql = "SELECT synapse.admit($1, $2, $3), set_config('synchronous_commit', CASE $3 WHEN 0 THEN 'local' ELSE 'off' END, true)";
+    session.execute_typed(sql, &parameters).await?;
+    node.keep(session);
+    Ok(())
+}
+
+/// Roles change while a member is down. That one is not the next writer: it lacks the part too.
+pub(super) async fn admit(node: &Node, digests: Vec<[u8; 32]>) -> Result<(), Error> {
+    let (members, question) = (node.shared.members(), &Question::Admit(digests.clone()));
+    let tell = async |peer: Origin| {
+        if let Err(error) = node.ask::<()>(peer, question, ANSWER_MAX).await {
+            tracing::info!(%peer, %error, "a peer has not heard of a change of all cells");
+        }
+    };
+    let peers = members.origins().filter(|it| *it != node.shared.me);
+    tokio::join!(admit_here(node, &digests, 0), join_all(peers.map(tell))).0
+}

@@ -1,0 +1,235 @@
+//! Statements that change all cells: the schema, roles and reference tables. They run in `main`, in a transaction that only the
+//! endpoint commits. The other cells follow before the client has its answer, and before a statement needs one of them.
+
+use std::ops::Range;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_classify::{Effect, SessionEffect, Verdict};
+use synapse_shard_cut::{Broadcast, Route};
+use synapse_shard_map::{Needs, ShardSet};
+
+use crate::backend::Answer;
+use crate::requests::{Sent, Stalled};
+use crate::state::{Phase, SimpleQuery, Status};
+use crate::wire::{FromClient, FromServer};
+use crate::{Binding, Problem, Relay, Step, Task};
+
+/// What a transaction has done to all cells.
+#[derive(Debug, Default)]
+pub(crate) struct Broadcasting {
+    most: Broadcast,
+    due: Due,
+}
+
+/// Whether `main` may have changes that the other cells lack.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Due {
+    #[default]
+    No,
+    /// A rollback has undone them there.
+    Undone,
+    /// Its server also counts the scans of sharded tables.
+    Watched,
+}
+
+/// What an exchange has to do about them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Framing {
+    /// The `BEGIN` that was cut from the text at the cursor, until it is sent.
+    begin: Option<String>,
+    is_cut: bool,
+    /// Whether a `COMMIT` was cut from it.
+    pub(crate) commits: bool,
+    /// Whether its command tag waits for the other cells.
+    pub(crate) owes_tag: bool,
+    /// What the other cells have to run before `main`, until the endpoint takes it.
+    elsewhere: Vec<String>,
+    has_run_elsewhere: bool,
+}
+
+impl Broadcasting {
+    pub(crate) fn undone(&mut self) {
+        if self.most > Broadcast::None {
+            self.due = Due::Undone;
+        }
+    }
+
+    /// The call that has to come before a statement.
+    pub(crate) fn begin(&mut self, what: Broadcast, route: &Route) -> Option<&'static str> {
+        if what == Broadcast::None || route.checks.is_empty() {
+            return None;
+        }
+        self.most = self.most.max(what);
+        let is_new = std::mem::replace(&mut self.due, Due::Watched) != Due::Watched || route.releases;
+        is_new.then_some(match what {
+            Broadcast::Rows | Broadcast::Schema => "synapse.begin_broadcast(true)",
+            Broadcast::None | Broadcast::Code | Broadcast::Block => "synapse.begin_broadcast(false)",
+        })
+    }
+
+    /// Whether the catalogue may be wrong about the names that the transaction uses.
+    fn has_changed_schema(&self) -> bool {
+        self.most >= Broadcast::Block
+    }
+}
+
+impl Relay {
+    /// Whether its transaction may have changed all cells.
+    #[must_use]
+    pub fn broadcasts(&self) -> bool {
+        let routing = self.transaction.routing.as_ref();
+        routing.is_some_and(|it| it.span.broadcasting.most > Broadcast::None)
+    }
+
+    /// Whether `main` is known to have changes that the other cells lack.
+    pub fn is_broadcast_due(&mut self) -> bool {
+        self.routing().span.broadcasting.due != Due::No
+    }
+
+    /// The query for the next changes of `main`: a batch, the cells that have to follow it, and whether there are more.
+    pub fn take_broadcast(&mut self, is_last: bool) -> String {
+        let before = match std::mem::take(&mut self.routing().span.broadcasting.due) {
+            Due::Undone => "SET LOCAL synapse.ddl_scans = ''; ",
+            // Deferred triggers may change all cells too.
+            Due::No if is_last => "SET CONSTRAINTS ALL IMMEDIATE; ",
+            Due::No | Due::Watched => "",
+        };
+        format!("{before}SELECT * FROM synapse.take_broadcast({is_last})")
+    }
+
+    /// This parked branch has followed, or is that of `main`.
+    pub fn has_written_in(&mut self, cell: CellName) {
+        self.routing().span.writes_in(cell);
+    }
+
+    /// The queries of [`Task::EachCell`]. The last one is the client's.
+    pub fn take_for_each_cell(&mut self) -> Vec<String> {
+        std::mem::take(&mut self.exchange.framing.elsewhere)
+    }
+}
+
+impl Binding<'_> {
+    /// The text of a `Query` without its `BEGIN` and `COMMIT`. Errors keep their positions.
+    pub(crate) fn cut_body(&mut self, sql: &[u8], body: Range<usize>) -> Vec<u8> {
+        let (framing, begin) = (
+            &mut self.relay.exchange.framing,
+            String::from_utf8_lossy(&sql[..body.start]),
+        );
+        let blanks = vec![b' '; begin.chars().count()];
+        if !std::mem::replace(&mut framing.is_cut, true) {
+            (framing.begin, framing.commits) = ((body.start > 0).then(|| begin.into_owned()), body.end < sql.len());
+        }
+        [&blanks, &sql[body]].concat()
+    }
+
+    /// Holds a statement back that may see another cell, until all have followed.
+    pub(crate) fn await_broadcast(&mut self, needs: Needs) -> Sent {
+        let is_keyed = needs.shards != ShardSet::EMPTY && !(needs.main && needs.shards == ShardSet::ALL);
+        if self.relay.is_broadcast_due() && (is_keyed || !self.backend.cell.is_main()) {
+            self.drain()?;
+            if self.relay.exchange.block != Status::Failed {
+                self.relay.step = Some(Step::Span(Task::Broadcast));
+                return Err(Stalled);
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes the step that comes before the end of an exchange in a transaction block. Returns whether there is one.
+    pub(crate) fn broadcasts_before_ready(&mut self) -> bool {
+        let exchange = &mut self.relay.exchange;
+        if std::mem::take(&mut exchange.framing.commits) {
+            exchange.owed = Some(b"COMMIT\0".to_vec());
+            self.end_span(true);
+            return true;
+        }
+        let is_due = !exchange.is_implicit && self.relay.span().is_some_and(|it| it.broadcasting.due != Due::No);
+        if is_due {
+            self.relay.step = Some(Step::Span(Task::Broadcast));
+        }
+        is_due
+    }
+
+    /// The other cells have followed, or one has refused.
+    pub fn broadcast_ended(&mut self, refusal: Option<Problem>) {
+        match (refusal, self.relay.exchange.phase == Phase::Closed) {
+            (Some(problem), false) => self.cannot_switch(problem),
+            (None, false) => {}
+            (refusal, true) => {
+                refusal.into_iter().for_each(|it| self.refuse(it));
+                self.close_exchange(FromClient::Sync, &[]);
+            }
+        }
+    }
+
+    /// A statement has found its cell. Returns what it may change in all, or why it cannot.
+    pub(crate) fn begin_broadcast(
+        &mut self,
+        route: &Route,
+        needs: Needs,
+        verdict: Option<&Verdict>,
+    ) -> Result<Broadcast, Problem> {
+        let is_unseen = needs.shards == ShardSet::EMPTY && self.relay.routing().span.broadcasting.has_changed_schema();
+        let what = route
+            .broadcast
+            .max(if is_unseen { Broadcast::Code } else { Broadcast::None });
+        let is_whole = verdict.is_some_and(|it| it.effect != Effect::Unknown);
+        if what > Broadcast::Code && !is_whole {
+            return Err(
+                Problem::new("0A000", "the text changes all cells, and ends a transaction on its way").hint(
+                    "Let it be one transaction, with BEGIN as its first statement and a plain COMMIT as its last.",
+                ),
+            );
+        } else if what == Broadcast::None || !is_whole || !self.backend.cell.is_main() {
+            return Ok(Broadcast::None);
+        }
+        let exchange = &mut self.relay.exchange;
+        exchange.framing.owes_tag = route.is_lone && exchange.query == SimpleQuery::Begun && !exchange.framing.is_cut;
+        if let Some(begin) = exchange.framing.begin.take() {
+            (exchange.block, exchange.is_implicit) = (Status::InBlock, false);
+            self.insert(&begin, Answer::Hidden);
+            self.relay.output.push(FromServer::CommandComplete, b"BEGIN\0");
+        } else if exchange.block == Status::Idle {
+            (exchange.block, exchange.is_implicit) = (Status::InBlock, true);
+            self.insert("BEGIN", Answer::Hidden);
+        }
+        if self.relay.home().is_none() {
+            self.park();
+        }
+        Ok(what)
+    }
+
+    /// The other cells come first. So what `main` has is complete, and the client can repeat a statement that has failed.
+    pub(crate) fn run_in_other_cells(&mut self, route: &Route, sql: &[u8], verdict: Option<&Verdict>) -> Sent {
+        if !route.each_cell || self.relay.exchange.framing.has_run_elsewhere || self.backend.is_reader() {
+            return Ok(());
+        }
+        self.drain()?;
+        let is_maintenance = verdict.is_some_and(|it| it.session_effects.contains(&SessionEffect::Maintenance));
+        let exchange = &mut self.relay.exchange;
+        exchange.framing.has_run_elsewhere = true;
+        match str::from_utf8(sql) {
+            Ok(sql) if route.is_lone && exchange.block == Status::Idle && exchange.last.is_none() => {
+                let setting = is_maintenance.then_some("SET synchronous_commit = local");
+                exchange.framing.elsewhere = setting.into_iter().chain([sql]).map(String::from).collect();
+                self.relay.step = Some(Step::Span(Task::EachCell));
+                Err(Stalled)
+            }
+            _ if is_maintenance || !route.is_lone => {
+                let warning = Problem::new(
+                    "01000",
+                    "VACUUM, ANALYZE, CLUSTER and REINDEX run only in cell main here",
+                );
+                self.relay
+                    .warn(&warning.hint("Send each alone, outside of a transaction, to reach all cells."));
+                Ok(())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What gives a connection of a pool the session's settings. `None` if it does not suit the session.
+    pub fn lend(&mut self) -> Option<String> {
+        self.hand_over()
+    }
+}
