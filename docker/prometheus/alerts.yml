@@ -100,6 +100,20 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 30 days"
 
+      - alert: SynapseCellDown
+        expr: synapse_cell_up == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} hears of no writer of cell {{ $labels.cell }}"
+
+      - alert: SynapseRebalancingFailed
+        expr: synapse_rebalancing_failed == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports that the cells cannot be evened"
+
       - alert: SynapseArchiveLag
         expr: synapse_archive_lag_bytes > 256 * 1024 ^ 2
         for: 10m

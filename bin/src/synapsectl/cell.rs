@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use serde_json::json;
-use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, bytes, counted, row};
-use synapse_shard_mover::{Cell as Status, CellPlan, LockWait, OpenPart, Waits};
+use synapse_bin_console::{Output, narrate};
+use synapse_shard_mover::{CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
-use crate::shard::Rebalance;
+use crate::shard::rebalance;
 
 /// A new cell gets all reference tables.
 const ADD_PATIENCE: Duration = Duration::from_secs(3_600);
@@ -21,12 +21,15 @@ const ADD_PATIENCE: Duration = Duration::from_secs(3_600);
 pub(crate) enum Cell {
     /// Show each cell's nodes, shards and move
     List,
-    /// Let a cell follow the schema, the roles and the reference tables of main, so that it can have shards
+    /// Let a cell follow the schema, the roles and the reference tables of main, and give it its share of the shards
     ///
     /// Its nodes must run, with the roles and the schema of main, and without rows.
     Add {
         /// The cell
         name: String,
+        /// Its relative size. With 0 it gets only pinned shards
+        #[arg(long, default_value_t = CAPACITY)]
+        capacity: u16,
         /// Add it
         #[arg(long)]
         confirm: bool,
@@ -39,7 +42,18 @@ pub(crate) enum Cell {
         #[arg(long)]
         confirm: bool,
     },
-    /// Move all shards of a cell to the others, and even those
+    /// Give a cell another capacity, and even the cells
+    Set {
+        /// The cell
+        name: String,
+        /// Its relative size
+        #[arg(long)]
+        capacity: u16,
+        /// Store it, and move the shards
+        #[arg(long)]
+        confirm: bool,
+    },
+    /// Give a cell the capacity 0, so that all its shards move to the others
     Drain {
         /// The cell
         name: String,
@@ -67,13 +81,41 @@ impl Cell {
         match self {
             Cell::List => {
                 let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
-                output.pass(&body, || text(&cells))?;
+                // The table says so if `main` does not answer.
+                let rebalancing = reach.ask("/v1/shards/rebalancing", PATIENCE).ok().map(|(it, _)| it);
+                output.pass(&body, || text(&cells, rebalancing.as_ref()))?;
             }
-            Cell::Add { name, confirm } => change(reach, output, ["add", "added"], &name, confirm)?,
-            Cell::Remove { name, confirm } => change(reach, output, ["remove", "removed"], &name, confirm)?,
+            Cell::Add {
+                name,
+                capacity,
+                confirm,
+            } => {
+                let request = json!({ "cell": name, "capacity": capacity, "confirm": confirm });
+                change(reach, output, ["add", "added"], &name, &request)?;
+                let (Rebalancing { settings, .. }, _) = reach.ask("/v1/shards/rebalancing", PATIENCE)?;
+                narrate(match settings.due && !settings.paused {
+                    true => "shards move now; `synapsectl cell list` shows how far they are",
+                    false => "no shard moves now; `synapsectl shard rebalance` shows what could",
+                });
+            }
+            Cell::Remove { name, confirm } => {
+                change(
+                    reach,
+                    output,
+                    ["remove", "removed"],
+                    &name,
+                    &json!({ "cell": name, "confirm": confirm }),
+                )?;
+            }
+            Cell::Set {
+                name,
+                capacity,
+                confirm,
+            } => {
+                return rebalance(reach, output, &json!({ "capacities": { name: capacity } }), confirm).await;
+            }
             Cell::Drain { name, confirm } => {
-                let without = vec![name];
-                return Rebalance { without, confirm }.run(reach, output).await;
+                return rebalance(reach, output, &json!({ "capacities": { name: 0 } }), confirm).await;
             }
             Cell::Waits => {
                 let (all, body) = reach.ask::<Waits>("/v1/cells/waits", PATIENCE)?;
@@ -97,9 +139,14 @@ impl Cell {
     }
 }
 
-fn change(reach: &Reach, output: Output, [verb, done]: [&str; 2], cell: &str, confirm: bool) -> anyhow::Result<()> {
-    let request = json!({ "cell": cell, "confirm": confirm });
-    let (plan, body): (CellPlan, _) = reach.change_slowly(&format!("/v1/cells/{verb}"), &request, ADD_PATIENCE)?;
+fn change(
+    reach: &Reach,
+    output: Output,
+    [verb, done]: [&str; 2],
+    cell: &str,
+    request: &serde_json::Value,
+) -> anyhow::Result<()> {
+    let (plan, body): (CellPlan, _) = reach.change_slowly(&format!("/v1/cells/{verb}"), request, ADD_PATIENCE)?;
     output.pass(&body, || match (plan.done, &plan.obstacles[..]) {
         (true, _) => format!("Cell {cell} is {done}.\n"),
         (false, []) => format!("Cell {cell} can be {done}.\n"),
@@ -168,8 +215,81 @@ fn parts(open: &[OpenPart]) -> String {
     aligned(&Vec::from_iter(std::iter::once(head).chain(open.iter().map(line))))
 }
 
-fn text(cells: &[Status]) -> String {
-    let mut rows = vec![row(["CELL", "WRITER", "NODES", "SHARDS"])];
+/// For `status`.
+pub(crate) fn lines(
+    Overview {
+        cell: own,
+        cells,
+        rebalancing,
+    }: &Overview,
+) -> Vec<String> {
+    let of_cell = |cell: &Status| {
+        let shards = cell.counts().map(|(served, _)| counted(served as u64, "shard"));
+        let parts = [shards, cell.writer.map(|it| format!("writer {it}")), note(cell)];
+        let here = if cell.name == *own { " (this node's)" } else { "" };
+        format!(
+            "cell       {}{here}: {}",
+            cell.name,
+            Vec::from_iter(parts.into_iter().flatten()).join(", ")
+        )
+    };
+    let balance = rebalancing
+        .iter()
+        .filter_map(progress)
+        .map(|it| format!("balance    {it}"));
+    cells.iter().map(of_cell).chain(balance).collect()
+}
+
+fn progress(
+    Rebalancing {
+        settings,
+        moves_left,
+        failure,
+    }: &Rebalancing,
+) -> Option<String> {
+    let state = match (settings.paused, settings.due) {
+        (true, _) => Some("paused until `synapsectl shard resume`".to_owned()),
+        (false, true) if *moves_left > 0 => Some(format!("{} left", counted(*moves_left as u64, "move"))),
+        (false, true) => Some("due".to_owned()),
+        (false, false) => None,
+    };
+    let parts = Vec::from_iter(
+        state.into_iter().chain(
+            failure
+                .as_ref()
+                .map(|why| format!("its last attempt has failed: {why}")),
+        ),
+    );
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+fn note(cell: &Status) -> Option<String> {
+    let failure = || Some(format!("its last move has failed: {}", cell.progress.failure.as_ref()?));
+    let is_apart =
+        || (cell.added == Some(false)).then(|| format!("not added; hint: synapsectl cell add {}", cell.name));
+    doing(cell).or_else(is_apart).or_else(failure)
+}
+
+fn balance(it: &Rebalancing) -> String {
+    let when = match it.settings.when {
+        When::Cells => "when a cell is added".to_owned(),
+        When::Load => {
+            let time = humantime::format_duration(Duration::from_secs(it.settings.overload_seconds));
+            format!("when a cell is added, or is overloaded for {time}")
+        }
+        When::Manual => "by command only".to_owned(),
+    };
+    let pins = it
+        .settings
+        .pins
+        .iter()
+        .map(|(shard, cell)| format!("shard {shard} is pinned to {cell}\n"));
+    let progress = progress(it).map(|it| format!("; {it}")).unwrap_or_default();
+    String::from_iter(pins) + &format!("rebalancing: {when}{progress}\n")
+}
+
+fn text(cells: &[Status], rebalancing: Option<&Rebalancing>) -> String {
+    let mut rows = vec![row(["CELL", "WRITER", "NODES", "CAPACITY", "SHARDS"])];
     rows.extend(cells.iter().map(|cell| {
         let nodes = Vec::from_iter(cell.nodes.iter().map(ToString::to_string)).join(",");
         let writer = cell.writer.map_or_else(|| "-".to_owned(), |it| it.to_string());
@@ -177,19 +297,13 @@ fn text(cells: &[Status]) -> String {
             .shards
             .as_deref()
             .map_or("?", |it| if it.is_empty() { "none" } else { it });
-        row([cell.name.as_str(), &writer, &nodes, shards])
+        let capacity = rebalancing.map_or_else(|| "?".to_owned(), |it| it.settings.capacity(cell.name).to_string());
+        row([cell.name.as_str(), &writer, &nodes, &capacity, shards])
     }));
-    let notes = cells.iter().filter_map(|cell| {
-        let failure = || Some(format!("its last move has failed: {}", cell.progress.failure.as_ref()?));
-        let is_apart =
-            || (cell.added == Some(false)).then(|| format!("not added; hint: synapsectl cell add {}", cell.name));
-        Some(format!(
-            "cell {}: {}\n",
-            cell.name,
-            doing(cell).or_else(is_apart).or_else(failure)?
-        ))
-    });
-    aligned(&rows) + &String::from_iter(notes)
+    let notes = cells
+        .iter()
+        .filter_map(|cell| Some(format!("cell {}: {}\n", cell.name, note(cell)?)));
+    aligned(&rows) + &String::from_iter(notes.chain(rebalancing.filter(|_| cells.len() > 1).map(balance)))
 }
 
 /// What a cell does about its move, or why it does not say.

@@ -1,6 +1,7 @@
 //! `shard`, and the commands of `table` that change a table's kind.
 
 mod moving;
+mod rebalancing;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -16,7 +17,7 @@ use synapse_shard_tables::{Kind, Location, Plan, ShardSize, Sizes, TableKind};
 
 use crate::api::{PATIENCE, Reach, escaped};
 use crate::exit::{Exit, Failure};
-pub(crate) use moving::Rebalance;
+pub(crate) use rebalancing::rebalance;
 
 /// A plan may join whole tables.
 const SCAN_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
@@ -39,7 +40,21 @@ pub(crate) enum Shard {
         key: String,
     },
     Move(moving::Move),
-    Rebalance(Rebalance),
+    Rebalance(rebalancing::Rebalance),
+    /// Keep the shard of a key in one cell, whatever it weighs
+    Pin {
+        #[command(flatten)]
+        pin: rebalancing::Pin,
+        /// The cell
+        #[arg(long, value_name = "CELL")]
+        to: String,
+    },
+    /// Let rebalancing move the shard of a key again
+    Unpin(rebalancing::Pin),
+    /// Stop rebalancing, undo the moves that are running, and wait until none is left
+    Pause,
+    /// Let rebalancing go on
+    Resume,
     /// Undo the moves that are running, unless they have switched already
     Cancel,
 }
@@ -53,6 +68,10 @@ impl Shard {
             }
             Shard::Move(command) => return command.run(reach, output).await,
             Shard::Rebalance(command) => return command.run(reach, output).await,
+            Shard::Pin { pin, to } => return pin.run(Some(to), reach, output).await,
+            Shard::Unpin(pin) => return pin.run(None, reach, output).await,
+            Shard::Pause => rebalancing::pause(true, reach, output).await?,
+            Shard::Resume => rebalancing::pause(false, reach, output).await?,
             Shard::Cancel => moving::cancel(reach, output)?,
             Shard::Of { key } => {
                 let (found, body) =

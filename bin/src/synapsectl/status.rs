@@ -27,6 +27,7 @@ struct Status {
     displaced: u64,
     schema_changes: Option<String>,
     writer: Option<crate::writer::Status>,
+    sharding: Option<synapse_shard_mover::Overview>,
     archive: Option<Archive>,
     membership: Option<crate::node::Members>,
     problems: Vec<String>,
@@ -122,6 +123,9 @@ fn text(status: &Status) -> String {
     }
     if let Some(writer) = &status.writer {
         line(format_args!("writer     {writer}"));
+    }
+    for text in status.sharding.iter().flat_map(crate::cell::lines) {
+        line(format_args!("{text}"));
     }
     line(format_args!("captured   {}", status.captured_lsn));
     line(format_args!(

@@ -1,5 +1,6 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
+mod balance;
 mod bank;
 mod broadcasts;
 mod commits;
@@ -60,12 +61,14 @@ impl Cluster {
         self.sql_alone(node, role).await;
     }
 
-    /// Gives the cell of this node the table `t`, which `main` has, and adds it.
+    /// Gives the cell of this node the table `t`, which `main` has, and adds it. It gets no share of the shards.
     async fn add_cell(&self, node: &str) {
         let mut client = self.cell_client(node).await;
         client.value("CREATE TABLE t (id bigint PRIMARY KEY, v int)").await;
         has(
-            &self.ctl("n1", &["cell", "add", &node[..1], "--confirm"]).await,
+            &self
+                .ctl("n1", &["cell", "add", &node[..1], "--capacity", "0", "--confirm"])
+                .await,
             "exit 0",
         );
     }

@@ -85,6 +85,14 @@ pub const APPLY_BATCHES: &str = "synapse_apply_batches_total";
 pub const APPLY_RETRIES: &str = "synapse_apply_retries_total";
 /// Whether this node holds the writer lease.
 pub const WRITER: &str = "synapse_writer";
+/// Whether a cell's writer answers.
+pub const CELL_UP: &str = "synapse_cell_up";
+/// The shards that a cell serves.
+pub const CELL_SHARDS: &str = "synapse_cell_shards";
+/// The shards that a cell sends or gets.
+pub const CELL_MOVING_SHARDS: &str = "synapse_cell_moving_shards";
+/// Whether the last attempt to even the cells has failed.
+pub const REBALANCING_FAILED: &str = "synapse_rebalancing_failed";
 /// The epoch of the writer lease.
 pub const WRITER_EPOCH: &str = "synapse_writer_epoch";
 /// Whether commits go on without a quorum.

@@ -6,6 +6,9 @@ const PLOT_MS = { least: 30_000, most: 600_000 };
 // Browsers wake a hidden tab once a minute. A longer silence is a gap in a plot.
 const GAP_MS = 70_000;
 const TABLES_MAX = 8;
+const SHARDS = 256;
+// The style sheet has so many colours for cells.
+const FILLS = 6;
 // The same limits as in the alert rules.
 const LAG_MAX_SECONDS = 60;
 const BACKUP_MAX_SECONDS = 26 * 3600;
@@ -50,6 +53,9 @@ function findings(status) {
   }
   for (const link of links(status).filter((link) => link.state === "stalled")) {
     add("warn", `${link.to} has not gained on ${link.from} for a minute; hint: \`synapsectl status\` on ${link.to} says why`);
+  }
+  for (const cell of status.sharding?.cells.filter((cell) => cell.error) ?? []) {
+    add("bad", `cell ${cell.name} does not answer; hint: \`synapsectl writer show\` on one of ${cell.nodes.join(", ")}`);
   }
   if (status.displaced) {
     add("warn", `a constraint has displaced ${counted(status.displaced, "row")}; hint: \`SELECT * FROM synapse.displaced\``);
@@ -105,9 +111,9 @@ function isStalled(link) {
 // Elements
 
 function tag(selector, ...children) {
-  const [name, className] = selector.split(".");
+  const [name, ...classes] = selector.split(".");
   const element = document.createElement(name);
-  if (className) element.className = className;
+  if (classes.length) element.className = classes.join(" ");
   element.append(...children.flat().filter(Boolean));
   return element;
 }
@@ -165,6 +171,39 @@ function nodeCard(member, status) {
   const notes = [member.address, own && "this node", member.node === status.writer?.node && "writer",
     member.node === status.membership.leader && "metadata leader"];
   return tag(`li.${tone}`, tag("p.pair", tag("b", member.node), tag(`b.${tone}`, state)), tag("small", notes.filter(Boolean).join(" · ")));
+}
+
+/** The numbers in a text like 0-15,32. */
+function shardsOf(text) {
+  return (text?.match(/\d+(-\d+)?/g) ?? []).flatMap((range) => {
+    const [first, last = first] = range.split("-").map(Number);
+    return Array.from({ length: last - first + 1 }, (_, i) => first + i);
+  });
+}
+
+const square = (index, more = "") => tag(`span.shard.fill${index % FILLS}${more}`, String(index + 1));
+
+function cellCard(cell, index) {
+  const tone = cell.error ? "bad" : cell.added === false ? "warn" : "good";
+  const state = cell.error ? "no answer" : cell.added === false ? "not added" : counted(shardsOf(cell.shards).length, "shard");
+  const nodes = cell.nodes.map((node) => (node === cell.writer ? `${node} (writer)` : node));
+  const { moving, progress } = cell;
+  return tag(`li.${tone}`,
+    tag("p.pair", tag("span", square(index), " ", tag("b", cell.name)), tag(`b.${tone}`, state)),
+    tag("small", nodes.join(" · ")),
+    moving && tag("p", [`${moving.shards} from ${moving.source} to ${moving.target}: ${progress.doing ?? moving.stage}`,
+      progress.sends && `${bytes(progress.bytes)} sent`].filter(Boolean).join(", ")));
+}
+
+function shardMap(cells) {
+  const moving = new Set(cells.flatMap((cell) => shardsOf(cell.moving?.shards)));
+  const owners = new Map(cells.flatMap((cell, index) => shardsOf(cell.shards).map((shard) => [shard, index])));
+  return Array.from({ length: SHARDS }, (_, shard) => {
+    const index = owners.get(shard);
+    const element = index === undefined ? tag("span.shard", "?") : square(index, moving.has(shard) ? ".moves" : "");
+    element.title = `shard ${shard}: ${cells[index]?.name ?? "no cell answers for it"}`;
+    return element;
+  });
 }
 
 function linkCard(link) {
@@ -232,6 +271,10 @@ function showStatus(status) {
   show("whose", [new Text(`cluster ${status.cluster}, seen from ${status.node}`)]);
   show("updated", [new Text(`as of ${new Date().toLocaleTimeString()}`)]);
   show("nodes", status.membership.members.map((member) => nodeCard(member, status)));
+  const cells = status.sharding?.cells ?? [];
+  document.getElementById("sharding").hidden = !cells.length;
+  show("cells", cells.map(cellCard));
+  show("shards", cells.length ? shardMap(cells) : []);
   show("links", status.peers.length ? links(status).map(linkCard) : [tag("li", prose("No peers yet: `synapsectl node add NAME`"))]);
   show("conflicts", conflictFacts(status));
   show("archive", archiveFacts(status.archive));

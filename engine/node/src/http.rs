@@ -167,9 +167,15 @@ fn of_shards() -> Vec<Route> {
         change("/v1/shards/move", "Plans or begins a move of shards", moves::begin),
         change(
             "/v1/shards/rebalance",
-            "Plans the moves that even the cells",
+            "Plans or begins the moves that even the cells",
             moves::rebalance,
         ),
+        get(
+            "/v1/shards/rebalancing",
+            "The settings for rebalancing, and its progress",
+            moves::rebalancing,
+        ),
+        change("/v1/shards/pause", "Pauses or resumes rebalancing", moves::pause),
         change(
             "/v1/shards/cancel",
             "Undoes the moves that can be undone",

@@ -55,6 +55,8 @@ pub(crate) struct Status {
     pub(crate) schema_changes: Option<synapse_engine_local::schema::Mode>,
     /// Who gets the writes of endpoints; null in a cluster without any.
     pub(crate) writer: Option<synapse_engine_writer::WriterStatus>,
+    /// The cells with their shards and moves; null in a cluster that has never had a second one.
+    pub(crate) sharding: Option<synapse_shard_mover::Overview>,
     /// Rows of `synapse.displaced`.
     pub(crate) displaced: u64,
     /// Where the server's WAL is archived, and how far; null when the daemon archives nothing.
@@ -79,6 +81,9 @@ impl Status {
     /// The status for a network. Keys are values of rows, and the server's messages may quote some.
     pub(crate) fn without_values(mut self) -> Self {
         self.problems = std::mem::take(&mut self.problems_without_values);
+        self.sharding
+            .iter_mut()
+            .for_each(synapse_shard_mover::Overview::drop_values);
         for peer in self.peers.iter_mut().filter(|peer| peer.fails_to_apply) {
             if let Some(error) = &mut peer.error {
                 error.key = serde_json::Value::Null;
@@ -217,6 +222,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         },
         schema_changes: *shared.schema.mode.borrow(),
         writer: daemon.writer.status(),
+        sharding: daemon.moves.overview(),
         displaced: displaced as u64,
         archive: archive::archived(daemon),
         certificates: Certificates::of(expiry, now),
@@ -250,6 +256,7 @@ fn warnings(
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warnings());
+    warnings.extend(daemon.moves.warning());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());

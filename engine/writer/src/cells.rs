@@ -10,7 +10,7 @@ use synapse_engine_failover::Server;
 use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
 use synapse_shard_gate::{CellsReport, Report};
-use synapse_shard_map::{Move, MoveId, Placement, ShardSet, Stage, Version};
+use synapse_shard_map::{Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
 use tokio_postgres::Client;
 
 use crate::Writer;
@@ -28,6 +28,8 @@ pub(crate) struct Cells {
     /// Counts its changes. A read that one of them has overtaken is dropped.
     changes: u64,
     endpoints: Vec<Weak<Listener>>,
+    /// The transactions of each shard that endpoints have reported.
+    load: Vec<u64>,
 }
 
 /// What is known of the endpoint behind one control connection.
@@ -84,6 +86,20 @@ impl Writer {
     /// Tells the endpoints of a placement that this node has committed.
     pub fn note_placement(&self, placement: Placement) {
         self.replace_placement(None, placement);
+    }
+
+    pub(crate) fn note_load(&self, counts: &[u64]) {
+        let load = &mut self.state().cells.load;
+        load.resize(Shard::COUNT, 0);
+        load.iter_mut()
+            .zip(counts)
+            .for_each(|(sum, it)| *sum = sum.saturating_add(*it));
+    }
+
+    /// The transactions of each shard since the last call. It is empty if there were none.
+    #[must_use]
+    pub fn take_load(&self) -> Vec<u64> {
+        std::mem::take(&mut self.state().cells.load)
     }
 
     /// Whether an endpoint can use this node without a route.

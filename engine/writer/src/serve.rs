@@ -247,6 +247,10 @@ impl Writer {
                 self.note_deadlock(cycle);
                 return Ok(None);
             }
+            NodeRequest::Load(counts) => {
+                self.note_load(&counts);
+                return Ok(None);
+            }
             NodeRequest::Outcome(doubt) => Answer::Outcome(self.outcome(doubt).await?),
         }))
     }

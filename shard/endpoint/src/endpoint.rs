@@ -11,7 +11,8 @@ use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
-use synapse_shard_gate::{Node, Report};
+use synapse_shard_gate::{Node, NodeRequest, Report};
+use synapse_shard_map::Shard;
 use tokio::runtime::Builder;
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::{Instant, sleep};
@@ -60,6 +61,8 @@ pub struct Endpoint {
     pub(crate) changed: watch::Sender<()>,
     pub(crate) clients: Clients,
     pub(crate) spans: Spans,
+    /// The transactions of each shard that `main` has not heard of.
+    pub(crate) load: [AtomicU64; Shard::COUNT],
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
     pub(crate) catalog: CatalogCopy,
     pub(crate) memory: Arc<Budget>,
@@ -92,6 +95,7 @@ impl Endpoint {
             changed: watch::Sender::default(),
             clients: Clients::default(),
             spans: Spans::default(),
+            load: [const { AtomicU64::new(0) }; Shard::COUNT],
             users: Mutex::default(),
             catalog: CatalogCopy::new(),
             memory: Budget::new(usize::try_from(config.client_memory.0).unwrap_or(usize::MAX)),
@@ -161,6 +165,7 @@ impl Endpoint {
         loop {
             sleep(TIDY_EVERY).await;
             self.clients.doubt_holders();
+            self.tell_load();
             let all_pools = lock(&self.cells).all_pools();
             all_pools
                 .iter()
@@ -171,6 +176,16 @@ impl Endpoint {
             tls.iter_mut()
                 .for_each(|tls| tls.reload(&self.config, SystemTime::now()));
             *lock(&self.tls) = tls;
+        }
+    }
+
+    /// Counts that find no writer are lost. They only weigh the shards.
+    fn tell_load(&self) {
+        let counts = Vec::from_iter(self.load.iter().map(|it| it.swap(0, Ordering::Relaxed)));
+        if counts.iter().any(|it| *it > 0)
+            && let Some(writer) = lock(&self.cells).main().writing()
+        {
+            writer.contact.tell(NodeRequest::Load(counts));
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -285,6 +286,9 @@ impl Session {
     fn ended(&mut self, checkout: &Checkout, took: Duration) {
         let was = std::mem::replace(&mut self.next, Connection::Any);
         self.reserved = None;
+        if let Some(shard) = self.relay.take_used_shard() {
+            self.endpoint.load[usize::from(shard.0)].fetch_add(1, Ordering::Relaxed);
+        }
         if self.relay.take_defined_code() {
             self.endpoint.catalog.outdate();
         }

@@ -166,6 +166,8 @@ pub enum NodeRequest {
     Waits(Vec<(Backend, Name)>),
     /// The endpoint ends this deadlock. The first wait is the victim's, in this node's cell. It gets no answer.
     Deadlock(Vec<Wait>),
+    /// For the writer of `main`: each shard has had so many more transactions. It gets no answer.
+    Load(Vec<u64>),
 }
 
 /// What an endpoint asks about the parts of its commits.

@@ -13,6 +13,8 @@ const WHOLE: u128 = 1 << 32;
 const WEIGHT_MIN: u128 = WHOLE / 2560;
 /// Cells within a twentieth of their share are even.
 const TOLERANCE: u128 = 20;
+/// One that is a fifth above its share is overloaded.
+const OVERLOAD: u128 = 5;
 
 /// What a shard costs its cell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,6 +87,26 @@ impl Layout {
             draft.put(shard, cell);
         }
         Ok(self.moves_to(&draft.owners))
+    }
+
+    /// Whether a cell that has a capacity is 20 % above its share of what such cells have.
+    #[must_use]
+    pub fn is_overloaded(&self) -> bool {
+        let weights = self.weights();
+        let weight = |cell| -> u128 {
+            self.shards
+                .iter()
+                .zip(weights)
+                .filter(|((it, _), _)| it == cell)
+                .map(|(_, it)| it)
+                .sum()
+        };
+        let with_room = self.capacities.iter().filter(|(_, capacity)| **capacity > 0);
+        let loads = Vec::from_iter(with_room.map(|(cell, capacity)| (weight(cell), u128::from(*capacity))));
+        let (total, room) = loads.iter().fold((0, 0), |all, one| (all.0 + one.0, all.1 + one.1));
+        loads
+            .iter()
+            .any(|(weight, capacity)| weight * room * OVERLOAD > total * capacity * (OVERLOAD + 1))
     }
 
     /// The greater of each shard's shares of the bytes and of the transactions.

@@ -13,11 +13,11 @@ use synapse_shard_span::Host;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::CellPlan;
 use crate::messages::OfWriter;
 use crate::moves::Writing;
 use crate::plan::{PATIENCE, SCAN_PATIENCE, in_cell};
 use crate::status::Progress;
+use crate::{Balance, BalanceChange, CAPACITY, CellPlan, When};
 
 /// So many differences of the schemas are named.
 const NAMED_MAX: usize = 10;
@@ -57,7 +57,7 @@ impl Writing {
         self.term.tenure.commit(&session).await
     }
 
-    pub(crate) async fn add(&self, cell: CellName, confirm: bool) -> Result<CellPlan, Error> {
+    pub(crate) async fn add(&self, cell: CellName, capacity: Option<u16>, confirm: bool) -> Result<CellPlan, Error> {
         let (node, _alone) = (&self.term.node, self.changing_cells.lock().await);
         let mut added = self.read_added().await?;
         if !added.insert(cell) {
@@ -87,6 +87,16 @@ impl Writing {
                     .await,
             )?;
         }
+        // In this order no failure leaves a cell that gets no share, or that gets one against the operator's word.
+        let (has_tables, capacity) = (self.has_sharded_tables().await?, capacity.unwrap_or(CAPACITY));
+        let share = |it: &mut Balance| {
+            it.apply(&BalanceChange {
+                capacities: [(cell, capacity)].into(),
+                ..BalanceChange::default()
+            });
+            it.due |= has_tables && capacity > 0 && it.when != When::Manual;
+        };
+        self.change_balance(share).await?;
         self.replace_added(&added).await?;
         tracing::info!(%cell, "a cell was added: it follows the schema and the reference tables, and can have shards");
         Ok(CellPlan::done())
@@ -117,7 +127,7 @@ impl Writing {
                 .map(|it| format!("{} more", it + 1));
             let named = Vec::from_iter(differences.into_iter().take(NAMED_MAX).chain(more)).join("; ");
             obstacles.push(format!(
-                "its schema is not that of main: {named}; hint: give it the roles and the schema, with pg_dumpall --roles-only and pg_dump --schema-only"
+                "its schema is not that of main: {named}; hint: give an empty database there the roles and the schema, with pg_dumpall --roles-only and pg_dump --schema-only"
             ));
         }
         let session = node.session().await?;
@@ -185,6 +195,7 @@ impl Writing {
             return Ok(CellPlan::of(obstacles));
         }
         self.replace_added(&added).await?;
+        self.change_balance(|it| it.forget(cell)).await?;
         tracing::info!(%cell, "a cell was removed: it no longer follows the schema and the reference tables");
         Ok(CellPlan::done())
     }

@@ -37,11 +37,16 @@ impl Moves {
     ///
     /// # Errors
     /// When one of the two does not answer.
-    pub fn add_cell(&self, cell: CellName, confirm: bool) -> BoxFuture<'_, Result<Option<CellPlan>, Error>> {
+    pub fn add_cell(
+        &self,
+        cell: CellName,
+        capacity: Option<u16>,
+        confirm: bool,
+    ) -> BoxFuture<'_, Result<Option<CellPlan>, Error>> {
         Box::pin(async move {
             match self.names().contains(&cell) {
                 true => self
-                    .ask(CellName::MAIN, OfWriter::Add(cell, confirm), ADD_PATIENCE)
+                    .ask(CellName::MAIN, OfWriter::Add(cell, capacity, confirm), ADD_PATIENCE)
                     .await
                     .map(Some),
                 false => Ok(None),

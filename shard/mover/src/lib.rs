@@ -18,6 +18,7 @@
 //! *Where to start.* `term` and `parts`, then `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
 
 mod adding;
+mod balance;
 mod cells;
 mod changes;
 mod decoder;
@@ -36,10 +37,11 @@ mod tables;
 mod term;
 mod waits;
 
+pub use balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};
 pub use cells::CellPlan;
 pub use moves::Moves;
 pub use plan::{Plan, PlannedMove};
-pub use status::{Cell, Moving, OpenPart, Progress};
+pub use status::{Cell, Moving, OpenPart, Overview, Progress};
 pub use waits::{Deadlock, LockWait, Waits};
 
 use synapse_engine_local::error::Error;

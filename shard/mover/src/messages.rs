@@ -7,6 +7,7 @@ use synapse_engine_schema::Snapshot;
 use synapse_shard_map::{Request, ShardSet};
 use synapse_shard_span::{Decision, Id};
 
+use crate::BalanceChange;
 use crate::changes::Rows;
 use crate::members::Round;
 
@@ -54,8 +55,8 @@ pub(crate) enum OfWriter {
     Settle(Id, Decision),
     /// `BTreeSet<CellName>`, from `main`: the cells that were added. With `true` no failover takes that answer back.
     Added(bool),
-    /// `CellPlan`, from `main`. With `true` and without an obstacle it adds the cell.
-    Add(CellName, bool),
+    /// `CellPlan`, from `main`. With `true` and without an obstacle it adds the cell, with this capacity.
+    Add(CellName, Option<u16>, bool),
     /// The same for its removal.
     Remove(CellName, bool),
     /// `Vec<String>`: what keeps it from being added, given the schema of `main` and the names of its reference tables.
@@ -64,4 +65,10 @@ pub(crate) enum OfWriter {
     Follow(String),
     /// `Diff`, of the objects whose kind and name contain the text.
     Compare(Snapshot, String),
+    /// `Plan`, from `main`. With `true` and without an obstacle it stores the change, and begins.
+    Rebalance(BalanceChange, bool),
+    /// `()`, from `main`.
+    Pause(bool),
+    /// `Rebalancing`, from `main`.
+    Rebalancing,
 }

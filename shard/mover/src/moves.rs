@@ -24,13 +24,16 @@ use crate::messages::{OfWriter, Question};
 use crate::node::Node;
 use crate::parts::{self, Parts};
 use crate::plan::{SCAN_PATIENCE, in_cell, not_added};
-use crate::status::Progress;
+use crate::rebalance::Balancer;
+use crate::status::{Overview, Progress};
 use crate::tables::{self, Readiness};
 use crate::term::Term;
 use crate::{failure, members};
 
 /// How often a writer looks for a move that nobody runs.
 const RECOVER_EVERY: Duration = Duration::from_secs(1);
+/// How often a node asks the writers of all cells, for its status.
+const OVERVIEW_EVERY: Duration = Duration::from_secs(2);
 /// Fewer failures in a row are no problem: a question can meet a step of the other cell, or its failover.
 const FAILURES_MAX: u32 = 3;
 /// A move is undone when its shards have taken no writes for so long, and for `failover-after`: a cell may have lost its quorum.
@@ -51,6 +54,7 @@ struct Order {
 pub(crate) struct Writing {
     pub(crate) term: Term,
     pub(crate) parts: Parts,
+    pub(crate) balancer: Balancer,
     /// Held while a cell is added or removed.
     pub(crate) changing_cells: tokio::sync::Mutex<()>,
     order: watch::Sender<Option<Order>>,
@@ -61,6 +65,7 @@ pub(crate) struct Writing {
 pub struct Moves {
     pub(crate) node: Arc<Node>,
     writing: Mutex<Option<Arc<Writing>>>,
+    overview: Mutex<Option<Overview>>,
     /// The long question that each node is asking, with its number.
     parts: Mutex<BTreeMap<NodeId, (u64, Vec<u8>)>>,
 }
@@ -72,6 +77,7 @@ impl Moves {
         let moves = Arc::new(Moves {
             node: Arc::new(Node::new(shared, membership, writer)),
             writing: Mutex::default(),
+            overview: Mutex::default(),
             parts: Mutex::default(),
         });
         moves.node.membership.shards_answered_by(Arc::downgrade(&moves) as _);
@@ -96,6 +102,19 @@ impl Moves {
         of_move.into_iter().chain(writing.parts.problem()).collect()
     }
 
+    /// Why rebalancing does not go on. Only the writer of `main` knows.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        self.writing().ok()?.rebalancing_failure()?;
+        Some("rebalancing has failed; hint: `synapsectl cell list` says why".to_owned())
+    }
+
+    /// It asks nobody. `None` in a cluster that has never had a second cell.
+    #[must_use]
+    pub fn overview(&self) -> Option<Overview> {
+        self.overview.lock().expect(UNPOISONED).clone()
+    }
+
     /// Runs until the daemon stops. Without a second cell it does not ask the server anything.
     ///
     /// # Errors
@@ -111,10 +130,27 @@ impl Moves {
             tokio::select! {
                 () = self.node.shared.shutdown.cancelled() => {}
                 () = sessions => {}
+                () = self.keep_overview() => {}
                 () = self.write() => {}
             }
             Ok(())
         })
+    }
+
+    async fn keep_overview(&self) {
+        loop {
+            sleep(OVERVIEW_EVERY).await;
+            if self.has_cells() {
+                let (cell, (cells, rebalancing)) =
+                    (self.node.shared.cell(), tokio::join!(self.cells(), self.rebalancing()));
+                let rebalancing = rebalancing.ok();
+                *self.overview.lock().expect(UNPOISONED) = Some(Overview {
+                    cell,
+                    cells,
+                    rebalancing,
+                });
+            }
+        }
     }
 
     async fn write(&self) {
@@ -124,6 +160,7 @@ impl Moves {
                 parts: Parts::new(Arc::clone(&self.node), tenure.clone()),
                 term: Term::new(Arc::clone(&self.node), tenure),
                 order: watch::Sender::default(),
+                balancer: Balancer::default(),
                 changing_cells: tokio::sync::Mutex::default(),
             });
             *self.writing.lock().expect(UNPOISONED) = Some(Arc::clone(&writing));
@@ -135,7 +172,12 @@ impl Moves {
                 while !self.has_cells() {
                     sleep(RECOVER_EVERY).await;
                 }
-                tokio::join!(writing.run(), writing.parts.run());
+                let even = async {
+                    if self.node.shared.cell().is_main() {
+                        self.keep_even(&writing).await;
+                    }
+                };
+                tokio::join!(writing.run(), writing.parts.run(), even);
             };
             let ended = writing.term.tenure.during(work).await;
             tracing::debug!(?ended, "this node no longer runs the moves of its cell");
@@ -203,7 +245,11 @@ impl Moves {
 
     async fn answer_as_writer(&self, asker: CellName, question: OfWriter) -> Result<Bytes, Error> {
         let writing = self.writing()?;
-        writing.term.tenure.during(writing.answer(asker, question)).await?
+        writing
+            .term
+            .tenure
+            .during(writing.answer(self, asker, question))
+            .await?
     }
 }
 
@@ -260,8 +306,12 @@ impl Writing {
         self.term.closed.send_replace(None);
         let endpoint = self.term.node.shared.config.endpoint.as_ref();
         let limit = endpoint.map_or(PAUSE_MAX, |it| it.failover_after.max(PAUSE_MAX));
+        let mut differs = false;
         let outcome = tokio::select! {
-            sent = mover.send(shards, target) => sent.map_err(|error| error.to_string()),
+            sent = mover.send(shards, target) => {
+                differs = matches!(sent, Err(MoveError::Differs(_)));
+                sent.map_err(|error| error.to_string())
+            }
             () = cancelled.cancelled() => Err("it was cancelled".to_owned()),
             () = self.until_paused_for(limit) => {
                 Err(format!("the switch took more than {} s; hint: `synapsectl status` in both cells", limit.as_secs()))
@@ -277,6 +327,7 @@ impl Writing {
         }
         self.term.progress.send_modify(|it| {
             (it.doing, it.waits_for, it.pause_ms, it.failure) = (None, None, pause_ms, outcome.err());
+            it.differs = differs;
         });
         self.order.send_replace(None);
     }
@@ -292,7 +343,7 @@ impl Writing {
         }
     }
 
-    async fn answer(&self, asker: CellName, question: OfWriter) -> Result<Bytes, Error> {
+    async fn answer(&self, moves: &Moves, asker: CellName, question: OfWriter) -> Result<Bytes, Error> {
         let (term, node) = (&self.term, &self.term.node);
         Ok(match question {
             OfWriter::Status => {
@@ -316,7 +367,10 @@ impl Writing {
             OfWriter::OpenParts => encode(&self.parts.open_parts().await?),
             OfWriter::Settle(id, decision) => encode(&self.parts.settle_by_hand(id, decision).await?),
             OfWriter::Added(for_good) => encode(&self.added(for_good).await?),
-            OfWriter::Add(cell, confirm) => encode(&self.add(cell, confirm).await?),
+            OfWriter::Add(cell, capacity, confirm) => encode(&self.add(cell, capacity, confirm).await?),
+            OfWriter::Rebalance(change, confirm) => encode(&moves.answer_rebalance(self, change, confirm).await?),
+            OfWriter::Pause(paused) => encode(&self.change_balance(|it| it.paused = paused).await?),
+            OfWriter::Rebalancing => encode(&self.rebalancing().await?),
             OfWriter::Remove(cell, confirm) => encode(&self.remove(cell, confirm).await?),
             OfWriter::Candidate(main, references) => encode(&self.candidate(main, &references).await?),
             OfWriter::Follow(batch) => encode(&self.follow(&batch).await?),

@@ -28,7 +28,7 @@ pub struct Plan {
     pub moves: Vec<PlannedMove>,
     /// What has to change first.
     pub obstacles: Vec<String>,
-    /// Whether the first move has begun. Each further one needs another request.
+    /// Whether it has begun. Of a move by hand only the first part has: each further one needs another request.
     pub begun: bool,
 }
 
@@ -47,9 +47,19 @@ pub struct PlannedMove {
     pub bytes: u64,
 }
 
+impl Plan {
+    pub(crate) fn with_obstacle(obstacle: String) -> Self {
+        Plan {
+            obstacles: vec![obstacle],
+            ..Plan::default()
+        }
+    }
+}
+
 impl Moves {
     /// The cells that have members. It is empty in a cluster that has never had a second one.
-    pub(crate) fn names(&self) -> Vec<CellName> {
+    #[must_use]
+    pub fn names(&self) -> Vec<CellName> {
         let agreed = self.node.membership.state().filter(|_| self.has_cells());
         let cells = agreed.iter().flat_map(|agreed| agreed.cells());
         cells
@@ -131,10 +141,7 @@ impl Moves {
                 return Ok((target.is_main()).then(Plan::default));
             }
             if !self.added().await?.contains(&target) {
-                return Ok(Some(Plan {
-                    obstacles: vec![not_added(target)],
-                    ..Plan::default()
-                }));
+                return Ok(Some(Plan::with_obstacle(not_added(target))));
             }
             let (to, _) = in_cell(target, self.status(target).await)?;
             let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);

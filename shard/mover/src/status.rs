@@ -3,7 +3,31 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_map::Placement;
+use synapse_shard_map::{Placement, ShardSet};
+
+use crate::Rebalancing;
+
+/// All cells, as a node has heard of them in the last seconds.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Overview {
+    /// This node's.
+    pub cell: CellName,
+    /// Those that have members.
+    pub cells: Vec<Cell>,
+    /// Null if `main` does not answer.
+    pub rebalancing: Option<Rebalancing>,
+}
+
+impl Overview {
+    /// A server's message may quote a row.
+    pub fn drop_values(&mut self) {
+        let hide = |text: &mut Option<String>| text.iter_mut().for_each(|it| *it = "ask the node itself".to_owned());
+        for Progress { failure, problem, .. } in self.cells.iter_mut().map(|it| &mut it.progress) {
+            [failure, problem].into_iter().for_each(hide);
+        }
+        self.rebalancing.iter_mut().for_each(|it| hide(&mut it.failure));
+    }
+}
 
 /// A cell, as its writer sees it.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -54,6 +78,8 @@ pub struct Progress {
     pub pause_ms: Option<u64>,
     /// Why it has stopped sending.
     pub failure: Option<String>,
+    /// Whether that was a copy which differs from its source.
+    pub differs: bool,
     /// Why it cannot end or undo the move yet.
     pub problem: Option<String>,
 }
@@ -71,6 +97,18 @@ pub struct OpenPart {
     pub state: String,
     /// For how long it has been prepared.
     pub seconds: Option<f64>,
+}
+
+impl Cell {
+    /// How many shards it serves, and how many it sends or gets. `None` if it has not answered.
+    #[must_use]
+    pub fn counts(&self) -> Option<(usize, usize)> {
+        let count = |text: &str| text.parse().map_or(0, |it: ShardSet| it.count());
+        Some((
+            count(self.shards.as_ref()?),
+            self.moving.as_ref().map_or(0, |it| count(&it.shards)),
+        ))
+    }
 }
 
 impl Moving {

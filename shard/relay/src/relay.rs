@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_shard_buffers::{Share, append, remove};
 use synapse_shard_classify::{Cache, Effect, Lexing, LongText, Verdict};
-use synapse_shard_map::{Map, Needs};
+use synapse_shard_map::{Map, Needs, Shard};
 use synapse_shard_oids::may_differ;
 
 use crate::backend::{Backend, Taint};
@@ -77,6 +77,8 @@ pub struct Relay {
     pub(crate) map: Option<Arc<Map>>,
     /// What the last transaction has needed that may have drawn from a sequence.
     pub(crate) drawn_with: Option<Box<Needs>>,
+    /// That of the last transaction, until the endpoint has counted it.
+    pub(crate) used_shard: Option<Shard>,
 }
 
 /// What a session without a server connection needs.
@@ -378,6 +380,7 @@ impl Relay {
         self.names.settle(usize::MAX);
         self.release_memory();
         (self.status, self.interrupted) = (status, None);
+        self.used_shard = self.transaction.routing.as_ref().and_then(|it| it.last_shard());
         self.transaction = Transaction {
             from: status,
             ..Transaction::default()

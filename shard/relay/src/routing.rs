@@ -8,7 +8,7 @@ use std::sync::Arc;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Cache, Effect, LongText, SessionEffect, Verdict};
 use synapse_shard_cut::{Obstacle, Route};
-use synapse_shard_map::{Found, Map, Needs, ShardSet, Version};
+use synapse_shard_map::{Found, Map, Needs, Shard, ShardSet, Version};
 use synapse_shard_oids::FIRST_USER_OID;
 
 use crate::backend::{Answer, InternalQuery};
@@ -80,6 +80,12 @@ impl Routing {
         }
     }
 
+    /// That of its last statement with a table, if that had one shard.
+    pub(crate) fn last_shard(&self) -> Option<Shard> {
+        let shards = self.wanted.shards;
+        (shards.count() == 1).then(|| shards.iter().next()).flatten()
+    }
+
     /// What leads to the cell of its last statement.
     fn needs_of_last(&self, cell: CellName) -> Needs {
         match self.span.home {
@@ -127,6 +133,11 @@ impl Relay {
             }
             Found::Unknown => None,
         }
+    }
+
+    /// The shard that its last transaction counts for.
+    pub fn take_used_shard(&mut self) -> Option<Shard> {
+        self.used_shard.take()
     }
 
     /// The version of a cell's placement in its map.

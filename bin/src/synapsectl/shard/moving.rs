@@ -1,4 +1,4 @@
-//! `shard move`, `shard rebalance` and `shard cancel`.
+//! `shard move` and `shard cancel`.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -17,7 +17,7 @@ use crate::api::{PATIENCE, Reach};
 use crate::cell::{doing, obstacles};
 use crate::exit::{Exit, Failure};
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Progress is told at most so often.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
@@ -35,17 +35,6 @@ pub(crate) struct Move {
     /// Move them
     #[arg(long)]
     confirm: bool,
-}
-
-/// Move shards until all cells have equal shares of the rows. After ^C the present move goes on, and no further one begins
-#[derive(Args)]
-pub(crate) struct Rebalance {
-    /// A cell that is to have no shards; may be repeated
-    #[arg(long, value_name = "CELL")]
-    pub(crate) without: Vec<String>,
-    /// Move them
-    #[arg(long)]
-    pub(crate) confirm: bool,
 }
 
 #[derive(Serialize)]
@@ -82,30 +71,7 @@ impl Move {
     }
 }
 
-impl Rebalance {
-    /// It plans once: sizes from a sample could send a shard back and forth.
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let mut left = ask(reach, "/v1/shards/rebalance", &json!({ "without": self.without }))?;
-        let mut moved = Vec::new();
-        while self.confirm && left.obstacles.is_empty() && !left.moves.is_empty() {
-            let next = Move {
-                shards: left.moves[0].shards.clone(),
-                to: left.moves[0].target.to_string(),
-                confirm: true,
-            };
-            left.obstacles = next.carry_out(reach, &mut moved).await?.obstacles;
-            left.moves.drain(..usize::from(left.obstacles.is_empty()));
-        }
-        let empty = self
-            .without
-            .iter()
-            .map(|cell| format!("Cell {cell} serves no shard.\n"));
-        let done = String::from_iter(empty) + "The shards are spread as evenly as they can be.\n";
-        report(&moved, &left, &done, output)
-    }
-}
-
-fn ask(reach: &Reach, path: &str, request: &serde_json::Value) -> anyhow::Result<Plan> {
+pub(super) fn ask(reach: &Reach, path: &str, request: &serde_json::Value) -> anyhow::Result<Plan> {
     Ok(reach.change_slowly(path, request, SCAN_PATIENCE)?.0)
 }
 
@@ -116,12 +82,16 @@ fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::R
         })?;
         return Ok(Exit::Done.into());
     }
-    output.print(left, || text(left))?;
     let rest = if moved.is_empty() {
         "nothing was moved"
     } else {
         "the other shards were not moved"
     };
+    not_begun(left, rest, output)
+}
+
+pub(super) fn not_begun(left: &Plan, rest: &str, output: Output) -> anyhow::Result<ExitCode> {
+    output.print(left, || text(left))?;
     Err(match left.obstacles.len() as u64 {
         0 => Failure::new(Exit::Refused, rest).hint("add --confirm"),
         count => Failure::new(Exit::No, format!("{rest}, because of {}", counted(count, "obstacle"))),
@@ -131,7 +101,7 @@ fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::R
 
 /// Waits until both cells have ended a move, and returns its pause. Only their placements say how it has ended.
 async fn follow(reach: &Reach, it: &PlannedMove) -> anyhow::Result<Option<u64>> {
-    let (shards, mut told): (ShardSet, _) = (it.shards.parse()?, (String::new(), Instant::now()));
+    let (shards, mut teller): (ShardSet, _) = (it.shards.parse()?, Teller::new());
     let has_all = |text: &str| text.parse().is_ok_and(|set| shards - set == ShardSet::EMPTY);
     let is_over =
         |cell: &&Cell| cell.error.is_none() && cell.moving.as_ref().is_none_or(|other| other.shards != it.shards);
@@ -160,13 +130,28 @@ async fn follow(reach: &Reach, it: &PlannedMove) -> anyhow::Result<Option<u64>> 
                 .unwrap_or("its cell has got another writer; hint: move again");
             return Err(Failure::new(Exit::No, format!("the move of shards {} was undone: {why}", it.shards)).into());
         }
-        let said = [source, target].map(|cell| Some(format!("cell {}: {}", cell.name, doing(cell)?)));
-        let said = Vec::from_iter(said.into_iter().flatten()).join("\n");
-        if !said.is_empty() && said != told.0 && told.1.elapsed() > TELL_EVERY {
-            narrate(&said);
-            told = (said, Instant::now());
-        }
+        teller.tell([source, target]);
         tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Tells what cells do, when that has changed.
+pub(super) struct Teller(String, Instant);
+
+impl Teller {
+    pub(super) fn new() -> Self {
+        Teller(String::new(), Instant::now())
+    }
+
+    pub(super) fn tell<'a>(&mut self, cells: impl IntoIterator<Item = &'a Cell>) {
+        let said = cells
+            .into_iter()
+            .filter_map(|cell| Some(format!("cell {}: {}", cell.name, doing(cell)?)));
+        let said = Vec::from_iter(said).join("\n");
+        if !said.is_empty() && said != self.0 && self.1.elapsed() > TELL_EVERY {
+            narrate(&said);
+            *self = Teller(said, Instant::now());
+        }
     }
 }
 

@@ -70,13 +70,10 @@ async fn evens_and_drains(cluster: &Cluster, shop: &mut Shop) {
     for (arguments, wanted) in [
         ("cell drain b", "exit 5: "),
         ("cell drain c --confirm", "there is no cell c"),
-        (
-            "shard rebalance --without main --without b --confirm",
-            "no cell would be left",
-        ),
-        ("cell drain b --confirm", "Cell b serves no shard."),
+        ("cell drain main --confirm", "no cell can take shard"),
+        ("cell drain b --confirm", "as evenly as they can be"),
         ("cell list", " 0-255\n"),
-        ("shard rebalance --confirm", "have moved from main"),
+        ("cell set b --capacity 100 --confirm", "exit 0"),
         ("shard rebalance", "as evenly as they can be"),
     ] {
         shop.goes_on(cluster).await;

@@ -13,6 +13,7 @@ use synapse_engine_membership::View;
 use synapse_engine_membership::presence::Health;
 use synapse_engine_transport::Keys;
 use synapse_shard_endpoint::Endpoint;
+use synapse_shard_mover::Overview;
 
 use super::Api;
 use super::queries::built;
@@ -62,6 +63,7 @@ fn render(status: &Status, counters: &Counters, conflicts: &Conflicts, endpoint:
     page.members(&status.membership);
     page.health(status);
     page.writer(status);
+    status.sharding.iter().for_each(|it| page.cells(it));
     page.certificates(&status.certificates, endpoint);
     page.clocks(&status.peers);
     page.family(
@@ -218,6 +220,38 @@ impl Page {
             self.family(name, kind, help);
             self.sample(name, &[], value);
         }
+    }
+
+    fn cells(&mut self, Overview { cells, rebalancing, .. }: &Overview) {
+        let counts = || cells.iter().map(|it| (it.name, it.counts()));
+        self.family(telemetry::CELL_UP, "gauge", "Whether a cell's writer answers");
+        for (cell, counts) in counts() {
+            self.sample(
+                telemetry::CELL_UP,
+                &[("cell", cell.as_str())],
+                u8::from(counts.is_some()),
+            );
+        }
+        let known = || counts().filter_map(|(cell, counts)| Some((cell, counts?)));
+        self.family(telemetry::CELL_SHARDS, "gauge", "Shards that a cell serves");
+        for (cell, (served, _)) in known() {
+            self.sample(telemetry::CELL_SHARDS, &[("cell", cell.as_str())], served);
+        }
+        self.family(
+            telemetry::CELL_MOVING_SHARDS,
+            "gauge",
+            "Shards that a cell sends or gets",
+        );
+        for (cell, (_, moving)) in known() {
+            self.sample(telemetry::CELL_MOVING_SHARDS, &[("cell", cell.as_str())], moving);
+        }
+        let has_failed = rebalancing.as_ref().is_some_and(|it| it.failure.is_some());
+        self.family(
+            telemetry::REBALANCING_FAILED,
+            "gauge",
+            "Whether the last attempt to even the cells has failed",
+        );
+        self.sample(telemetry::REBALANCING_FAILED, &[], u8::from(has_failed));
     }
 
     fn archive(&mut self, archive: &Archived) {

@@ -9,7 +9,7 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_mover::{Cell, CellPlan, OpenPart, Plan, Waits};
+use synapse_shard_mover::{BalanceChange, Cell, CellPlan, Moves, OpenPart, Plan, Rebalancing, Waits};
 use synapse_shard_span::{Decision, Id};
 
 use super::Api;
@@ -29,9 +29,17 @@ pub(crate) struct MoveRequest {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RebalanceRequest {
-    /// The cells that are to have no shards.
     #[serde(default)]
-    without: BTreeSet<CellName>,
+    change: BalanceChange,
+    /// Without it, or with an obstacle, nothing changes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PauseRequest {
+    paused: bool,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -55,7 +63,18 @@ pub(crate) struct SettleRequest {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct CellRequest {
+pub(crate) struct AddRequest {
+    cell: CellName,
+    /// Its relative size; 100 by default.
+    capacity: Option<u16>,
+    /// Without it, or with an obstacle, nothing changes.
+    #[serde(default)]
+    confirm: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RemoveRequest {
     cell: CellName,
     /// Without it, or with an obstacle, nothing changes.
     #[serde(default)]
@@ -64,13 +83,17 @@ pub(crate) struct CellRequest {
 
 pub(crate) async fn add(
     State(api): State<Arc<Api>>,
-    body: Result<Json<CellRequest>, JsonRejection>,
+    body: Result<Json<AddRequest>, JsonRejection>,
 ) -> Result<Json<CellPlan>, Failure> {
-    let Json(CellRequest { cell, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let Json(AddRequest {
+        cell,
+        capacity,
+        confirm,
+    }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     let plan = api
         .daemon
         .moves
-        .add_cell(cell, confirm)
+        .add_cell(cell, capacity, confirm)
         .await
         .map_err(Failure::unreachable)?;
     let no_node = || no_cell(cell).hint(&format!("first start nodes with [node] cell = \"{cell}\""));
@@ -79,9 +102,9 @@ pub(crate) async fn add(
 
 pub(crate) async fn remove(
     State(api): State<Arc<Api>>,
-    body: Result<Json<CellRequest>, JsonRejection>,
+    body: Result<Json<RemoveRequest>, JsonRejection>,
 ) -> Result<Json<CellPlan>, Failure> {
-    let Json(CellRequest { cell, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let Json(RemoveRequest { cell, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
     if cell.is_main() {
         return Err(Failure::refused("main has the unsharded tables, so it stays")
             .hint("`synapsectl cell drain main` takes its shards"));
@@ -151,14 +174,42 @@ pub(crate) async fn rebalance(
     State(api): State<Arc<Api>>,
     body: Result<Json<RebalanceRequest>, JsonRejection>,
 ) -> Result<Json<Plan>, Failure> {
-    let Json(RebalanceRequest { without }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let plan = api
-        .daemon
-        .moves
-        .rebalancing(without)
+    let Json(RebalanceRequest { change, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    let moves = several(&api)?;
+    if let Some(unknown) = change.cells().find(|it| !moves.names().contains(it)) {
+        return Err(no_cell(unknown));
+    }
+    moves
+        .rebalance(change, confirm)
         .await
-        .map_err(Failure::unreachable)?;
-    plan.map(Json).map_err(no_cell)
+        .map(Json)
+        .map_err(Failure::unreachable)
+}
+
+fn several(api: &Api) -> Result<&Moves, Failure> {
+    let one = || {
+        Failure::refused("the cluster has one cell")
+            .hint("start nodes with another [node] cell, and run `synapsectl cell add`")
+    };
+    Some(&*api.daemon.moves).filter(|it| it.has_cells()).ok_or_else(one)
+}
+
+pub(crate) async fn rebalancing(State(api): State<Arc<Api>>) -> Result<Json<Rebalancing>, Failure> {
+    api.daemon
+        .moves
+        .rebalancing()
+        .await
+        .map(Json)
+        .map_err(Failure::unreachable)
+}
+
+pub(crate) async fn pause(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<PauseRequest>, JsonRejection>,
+) -> Result<Json<Rebalancing>, Failure> {
+    let Json(PauseRequest { paused }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    several(&api)?.pause(paused).await.map_err(Failure::unreachable)?;
+    rebalancing(State(api)).await
 }
 
 pub(crate) async fn cancel(

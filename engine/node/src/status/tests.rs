@@ -70,6 +70,7 @@ fn sample() -> Status {
         },
         displaced: 5,
         writer: None,
+        sharding: None,
         schema_changes: None,
         archive: None,
         certificates: Certificates {

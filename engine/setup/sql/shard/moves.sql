@@ -37,7 +37,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF (SELECT stage IS NOT NULL OR version < pg_sequence_last_value('synapse.awaited') FROM synapse.present_placement) THEN
-        PERFORM synapse.refuse_ddl('shards are moving', 'Try again when synapsectl cell list shows no move, or run synapsectl shard cancel.', '55000');
+        PERFORM synapse.refuse_ddl('shards are moving', 'Try again when synapsectl cell list shows no move, or run synapsectl shard pause.', '55000');
     END IF;
 END $$;
 

@@ -84,7 +84,13 @@ BEGIN
             RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not serve shard %s', p.cell, v_shard), HINT = 'Connect through an endpoint.';
         END IF;
     END LOOP;
-    IF alone AND p.moving | p.serves <> p.serves THEN
+    IF current_setting('synapse.ddl_meanings', true) = 'changed' AND bit_count(p.serves) < 256 THEN
+        RAISE feature_not_supported USING MESSAGE = 'the transaction has changed names or code by which statements find their cell',
+            HINT = 'Commit the schema change first, and use sharded rows in the next transaction.';
+    ELSIF alone AND p.moving | p.serves <> p.serves THEN
         RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s holds rows of shards that it does not serve', p.cell), HINT = 'Connect through an endpoint.';
     END IF;
 END $$;
+
+-- What an operator has said about rebalancing: `Balance` in shard/mover. It is replicated within main.
+CREATE TABLE IF NOT EXISTS synapse.balance (only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row), settings jsonb NOT NULL);

@@ -58,6 +58,7 @@ async fn every_table_is_replicated_or_says_why_not() {
                 "parent",
                 "parts_1_a",
                 "refers",
+                "balance",
                 "cells",
                 "commits",
                 "displaced",

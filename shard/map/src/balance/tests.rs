@@ -94,3 +94,16 @@ proptest! {
         prop_assert!(levels.iter().max().unwrap() * 94 <= levels.iter().min().unwrap() * 105, "{levels:?}");
     }
 }
+
+#[test]
+fn a_cell_is_overloaded_a_fifth_above_its_share() {
+    let [main, b] = ["main", "b"].map(|name| name.parse().unwrap());
+    for (in_main, capacity, is_overloaded) in [(153, 1, false), (154, 1, true), (154, 2, false), (100, 1, true)] {
+        let layout = Layout {
+            shards: std::array::from_fn(|at| (if at < in_main { main } else { b }, Usage::default())),
+            capacities: [(main, capacity), (b, 1)].into(),
+            pins: [].into(),
+        };
+        assert_eq!(layout.is_overloaded(), is_overloaded, "{in_main} {capacity}");
+    }
+}

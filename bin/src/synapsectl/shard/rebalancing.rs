@@ -1,0 +1,120 @@
+//! `shard rebalance`, `pin`, `unpin`, `pause` and `resume`.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::Args;
+use serde_json::{Value, json};
+use synapse_bin_console::Output;
+use synapse_shard_mover::{Cell, Rebalancing};
+use synapse_shard_tables::Location;
+use tokio::time::sleep;
+
+use super::moving::{LOOK_EVERY, Teller, ask, not_begun};
+use crate::api::{PATIENCE, Reach, escaped};
+use crate::exit::{Exit, Failure};
+
+/// Move shards until each cell has its share. The cluster goes on with that after ^C
+#[derive(Args)]
+pub(crate) struct Rebalance {
+    /// When it is to begin by itself from now on: after `cell add`, also after an overload, or never
+    #[arg(long, value_parser = ["cells", "load", "manual"])]
+    when: Option<String>,
+    /// For how long a cell has to be 20 % above its share for `--when load`; an hour at first
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
+    overload: Option<Duration>,
+    /// Store these, and move the shards
+    #[arg(long)]
+    confirm: bool,
+}
+
+/// A key whose shard is pinned or unpinned.
+#[derive(Args)]
+pub(crate) struct Pin {
+    /// A value of a shard key
+    #[arg(allow_negative_numbers = true)]
+    key: String,
+    /// Store that, and even the cells
+    #[arg(long)]
+    confirm: bool,
+}
+
+impl Rebalance {
+    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let change = json!({ "when": self.when, "overload_seconds": self.overload.map(|it| it.as_secs()) });
+        rebalance(reach, output, &change, self.confirm).await
+    }
+}
+
+impl Pin {
+    /// A key has a shard for each type of shard keys that can have it.
+    pub(super) async fn run(self, cell: Option<String>, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let (found, _) = reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&self.key)), PATIENCE)?;
+        let shards = BTreeSet::from_iter(found.iter().map(|it| it.shard));
+        let pins = serde_json::Map::from_iter(shards.iter().map(|it| (it.to_string(), json!(cell))));
+        rebalance(reach, output, &json!({ "pins": pins }), self.confirm).await
+    }
+}
+
+/// Prints the plan, or has the cluster carry it out and waits for that.
+pub(crate) async fn rebalance(
+    reach: &Reach,
+    output: Output,
+    change: &Value,
+    confirm: bool,
+) -> anyhow::Result<ExitCode> {
+    let plan = ask(
+        reach,
+        "/v1/shards/rebalance",
+        &json!({ "change": change, "confirm": confirm }),
+    )?;
+    let changes_nothing = change.as_object().is_some_and(|it| it.values().all(Value::is_null));
+    if plan.begun {
+        until_even(reach).await?;
+    } else if !(changes_nothing && plan.moves.is_empty() && plan.obstacles.is_empty()) {
+        return not_begun(&plan, "nothing was changed", output);
+    }
+    output.print(&plan, || "The shards are spread as evenly as they can be.\n".to_owned())?;
+    Ok(Exit::Done.into())
+}
+
+async fn until_even(reach: &Reach) -> anyhow::Result<()> {
+    let mut teller = Teller::new();
+    loop {
+        let asked = reach.ask::<Rebalancing>("/v1/shards/rebalancing", PATIENCE);
+        let (Rebalancing { settings, failure, .. }, _) = asked.context("rebalancing goes on unseen")?;
+        match (failure, settings.paused) {
+            _ if !settings.due => return Ok(()),
+            (Some(why), false) => {
+                let failure = Failure::new(Exit::No, format!("rebalancing has failed: {why}"));
+                return Err(failure.hint("it is retried until `synapsectl shard pause`").into());
+            }
+            (why, true) => {
+                let what = Vec::from_iter(["rebalancing is paused".to_owned()].into_iter().chain(why)).join(": ");
+                return Err(Failure::new(Exit::No, what).hint("synapsectl shard resume").into());
+            }
+            (None, false) => teller.tell(&reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?.0),
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// A pause returns when no cell has a move, so that a schema change can follow.
+pub(super) async fn pause(paused: bool, reach: &Reach, output: Output) -> anyhow::Result<()> {
+    let (_, body): (Rebalancing, _) = reach.change("/v1/shards/pause", &json!({ "paused": paused }))?;
+    if !paused {
+        return output.pass(&body, || "Rebalancing goes on.\n".to_owned());
+    }
+    let (mut teller, mut was_quiet) = (Teller::new(), false);
+    loop {
+        let (cells, _) = reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?;
+        let is_quiet = cells.iter().all(|it| it.moving.is_none() && !it.progress.sends);
+        if std::mem::replace(&mut was_quiet, is_quiet) && is_quiet {
+            return output.pass(&body, || "Rebalancing is paused, and no shard moves.\n".to_owned());
+        }
+        teller.tell(&cells);
+        sleep(LOOK_EVERY).await;
+    }
+}
