@@ -1,6 +1,7 @@
 //! From the server to the client.
 
 use crate::backend::{Answer, Expected};
+use crate::broadcast::Tag;
 use crate::commit::Commit;
 use crate::loss::{REPEATS_MAX, rolled_back};
 use crate::output::HELD_BYTES_MAX;
@@ -221,7 +222,8 @@ impl Binding<'_> {
         if message.tag == FromServer::CommandComplete && self.relay.has_copied(message) {
             return;
         }
-        if message.tag == FromServer::CommandComplete && std::mem::take(&mut self.relay.exchange.framing.owes_tag) {
+        if message.tag == FromServer::CommandComplete && self.relay.exchange.framing.tag == Tag::OfQuery {
+            self.relay.exchange.framing.tag = Tag::None;
             self.relay.exchange.owed = Some(message.body.to_vec());
             return self.completed(text(message.body).0);
         }

@@ -9,8 +9,9 @@ use synapse_shard_cut::{Broadcast, Route};
 use synapse_shard_map::{Needs, ShardSet};
 
 use crate::backend::Answer;
+use crate::checks::Check;
 use crate::requests::{Sent, Stalled};
-use crate::state::{Phase, SimpleQuery, Status};
+use crate::state::{Flow, Phase, SimpleQuery, Status};
 use crate::wire::{FromClient, FromServer};
 use crate::{Binding, Problem, Relay, Step, Task};
 
@@ -40,11 +41,39 @@ pub(crate) struct Framing {
     is_cut: bool,
     /// Whether a `COMMIT` was cut from it.
     pub(crate) commits: bool,
-    /// Whether its command tag waits for the other cells.
-    pub(crate) owes_tag: bool,
+    pub(crate) tag: Tag,
     /// What the other cells have to run before `main`, until the endpoint takes it.
     elsewhere: Vec<String>,
     has_run_elsewhere: bool,
+}
+
+/// The command tag of such a statement waits for the other cells, so that their error can take its place.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Tag {
+    #[default]
+    None,
+    /// The next one, which answers a `Query`.
+    OfQuery,
+    /// That of the next `Execute`.
+    Bound,
+    /// That `Execute` was sent.
+    Awaited,
+}
+
+impl Framing {
+    pub(crate) fn binds(&mut self, check: Option<&Check>) {
+        if check.is_some_and(|it| it.broadcast > Broadcast::Code) {
+            self.tag = Tag::Bound;
+        }
+    }
+
+    pub(crate) fn executes(&mut self) -> Answer {
+        if self.tag != Tag::Bound {
+            return Answer::Passed;
+        }
+        self.tag = Tag::Awaited;
+        Answer::Rows
+    }
 }
 
 impl Broadcasting {
@@ -135,6 +164,32 @@ impl Binding<'_> {
         Ok(())
     }
 
+    /// The other cells follow an `Execute` before the pipeline goes on. At its end they do so anyway.
+    pub(crate) fn follow_before(&mut self, next: FromClient) -> Sent {
+        let ends = matches!(next, FromClient::Sync | FromClient::Terminate);
+        if ends || self.relay.exchange.flow == Flow::Copying {
+            return Ok(());
+        }
+        self.drain()?;
+        self.relay.exchange.framing.tag = Tag::None;
+        if self.relay.exchange.owed.is_none() {
+            return Ok(());
+        }
+        self.relay.step = Some(Step::Span(Task::Broadcast));
+        Err(Stalled)
+    }
+
+    /// What a branch runs before and after a batch.
+    pub fn catch_up_around(&mut self) -> [String; 2] {
+        let (mut before, mut after) = (self.catching_up(), Vec::new());
+        for statement in before.iter_mut().filter(|it| it.starts_with("SET CONSTRAINTS")) {
+            let escaped = statement.replace('\\', "\\\\").replace('\'', "''");
+            *statement = format!("SELECT synapse.try_constraints(E'{escaped}')");
+            after.push(statement.clone());
+        }
+        [before.join("; "), after.join("; ")]
+    }
+
     /// Takes the step that comes before the end of an exchange in a transaction block. Returns whether there is one.
     pub(crate) fn broadcasts_before_ready(&mut self) -> bool {
         let exchange = &mut self.relay.exchange;
@@ -154,7 +209,11 @@ impl Binding<'_> {
     pub fn broadcast_ended(&mut self, refusal: Option<Problem>) {
         match (refusal, self.relay.exchange.phase == Phase::Closed) {
             (Some(problem), false) => self.cannot_switch(problem),
-            (None, false) => {}
+            (None, false) => {
+                if let Some(tag) = self.relay.exchange.owed.take() {
+                    self.relay.output.push(FromServer::CommandComplete, &tag);
+                }
+            }
             (refusal, true) => {
                 refusal.into_iter().for_each(|it| self.refuse(it));
                 self.close_exchange(FromClient::Sync, &[]);
@@ -184,7 +243,9 @@ impl Binding<'_> {
             return Ok(Broadcast::None);
         }
         let exchange = &mut self.relay.exchange;
-        exchange.framing.owes_tag = route.is_lone && exchange.query == SimpleQuery::Begun && !exchange.framing.is_cut;
+        if route.is_lone && exchange.query == SimpleQuery::Begun && !exchange.framing.is_cut {
+            exchange.framing.tag = Tag::OfQuery;
+        }
         if let Some(begin) = exchange.framing.begin.take() {
             (exchange.block, exchange.is_implicit) = (Status::InBlock, false);
             self.insert(&begin, Answer::Hidden);

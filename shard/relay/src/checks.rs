@@ -65,6 +65,11 @@ impl Binding<'_> {
             (routing.entered, routing.locked) = (routing.entered | *shards, routing.locked | locked);
         }
         let begin = routing.span.broadcasting.begin(*broadcast, route);
+        if *broadcast > Broadcast::None {
+            // The next check also says whether the catalogue still holds.
+            routing.entered = ShardSet::EMPTY;
+            routing.span.forget_checks();
+        }
         if !is_due {
             return begin.map(|it| format!("SELECT {it} AS \"{COLUMN}\""));
         }

@@ -46,7 +46,10 @@ impl Binding<'_> {
         let is_undone = exchange.spliced.as_ref().is_some_and(|it| it.is_first) && exchange.outcome == Outcome::Open;
         let can_repeat = transaction.repeats < REPEATS_MAX
             && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound());
+        let broadcasts = self.relay.broadcasts();
         let problem = match self.relay.routing().refusal {
+            Refusal::Lasting if !is_old && broadcasts => row_of_another_cell(&Problem::of(error))
+                .hint("If this transaction has created or sharded the table, commit that first."),
             Refusal::Lasting if !is_old => row_of_another_cell(&Problem::of(error)),
             Refusal::None | Refusal::New | Refusal::Known if can_repeat => {
                 self.relay.routing().refusal = Refusal::New;

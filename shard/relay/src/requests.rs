@@ -5,6 +5,7 @@ use std::sync::Arc;
 use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
 
 use crate::backend::{Answer, Expected, Pin};
+use crate::broadcast::Tag;
 use crate::keys::Arguments;
 use crate::output::RECORD_BYTES_MAX;
 use crate::split::Splitting;
@@ -74,6 +75,9 @@ impl Binding<'_> {
     }
 
     fn request(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+        if self.relay.exchange.framing.tag == Tag::Awaited {
+            self.follow_before(message.tag)?;
+        }
         let exchange = &mut self.relay.exchange;
         match (message.tag, exchange.phase) {
             (FromClient::Terminate, _) => self.relay.step = Some(Step::End),
@@ -295,6 +299,7 @@ impl Binding<'_> {
             .map(|it| Splitting::of_bind(it, arguments));
         let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
         self.send_check(check.as_ref());
+        self.relay.exchange.framing.binds(check.as_ref());
         self.send(
             FromClient::Bind,
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
@@ -330,7 +335,8 @@ impl Binding<'_> {
                 Answer::Portal(Rows::of(session_effects)),
             );
         }
-        self.send(FromClient::Execute, &[body], Answer::Passed);
+        let answer = self.relay.exchange.framing.executes();
+        self.send(FromClient::Execute, &[body], answer);
         Ok(())
     }
 

@@ -128,6 +128,10 @@ impl Span {
         self.has_undone = self.home.is_some();
         self.broadcasting.undone();
         self.cursors.clear();
+        self.forget_checks();
+    }
+
+    pub(crate) fn forget_checks(&mut self) {
         self.branches
             .values_mut()
             .for_each(|it| it.checked = Default::default());

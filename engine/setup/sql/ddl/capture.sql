@@ -203,6 +203,10 @@ BEGIN
     IF o.all_local OR s.shape ~ '^(grant|revoke) .* on (large object|[a-z]+ (pg_temp|synapse) [.]) '
        OR p_tag <> 'DROP OWNED' AND v_dropped = '[]' AND NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands())
           AND (p_tag LIKE 'DROP %' OR s.shape ~ '^[a-z ]* if (not )?exists ') THEN
+        -- A CONCURRENTLY that has failed in another cell has left its index there only.
+        IF s.shape ~ '^drop index if exists ' AND o.all_local IS NOT TRUE AND synapse.noted('broadcasts', NULL) IS NOT NULL THEN
+            PERFORM synapse.keep('run', v_body || jsonb_build_object('text', s.text)) WHERE synapse.must_broadcast('schema change refused: it');
+        END IF;
         RETURN false;
     ELSIF s.text IS NULL THEN
         PERFORM synapse.refuse_ddl(format('the text of this %s is not known', p_tag),
@@ -245,6 +249,7 @@ BEGIN
     PERFORM synapse.emit('run', v_summary, v_body);
     IF NOT synapse.is_concurrent(s) THEN
         PERFORM synapse.keep('run', v_body) WHERE synapse.must_broadcast('schema change refused: it');
+        PERFORM synapse.note_meanings(p_tag, s.shape, v_table);
     END IF;
     IF p_tag IN ('ALTER TABLE', 'ALTER TYPE') THEN
         PERFORM synapse.settle(p_tag, s, v_table);

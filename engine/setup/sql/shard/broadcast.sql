@@ -64,13 +64,37 @@ BEGIN
     END IF;
 END $$;
 
--- docs/internals/formats.md lists the kinds. A sequence would change the client's lastval().
-CREATE OR REPLACE FUNCTION synapse.keep(p_kind text, p_body jsonb) RETURNS void
+-- A sequence would change the client's lastval().
+CREATE OR REPLACE FUNCTION synapse.next_item() RETURNS bigint
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN synapse.note('kept', (synapse.noted('kept', '0')::bigint + 1)::text)::bigint; END $$;
+
+-- docs/internals/formats.md lists the kinds. p_place is a number from the time of the change.
+CREATE OR REPLACE FUNCTION synapse.keep(p_kind text, p_body jsonb, p_place bigint DEFAULT NULL) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_number bigint := synapse.next_item();
+BEGIN
+    INSERT INTO synapse.broadcasts VALUES ((coalesce(p_place, v_number) << 32) + v_number, jsonb_build_array(p_kind, p_body));
+END $$;
+
+-- Endpoints route by the names and the code that are committed. After any other change than these, enter() refuses the transaction.
+CREATE OR REPLACE FUNCTION synapse.note_meanings(p_tag text, p_shape text, p_table oid) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    INSERT INTO synapse.broadcasts VALUES (synapse.note('kept', (synapse.noted('kept', '0')::bigint + 1)::text)::bigint, jsonb_build_array(p_kind, p_body));
+    PERFORM synapse.note('meanings', 'changed')
+      WHERE p_tag !~ '^((CREATE|ALTER) (TABLE|TYPE|SEQUENCE)|CREATE (SCHEMA|TABLE AS)|SELECT INTO|[A-Z]+ (INDEX|STATISTICS)|COMMENT|GRANT|REVOKE)$'
+         OR p_tag !~ 'INDEX' AND p_shape ~ ' (rename|set schema|inherit|attach|detach) '
+         OR p_tag !~ '^ALTER' AND EXISTS (SELECT FROM synapse.kinds JOIN pg_class k ON k.oid = relation JOIN pg_class c USING (relname)
+                                           WHERE c.oid = p_table AND k.oid <> p_table);
 END $$;
+
+-- One text may create a constraint and name it, or name it and drop it. So a cell runs its SET CONSTRAINTS before and after a batch.
+CREATE OR REPLACE FUNCTION synapse.try_constraints(p_sql text) RETURNS void
+LANGUAGE plpgsql
+AS $$ BEGIN EXECUTE p_sql; EXCEPTION WHEN undefined_object OR invalid_schema_name THEN END $$;
 
 -- The other cells get all present rows of a table in the place of theirs. Its owner plans the query, and no code runs in a FETCH.
 CREATE OR REPLACE FUNCTION synapse.keep_rows(p_table regclass) RETURNS void

@@ -50,7 +50,7 @@ AS $$
        AND (amopfamily, amoplefttype, amoprighttype, amopstrategy) = (opcfamily, opcintype, opcintype, 3)
 $$;
 
--- A foreign key's action may have done the same here already. So a row need not be there before, but it must be afterwards.
+-- An UPDATE must find the row as main has found it. A DELETE need not, so that it can mend a difference.
 CREATE OR REPLACE FUNCTION synapse.spell_writes(p_kind text, p_table regclass, p_old text[], p_new text[]) RETURNS text
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -63,15 +63,16 @@ BEGIN
         RETURN format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM unnest(%3$L::%1$s[]) n', p_table, synapse.spell_columns(p_table, false), p_new);
     END IF;
     SELECT string_agg(format('%1$I = n.%1$I', attname), ', ') FILTER (WHERE attidentity <> 'a') AS assignments,
-           string_agg(format(' AND t.%1$I = n.%1$I', attname), '') FILTER (WHERE attidentity = 'a') AS same_identity
+           string_agg(format(' AND t.%1$I = n.%1$I', attname), '') FILTER (WHERE attidentity = 'a') AS same_identity,
+           format('concat(ROW(%s)) = concat(ROW(%s))', string_agg(format('t.%I', attname), ', '), string_agg(format('o.%I', attname), ', ')) AS same_row
       INTO c FROM pg_attribute WHERE attrelid = p_table AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
     RETURN format('DO %L', format(
         '#variable_conflict use_variable
-         DECLARE olds %1$s[] := %2$L; news %1$s[] := %3$L; o %1$s; n %1$s; BEGIN FOR i IN 1 .. cardinality(olds) LOOP o := olds[i]; n := news[i]; %4$s
-         IF NOT EXISTS (SELECT FROM ONLY %1$s t WHERE %5$s %6$s) THEN RAISE SQLSTATE ''55000'' USING MESSAGE = %7$L, HINT = %8$L; END IF; END LOOP; END',
-        p_table, p_old, p_new, 'UPDATE ONLY ' || p_table || ' t SET ' || c.assignments || ' WHERE ' || synapse.spell_same_key(p_table, 'o') || ';',
-        synapse.spell_same_key(p_table, 'n'), c.same_identity, format('another cell cannot update this row of the reference table %s', p_table),
-        'It lacks the row, or the row has got a new identity. Delete the row, and insert it again.'));
+         DECLARE olds %1$s[] := %2$L; news %1$s[] := %3$L; o %1$s; n %1$s; BEGIN FOR i IN 1 .. cardinality(olds) LOOP o := olds[i]; n := news[i];
+         %4$s WHERE %5$s AND %6$s; IF NOT FOUND THEN RAISE SQLSTATE ''55000'' USING MESSAGE = %7$L, HINT = %8$L; END IF; END LOOP; END',
+        p_table, p_old, p_new, coalesce('UPDATE ONLY ' || p_table || ' t SET ' || c.assignments, 'PERFORM FROM ONLY ' || p_table || ' t'),
+        synapse.spell_same_key(p_table, 'o'), concat(c.same_row, c.same_identity), format('another cell cannot update this row of the reference table %s', p_table),
+        'Its row differs, or the row has got a new identity. Delete the row, and insert it again.'));
 END $$;
 
 -- ALTER TABLE would lock the tables. Nobody else sees this, because the same transaction undoes it.
@@ -84,16 +85,19 @@ AS $$
     UPDATE pg_attribute SET attnum = attnum WHERE attrelid IN (TABLE changed) AND attname = 'ctid'
 $$;
 
--- Foreign keys act, but for a table that is filled. The triggers of reference tables have fired in main.
+-- Only the foreign keys of sharded tables act. All other triggers and constraints have had their say in main, at their own time.
 CREATE OR REPLACE FUNCTION synapse.follow_rows(p_kind text, p_table regclass, p_old text[], p_new text[]) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET session_replication_role = origin SET synapse.adopting = 'on'
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET session_replication_role = replica SET synapse.adopting = 'on'
 AS $$
 DECLARE
-    t record;
+    v_acting oid[] := ARRAY(SELECT g.oid FROM pg_trigger g JOIN synapse.kinds ON relation = coalesce(pg_partition_root(tgconstrrelid), tgconstrrelid)
+                             WHERE tgrelid = p_table AND tgisinternal AND kind = 'sharded' AND p_kind IN ('update', 'delete'));
+    t        record;
 BEGIN
-    PERFORM set_config('session_replication_role', 'replica', true) WHERE p_kind = 'fill';
-    SELECT array_agg(g.oid) AS triggers, array_agg(tgenabled) AS states INTO t FROM synapse.kinds JOIN pg_trigger g ON tgrelid = relation
-     WHERE kind = 'reference' AND NOT tgisinternal AND tgenabled <> 'D' AND (relation = p_table OR p_kind IN ('update', 'delete'));
+    PERFORM set_config('session_replication_role', 'origin', true) WHERE v_acting <> '{}';
+    SELECT array_agg(oid) AS triggers, array_agg(tgenabled) AS states INTO t FROM pg_trigger
+     WHERE tgrelid = p_table AND (tgconstraint <> 0 OR NOT tgisinternal) AND oid <> ALL (v_acting)
+       AND tgenabled IN ('A', CASE v_acting WHEN '{}' THEN 'R' ELSE 'O' END::"char");
     PERFORM synapse.set_triggers(t.triggers, '{}') WHERE t.triggers IS NOT NULL;
     PERFORM synapse.run_as(pg_get_userbyid(relowner), jsonb_build_object('search_path', format('pg_catalog, %s, pg_temp', relnamespace::regnamespace)),
                            synapse.spell_writes(p_kind, p_table, p_old, p_new))

@@ -26,7 +26,7 @@ CREATE OR REPLACE VIEW synapse.shard_triggers AS
     UNION ALL
     SELECT relation, e.*, '' FROM synapse.all_kinds, (VALUES
            ('synapse_shard_changes'::name, 'BEFORE INSERT OR UPDATE OR DELETE', NULL, 'reference_changes'::name),
-           ('synapse_shard_rows', 'AFTER INSERT OR UPDATE OR DELETE', 'current_setting(''synapse.ddl_keeps_rows'', true) = ''true''', 'keep_row')) AS e
+           ('synapse_shard_rows', 'AFTER INSERT OR UPDATE OR DELETE', 'current_setting(''synapse.ddl_keeps_rows'', true) = ''true'' AND synapse.place_row()', 'keep_row')) AS e
      WHERE kind = 'reference' AND relkind = 'r'
     UNION ALL
     SELECT confrelid, ('synapse_shard_' || lower(event) || 's')::name, 'BEFORE ' || event,

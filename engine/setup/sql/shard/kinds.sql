@@ -90,7 +90,7 @@ BEGIN
         PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Sharding needs [schema] changes = "replicate".', '55000');
     END IF;
     PERFORM synapse.refuse_misplaced(p_tables) WHERE synapse.noted('following', NULL) IS NULL;
-    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds');
+    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'), synapse.note('meanings', 'changed');
     IF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('schema change refused: it') THEN
         PERFORM synapse.refuse_ddl(format('%s is too large to be sent to the other cells', "table"),
                     'Create the reference table empty, and copy the rows in portions. Or raise synapse.ddl_resend_limit.', '54000')

@@ -8,6 +8,11 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- WHEN calls it as the row changes. The row's item comes later, and another trigger may have changed the row again by then.
+CREATE OR REPLACE FUNCTION synapse.place_row() RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN synapse.note('place_' || pg_trigger_depth() + 1, synapse.next_item()::text) IS NOT NULL; END $$;
+
 -- A cast to text could be a function of the table's owner, and concat() uses none.
 CREATE OR REPLACE FUNCTION synapse.keep_row() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET DateStyle = 'ISO, MDY' SET IntervalStyle = postgres SET TimeZone = 'UTC'
@@ -15,7 +20,8 @@ SET extra_float_digits = 3 SET bytea_output = hex SET lc_monetary = 'C'
 AS $$
 BEGIN
     PERFORM synapse.keep(lower(tg_op), jsonb_strip_nulls(jsonb_build_object('table', tg_relid::regclass,
-                'old', CASE WHEN tg_op <> 'INSERT' THEN concat(old) END, 'new', CASE WHEN tg_op <> 'DELETE' THEN concat(new) END)));
+                'old', CASE WHEN tg_op <> 'INSERT' THEN concat(old) END, 'new', CASE WHEN tg_op <> 'DELETE' THEN concat(new) END)),
+                synapse.noted('place_' || pg_trigger_depth(), NULL)::bigint);
     RETURN NULL;
 END $$;
 
@@ -26,7 +32,7 @@ AS $$
 BEGIN
     PERFORM synapse.refuse_scans(), synapse.note('scans', NULL);
     IF (SELECT stage IS NOT NULL FROM synapse.present_placement) THEN
-        RAISE object_not_in_prerequisite_state USING HINT = 'Try again when synapsectl cell list shows no move.',
+        RAISE object_not_in_prerequisite_state USING HINT = 'Try again when synapsectl cell list shows no move, or run synapsectl shard pause.',
             MESSAGE = format('shards are moving whose rows may refer to this row of %s', tg_relid::regclass);
     END IF;
     RETURN CASE tg_op WHEN 'DELETE' THEN old ELSE new END;

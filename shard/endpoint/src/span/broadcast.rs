@@ -109,8 +109,8 @@ impl Session {
         let client = Arc::clone(&self.client);
         let (asker, mut followers) = (Asker::new(&client, &span.watch), Vec::new());
         for branch in span.parked.iter_mut().filter(|it| cells.contains(&it.node_pools.cell)) {
-            let before = self.binding(branch).catch_up();
-            followers.push(follow_in(&asker, branch, before, (batch, sum)));
+            let around = self.binding(branch).catch_up_around();
+            followers.push(follow_in(&asker, branch, around, (batch, sum)));
         }
         let outcomes = join_all(followers).await;
         asker.finish(&mut self.relay);
@@ -171,7 +171,7 @@ fn is_hex(text: &str) -> bool {
 async fn follow_in(
     asker: &Asker<'_>,
     branch: &mut Checkout,
-    before: String,
+    [before, after]: [String; 2],
     (batch, sum): (&str, [u8; 32]),
 ) -> Result<(), Failure> {
     let node_pools = Arc::clone(&branch.node_pools);
@@ -185,7 +185,10 @@ async fn follow_in(
         return Err(Failure::Lost);
     }
     let followed = asker
-        .ask_or_cancel(branch, &[&format!("{before}; SELECT synapse.follow('{batch}')")])
+        .ask_or_cancel(
+            branch,
+            &[&format!("{before}; SELECT synapse.follow('{batch}'); {after}")],
+        )
         .await;
     followed.map(drop).map_err(|it| in_cell(node_pools.cell, it))
 }

@@ -145,6 +145,10 @@ impl Binding<'_> {
 
     /// The statements that bring a parked branch up to date.
     pub fn catch_up(&mut self) -> String {
+        self.catching_up().join("; ")
+    }
+
+    pub(crate) fn catching_up(&mut self) -> Vec<String> {
         let (cell, span) = (self.backend.cell, &mut self.relay.routing().span);
         let branch = span.branches.entry(cell).or_default();
         let mut statements = span.marks.catch_up(&mut branch.follower);
@@ -154,7 +158,7 @@ impl Binding<'_> {
         {
             statements.push(settings.local_calls());
         }
-        statements.join("; ")
+        statements
     }
 
     /// The relay goes on with this branch.
