@@ -1,4 +1,4 @@
-# `make help` lists the targets. Variables: DURATION and NODES for demo; SEEDS and FROM for sim;
+# `make help` lists the targets. Variables: DURATION, NODES and SHARDS for demo; SEEDS and FROM for sim;
 # MINUTES, ROUNDS and SEED for soak; KILLS for soak-archive; TARGETS, LIVES and SEED for soak-pitr;
 # PROGRAMS, a directory, for test-install; PART for test-long.
 SHELL := /bin/bash
@@ -8,6 +8,7 @@ SHELL := /bin/bash
 
 DURATION ?= 20
 NODES ?= 3
+SHARDS ?= yes
 SEEDS ?= 2000
 FROM ?= 0
 MINUTES ?= 60
@@ -28,14 +29,14 @@ soak soak-volume soak-schema soak-failover: export SYNAPSE_FULL_VOLUME = 1
 help: ## List the targets
 	@awk -F ':.*## ' '/^[a-z%-]+:.*## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-demo: ## A cluster under load on every node at once, then proof that all nodes are equal (DURATION=20 NODES=3)
+demo: ## A cluster under load on every node at once, a failover, a second cell, and proof that nothing is lost (DURATION=20 NODES=3 SHARDS=yes)
 	@.ci/prerequisites demo
 	@[ -e target/demo/synapsectl ] || echo 'Building SynapseDB: about five minutes on two cores, this once.'
 	@cargo build --profile demo -p synapse-bin
 	@# Scripts look for the programs in target/release: there these stand in until a release is built.
 	@mkdir -p target/release; for program in synapsed synapsectl; do \
 	  [ -e target/release/$$program ] || ln -sf ../demo/$$program target/release/$$program; done
-	@target/demo/synapsectl demo --duration $(DURATION) --nodes $(NODES)
+	@target/demo/synapsectl demo --duration $(DURATION) --nodes $(NODES) $(if $(filter yes,$(SHARDS)),--shards)
 
 demo-down: ## Stop and remove the demo's cluster
 	@[ -e target/demo/synapsectl ] || cargo build --profile demo -p synapse-bin
@@ -60,7 +61,7 @@ test: ## Check, lint, all but the long tests with real PostgreSQL, a short demo
 	  $(MAKE) --no-print-directory rings || true; \
 	  echo 'the slowest tests:'; .ci/slowest "$$log" || true; \
 	  export SYNAPSE_DEMO_DIR=$$(mktemp -d /tmp/synapse-test-demo.XXXXXX)/demo; chmod 755 "$${SYNAPSE_DEMO_DIR%/demo}"; \
-	  demo=0; target/debug/synapsectl demo --duration 5 || demo=$$?; \
+	  demo=0; target/debug/synapsectl demo --duration 5 --shards || demo=$$?; \
 	  target/debug/synapsectl demo --down || true; rm -rf "$${SYNAPSE_DEMO_DIR%/demo}"; \
 	  [ $$demo = 0 ] && echo 'demo: passed' || echo 'demo: FAILED'; \
 	  grep -E 'tests? run:' "$$log" | tail -1 | sed 's/^ *Summary *//' || true; rm -f "$$log"; \

@@ -114,6 +114,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that the cells cannot be evened"
 
+      - alert: SynapseRestorePointFailed
+        expr: synapse_restore_point_failed == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} can make no restore point of all cells"
+
       - alert: SynapseArchiveLag
         expr: synapse_archive_lag_bytes > 256 * 1024 ^ 2
         for: 10m

@@ -37,6 +37,7 @@ CASES = {
     "SynapseCertificateExpires": ("synapse_certificate_seconds", 31 * 86400, 29 * 86400),
     "SynapseCellDown": ("synapse_cell_up", 1, 0),
     "SynapseRebalancingFailed": ("synapse_rebalancing_failed", 0, 1),
+    "SynapseRestorePointFailed": ("synapse_restore_point_failed", 0, 1),
     "SynapseArchiveLag": ("synapse_archive_lag_bytes", 32 << 20, 300 << 20),
     "SynapseArchiveGap": ("synapse_archive_gaps", 0, 1),
     "SynapseBackupOld": ("synapse_backup_age_seconds", 25 * 3600, "+Inf"),

@@ -167,7 +167,7 @@ impl Archive {
     }
 
     /// Reads a small object in JSON; `None` when there is none.
-    async fn json<T: DeserializeOwned>(&self, object: Object) -> Result<Option<T>> {
+    pub(crate) async fn json<T: DeserializeOwned>(&self, object: Object) -> Result<Option<T>> {
         let text = self.get(object).await?;
         let read = text.map(|text| serde_json::from_slice(&text)).transpose();
         read.map_err(|error| Error::Text {
@@ -211,6 +211,7 @@ impl Archive {
             | Object::Manifest(_)
             | Object::Unfinished(_)
             | Object::Kept(_)
+            | Object::Point { .. }
             | Object::Databases(_)
             | Object::Pack { .. } => None,
         };
@@ -246,6 +247,7 @@ impl Archive {
                 | Object::History(_)
                 | Object::Unfinished(_)
                 | Object::Kept(_)
+                | Object::Point { .. }
                 | Object::Databases(_)
                 | Object::Pack { .. } => None,
             })

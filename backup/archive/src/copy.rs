@@ -66,8 +66,8 @@ fn turn(object: &Object) -> u8 {
         Object::Segment(_) | Object::Piece(_) | Object::Pack { .. } => 1,
         Object::Databases(_) | Object::Kept(_) => 2,
         Object::Manifest(_) => 3,
-        // These are replaced as time passes, and are of no use where the WAL before them is missing.
-        Object::Heard(_) | Object::Retired(_) => 4,
+        // These are of no use where the WAL before them is missing.
+        Object::Heard(_) | Object::Retired(_) | Object::Point { .. } => 4,
         Object::Unfinished(_) | Object::Refused(_) => 5,
     }
 }

@@ -19,6 +19,7 @@ mod lead;
 mod sealing;
 
 mod fetch;
+mod points;
 mod push;
 mod receive;
 

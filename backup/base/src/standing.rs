@@ -33,6 +33,7 @@ impl Standing {
                     | Object::Refused(_)
                     | Object::History(_)
                     | Object::Kept(_)
+                    | Object::Point { .. }
                     | Object::Databases(_),
                 )
                 | None => {}

@@ -57,6 +57,7 @@ impl Coverage {
                 | Object::Manifest(_)
                 | Object::Unfinished(_)
                 | Object::Kept(_)
+                | Object::Point { .. }
                 | Object::Databases(_)
                 | Object::Pack { .. } => {}
             }

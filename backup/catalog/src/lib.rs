@@ -25,6 +25,7 @@ mod error;
 mod blocks;
 mod id;
 mod object;
+mod point;
 
 mod coverage;
 mod digest;
@@ -47,6 +48,7 @@ pub use lineage::{Life, Lineage, Rivals};
 pub use manifest::{DamagedPage, Extent, File, Manifest, Pack, PackedFrame, Tablespace};
 pub use notes::{Ends, Frame, FrameNotes, Heard, NamedPoint, Notes};
 pub use object::{Object, Piece};
+pub use point::Point;
 pub use retention::Keep;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 use std::fmt;
 
-use synapse_wal_types::{Lsn, TimelineId};
+use synapse_wal_types::{Lsn, PgTimestamp, TimelineId};
 use synapse_wal_xlog::{SegmentName, SegmentSize, WalFile};
 
 use crate::BackupId;
@@ -39,6 +39,13 @@ pub enum Object {
         backup: BackupId,
         /// Counted from 1.
         number: u32,
+    },
+    /// `points/1797520680000000.json`, or `…-named.json`: a [`Point`](crate::Point), by its microseconds since 1970.
+    Point {
+        /// When it was made.
+        time: PgTimestamp,
+        /// Whether a user has named it.
+        is_named: bool,
     },
 }
 
@@ -86,6 +93,8 @@ impl Object {
     pub const WAL_FOLDER: &str = "wal/";
     /// The folder with the base backups.
     pub const BASE_FOLDER: &str = "base/";
+    /// The folder with the restore points of all cells.
+    pub const POINT_FOLDER: &str = "points/";
 
     /// Parses a path. `None` if it is not the path of an archive's object, or belongs to an
     /// archive with another segment size.
@@ -109,6 +118,10 @@ impl Object {
                 (from < to && to <= size.bytes()).then_some(Object::Piece(Piece { segment, from, to }))?
             }
             [Some("base"), Some(backup), Some(name), None, _] => of_backup(backup.parse().ok()?, name)?,
+            [Some("points"), Some(name), None, ..] => Object::Point {
+                time: PgTimestamp::from_unix_micros(name.split(['-', '.']).next()?.parse().ok()?),
+                is_named: name.contains('-'),
+            },
             _ => return None,
         };
         // Each object has exactly one path. Other spellings that parse to the same object are refused.
@@ -157,6 +170,10 @@ impl fmt::Display for Object {
             Object::Kept(backup) => write!(f, "base/{backup}/kept.txt"),
             Object::Databases(backup) => write!(f, "base/{backup}/databases.json"),
             Object::Pack { backup, number } => write!(f, "base/{backup}/{number:08}.pack"),
+            Object::Point { time, is_named } => {
+                let named = if *is_named { "-named" } else { "" };
+                write!(f, "{}{}{named}.json", Object::POINT_FOLDER, time.unix_micros())
+            }
         }
     }
 }

@@ -105,6 +105,7 @@ impl Keep {
                 }
                 Object::Segment(segment) => !needed(segment.start(), segment.end()),
                 Object::Piece(piece) => !needed(piece.start(), piece.end()),
+                Object::Point { time, .. } => all().all(|manifest| *time < manifest.started),
                 Object::Identity
                 | Object::Heard(_)
                 | Object::Retired(_)

@@ -171,6 +171,7 @@ pub(crate) async fn timelines(archive: &Archive, coverage: &Coverage) -> Result<
         | Object::Manifest(_)
         | Object::Unfinished(_)
         | Object::Kept(_)
+        | Object::Point { .. }
         | Object::Databases(_)
         | Object::Pack { .. } => None,
     });

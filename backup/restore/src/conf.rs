@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use synapse_backup_catalog::target::Stop;
+use synapse_backup_catalog::target::{Stop, Target};
 use synapse_backup_store::StoreUrl;
 use synapse_wal_types::TimelineId;
 
@@ -100,6 +100,15 @@ pub(crate) fn settings(options: &Options, url: &StoreUrl, stop: &Stop, timeline:
     }
     pairs.extend(ignored);
     pairs.iter().map(|(name, value)| setting(name, value)).collect()
+}
+
+/// By this setting `synapsectl cell restore` knows a restore point of all cells. The server knows only its position.
+pub(crate) fn point(target: &Target, stop: &Stop) -> Option<String> {
+    let Target::Name(name) = target else { return None };
+    let name = str::from_utf8(name)
+        .ok()
+        .filter(|it| it.starts_with("synapse point "))?;
+    Some(setting("synapse.restored_to", &format!("{name} at {}", stop.last)))
 }
 
 /// The settings that remain when recovery has ended.

@@ -220,7 +220,8 @@ impl Restore {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(Error::io("read", path)(error)),
         };
-        let lasting = conf::lasting(&self.options);
+        let mut lasting = conf::lasting(&self.options);
+        lasting.extend(conf::point(&self.options.target, &self.stop));
         tree.put(
             "postgresql.auto.conf",
             &conf::edit(&text, &lasting, &self.plan.settings),

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use synapse_bin_console::columns::{aligned, bytes, row, seconds};
 use synapse_bin_console::{Output, Progress};
+use synapse_shard_mover::{POINT_PATIENCE, RestorePoint};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
@@ -28,6 +29,11 @@ pub(crate) enum Backup {
     List,
     /// Show the running backup and the last one; exit 1 if that one failed
     Status,
+    /// Make a restore point of all cells, and wait until their archives have it
+    Point {
+        /// Its name, for `pitr-restore --target-point`
+        name: Option<String>,
+    },
 }
 
 #[derive(Deserialize)]
@@ -77,6 +83,13 @@ impl Backup {
                 let (status, body) = reach.ask::<Status>("/v1/backup", PATIENCE)?;
                 output.pass(&body, || status.text())?;
                 status.last
+            }
+            Backup::Point { name } => {
+                let (point, body): (RestorePoint, _) =
+                    reach.change_slowly("/v1/cells/point", &json!({ "name": name }), POINT_PATIENCE)?;
+                let nodes = Vec::from_iter(point.nodes.iter().map(ToString::to_string)).join(", ");
+                output.pass(&body, || format!("The archives of {nodes} have the restore point.\n"))?;
+                None
             }
         };
         Ok(last.and_then(|job| job.error).map_or(Exit::Done, |_| Exit::No).into())

@@ -1,5 +1,7 @@
 //! `cell`.
 
+mod restore;
+
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -7,7 +9,9 @@ use clap::Subcommand;
 use serde_json::json;
 use synapse_bin_console::columns::{aligned, bytes, counted, row};
 use synapse_bin_console::{Output, narrate};
-use synapse_shard_mover::{CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When};
+use synapse_shard_mover::{
+    AUDIT_PATIENCE, Audit, CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When,
+};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
@@ -61,6 +65,9 @@ pub(crate) enum Cell {
         #[arg(long)]
         confirm: bool,
     },
+    /// Check that each shard has one cell, that no row is in another, and that the reference tables are equal; exit 1 if not
+    Verify,
+    Restore(restore::Restore),
     /// Show who waits for whose locks on all writers, and the last deadlocks between cells
     Waits,
     /// Show the open parts of transactions in several cells, or end one whose deciding cell is lost
@@ -98,6 +105,8 @@ impl Cell {
                     false => "no shard moves now; `synapsectl shard rebalance` shows what could",
                 });
             }
+            Cell::Verify => return verify(reach, output),
+            Cell::Restore(restore) => restore.run(output).await?,
             Cell::Remove { name, confirm } => {
                 change(
                     reach,
@@ -137,6 +146,18 @@ impl Cell {
         }
         Ok(Exit::Done.into())
     }
+}
+
+fn verify(reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    let (Audit { cells, findings }, body) = reach.ask("/v1/cells/verify", AUDIT_PATIENCE)?;
+    output.pass(&body, || match findings.is_empty() {
+        true => format!(
+            "The cells {} fit together.\n",
+            Vec::from_iter(cells.iter().map(ToString::to_string)).join(", ")
+        ),
+        false => String::from_iter(findings.iter().map(|it| it.replace("; hint: ", "\n  hint: ") + "\n")),
+    })?;
+    Ok(if findings.is_empty() { Exit::Done } else { Exit::No }.into())
 }
 
 fn change(
@@ -221,6 +242,7 @@ pub(crate) fn lines(
         cell: own,
         cells,
         rebalancing,
+        ..
     }: &Overview,
 ) -> Vec<String> {
     let of_cell = |cell: &Status| {

@@ -20,6 +20,9 @@ pub(crate) struct Demo {
     /// How long the load runs, in seconds
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     duration: u64,
+    /// At the end, shard the tables and move half of the shards to a second cell under load
+    #[arg(long)]
+    shards: bool,
     /// The first port; by default the first range that is free
     #[arg(long)]
     base_port: Option<u16>,
@@ -54,6 +57,7 @@ impl Demo {
             dir,
             nodes: self.nodes,
             duration: Duration::from_secs(self.duration),
+            shards: self.shards,
             base_port: self.base_port,
             pg_bin: self.pg_bin.unwrap_or_default(),
             synapsed: self.synapsed,
@@ -61,12 +65,10 @@ impl Demo {
         };
         let report = demo::run(&options, &narrate).await?;
         output.print(&report, || report.to_string())?;
-        Ok(
-            if report.equal && report.failover.is_none_or(|it| it.found == it.acknowledged) {
-                ExitCode::SUCCESS
-            } else {
-                ExitCode::FAILURE
-            },
-        )
+        Ok(if report.is_right() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
     }
 }

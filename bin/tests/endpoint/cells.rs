@@ -6,6 +6,7 @@ mod broadcasts;
 mod commits;
 mod failures;
 mod moves;
+mod points;
 mod routes;
 mod shop;
 mod transactions;

@@ -93,6 +93,8 @@ pub const CELL_SHARDS: &str = "synapse_cell_shards";
 pub const CELL_MOVING_SHARDS: &str = "synapse_cell_moving_shards";
 /// Whether the last attempt to even the cells has failed.
 pub const REBALANCING_FAILED: &str = "synapse_rebalancing_failed";
+/// Whether the last restore point of all cells has failed.
+pub const RESTORE_POINT_FAILED: &str = "synapse_restore_point_failed";
 /// The epoch of the writer lease.
 pub const WRITER_EPOCH: &str = "synapse_writer_epoch";
 /// Whether commits go on without a quorum.

@@ -157,7 +157,7 @@ async fn take(daemon: &Daemon, section: &ArchiveSection, kind: Kind) -> Result<(
 }
 
 /// Waits for the receiver of WAL, as long as it makes progress.
-async fn until_received(daemon: &Daemon, enough: impl Fn(&Received) -> bool) -> Result<(), String> {
+pub(crate) async fn until_received(daemon: &Daemon, enough: impl Fn(&Received) -> bool) -> Result<(), String> {
     let mut received = daemon.archived.subscribe();
     loop {
         let before = received.borrow().durable;
@@ -201,7 +201,7 @@ pub(crate) async fn list(daemon: &Daemon, section: &ArchiveSection) -> Result<Ve
     Ok(windows.into_iter().map(shown).collect())
 }
 
-async fn open(section: &ArchiveSection) -> Result<Archive, String> {
+pub(crate) async fn open(section: &ArchiveSection) -> Result<Archive, String> {
     Archive::open(archive::store(section).await?).await.map_err(with_causes)
 }
 
@@ -209,7 +209,7 @@ fn time(at: PgTimestamp) -> SystemTime {
     UNIX_EPOCH + Duration::from_micros(u64::try_from(at.unix_micros()).unwrap_or(0))
 }
 
-fn with_causes(error: impl std::error::Error) -> String {
+pub(crate) fn with_causes(error: impl std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     causes.fold(error.to_string(), |text, cause| {
         match text.contains(&cause.to_string()) {

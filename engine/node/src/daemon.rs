@@ -80,6 +80,7 @@ impl Daemon {
         });
         let answers: Arc<dyn Answers> = Arc::clone(&daemon) as _;
         daemon.shared.answered_by(Arc::downgrade(&answers));
+        daemon.moves.archived_by(Arc::downgrade(&daemon) as _);
         daemon
     }
 

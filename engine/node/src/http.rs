@@ -175,6 +175,8 @@ fn of_shards() -> Vec<Route> {
             "The settings for rebalancing, and its progress",
             moves::rebalancing,
         ),
+        get("/v1/cells/verify", "Whether the cells fit together", moves::verify),
+        change("/v1/cells/point", "Makes a restore point of all cells", moves::point),
         change("/v1/shards/pause", "Pauses or resumes rebalancing", moves::pause),
         change(
             "/v1/shards/cancel",

@@ -31,6 +31,7 @@ mod generation;
 mod http;
 mod identity;
 mod members_table;
+mod points;
 mod prepare;
 mod removed;
 mod run;
@@ -38,7 +39,7 @@ mod standalone;
 mod status;
 
 pub use admin::{admin_script, run_admin_script};
-pub use detach::{Detached, Discard, detach};
+pub use detach::{Detached, Discard, detach, restore_cells};
 pub use identity::{begin_cluster, fetch_identity, issue_identity};
 pub use run::run;
 pub use standalone::run_endpoint;

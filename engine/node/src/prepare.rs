@@ -63,6 +63,7 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
         tracing::info!(?change, "changed the database during set-up");
     }
     synapse_shard_tables::record_cell(&client, shared.cell()).await?;
+    synapse_engine_setup::take_restored(&client).await?;
     let row = client
         .query_one(
             "SELECT current_setting('server_version'), current_setting('server_version_num')::int4",

@@ -257,6 +257,7 @@ fn warnings(
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warnings());
     warnings.extend(daemon.moves.warning());
+    warnings.extend(daemon.moves.point_failure());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());

@@ -7,6 +7,7 @@
 mod failover;
 mod load;
 mod report;
+mod shards;
 mod status;
 mod verdict;
 
@@ -24,6 +25,7 @@ use crate::{files, up};
 
 pub use failover::Failover;
 pub use report::{NodeReport, Report};
+pub use shards::Sharding;
 
 /// The demo's directory if the servers' user cannot enter the current directory.
 const ELSEWHERE: &str = "/var/tmp/synapse-demo";
@@ -37,6 +39,8 @@ pub struct Options {
     pub nodes: usize,
     /// How long the load runs; whole seconds, at least one.
     pub duration: Duration,
+    /// Whether it ends with a second cell.
+    pub shards: bool,
     /// The first port; `None` for the first range that is free.
     pub base_port: Option<u16>,
     /// Where PostgreSQL's binaries are.
@@ -64,7 +68,7 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
     replace_previous(&options.dir, narrate).await?;
     let base_port = match options.base_port {
         Some(port) => port,
-        None => first_free_base(options.nodes)?,
+        None => first_free_base(options.nodes + usize::from(options.shards))?,
     };
     let wanted = up::Options {
         nodes: options.nodes,
@@ -93,10 +97,15 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
     // A node that is killed forgets its counts.
     let statuses = status::of_all(&record).await?;
     let failover = failover::run(options, &record, &pgbench, narrate).await?;
+    let sharding = match options.shards {
+        true => Some(shards::run(options, &record, &pgbench, narrate).await?),
+        false => None,
+    };
     narrate("comparing the nodes' contents");
     let equal = verdict::verify(&options.synapsectl, &record).await?;
     Ok(Report {
         failover,
+        sharding,
         ..report::make(&record, &options.dir, seconds, &loads, &statuses, equal)
     })
 }

@@ -52,7 +52,7 @@ const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 10] = [
+const SHARDS: [&str; 11] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/foreign_keys.sql"),
@@ -63,6 +63,7 @@ const SHARDS: [&str; 10] = [
     include_str!("../sql/shard/reference.sql"),
     include_str!("../sql/shard/follow.sql"),
     include_str!("../sql/shard/guard.sql"),
+    include_str!("../sql/shard/points.sql"),
 ];
 /// What everybody may use of them.
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");
@@ -71,6 +72,8 @@ const KIND_FACTS: &str = "UNION ALL SELECT object, 'kind', concat_ws(' ', upper(
     CASE WHEN per_cell THEN 'PER CELL' END), 'all' FROM relations r JOIN synapse.all_kinds ON relation = r.oid";
 /// Keeps all of this out of `pg_dump`.
 const DUMP: &str = include_str!("../sql/dump.sql");
+/// What a restored server does before it is detached.
+pub(crate) const RESTORED: &str = include_str!("../sql/restored.sql");
 /// The publication.
 pub(crate) const PUBLICATION: &str = include_str!("../sql/publication.sql");
 /// Reads all tables and what is known about them, one JSON text in each row. `{version}` stands for [`VERSION`].
@@ -114,7 +117,8 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.read_by_view, synapse.begin_refreshes, synapse.is_writer, synapse.await_code, synapse.is_local_schema, \
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
-    synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows";
+    synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
+    synapse.hold_for_point, synapse.mark_point, synapse.take_restored";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {

@@ -15,9 +15,10 @@
 //!
 //! *What it is not.* It decides no step, routes no statement, and keeps no slot: all are temporary.
 //!
-//! *Where to start.* `term` and `parts`, then `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
+//! *Where to start.* `term`, `parts` and `points`, then `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
 
 mod adding;
+mod audit;
 mod balance;
 mod cells;
 mod changes;
@@ -29,6 +30,7 @@ mod node;
 mod parts;
 mod placement;
 mod plan;
+mod points;
 mod rebalance;
 mod rows;
 mod status;
@@ -37,10 +39,12 @@ mod tables;
 mod term;
 mod waits;
 
+pub use audit::{AUDIT_PATIENCE, Audit};
 pub use balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};
 pub use cells::CellPlan;
 pub use moves::Moves;
 pub use plan::{Plan, PlannedMove};
+pub use points::{Archiver, POINT_PATIENCE, RestorePoint};
 pub use status::{Cell, Moving, OpenPart, Overview, Progress};
 pub use waits::{Deadlock, LockWait, Waits};
 

@@ -89,6 +89,18 @@ async fn ask(node: &Node, member: Origin, round: &Round) -> Result<Outcome, Erro
     })
 }
 
+/// Waits briefly until this node has applied a position.
+pub(crate) async fn catch_up(node: &Node, applied: VersionVector) -> Result<(), Error> {
+    let round = Round {
+        applied,
+        awaited: Awaited::Nothing,
+        awaits_repairs: false,
+        limit: APPLY_MIN,
+    };
+    let late = |what| failure(format!("it has waited too long for {what}"));
+    answer(node, &round).await?.map(drop).map_err(late)
+}
+
 /// A member's side.
 pub(crate) async fn answer(node: &Node, round: &Round) -> Result<Outcome, Error> {
     let (shared, applied, limit) = (&node.shared, &round.applied, round.limit.max(APPLY_MIN));

@@ -10,6 +10,7 @@ use synapse_shard_span::{Decision, Id};
 use crate::BalanceChange;
 use crate::changes::Rows;
 use crate::members::Round;
+use crate::points::{MemberStep, WriterStep};
 
 /// A longer question goes in parts: one row can be larger than a message between nodes.
 pub(crate) const PART_BYTES: usize = 4 << 20;
@@ -29,6 +30,8 @@ pub(crate) enum Question {
     Open(Vec<Id>),
     /// `()`, from a member: its daemon may follow the batches with these digests.
     Admit(Vec<[u8; 32]>),
+    /// From a member of any cell.
+    OfPoint(MemberStep),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -71,4 +74,12 @@ pub(crate) enum OfWriter {
     Pause(bool),
     /// `Rebalancing`, from `main`.
     Rebalancing,
+    /// `Option<RestorePoint>`, from `main`: a new one with this name, unless none of its nodes has an archive.
+    Point(Option<String>),
+    /// Its share in one.
+    OfPoint(WriterStep),
+    /// `Audit`, from `main`.
+    Audit,
+    /// `Contents`. With `false` for a second look.
+    Contents(bool),
 }

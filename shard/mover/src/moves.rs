@@ -1,7 +1,7 @@
 //! Runs a cell's moves on its writer, and answers other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use crate::messages::{OfWriter, Question};
 use crate::node::Node;
 use crate::parts::{self, Parts};
 use crate::plan::{SCAN_PATIENCE, in_cell, not_added};
+use crate::points::{Archiver, Points};
 use crate::rebalance::Balancer;
 use crate::status::{Overview, Progress};
 use crate::tables::{self, Readiness};
@@ -55,6 +56,7 @@ pub(crate) struct Writing {
     pub(crate) term: Term,
     pub(crate) parts: Parts,
     pub(crate) balancer: Balancer,
+    pub(crate) points: Points,
     /// Held while a cell is added or removed.
     pub(crate) changing_cells: tokio::sync::Mutex<()>,
     order: watch::Sender<Option<Order>>,
@@ -64,6 +66,7 @@ pub(crate) struct Writing {
 #[derive(Debug)]
 pub struct Moves {
     pub(crate) node: Arc<Node>,
+    pub(crate) archiver: OnceLock<Weak<dyn Archiver>>,
     writing: Mutex<Option<Arc<Writing>>>,
     overview: Mutex<Option<Overview>>,
     /// The long question that each node is asking, with its number.
@@ -76,6 +79,7 @@ impl Moves {
     pub fn new(shared: Arc<Shared>, membership: Arc<Membership>, writer: Arc<Writer>) -> Arc<Self> {
         let moves = Arc::new(Moves {
             node: Arc::new(Node::new(shared, membership, writer)),
+            archiver: OnceLock::new(),
             writing: Mutex::default(),
             overview: Mutex::default(),
             parts: Mutex::default(),
@@ -83,6 +87,18 @@ impl Moves {
         moves.node.membership.shards_answered_by(Arc::downgrade(&moves) as _);
         moves.node.writer.parts_kept_by(Arc::downgrade(&moves) as _);
         moves
+    }
+
+    /// From now on this node takes part in restore points.
+    pub fn archived_by(&self, archiver: Weak<dyn Archiver>) {
+        self.archiver.get_or_init(|| archiver);
+    }
+
+    /// Why the last restore point has failed. Only the writer of `main` knows.
+    #[must_use]
+    pub fn point_failure(&self) -> Option<String> {
+        let why = self.writing().ok()?.point_failure()?;
+        Some(format!("no restore point of all cells can be made: {why}"))
     }
 
     /// Whether the cluster has ever had a second cell.
@@ -148,6 +164,7 @@ impl Moves {
                     cell,
                     cells,
                     rebalancing,
+                    point_failed: self.point_failure().is_some(),
                 });
             }
         }
@@ -161,6 +178,7 @@ impl Moves {
                 term: Term::new(Arc::clone(&self.node), tenure),
                 order: watch::Sender::default(),
                 balancer: Balancer::default(),
+                points: Points::default(),
                 changing_cells: tokio::sync::Mutex::default(),
             });
             *self.writing.lock().expect(UNPOISONED) = Some(Arc::clone(&writing));
@@ -174,7 +192,7 @@ impl Moves {
                 }
                 let even = async {
                     if self.node.shared.cell().is_main() {
-                        self.keep_even(&writing).await;
+                        tokio::join!(self.keep_even(&writing), self.keep_points(&writing));
                     }
                 };
                 tokio::join!(writing.run(), writing.parts.run(), even);
@@ -218,6 +236,7 @@ impl Moves {
                     return Ok(encode(&parts::admit_here(&self.node, &digests, 0).await?));
                 }
                 Question::Admit(_) => return Err(failure(format!("{from} is in another cell"))),
+                Question::OfPoint(step) => return self.step_as_member(step).await,
                 Question::Writer(question) => return self.answer_as_writer(cell, question).await,
                 Question::Part(number, part) => return self.collect(from.node, number, &part).map(|()| encode(&())),
                 Question::LastPart(number, part) => {
@@ -371,6 +390,10 @@ impl Writing {
             OfWriter::Rebalance(change, confirm) => encode(&moves.answer_rebalance(self, change, confirm).await?),
             OfWriter::Pause(paused) => encode(&self.change_balance(|it| it.paused = paused).await?),
             OfWriter::Rebalancing => encode(&self.rebalancing().await?),
+            OfWriter::Audit => encode(&moves.answer_audit(self).await?),
+            OfWriter::Contents(is_first) => encode(&self.contents(is_first).await?),
+            OfWriter::Point(name) => encode(&moves.make_point(self, name).await?),
+            OfWriter::OfPoint(step) => self.step_of_point(step).await?,
             OfWriter::Remove(cell, confirm) => encode(&self.remove(cell, confirm).await?),
             OfWriter::Candidate(main, references) => encode(&self.candidate(main, &references).await?),
             OfWriter::Follow(batch) => encode(&self.follow(&batch).await?),

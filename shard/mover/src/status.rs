@@ -16,6 +16,8 @@ pub struct Overview {
     pub cells: Vec<Cell>,
     /// Null if `main` does not answer.
     pub rebalancing: Option<Rebalancing>,
+    /// Whether the last restore point has failed. Only the writer of `main` knows.
+    pub point_failed: bool,
 }
 
 impl Overview {

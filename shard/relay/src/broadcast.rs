@@ -97,7 +97,7 @@ impl Broadcasting {
     }
 
     /// Whether the catalogue may be wrong about the names that the transaction uses.
-    fn has_changed_schema(&self) -> bool {
+    pub(crate) fn has_changed_schema(&self) -> bool {
         self.most >= Broadcast::Block
     }
 }
@@ -177,17 +177,6 @@ impl Binding<'_> {
         }
         self.relay.step = Some(Step::Span(Task::Broadcast));
         Err(Stalled)
-    }
-
-    /// What a branch runs before and after a batch.
-    pub fn catch_up_around(&mut self) -> [String; 2] {
-        let (mut before, mut after) = (self.catching_up(), Vec::new());
-        for statement in before.iter_mut().filter(|it| it.starts_with("SET CONSTRAINTS")) {
-            let escaped = statement.replace('\\', "\\\\").replace('\'', "''");
-            *statement = format!("SELECT synapse.try_constraints(E'{escaped}')");
-            after.push(statement.clone());
-        }
-        [before.join("; "), after.join("; ")]
     }
 
     /// Takes the step that comes before the end of an exchange in a transaction block. Returns whether there is one.

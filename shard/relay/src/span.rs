@@ -85,6 +85,8 @@ struct Branch {
     wrote: bool,
     /// The shards that it has entered and locked.
     checked: (ShardSet, ShardSet),
+    /// Its `SET CONSTRAINTS` whose constraints the next batch may create.
+    tried: Vec<String>,
 }
 
 impl Span {

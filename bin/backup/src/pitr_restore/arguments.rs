@@ -28,13 +28,13 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     target: Targets,
     /// Stop just before the target time, position or transaction, instead of just after it
-    #[arg(long, conflicts_with_all = ["target_name", "immediate", "latest"])]
+    #[arg(long, conflicts_with_all = ["target_name", "target_point", "immediate", "latest"])]
     exclusive: bool,
     /// Create a standby that replays the archive and then follows the primary with this connection string
     #[arg(
         long,
         value_name = "DSN",
-        conflicts_with_all = ["target_time", "target_lsn", "target_xid", "target_name", "immediate", "exclusive", "timeline", "action"]
+        conflicts_with_all = ["target_time", "target_lsn", "target_xid", "target_name", "target_point", "immediate", "exclusive", "timeline", "action"]
     )]
     primary: Option<String>,
     /// Keep the old server's archiving, synchronous standbys, subscriptions and jobs. Use it when the restored server
@@ -104,6 +104,9 @@ struct Targets {
     /// Stop at this restore point of pg_create_restore_point
     #[arg(long, value_name = "NAME")]
     target_name: Option<String>,
+    /// Stop at a restore point of all cells: the one with this name, the last one up to this time, or `latest`
+    #[arg(long, value_name = "NAME|TIME")]
+    target_point: Option<String>,
     /// Stop as soon as the backup is consistent
     #[arg(long)]
     immediate: bool,
@@ -127,6 +130,23 @@ impl Targets {
 }
 
 impl Arguments {
+    /// Turns `--target-point` into that point's name in the WAL.
+    ///
+    /// # Errors
+    /// When the archive has no such point.
+    pub(crate) async fn find_point(&mut self, archive: &Archive) -> anyhow::Result<()> {
+        let Some(wanted) = &self.target.target_point else {
+            return Ok(());
+        };
+        let Some(point) = archive.point(wanted).await? else {
+            bail!("the archive has no restore point for {wanted:?}; hint: `wal-archive points` lists them");
+        };
+        let (time, nodes) = (Moment(point.time), point.nodes.join(", "));
+        narrate(&format!("the restore point of {time} is in the archives of {nodes}"));
+        self.target.target_name = Some(point.target);
+        Ok(())
+    }
+
     /// How to start the server that is restored from an archive of PostgreSQL `major`.
     ///
     /// # Errors

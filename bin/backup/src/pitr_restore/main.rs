@@ -26,8 +26,9 @@ struct Recovered<'r> {
     reached: &'r Reached,
 }
 
-async fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
+async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
     let archive = Archive::open(arguments.place.open().await?).await?;
+    arguments.find_point(&archive).await?;
     arguments.check_own_archive().await?;
     arguments.save_wal(&archive).await?;
     let restore = Restore::prepare(&archive, arguments.options()?).await?;

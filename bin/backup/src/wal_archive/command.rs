@@ -3,7 +3,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use synapse_bin_console::Output;
 
-use crate::{base, copy, fetch, info, inspect, keep, key, list, prune, push, receive, retire, setup, verify};
+use crate::{base, copy, fetch, info, inspect, keep, key, list, points, prune, push, receive, retire, setup, verify};
 
 /// Everything that can be asked.
 #[derive(Subcommand)]
@@ -21,6 +21,8 @@ pub(crate) enum Command {
     Base(base::Base),
     /// List backups and WAL
     List(list::List),
+    /// List the restore points at which all cells of a cluster fit together
+    Points(points::Points),
     /// Show the recovery window; exit 1 if the newest backup or WAL is too old
     Info(info::Info),
     /// Read everything back and check it
@@ -50,6 +52,7 @@ impl Command {
             Command::Push(push) => push.run(),
             Command::Base(base) => base.run(output),
             Command::List(list) => list.run(output),
+            Command::Points(points) => points.run(output),
             Command::Info(info) => info.run(output),
             Command::Verify(verify) => verify.run(output),
             Command::Prune(prune) => prune.run(output),

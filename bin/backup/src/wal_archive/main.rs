@@ -10,6 +10,7 @@ mod inspect;
 mod keep;
 mod key;
 mod list;
+mod points;
 mod prune;
 mod push;
 mod receive;

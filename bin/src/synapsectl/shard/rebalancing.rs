@@ -32,6 +32,7 @@ pub(crate) struct Rebalance {
 
 /// A key whose shard is pinned or unpinned.
 #[derive(Args)]
+#[group(skip)]
 pub(crate) struct Pin {
     /// A value of a shard key
     #[arg(allow_negative_numbers = true)]

@@ -67,7 +67,28 @@ async fn schema_roles_and_reference_rows_change_in_three_cells_as_on_one_server(
     roles_follow(&cluster).await;
     writers_of_one_row_take_turns(&cluster).await;
     all_are_equal(&cluster, &["n1", "b1", "c1"]).await;
+    differences_are_found(&cluster).await;
     a_removed_cell_is_not_needed(cluster).await;
+}
+
+async fn differences_are_found(cluster: &Cluster) {
+    let unguarded = |sql| format!("SET session_replication_role = replica; {sql}");
+    let harm = unguarded("UPDATE countries SET name = 'x' WHERE code = 'de'; INSERT INTO items VALUES (2)");
+    cluster.sql("b1", &harm).await;
+    let found = cluster.ctl("c1", &["cell", "verify"]).await;
+    has(
+        &found,
+        "exit 1: in cell b, the reference table public.countries differs",
+    );
+    has(&found, "in cell b, public.items has 1 row(s)");
+    let mut client = cluster.client("n1").await;
+    has(
+        &client.query("UPDATE countries SET area = 1 WHERE code = 'de'").await,
+        "E55000",
+    );
+    client.value("SELECT synapse.reference_table('countries')").await;
+    cluster.sql("b1", &unguarded("DELETE FROM items WHERE k = 2")).await;
+    has(&cluster.ctl("c1", &["cell", "verify"]).await, "exit 0");
 }
 
 async fn roles_follow(cluster: &Cluster) {

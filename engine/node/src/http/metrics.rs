@@ -222,7 +222,15 @@ impl Page {
         }
     }
 
-    fn cells(&mut self, Overview { cells, rebalancing, .. }: &Overview) {
+    fn cells(
+        &mut self,
+        Overview {
+            cells,
+            rebalancing,
+            point_failed,
+            ..
+        }: &Overview,
+    ) {
         let counts = || cells.iter().map(|it| (it.name, it.counts()));
         self.family(telemetry::CELL_UP, "gauge", "Whether a cell's writer answers");
         for (cell, counts) in counts() {
@@ -252,6 +260,9 @@ impl Page {
             "Whether the last attempt to even the cells has failed",
         );
         self.sample(telemetry::REBALANCING_FAILED, &[], u8::from(has_failed));
+        let help = "Whether the last restore point of all cells has failed";
+        self.family(telemetry::RESTORE_POINT_FAILED, "gauge", help);
+        self.sample(telemetry::RESTORE_POINT_FAILED, &[], u8::from(*point_failed));
     }
 
     fn archive(&mut self, archive: &Archived) {

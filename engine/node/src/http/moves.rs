@@ -9,7 +9,9 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_mover::{BalanceChange, Cell, CellPlan, Moves, OpenPart, Plan, Rebalancing, Waits};
+use synapse_shard_mover::{
+    Audit, BalanceChange, Cell, CellPlan, Moves, OpenPart, Plan, Rebalancing, RestorePoint, Waits,
+};
 use synapse_shard_span::{Decision, Id};
 
 use super::Api;
@@ -40,6 +42,13 @@ pub(crate) struct RebalanceRequest {
 #[serde(deny_unknown_fields)]
 pub(crate) struct PauseRequest {
     paused: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PointRequest {
+    /// Up to 63 letters, digits, `_`, `-` and `.`. It begins with a letter.
+    name: Option<String>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -233,4 +242,25 @@ pub(super) async fn lost_with(api: &Api, nodes: &BTreeSet<NodeId>) -> Option<Str
     let served = others.filter_map(|it| it.shards?.parse().ok());
     let lost = served.fold(synapse_shard_map::ShardSet::ALL, |lost, served| lost - served);
     (lost.count() > 0).then(|| format!("cell {cell} would end, and no other cell serves the shards {lost}"))
+}
+
+pub(crate) async fn point(
+    State(api): State<Arc<Api>>,
+    body: Result<Json<PointRequest>, JsonRejection>,
+) -> Result<Json<RestorePoint>, Failure> {
+    let Json(PointRequest { name }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    // `--target-point` also takes a time, and `latest`.
+    let is_name = |it: &str| {
+        let is_plain = it.chars().all(|it| it.is_alphanumeric() || "_-.".contains(it));
+        is_plain && it.starts_with(char::is_alphabetic) && it.chars().count() < 64 && it != "latest"
+    };
+    if !name.as_deref().is_none_or(is_name) {
+        return Err(Failure::usage("that cannot be the name of a restore point")
+            .hint("begin with a letter, use up to 63 letters, digits, _, - and ., and do not call it latest"));
+    }
+    several(&api)?.point(name).await.map(Json).map_err(Failure::unreachable)
+}
+
+pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<Audit>, Failure> {
+    several(&api)?.audit().await.map(Json).map_err(Failure::unreachable)
 }

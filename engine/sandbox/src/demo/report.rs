@@ -28,6 +28,8 @@ pub struct Report {
     pub differing: BTreeMap<String, u64>,
     /// What the loss of the writer did; null with fewer than three nodes.
     pub failover: Option<super::Failover>,
+    /// What a second cell did; null without one.
+    pub sharding: Option<super::Sharding>,
     /// The sandbox's directory.
     pub dir: String,
 }
@@ -87,6 +89,7 @@ pub(super) fn make(
             .map(|table| (table.table, table.differences_total))
             .collect(),
         failover: None,
+        sharding: None,
         dir: dir.display().to_string(),
     }
 }
@@ -117,6 +120,9 @@ impl fmt::Display for Report {
         if let Some(failover) = &self.failover {
             writeln!(f, "{failover}")?;
         }
+        if let Some(sharding) = &self.sharding {
+            writeln!(f, "{sharding}")?;
+        }
         if self.equal {
             writeln!(f, "equal: yes ({} tables on {} nodes)", self.tables, self.nodes.len())?;
         } else {
@@ -125,6 +131,31 @@ impl fmt::Display for Report {
                 writeln!(f, "  {table}: {count} keys differ")?;
             }
         }
+        self.addresses(f)?;
+        writeln!(f, "It is in {}; make demo-down removes it.", self.dir)
+    }
+}
+
+impl Report {
+    /// Whether nothing was lost, doubled or left different.
+    #[must_use]
+    pub fn is_right(&self) -> bool {
+        let has_failed_over = self.failover.as_ref().is_none_or(|it| it.found == it.acknowledged);
+        let has_moved = self
+            .sharding
+            .as_ref()
+            .is_none_or(|it| it.whole && it.found == it.acknowledged);
+        self.equal && has_failed_over && has_moved
+    }
+
+    fn addresses(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(sharding) = &self.sharding {
+            let dsn = self.failover.as_ref().map_or(&sharding.dsn, |it| &it.dsn);
+            return writeln!(
+                f,
+                "\nThe cluster is up. One address reaches both cells:\n  psql '{dsn}'"
+            );
+        }
         writeln!(f, "\nThe cluster is up. Connect to any node, write anywhere:")?;
         for node in &self.nodes {
             writeln!(f, "  psql '{}'", node.dsn)?;
@@ -132,7 +163,7 @@ impl fmt::Display for Report {
         if let Some(failover) = &self.failover {
             writeln!(f, "Or use one address for all:\n  psql '{}'", failover.dsn)?;
         }
-        writeln!(f, "It is in {}; make demo-down removes it.", self.dir)
+        Ok(())
     }
 }
 

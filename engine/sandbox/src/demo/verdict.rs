@@ -44,6 +44,13 @@ pub(super) async fn wait(synapsectl: &Path, record: &Record, narrate: Narrator<'
     Err(failed(synapsectl, "wait", &output))
 }
 
+/// Waits until each cell has its share of the shards.
+pub(super) async fn rebalance(synapsectl: &Path, record: &Record) -> Result<()> {
+    let output = ask(synapsectl, record, &["shard", "rebalance", "--confirm"]).await?;
+    let done = output.status.success().then_some(());
+    done.ok_or_else(|| failed(synapsectl, "shard rebalance", &output))
+}
+
 /// Compares the contents of all nodes.
 pub(super) async fn verify(synapsectl: &Path, record: &Record) -> Result<Verdict> {
     let output = ask(synapsectl, record, &["verify", "--output", "json"]).await?;

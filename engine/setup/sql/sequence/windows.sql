@@ -195,7 +195,7 @@ DECLARE
     -- What an earlier node of this place has drawn.
     v_before numeric := p_of.sign * (SELECT upto::numeric FROM synapse.drawn WHERE (sequence, place) = (p_of.sequence, p_of.ordinal));
 BEGIN
-    IF v_from <= v_before AND NOT (p_of.writes AND v_from <= p_of.writers_end) AND NOT p_of.cycle AND v_before < p_of.high THEN
+    IF v_from <= v_before AND NOT (p_of.writes AND p_of.in_main AND v_from <= p_of.writers_end) AND NOT p_of.cycle AND v_before < p_of.high THEN
         v_from := v_from + p_of.step * (div(v_before - v_from, p_of.step) + 1);
     END IF;
     LOOP

@@ -48,5 +48,7 @@ CREATE OR REPLACE FUNCTION synapse.note_commit(p_secret uuid, p_cells text[], p_
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    -- A restore point has no decision without its parts (points.sql).
+    PERFORM pg_advisory_xact_lock_shared(1400456200, 9) WHERE p_decides;
     INSERT INTO synapse.commits SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;
 END $$;

@@ -145,24 +145,38 @@ impl Binding<'_> {
 
     /// The statements that bring a parked branch up to date.
     pub fn catch_up(&mut self) -> String {
-        self.catching_up().join("; ")
-    }
-
-    pub(crate) fn catching_up(&mut self) -> Vec<String> {
         let (cell, span) = (self.backend.cell, &mut self.relay.routing().span);
         let branch = span.branches.entry(cell).or_default();
         let mut statements = span.marks.catch_up(&mut branch.follower);
+        let is_named =
+            |it: &&mut String| it.starts_with("SET CONSTRAINTS \"") && span.broadcasting.has_changed_schema();
+        for statement in statements.iter_mut().filter(is_named) {
+            let escaped = statement.replace('\\', "\\\\").replace('\'', "''");
+            *statement = format!("SELECT synapse.try_constraints(E'{escaped}')");
+            branch.tried.push(statement.clone());
+        }
         if let Some((version, settings)) = span.settings.as_ref().filter(|_| span.home != Some(cell))
             && branch.version.replace(*version) != Some(*version)
             && settings.iter().next().is_some()
         {
             statements.push(settings.local_calls());
         }
-        statements
+        statements.join("; ")
+    }
+
+    /// The same before a batch, and what comes after it.
+    pub fn catch_up_around(&mut self) -> [String; 2] {
+        [self.catch_up(), self.take_tried().join("; ")]
+    }
+
+    fn take_tried(&mut self) -> Vec<String> {
+        let branch = self.relay.routing().span.branches.entry(self.backend.cell).or_default();
+        std::mem::take(&mut branch.tried)
     }
 
     /// The relay goes on with this branch.
     pub fn resume(&mut self) {
+        self.take_tried();
         self.backend.has_unnamed = false;
         // A statement has the client's own name there, and the client may have given that name to another one meanwhile.
         if self.relay.pooling == Pooling::Session {

@@ -1,0 +1,69 @@
+//! `cell restore`.
+
+use std::collections::BTreeSet;
+
+use clap::Args;
+use synapse_bin_console::Output;
+use synapse_bin_console::columns::{aligned, counted, row};
+use synapse_engine_node::{Dsn, restore_cells};
+use synapse_engine_setup::{Restored, RestoredCell};
+
+use super::obstacles;
+use crate::exit::{Exit, Failure};
+
+/// Make servers that were restored with `pitr-restore --target-point` the first nodes of a new cluster
+///
+/// It needs no daemon. It promotes the servers, and removes the old nodes from them. After an error, run it again.
+#[derive(Args)]
+pub(crate) struct Restore {
+    /// The connection string of a superuser on a restored server. Repeat it for each cell
+    #[arg(long = "server", value_name = "DSN", required = true)]
+    servers: Vec<String>,
+    /// Change them
+    #[arg(long)]
+    confirm: bool,
+}
+
+impl Restore {
+    pub(super) async fn run(self, output: Output) -> anyhow::Result<()> {
+        // The error of clap would repeat a password.
+        let servers: Result<Vec<Dsn>, _> = self.servers.iter().map(|it| it.parse()).collect();
+        let servers = servers.map_err(|error| Failure::new(Exit::Usage, format!("--server: {error}")))?;
+        let restored = restore_cells(&servers, self.confirm).await;
+        let restored = restored.map_err(|error| Failure::new(Exit::Unreachable, error.to_string()))?;
+        output.print(&restored, || text(&restored))?;
+        let not = "the cluster was not restored";
+        match (restored.done, restored.obstacles.len() as u64) {
+            (true, _) => Ok(()),
+            (false, 0) => Err(Failure::new(Exit::Refused, not).hint("add --confirm").into()),
+            (false, count) => {
+                Err(Failure::new(Exit::No, format!("{not}, because of {}", counted(count, "obstacle"))).into())
+            }
+        }
+    }
+}
+
+fn text(restored: &Restored) -> String {
+    let line = |it: &RestoredCell| row([&it.cell, &it.shards.to_string(), &it.point]);
+    let mut rows = vec![row(["CELL", "SHARDS", "RESTORE POINT"])];
+    rows.extend(restored.cells.iter().map(line));
+    let policies = BTreeSet::from_iter(restored.cells.iter().flat_map(|it| &it.policies));
+    let policies = String::from_iter(
+        policies
+            .iter()
+            .map(|it| format!("conflict policy to set again: {it}\n")),
+    );
+    let next = restored.cells.first().filter(|_| restored.done).map(|it| {
+        format!(
+            "Now run `synapsed prepare` for each server, and start its daemon with an empty data-dir and max-nodes = {}. Begin with main.\n",
+            it.max_nodes
+        )
+    });
+    [
+        aligned(&rows),
+        policies,
+        obstacles(&restored.obstacles),
+        next.unwrap_or_default(),
+    ]
+    .concat()
+}

@@ -1,0 +1,204 @@
+//! Makes servers that were restored to one restore point fit for a new cluster. Each step can be repeated.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+use tokio_postgres::{Client, Row};
+
+use crate::{Detach, Discard, Error, Result, detach, roll_back_parts, sql};
+
+/// How the name of a restore point of all cells begins in the WAL.
+pub const POINT: &str = "synapse point ";
+const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET synapse.ddl = 'ignore'; SET synchronous_commit = local; \
+    SET default_transaction_read_only = off; SET statement_timeout = 0";
+const KIND: &str = "SELECT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user), \
+    to_regclass('synapse_restored.state') IS NOT NULL, to_regproc('synapse.mark_point') IS NOT NULL";
+const SAVED: &str =
+    "SELECT cell, serves::text, point, max_nodes, '{}'::text[], false, false FROM synapse_restored.state";
+/// The history of a promoted server says where its recovery has ended.
+const FOUND: &str = r"SELECT n.cell, serves::text, (
+    SELECT it[1] FROM regexp_match(current_setting('synapse.restored_to', true), '^(.*) at ([0-9A-F/]+)$') AS it WHERE it[2]::pg_lsn = CASE
+        WHEN NOT pg_is_in_recovery() THEN substring(
+            pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', 0, 1048576, true) FROM 'after LSN (\S+)\s*$')
+        WHEN pg_get_wal_replay_pause_state() = 'paused' AND pg_last_wal_replay_lsn() > it[2]::pg_lsn
+        THEN current_setting('recovery_target_lsn') END::pg_lsn), max_nodes,
+    ARRAY(SELECT DISTINCT ON (schema_name, table_name) format('%I.%I %s', schema_name, table_name, policy)
+            FROM synapse.policies ORDER BY schema_name, table_name, epoch DESC),
+    synapse.has_slot(), EXISTS (SELECT FROM synapse.displaced UNION ALL SELECT FROM synapse.skipped)
+    FROM synapse.node n, synapse.present_placement";
+const PROMOTE: &str = "SELECT pg_promote(true, 3600) WHERE pg_is_in_recovery()";
+const SHARE: &str = "UPDATE synapse_restored.state SET cells = $1, \
+    all_drawn = (SELECT coalesce(jsonb_agg(it), '[]') FROM unnest($2::text[]) AS own, jsonb_array_elements(own::jsonb) AS it)";
+/// Detaching has put each sequence beyond the rows of all places. The writers of `main` go on where they were.
+const RESUME: &str = "SELECT setval(seqrelid, CASE WHEN seqincrement > 0 THEN max(upto) ELSE min(upto) END) \
+    FROM synapse_restored.state, jsonb_to_recordset(all_drawn) AS d (name text, place integer, upto bigint) \
+    JOIN pg_sequence ON seqrelid = to_regclass(name) \
+    WHERE cell = 'main' AND place = -1 AND NOT seqcycle AND upto BETWEEN seqmin AND seqmax GROUP BY seqrelid, seqincrement";
+
+/// What [`restore_cells`] has found.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Restored {
+    /// One for each server that is fit.
+    pub cells: Vec<RestoredCell>,
+    /// What has to change first.
+    pub obstacles: Vec<String>,
+    /// Whether the servers are ready for their daemons now.
+    pub done: bool,
+}
+
+/// A restored server.
+#[derive(Clone, Debug, Serialize)]
+pub struct RestoredCell {
+    /// Its cell.
+    pub cell: String,
+    /// How many shards it serves.
+    pub shards: usize,
+    /// The name of its restore point in the WAL.
+    pub point: String,
+    /// What the new cluster needs as `max-nodes`.
+    pub max_nodes: i32,
+    /// The conflict policies, which have to be set again.
+    pub policies: Vec<String>,
+    #[serde(skip)]
+    serves: String,
+    #[serde(skip)]
+    is_saved: bool,
+}
+
+/// Checks that the servers are all cells of one restore point. With `confirm` it promotes them, rolls back what was not decided,
+/// ends their move, and detaches them. The first daemon on each gets its cell's shards, and the kinds of the tables.
+///
+/// # Errors
+/// PostgreSQL's own, and those of [`detach`].
+pub async fn restore_cells(servers: &mut [Client], confirm: bool) -> Result<Restored> {
+    let doing = || Error::doing("prepare a restored server");
+    let plan = look(servers).await.map_err(doing())?;
+    if !confirm || !plan.obstacles.is_empty() {
+        return Ok(plan);
+    }
+    for server in servers.iter() {
+        server.batch_execute(PROMOTE).await.map_err(doing())?;
+    }
+    // An operator may have paused a recovery before its target.
+    let plan = look(servers).await.map_err(doing())?;
+    if !plan.obstacles.is_empty() {
+        return Ok(plan);
+    }
+    save(servers, &plan.cells).await.map_err(doing())?;
+    let request = Detach {
+        slot: None,
+        discard: Discard::default(),
+    };
+    for server in servers {
+        detach(server, &request).await?;
+        server.batch_execute(RESUME).await.map_err(doing())?;
+    }
+    Ok(Restored { done: true, ..plan })
+}
+
+/// The counterpart, for a daemon that has recorded its node and its cell.
+///
+/// # Errors
+/// If the database was restored for another cell or another `max-nodes`.
+pub async fn take_restored(client: &Client) -> Result<()> {
+    let doing = || Error::doing("take over a restored cell");
+    let is_restored = "SELECT FROM pg_catalog.pg_namespace WHERE nspname = 'synapse_restored'";
+    if client.query_opt(is_restored, &[]).await.map_err(doing())?.is_some() {
+        client
+            .batch_execute("SELECT synapse.take_restored()")
+            .await
+            .map_err(doing())?;
+    }
+    Ok(())
+}
+
+async fn save(servers: &[Client], cells: &[RestoredCell]) -> std::result::Result<(), tokio_postgres::Error> {
+    let mut drawn: Vec<String> = Vec::new();
+    for (server, cell) in servers.iter().zip(cells) {
+        if !cell.is_saved {
+            roll_back_parts(server).await?;
+            server
+                .execute("SELECT set_config('synapse.point', $1, false)", &[&cell.point])
+                .await?;
+            server.batch_execute(sql::RESTORED).await?;
+        }
+        let own = server
+            .query_one("SELECT drawn::text FROM synapse_restored.state", &[])
+            .await?;
+        drawn.push(own.try_get(0)?);
+    }
+    let names = Vec::from_iter(cells.iter().map(|it| &it.cell));
+    for server in servers {
+        server.execute(SHARE, &[&names, &drawn]).await?;
+    }
+    Ok(())
+}
+
+async fn look(servers: &[Client]) -> std::result::Result<Restored, tokio_postgres::Error> {
+    let mut plan = Restored::default();
+    for (number, server) in (1..).zip(servers) {
+        server.batch_execute(SETTINGS).await?;
+        let kind = server.query_one(KIND, &[]).await?;
+        let found = match [0, 1, 2].map(|at| kind.get(at)) {
+            [false, ..] => Err("its role is no superuser; hint: connect as one"),
+            [_, true, _] => cell(&server.query_one(SAVED, &[]).await?, true),
+            [_, _, true] => cell(&server.query_one(FOUND, &[]).await?, false),
+            [true, false, false] => Err("its database was no cell; hint: name the cluster's database with dbname"),
+        };
+        match found {
+            Ok(cell) => plan.cells.push(cell),
+            Err(why) => plan.obstacles.push(format!("server {number}: {why}")),
+        }
+    }
+    if plan.obstacles.is_empty() {
+        plan.obstacles.extend(misfit(&plan.cells));
+    }
+    Ok(plan)
+}
+
+fn cell(row: &Row, is_saved: bool) -> std::result::Result<RestoredCell, &'static str> {
+    let (serves, point): (String, Option<String>) = (row.get(1), row.get(2));
+    match (point.filter(|it| it.starts_with(POINT)), row.get(5), row.get(6)) {
+        (_, true, _) => Err("it is a node, and no restored copy; hint: check its address"),
+        (None, ..) => Err(
+            "its recovery has not stopped at a restore point of all cells; hint: wait for it, or restore with --target-point",
+        ),
+        (_, _, true) => Err(
+            "it has rows in synapse.displaced or synapse.skipped; hint: run pg_promote(), save them, and delete them",
+        ),
+        (Some(point), false, false) => Ok(RestoredCell {
+            cell: row.get(0),
+            shards: serves.matches('1').count(),
+            max_nodes: row.get(3),
+            policies: row.get(4),
+            point,
+            serves,
+            is_saved,
+        }),
+    }
+}
+
+fn misfit(cells: &[RestoredCell]) -> Option<String> {
+    let names = BTreeSet::from_iter(cells.iter().map(|it| it.cell.as_str()));
+    let points = BTreeSet::from_iter(cells.iter().map(|it| &it.point));
+    let owners = |shard| {
+        cells
+            .iter()
+            .filter(|it| it.serves.as_bytes().get(shard) == Some(&b'1'))
+            .count()
+    };
+    let unserved = (0..256).filter(|shard| owners(*shard) != 1).count();
+    match points.first() {
+        Some(oldest) if points.len() > 1 => Some(format!(
+            "the servers are at different restore points; hint: restore all with --target-name '{oldest}'"
+        )),
+        _ if names.len() < cells.len() => Some("two servers are of one cell; hint: name one of each".to_owned()),
+        _ if !names.contains("main") => {
+            Some("no server is of cell main; hint: restore one, and name it too".to_owned())
+        }
+        _ if unserved > 0 => Some(format!(
+            "{unserved} shards are in none of these cells; hint: name a server of every cell"
+        )),
+        _ => None,
+    }
+}

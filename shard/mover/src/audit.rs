@@ -1,0 +1,150 @@
+//! Whether the cells fit together: each shard has one cell, no row is in another, and the reference tables are equal.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, try_join_all};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_engine_writer::read_placement;
+use synapse_shard_map::{Placement, ShardSet};
+
+use crate::Moves;
+use crate::messages::OfWriter;
+use crate::moves::Writing;
+use crate::plan::in_cell;
+
+/// How long reading all rows may take.
+pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
+/// The turn of the changes of all cells (broadcast.sql). A prepared part has it too.
+const TURN: &str = "SELECT pg_advisory_xact_lock(1400456200, 8)";
+/// Each table with a query, whose answer is null if there is nothing to say.
+const QUERIES: &str = "SELECT relation::text, kind = 'reference', CASE kind \
+    WHEN 'reference' THEN format('SELECT concat(count(*), '' '', sum(hashtextextended(concat(t.*) COLLATE \"C\", 1))) FROM ONLY %s t', relation) \
+    ELSE format('SELECT nullif(count(*), 0)::text FROM ONLY %s t WHERE get_bit(%L::bit(256), synapse.shard_of(t.%I::%s)) = 0', \
+                relation, serves | moving, shard_key, key_type) END \
+    FROM synapse.all_kinds, synapse.present_placement WHERE relkind = 'r' AND (kind = 'reference' OR key_type IS NOT NULL AND $1) ORDER BY 1";
+
+/// What a comparison of the cells has found.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Audit {
+    /// Those whose writers were read.
+    pub cells: Vec<CellName>,
+    /// Empty if they fit together.
+    pub findings: Vec<String>,
+}
+
+/// One snapshot of a cell's writer.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Contents {
+    placement: Placement,
+    digests: BTreeMap<String, String>,
+    /// How many rows of other shards each table has.
+    strays: BTreeMap<String, String>,
+}
+
+impl Writing {
+    /// Without `is_first` it reads only the reference tables, and outside of `main` waits for their last change.
+    pub(crate) async fn contents(&self, is_first: bool) -> Result<Contents, Error> {
+        let session = self.term.node.session().await?;
+        if !is_first && !self.term.node.shared.cell().is_main() {
+            session.batch_execute(TURN).await?;
+        }
+        session
+            .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+            .await?;
+        let mut it = Contents {
+            placement: read_placement(&session).await?,
+            digests: BTreeMap::new(),
+            strays: BTreeMap::new(),
+        };
+        for table in session.query(QUERIES, &[&is_first]).await? {
+            let answer: Option<String> = session.query_typed_one(table.try_get(2)?, &[]).await?.try_get(0)?;
+            let (name, all) = (
+                table.try_get(0)?,
+                if table.try_get(1)? {
+                    &mut it.digests
+                } else {
+                    &mut it.strays
+                },
+            );
+            all.extend(answer.map(|answer| (name, answer)));
+        }
+        Ok(it)
+    }
+}
+
+impl Moves {
+    /// Reads the writers of all cells. If they seem to differ, it holds changes of all cells up, and looks again.
+    ///
+    /// # Errors
+    /// When a cell does not answer.
+    pub fn audit(&self) -> BoxFuture<'_, Result<Audit, Error>> {
+        Box::pin(async move {
+            in_cell(
+                CellName::MAIN,
+                self.ask(CellName::MAIN, OfWriter::Audit, AUDIT_PATIENCE).await,
+            )
+        })
+    }
+
+    pub(crate) fn answer_audit<'a>(&'a self, main: &'a Writing) -> BoxFuture<'a, Result<Audit, Error>> {
+        Box::pin(async move {
+            let cells = main.added(false).await?;
+            let first = self.contents(&cells, true).await?;
+            let mut findings = differences(&first);
+            if !findings.is_empty() {
+                // It is rolled back when it is dropped.
+                let holder = self.node.session().await?;
+                holder.batch_execute(&format!("BEGIN; {TURN}")).await?;
+                findings = differences(&self.contents(&cells, false).await?);
+            }
+            for Contents { placement, strays, .. } in &first {
+                findings.extend(strays.iter().map(|(table, rows)| {
+                    format!(
+                        "in cell {}, {table} has {rows} row(s) of shards that the cell does not serve; hint: save them, and delete them under SET session_replication_role = replica",
+                        placement.cell
+                    )
+                }));
+            }
+            Ok(Audit {
+                cells: cells.into_iter().collect(),
+                findings,
+            })
+        })
+    }
+
+    async fn contents(&self, cells: &BTreeSet<CellName>, is_first: bool) -> Result<Vec<Contents>, Error> {
+        let of =
+            |cell| async move { in_cell(cell, self.ask(cell, OfWriter::Contents(is_first), AUDIT_PATIENCE).await) };
+        try_join_all(cells.iter().copied().map(of)).await
+    }
+}
+
+/// The cells are read at different moments, so a shard that moves counts for none of them.
+fn differences(all: &[Contents]) -> Vec<String> {
+    let (mut moving, mut served, mut twice, mut findings) =
+        (ShardSet::EMPTY, ShardSet::EMPTY, ShardSet::EMPTY, Vec::new());
+    let main = all.iter().find(|it| it.placement.cell.is_main());
+    for Contents { placement, digests, .. } in all {
+        moving = placement.moving.map_or(moving, |(it, _)| moving | it.shards);
+        (twice, served) = (twice | (served & placement.serves), served | placement.serves);
+        let differs = |(table, digest): &(&String, &String)| digests.get(*table) != Some(digest);
+        findings.extend(main.iter().flat_map(|it| &it.digests).filter(differs).map(|(table, _)| {
+            format!(
+                "in cell {}, the reference table {table} differs from that of main; hint: SELECT synapse.reference_table(…) through an endpoint sends it again",
+                placement.cell
+            )
+        }));
+    }
+    for (shards, whose) in [
+        (twice - moving, "several cells serve"),
+        (ShardSet::ALL - served - moving, "no cell serves"),
+    ] {
+        let finding = || format!("{whose} the shards {shards}; hint: `synapsectl cell list` shows each cell's");
+        findings.extend((shards != ShardSet::EMPTY).then(finding));
+    }
+    findings
+}
