@@ -4,7 +4,7 @@ use synapse_engine_local::check::slot_name;
 use synapse_engine_local::config::Config;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
-use synapse_engine_setup::{Detach, Restored};
+use synapse_engine_setup::{Detach, Promoted, Restored};
 use synapse_wal_client::Dsn;
 
 pub use synapse_engine_setup::{Detached, Discard};
@@ -33,10 +33,10 @@ pub async fn detach(config: &Config, discard: Discard) -> Result<Detached, Error
 ///
 /// # Errors
 /// If a server cannot be reached, or refuses.
-pub async fn restore_cells(servers: &[Dsn], confirm: bool) -> Result<Restored, Error> {
+pub async fn restore_cells(servers: &[Dsn], promoted: Promoted, confirm: bool) -> Result<Restored, Error> {
     let mut clients = Vec::new();
     for server in servers {
         clients.push(sql::open(server, "detach").await?);
     }
-    Ok(synapse_engine_setup::restore_cells(&mut clients, confirm).await?)
+    Ok(synapse_engine_setup::restore_cells(&mut clients, promoted, confirm).await?)
 }

@@ -56,7 +56,7 @@ pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
 pub use parts::roll_back_parts;
 pub use pattern::{InvalidPattern, Pattern, excluded};
-pub use restored::{POINT, Restored, RestoredCell, restore_cells, take_restored};
+pub use restored::{POINT, Promoted, Restored, RestoredCell, restore_cells, take_restored};
 pub use role::{backup_script, role_script};
 pub use sequences::{
     Drawn, Looked, align_sequences, bring_back, drawn_sequences, guard_tables, has_writer_sequences, pass_sequences,

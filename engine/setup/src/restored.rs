@@ -12,7 +12,7 @@ pub const POINT: &str = "synapse point ";
 const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET synapse.ddl = 'ignore'; SET synchronous_commit = local; \
     SET default_transaction_read_only = off; SET statement_timeout = 0";
 const KIND: &str = "SELECT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user), \
-    to_regclass('synapse_restored.state') IS NOT NULL, to_regproc('synapse.mark_point') IS NOT NULL";
+    to_regclass('synapse_restored.state') IS NOT NULL, to_regproc('synapse.mark_point') IS NOT NULL, pg_is_in_recovery()";
 const SAVED: &str =
     "SELECT cell, serves::text, point, max_nodes, '{}'::text[], false, false FROM synapse_restored.state";
 /// The history of a promoted server says where its recovery has ended.
@@ -46,6 +46,15 @@ pub struct Restored {
     pub done: bool,
 }
 
+/// What is known of servers that were promoted already.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promoted {
+    /// They may have been written to.
+    Unknown,
+    /// An operator says that they were not.
+    Unchanged,
+}
+
 /// A restored server.
 #[derive(Clone, Debug, Serialize)]
 pub struct RestoredCell {
@@ -70,9 +79,9 @@ pub struct RestoredCell {
 ///
 /// # Errors
 /// PostgreSQL's own, and those of [`detach`].
-pub async fn restore_cells(servers: &mut [Client], confirm: bool) -> Result<Restored> {
+pub async fn restore_cells(servers: &mut [Client], promoted: Promoted, confirm: bool) -> Result<Restored> {
     let doing = || Error::doing("prepare a restored server");
-    let plan = look(servers).await.map_err(doing())?;
+    let plan = look(servers, promoted).await.map_err(doing())?;
     if !confirm || !plan.obstacles.is_empty() {
         return Ok(plan);
     }
@@ -80,7 +89,7 @@ pub async fn restore_cells(servers: &mut [Client], confirm: bool) -> Result<Rest
         server.batch_execute(PROMOTE).await.map_err(doing())?;
     }
     // An operator may have paused a recovery before its target.
-    let plan = look(servers).await.map_err(doing())?;
+    let plan = look(servers, Promoted::Unchanged).await.map_err(doing())?;
     if !plan.obstacles.is_empty() {
         return Ok(plan);
     }
@@ -134,7 +143,7 @@ async fn save(servers: &[Client], cells: &[RestoredCell]) -> std::result::Result
     Ok(())
 }
 
-async fn look(servers: &[Client]) -> std::result::Result<Restored, tokio_postgres::Error> {
+async fn look(servers: &[Client], promoted: Promoted) -> std::result::Result<Restored, tokio_postgres::Error> {
     let mut plan = Restored::default();
     for (number, server) in (1..).zip(servers) {
         server.batch_execute(SETTINGS).await?;
@@ -145,7 +154,11 @@ async fn look(servers: &[Client]) -> std::result::Result<Restored, tokio_postgre
             [_, _, true] => cell(&server.query_one(FOUND, &[]).await?, false),
             [true, false, false] => Err("its database was no cell; hint: name the cluster's database with dbname"),
         };
+        let may_differ = promoted == Promoted::Unknown && !kind.get::<_, bool>(3);
         match found {
+            Ok(cell) if may_differ && !cell.is_saved => plan.obstacles.push(format!(
+                "server {number}: it was promoted, and a write since then would be in this cell only; hint: restore it again, or add --promoted if there was none"
+            )),
             Ok(cell) => plan.cells.push(cell),
             Err(why) => plan.obstacles.push(format!("server {number}: {why}")),
         }
@@ -164,7 +177,7 @@ fn cell(row: &Row, is_saved: bool) -> std::result::Result<RestoredCell, &'static
             "its recovery has not stopped at a restore point of all cells; hint: wait for it, or restore with --target-point",
         ),
         (_, _, true) => Err(
-            "it has rows in synapse.displaced or synapse.skipped; hint: run pg_promote(), save them, and delete them",
+            "it has rows in synapse.displaced or synapse.skipped; hint: run pg_promote(), save them, delete them, and add --promoted",
         ),
         (Some(point), false, false) => Ok(RestoredCell {
             cell: row.get(0),

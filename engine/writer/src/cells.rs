@@ -136,6 +136,11 @@ impl Writer {
         !self.shared.cell().is_main() || agreed.is_some_and(|it| it.cells().nth(1).is_some())
     }
 
+    /// Whether shards have ever moved in this node's cell.
+    pub fn has_placement(&self) -> bool {
+        self.state().cells.placement.is_some_and(|it| it.version != Version(0))
+    }
+
     pub(crate) fn cells_report(&self) -> Option<CellsReport> {
         let placement = self.state().cells.placement?;
         if placement.version == Version(0) && !self.knows_other_cells() {

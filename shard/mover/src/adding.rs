@@ -222,7 +222,11 @@ impl Writing {
             }
             left = left - placement.serves;
         }
-        let obstacle = || format!("no other cell serves the shards {left}; hint: synapsectl cell drain {cell}");
+        let obstacle = || {
+            format!(
+                "no other cell serves the shards {left}; hint: unpin the keys that `synapsectl cell list` shows there, and run `synapsectl cell drain {cell}`"
+            )
+        };
         Ok(Vec::from_iter((left != ShardSet::EMPTY).then(obstacle)))
     }
 

@@ -15,7 +15,7 @@ use synapse_engine_membership::{Membership, Respondent};
 use synapse_engine_schema::Snapshot;
 use synapse_engine_writer::{PartKeeper, Writer};
 use synapse_shard_gate::{Answer, PartRequest};
-use synapse_shard_map::{Error as MoveError, Mover, Request, ShardSet};
+use synapse_shard_map::{Error as MoveError, Mover, Request, Shard, ShardSet};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -26,7 +26,7 @@ use crate::parts::{self, Parts};
 use crate::plan::{SCAN_PATIENCE, in_cell, not_added};
 use crate::points::{Archiver, Points};
 use crate::rebalance::Balancer;
-use crate::status::{Overview, Progress};
+use crate::status::{Cell, Overview, Progress};
 use crate::tables::{self, Readiness};
 use crate::term::Term;
 use crate::{failure, members};
@@ -101,9 +101,13 @@ impl Moves {
         Some(format!("no restore point of all cells can be made: {why}"))
     }
 
-    /// Whether the cluster has ever had a second cell.
+    /// Whether the cluster has ever had a second cell, or was restored from one that had.
     #[must_use]
     pub fn has_cells(&self) -> bool {
+        self.knows_cells() || self.node.writer.has_placement()
+    }
+
+    fn knows_cells(&self) -> bool {
         let agreed = self.node.membership.state();
         agreed.is_some_and(|agreed| agreed.cells().nth(1).is_some())
     }
@@ -112,10 +116,24 @@ impl Moves {
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let Ok(writing) = self.writing() else { return Vec::new() };
+        let alone = self.overview().filter(|it| {
+            !self.knows_cells()
+                && it
+                    .cells
+                    .iter()
+                    .filter_map(Cell::counts)
+                    .any(|(served, _)| served < Shard::COUNT)
+        });
+        let alone =
+            alone.map(|_| "a cell with shards has not joined this restored cluster; hint: start its node".to_owned());
         let why = writing.term.progress.borrow().problem.clone();
         let of_move =
             why.map(|why| format!("a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"));
-        of_move.into_iter().chain(writing.parts.problem()).collect()
+        of_move
+            .into_iter()
+            .chain(writing.parts.problem())
+            .chain(alone)
+            .collect()
     }
 
     /// Why rebalancing does not go on. Only the writer of `main` knows.

@@ -138,6 +138,9 @@ impl Arguments {
         let Some(wanted) = &self.target.target_point else {
             return Ok(());
         };
+        if wanted.starts_with(|it: char| it.is_ascii_digit()) {
+            wanted.parse::<Moment>()?;
+        }
         let Some(point) = archive.point(wanted).await? else {
             bail!("the archive has no restore point for {wanted:?}; hint: `wal-archive points` lists them");
         };

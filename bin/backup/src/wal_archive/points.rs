@@ -29,8 +29,15 @@ impl Points {
         let shown =
             |it: &Point| json!({ "time": moment(it.time), "name": it.name, "nodes": it.nodes, "target": it.target });
         output.print(&Vec::from_iter(points.iter().map(shown)), || {
-            let row = |it: &Point| vec![moment(it.time), it.name.clone().unwrap_or_default(), it.nodes.join(" ")];
-            let head = columns::row(["time", "name", "in the archives of"]);
+            let row = |it: &Point| {
+                vec![
+                    moment(it.time),
+                    it.name.clone().unwrap_or_default(),
+                    it.nodes.join(" "),
+                    it.target.clone(),
+                ]
+            };
+            let head = columns::row(["time", "name", "in the archives of", "in the WAL"]);
             columns::aligned(&Vec::from_iter([head].into_iter().chain(points.iter().map(row))))
         })?;
         Ok(ExitCode::SUCCESS)

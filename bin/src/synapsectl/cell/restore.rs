@@ -6,7 +6,7 @@ use clap::Args;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, counted, row};
 use synapse_engine_node::{Dsn, restore_cells};
-use synapse_engine_setup::{Restored, RestoredCell};
+use synapse_engine_setup::{Promoted, Restored, RestoredCell};
 
 use super::obstacles;
 use crate::exit::{Exit, Failure};
@@ -19,6 +19,9 @@ pub(crate) struct Restore {
     /// The connection string of a superuser on a restored server. Repeat it for each cell
     #[arg(long = "server", value_name = "DSN", required = true)]
     servers: Vec<String>,
+    /// Accept servers that were promoted already. Nothing must have been written to their tables since
+    #[arg(long)]
+    promoted: bool,
     /// Change them
     #[arg(long)]
     confirm: bool,
@@ -29,7 +32,12 @@ impl Restore {
         // The error of clap would repeat a password.
         let servers: Result<Vec<Dsn>, _> = self.servers.iter().map(|it| it.parse()).collect();
         let servers = servers.map_err(|error| Failure::new(Exit::Usage, format!("--server: {error}")))?;
-        let restored = restore_cells(&servers, self.confirm).await;
+        let promoted = if self.promoted {
+            Promoted::Unchanged
+        } else {
+            Promoted::Unknown
+        };
+        let restored = restore_cells(&servers, promoted, self.confirm).await;
         let restored = restored.map_err(|error| Failure::new(Exit::Unreachable, error.to_string()))?;
         output.print(&restored, || text(&restored))?;
         let not = "the cluster was not restored";

@@ -93,7 +93,12 @@ async fn until_even(reach: &Reach) -> anyhow::Result<()> {
                 return Err(failure.hint("it is retried until `synapsectl shard pause`").into());
             }
             (why, true) => {
-                let what = Vec::from_iter(["rebalancing is paused".to_owned()].into_iter().chain(why)).join(": ");
+                let what = Vec::from_iter(
+                    ["the request is stored, and rebalancing is paused".to_owned()]
+                        .into_iter()
+                        .chain(why),
+                )
+                .join(": ");
                 return Err(Failure::new(Exit::No, what).hint("synapsectl shard resume").into());
             }
             (None, false) => teller.tell(&reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?.0),

@@ -20,6 +20,9 @@ const LEFT_OVER: &str = "SELECT (SELECT count(*) FROM pg_prepared_xacts) + (SELE
 async fn open(cluster: &Cluster, others: &[(&str, u32)]) {
     let mut main = cluster.client("n1").await;
     main.value(&format!("{SCHEMA}; {ROWS}; {KINDS}")).await;
+    // A restore leaves this behind, of cells that had these places.
+    let drawn = "INSERT INTO synapse.drawn SELECT 'cities_id_seq', generate_series(13, 14), 2000000000";
+    cluster.sql("n1", drawn).await;
     for (node, key) in others {
         let (cell, mut client) = (&node[..1], cluster.cell_client(node).await);
         has(
@@ -34,6 +37,7 @@ async fn open(cluster: &Cluster, others: &[(&str, u32)]) {
         has(&cluster.ctl(node, &["cell", "add", cell]).await, "public.log has rows");
         client.value("DELETE FROM log").await;
         cluster.add_cell(node).await;
+        assert_eq!(client.value("SELECT nextval('cities_id_seq') > 2000000000").await, "t");
         let shard = cluster.value("n1", &format!("SELECT synapse.shard_of({key})")).await;
         has(&cluster.shard_move("n1", &shard.unwrap(), cell).await, "exit 0");
     }
@@ -73,7 +77,7 @@ async fn schema_roles_and_reference_rows_change_in_three_cells_as_on_one_server(
 
 async fn differences_are_found(cluster: &Cluster) {
     let unguarded = |sql| format!("SET session_replication_role = replica; {sql}");
-    let harm = unguarded("UPDATE countries SET name = 'x' WHERE code = 'de'; INSERT INTO items VALUES (2)");
+    let harm = unguarded("UPDATE countries SET name = 'harmed' WHERE code = 'de'; INSERT INTO items VALUES (2)");
     cluster.sql("b1", &harm).await;
     let found = cluster.ctl("c1", &["cell", "verify"]).await;
     has(

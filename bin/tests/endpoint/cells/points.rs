@@ -142,12 +142,23 @@ async fn a_new_cluster_from_a_point_amid_transfers_and_a_move_has_whole_transact
         &cluster.cell_restore(&["n2"]).await,
         "shards are in none of these cells",
     );
+    cluster.value("b1", "SELECT pg_promote()").await;
+    has(&cluster.cell_restore(&ARCHIVERS).await, "server 2: it was promoted");
     cluster.restore("b1", "wanted").await;
     assert_eq!(cluster.number("b1", COPIED).await, 1);
     for _ in 0..2 {
         has(&cluster.cell_restore(&ARCHIVERS).await, "exit 0");
     }
     cluster.begin_anew("n2", "").await;
+    let misses_b = async || {
+        cluster
+            .status("n2")
+            .await
+            .to_string()
+            .contains("has not joined")
+            .then_some(())
+    };
+    cluster.until("main misses its other cell", misses_b).await;
     cluster
         .begin_anew("b1", &format!("{:?}", cluster.node("n2").link))
         .await;

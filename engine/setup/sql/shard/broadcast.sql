@@ -237,7 +237,8 @@ BEGIN
             IF EXISTS (SELECT FROM unnest(v_tables) AS it WHERE NOT synapse.try_lock(it, 'SHARE', '50ms')) THEN
                 RAISE SQLSTATE 'SY000';
             END IF;
-            PERFORM synapse.keep_kinds((SELECT coalesce(jsonb_agg(k), '[]') FROM synapse.table_kinds k)), synapse.keep('added', NULL);
+            PERFORM synapse.keep_kinds((SELECT coalesce(jsonb_agg(k), '[]') FROM synapse.table_kinds k)),
+                    synapse.keep('added', (SELECT coalesce(jsonb_agg(d), '[]') FROM synapse.known_drawn() d WHERE place >= 0));
             RETURN;
         EXCEPTION WHEN SQLSTATE 'SY000' THEN
             PERFORM pg_sleep(0.05);

@@ -150,6 +150,9 @@ BEGIN
           WHERE why NOT LIKE '%the daemon of this node signs in as this role';
         PERFORM synapse.send_roles(v_before);
     WHEN 'added' THEN
+        -- In a restored cluster its places may have been those of another cell, whose rows are still there.
+        PERFORM synapse.note_drawn(ARRAY[name], ARRAY[place], ARRAY[upto], false) FROM jsonb_to_recordset(p_body) AS d (name text, place integer, upto bigint);
+        PERFORM synapse.bring_back(sequence) FROM (SELECT DISTINCT sequence FROM synapse.drawn, synapse.node WHERE place IN (ordinal, writer_place)) AS own;
         INSERT INTO synapse.cells (others) VALUES ('{main}') ON CONFLICT DO NOTHING;
     END CASE;
 END $$;

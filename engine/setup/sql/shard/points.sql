@@ -32,7 +32,7 @@ BEGIN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'synapsectl cell restore was interrupted; hint: run it again';
     ELSIF NOT EXISTS (SELECT FROM synapse.node WHERE (cell, max_nodes) = (s.cell, s.max_nodes)) THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = format(
-            'this database was restored for another node; hint: set [node] cell = "%s" and max-nodes = %s, and empty its data-dir', s.cell, s.max_nodes);
+            'this database was restored for another node; hint: set [node] cell = "%s" and max-nodes = %s, empty its data-dir, and run synapsectl cell restore and synapsed prepare again', s.cell, s.max_nodes);
     END IF;
     INSERT INTO synapse.placement (cell, version, serves, moving) SELECT s.cell, s.version, s.serves, 0::bit(256) WHERE s.version > 0;
     INSERT INTO synapse.cells (others) VALUES (CASE s.cell WHEN 'main' THEN array_remove(s.cells, 'main') ELSE '{main}' END);
