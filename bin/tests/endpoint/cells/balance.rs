@@ -38,6 +38,7 @@ async fn a_new_cell_gets_its_share_through_a_pause_and_a_crash_and_then_follows_
     cluster.says("cell add b --confirm", "shards move now").await;
     cluster.until_cells("n1", "receiving").await;
     has(&client.query("ALTER TABLE s ADD v int").await, "E55000");
+    client.value("DO $$ BEGIN PERFORM count(*) FROM s; END $$").await;
     let is_shown =
         async || (cluster.metric("b1", "synapse_cell_moving_shards", "cell=\"b\"").await > 0.0).then_some(());
     cluster.until("the metrics show the move", is_shown).await;

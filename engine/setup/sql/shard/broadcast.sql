@@ -181,7 +181,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM pg_advisory_xact_lock(1400456200, 8) WHERE p_lock AND synapse.other_cells() <> '{}';
-    PERFORM synapse.note('broadcasts', 'on'), synapse.note('scans', CASE WHEN bit_count(serves) < 256 OR stage IS NOT NULL THEN synapse.count_scans() END)
+    PERFORM synapse.note('broadcasts', 'on'), synapse.note('scans', CASE WHEN bit_count(serves) < 256 THEN synapse.count_scans() END)
        FROM synapse.present_placement;
 END $$;
 
