@@ -5,15 +5,13 @@ import re
 import shutil
 import time
 import unittest
-from urllib.parse import quote
 
 from playwright.sync_api import expect, sync_playwright
 
-from machine import DOCKER, PATIENCE, PROJECT, SCRATCH, VISITS, Compose, get, run, scratch_file, until
-from test_monitoring import ALERTS, QUERIES
+from machine import DOCKER, PATIENCE, PICTURES, PROJECT, SCRATCH, VISITS, Compose, get, query, run, scratch_file, until
+from test_monitoring import ALERTS, CELL_METRICS, WATCHED, WATCHED_WITH_CELLS
 
 COPY = SCRATCH / "docker"
-PICTURES = PROJECT / "target/pictures"
 # ./up builds its image, from the programs at hand. No package brings Grafana.
 STAGES = {"programs": f"{SCRATCH}/programs", "authorities": "docker-image://server"}
 OFFLINE = {"authority": {"build": {"context": str(PROJECT), "additional_contexts": STAGES}}, "grafana": {"profiles": ["absent"]}}
@@ -103,16 +101,14 @@ class Cluster(unittest.TestCase):
         compose(*restore, "--delta", "--discard-wal")
 
     def test_prometheus_has_data_for_every_panel_and_every_alert(self):
-        def query(text):
-            return json.loads(get(9090, f"/api/v1/query?query={quote(text)}"))["data"]["result"]
-
         conflict("counted", "id int PRIMARY KEY", "(1)", "(1)")
         run("promtool", "check", "metrics", input=get(7403, "/metrics"))
         until(lambda: len(query("up == 1")) == 3)
-        metrics = {name for alert in ALERTS for name in re.findall(r"synapse_\w+", alert["expr"])}
-        for text in [*QUERIES, *metrics]:
+        for text in sorted(WATCHED - WATCHED_WITH_CELLS):
             with self.subTest(text):
                 until(lambda: query(text))
+        self.assertEqual([name for name in CELL_METRICS if query(name)], [])
+        self.assertEqual(len(json.loads(get(9090, "/api/v1/targets"))["data"]["activeTargets"]), 3)
         self.assertEqual(len(json.loads(get(9090, "/api/v1/rules"))["data"]["groups"][0]["rules"]), len(ALERTS))
 
 

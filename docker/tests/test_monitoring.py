@@ -1,6 +1,7 @@
 """Alert rules and the dashboard, without a cluster."""
 
 import json
+import re
 import unittest
 
 import yaml
@@ -18,6 +19,17 @@ QUERIES = [
     for panel in DASHBOARD["panels"]
     for target in panel["targets"]
 ]
+
+
+def metrics_in(text):
+    return set(re.findall(r"synapse_\w+", text))
+
+
+# Each panel's query and each alert's metric must have data in a real cluster. The reference says which metrics begin
+# with a second cell: test_endpoint asks for those, and test_compose for all the rest.
+WATCHED = {*QUERIES, *metrics_in(" ".join(alert["expr"] for alert in ALERTS))}
+CELL_METRICS = metrics_in((PROJECT / "docs/reference/metrics.md").read_text().split("\n## Cells\n")[1].split("\n## ")[0])
+WATCHED_WITH_CELLS = {text for text in WATCHED if metrics_in(text) & CELL_METRICS}
 
 # Each alert with its metric, a value that is fine, and one that is not.
 CASES = {
