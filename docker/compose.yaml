@@ -36,6 +36,7 @@ x-synapsed: &synapsed
 x-cluster: &cluster
   SYNAPSE_NODES: n1:7401 n2:7401 n3:7401
   SYNAPSE_CA_DIR: /authority
+  SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
   SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
   SYNAPSE_STORE: /archive/{node}
   SYNAPSE_BACKUP_EVERY: ${SYNAPSE_BACKUP_EVERY-24h}

@@ -6,3 +6,5 @@ scrape_configs:
   - job_name: synapse
     static_configs:
       - targets: [n1:7403, n2:7403, n3:7403]
+    file_sd_configs:
+      - files: [more-nodes.yml]

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import time
 import urllib.request
@@ -46,6 +47,12 @@ def get(port, path):
 def query(text):
     """The series that Prometheus finds."""
     return json.loads(get(9090, f"/api/v1/query?query={quote(text)}"))["data"]["result"]
+
+
+def recipe(page, heading):
+    """The first block of commands in a section of the manual."""
+    section = (PROJECT / "docs/operate" / page).read_text().split(f"# {heading}\n")[1]
+    return re.findall("```(?:ba)?sh\n(.*?)```", section, re.S)[0]
 
 
 def scratch_file(name, value):

@@ -8,7 +8,7 @@ import unittest
 
 from playwright.sync_api import expect, sync_playwright
 
-from machine import DOCKER, PATIENCE, PICTURES, PROJECT, SCRATCH, VISITS, Compose, get, query, run, scratch_file, until
+from machine import DOCKER, PATIENCE, PICTURES, PROJECT, SCRATCH, VISITS, Compose, get, query, recipe, run, scratch_file, until
 from test_monitoring import ALERTS, CELL_METRICS, WATCHED, WATCHED_WITH_CELLS
 
 COPY = SCRATCH / "docker"
@@ -64,6 +64,13 @@ class Cluster(unittest.TestCase):
         self.assertEqual(sql("pg1", "SELECT rolsuper FROM pg_roles WHERE rolname = 'synapse'"), "f")
         until(lambda: "the nodes have the key" in ctl("n1", "cert", "list"))
 
+    def test_a_new_cluster_gets_32_places_and_one_that_exists_is_not_given_them(self):
+        self.assertEqual([sql(server, "SELECT max_nodes FROM synapse.node") for server in SERVERS], ["32"] * 3)
+        # As in a new clone. --no-recreate leaves the containers as they are.
+        clone = shutil.copytree(DOCKER, SCRATCH / "clone", ignore=shutil.ignore_patterns(".env"))
+        run(clone / "up", "--no-recreate", "pg1", env=compose.env)
+        self.assertIn("\nSYNAPSE_MAX_NODES=\n", (clone / ".env").read_text())
+
     def test_a_node_that_crashes_comes_back_in_new_containers_and_loses_nothing(self):
         compose("kill", "n3")
         sql("pg3", "INSERT INTO visits (place) VALUES ('crash')")
@@ -78,8 +85,8 @@ class Cluster(unittest.TestCase):
 
     def test_the_manual_replaces_a_node_whose_volumes_are_lost(self):
         sql("pg1", "INSERT INTO visits (place) VALUES ('before')")
-        recipe = re.search("```bash\n(.*?)```", (PROJECT / "docs/operate/containers.md").read_text(), re.S)[1]
-        run("bash", "-e", "-o", "pipefail", "-c", recipe, env=compose.env, input="")
+        steps = recipe("containers.md", "Replace a node whose volumes are lost")
+        run("bash", "-e", "-o", "pipefail", "-c", steps, env=compose.env, input="")
         sql("pg3", "INSERT INTO visits (place) VALUES ('after')")
         equal()
 

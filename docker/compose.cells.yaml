@@ -1,0 +1,103 @@
+# Adds the cell b to compose.yaml and compose.endpoint.yaml. docs/operate/containers.md is the manual.
+# Its nodes publish no ports: every endpoint routes to all cells, and every status page shows them.
+x-settings: &settings
+  command:
+    - postgres
+    - --wal_level=logical
+    - --track_commit_timestamp=on
+    - --synchronous_commit=local
+    - --synchronous_standby_names="synapsed capture"
+    - --max_prepared_transactions=${MAX_PREPARED_TRANSACTIONS:-100}
+
+# YAML's anchors end with their file, so these repeat compose.yaml. A test keeps the two alike.
+x-service: &service
+  restart: unless-stopped
+  logging: { driver: local }
+
+x-postgres: &postgres
+  <<: [*service, *settings]
+  image: ${POSTGRES_IMAGE:-postgres:17-bookworm}
+  environment:
+    POSTGRES_PASSWORD: ${POSTGRES_PASSWORD:?run ./up, or set it in .env}
+    POSTGRES_DB: ${POSTGRES_DB:-app}
+    POSTGRES_INITDB_ARGS: --data-checksums
+    PGDATA: /var/lib/postgresql/node
+  healthcheck:
+    test: [CMD, pg_isready, --host=127.0.0.1, --username=postgres]
+    interval: 5s
+    start_period: 10m
+  shm_size: 256mb
+  stop_grace_period: 2m
+
+x-synapsed: &synapsed
+  <<: *service
+  image: ${SYNAPSE_IMAGE:-synapsedb:local}
+  pull_policy: never
+  cap_drop: [ALL]
+  security_opt: [no-new-privileges]
+  stop_grace_period: 30s
+
+x-cell: &cell
+  SYNAPSE_CELL: b
+  # A cluster begins with main alone, and the nodes of other cells join it.
+  SYNAPSE_NODES: n1:7401 n2:7401 n3:7401
+  SYNAPSE_CA_DIR: /authority
+  SYNAPSE_MAX_NODES: ${SYNAPSE_MAX_NODES:-}
+  SYNAPSE_DATABASE: ${POSTGRES_DB:-app}
+  SYNAPSE_STORE: /archive/{node}
+  SYNAPSE_BACKUP_EVERY: ${SYNAPSE_BACKUP_EVERY-24h}
+  SYNAPSE_KEEP_WINDOW: ${SYNAPSE_KEEP_WINDOW-7d}
+  SYNAPSE_EXTRA_CONFIG: |
+    [endpoint]
+    listen = "0.0.0.0:5000"
+    read-listen = "0.0.0.0:5001"
+    quorum = "durable"
+
+x-main: &main
+  n1: { condition: service_healthy }
+
+services:
+  pg1: *settings
+  pg2: *settings
+  pg3: *settings
+
+  pgb1:
+    <<: *postgres
+    volumes: [pgb1:/var/lib/postgresql, socketb1:/var/run/postgresql]
+  b1:
+    <<: *synapsed
+    environment: { <<: *cell, SYNAPSE_NODE: b1, SYNAPSE_POSTGRES_HOST: pgb1 }
+    depends_on: { <<: *main, pgb1: { condition: service_healthy } }
+    volumes: [b1:/var/lib/synapse, socketb1:/var/run/postgresql, archive:/archive, authority:/authority:ro]
+
+  pgb2:
+    <<: *postgres
+    volumes: [pgb2:/var/lib/postgresql, socketb2:/var/run/postgresql]
+  b2:
+    <<: *synapsed
+    environment: { <<: *cell, SYNAPSE_NODE: b2, SYNAPSE_POSTGRES_HOST: pgb2 }
+    depends_on: { <<: *main, pgb2: { condition: service_healthy } }
+    volumes: [b2:/var/lib/synapse, socketb2:/var/run/postgresql, archive:/archive, authority:/authority:ro]
+
+  pgb3:
+    <<: *postgres
+    volumes: [pgb3:/var/lib/postgresql, socketb3:/var/run/postgresql]
+  b3:
+    <<: *synapsed
+    environment: { <<: *cell, SYNAPSE_NODE: b3, SYNAPSE_POSTGRES_HOST: pgb3 }
+    depends_on: { <<: *main, pgb3: { condition: service_healthy } }
+    volumes: [b3:/var/lib/synapse, socketb3:/var/run/postgresql, archive:/archive, authority:/authority:ro]
+
+  prometheus:
+    volumes: ["./prometheus/cell-b.yml:/etc/prometheus/more-nodes.yml:ro,z"]
+
+volumes:
+  pgb1:
+  pgb2:
+  pgb3:
+  b1:
+  b2:
+  b3:
+  socketb1:
+  socketb2:
+  socketb3:
