@@ -1,5 +1,11 @@
 # The pod with index 0 is the node n0, and so on. Read docs/operate/kubernetes.md before you change this later.
 nodes: 3
+# More cells beside main, for sharded tables, like [{ name: b, nodes: 3 }]. Their nodes are b_0, b_1, and so on.
+# They need `endpoint.enabled` with a quorum, and share all other values with main.
+cells: []
+# The most nodes that the cluster will ever have, and with cells one more for each. It cannot be changed later.
+# Choose 32 for a new cluster. 16 is what a release has that was installed without this value.
+maxNodes: 16
 # The database that is replicated. It cannot be changed later.
 database: app
 

@@ -9,17 +9,36 @@ import unittest
 import kubernetes_validate
 import yaml
 
-from machine import DOCKER, SCRATCH, VISITS, Compose, run, scratch_file, until
+from machine import DOCKER, SCRATCH, VISITS, Compose, recipe, run, scratch_file, until
 
 HELM = "helm", "template", "shop", DOCKER / "chart", "--set=synapsed.image=synapsedb:local"
 ON_A_CLAIM = {"store": "/archive/{node}", "existingClaim": "backups"}
+ENDPOINT = {"enabled": True}
+# kubectl exec [-i] POD -c CONTAINER -- COMMAND, for the containers that `services` names.
+KUBECTL = """kubectl() {
+    shift; local input=; [ "$1" != -i ] || { input=-i; shift; }
+    docker exec $input "chart-$3${1#shop-synapse-}-1" "${@:5}"
+}
+"""
 
 
 def render(**values):
     return [part for part in yaml.safe_load_all(run(*HELM, "--values", scratch_file("values.yaml", values))) if part]
 
 
-def services(pod, spec, index, files):
+def of_kind(kind, parts):
+    return {part["metadata"]["name"]: part["spec"] for part in parts if part["kind"] == kind}
+
+
+def selected(selector, parts, port=None):
+    """The StatefulSets and CronJobs whose pods have these labels, and a port of that name."""
+    jobs = {name: spec["jobTemplate"]["spec"] for name, spec in of_kind("CronJob", parts).items()}
+    pods = {name: spec["template"] for name, spec in (of_kind("StatefulSet", parts) | jobs).items()}
+    ports = lambda pod: [None, *(it["name"] for container in pod["spec"]["containers"] for it in container.get("ports", []))]
+    return sorted(name for name, pod in pods.items() if selector.items() <= pod["metadata"]["labels"].items() and port in ports(pod))
+
+
+def services(pod, spec, index, files, cell=""):
     """The containers of a pod as services of Compose, set up as a kubelet would. `files` are Secret and ConfigMap."""
     volumes = {volume["name"]: volume for volume in spec["volumes"]}
     user = spec["securityContext"]
@@ -60,8 +79,8 @@ def services(pod, spec, index, files):
         if position == 0:
             service["networks"] = {"default": {"aliases": [pod]}}
         else:
-            service["network_mode"] = f"service:{spec['containers'][0]['name']}{index}"
-        yield f"{container['name']}{index}", service
+            service["network_mode"] = f"service:{spec['containers'][0]['name']}{cell}{index}"
+        yield f"{container['name']}{cell}{index}", service
 
 
 class Chart(unittest.TestCase):
@@ -85,31 +104,104 @@ class Chart(unittest.TestCase):
         for wrong in "nodes=0", "replicas=3", "synapsed.image=", "backup.store=s3://one-for-all", "backup.existingClaim=alone", "endpoint.quorum=all":
             self.assertIn(re.search(r"(\w+)=", wrong)[1], run(*HELM, "--set", wrong, code=1))
 
+    def test_cells_that_could_not_work_are_refused_by_name(self):
+        b = {"name": "b", "nodes": 3}
+        for said, values in [
+            ("endpoint.enabled", {"cells": [b], "endpoint": {"enabled": False}}),
+            ("endpoint.quorum", {"cells": [b], "endpoint": ENDPOINT | {"quorum": "off"}}),
+            ("endpoint.quorum", {"cells": [b], "endpoint": ENDPOINT | {"quorum": False}}),
+            ("a cell b already", {"cells": [b, b]}),
+            ("a cell main already", {"cells": [b | {"name": "main"}]}),
+            ("name", {"cells": [b | {"name": "b_1"}]}),
+            ("nodes", {"cells": [{"name": "b"}]}),
+            ("nodes", {"cells": [b | {"nodes": 0}]}),
+            ("maxNodes is 16, and these nodes and cells need 17", {"cells": [b | {"nodes": 12}]}),
+            ("maxNodes is 2, and these nodes and cells need 3", {"maxNodes": 2}),
+        ]:
+            with self.subTest(values):
+                self.assertIn(said, run(*HELM, "--values", scratch_file("values.yaml", {"endpoint": ENDPOINT} | values), code=1))
+        long = "helm", "template", "s" * 33, *HELM[3:], "--values", scratch_file("values.yaml", {"endpoint": ENDPOINT, "cells": [b]})
+        self.assertIn("more than 33 characters", run(*long, code=1))
+
+    def test_a_release_without_the_values_of_cells_keeps_its_selectors_and_its_max_nodes(self):
+        released = {"app.kubernetes.io/name": "synapsedb", "app.kubernetes.io/instance": "shop", "app.kubernetes.io/component": "node"}
+        # None: `helm upgrade --reuse-values` knows only the values of the older chart.
+        for parts in render(nodes=16), render(cells=None, maxNodes=None):
+            self.assertEqual(of_kind("StatefulSet", parts)["shop-synapse"]["selector"], {"matchLabels": released})
+            self.assertEqual([spec["selector"] for spec in of_kind("Service", parts).values()], [released] * 2)
+            self.assertNotRegex(str(parts), "max-nodes|MAX_NODES|max_prepared|SYNAPSE_CELL")
+        with_cells = render(endpoint=ENDPOINT, cells=[{"name": "b", "nodes": 11}])
+        self.assertEqual(of_kind("StatefulSet", with_cells)["shop-synapse"]["selector"], {"matchLabels": released})
+
+    def test_each_cell_has_its_own_parts_and_only_main_is_behind_port_5432(self):
+        cells = [{"name": "b", "nodes": 11}, {"name": "b1", "nodes": 1}, {"name": "n", "nodes": 1}]
+        parts = render(endpoint=ENDPOINT, cells=cells, maxNodes=32, backup=ON_A_CLAIM, postgres={"parameters": {"max_connections": 300}})
+        for part in parts:
+            kubernetes_validate.validate(part, "1.34", strict=True)
+        sets, balancers = of_kind("StatefulSet", parts), of_kind("Service", parts)
+        self.assertEqual(sorted(sets), ["shop-synapse", "shop-synapse-b", "shop-synapse-b1", "shop-synapse-n"])
+        for name, spec in sets.items():
+            self.assertEqual(selected(spec["selector"]["matchLabels"], parts), [name])
+            self.assertEqual(of_kind("PodDisruptionBudget", parts)[name]["selector"], spec["selector"])
+            for port in balancers[spec["serviceName"]]["ports"]:
+                self.assertEqual(selected(balancers[spec["serviceName"]]["selector"], parts, port["targetPort"]), [name])
+            self.assertRegex(str(spec), "--max_prepared_transactions=300'.*max-nodes = 32")
+        service = balancers["shop-synapse"]
+        behind = {port["port"]: selected(service["selector"], parts, port["targetPort"]) for port in service["ports"]}
+        self.assertEqual(behind, {5432: ["shop-synapse"], 5000: sorted(sets), 5001: sorted(sets)})
+        stores = re.findall(r"/archive/\w+", str(of_kind("CronJob", parts)))
+        self.assertEqual((len(stores), len(set(stores))), (16, 16))
+
     def start(self, **values):
         """Returns the project of Compose that runs the pods, and the pods' names."""
         shutil.rmtree(SCRATCH / "pods", ignore_errors=True)
-        parts = {part["kind"]: part for part in render(backup=ON_A_CLAIM, postgres={"image": os.environ["POSTGRES_IMAGE"]}, **values)}
-        secret = {key: base64.b64decode(value).decode() for key, value in parts["Secret"]["data"].items()}
-        files = {"secret": secret, "configMap": parts["ConfigMap"]["data"]}
-        name, nodes = parts["StatefulSet"]["metadata"]["name"], parts["StatefulSet"]["spec"]
-        pods = dict(services("job", parts["CronJob"]["spec"]["jobTemplate"]["spec"]["template"]["spec"], 1, files))
-        names = [f"{name}-{index}.{nodes['serviceName']}" for index in range(nodes["replicas"])]
-        for index, pod in enumerate(names):
-            pods.update(services(pod, nodes["template"]["spec"], index, files))
+        parts = render(backup=ON_A_CLAIM, postgres={"image": os.environ["POSTGRES_IMAGE"]}, **values)
+        data = {part["kind"]: part.get("data") for part in parts}
+        secret = {key: base64.b64decode(value).decode() for key, value in data["Secret"].items()}
+        files = {"secret": secret, "configMap": data["ConfigMap"]}
+        pods, names = {}, []
+        for name, nodes in of_kind("StatefulSet", parts).items():
+            cell = f"{name}-".removeprefix("shop-synapse-")
+            for index in range(nodes["replicas"]):
+                names.append(f"{name}-{index}.{nodes['serviceName']}")
+                pods.update(services(names[-1], nodes["template"]["spec"], index, files, cell))
+                job = of_kind("CronJob", parts)[f"{name}-backup-{index}"]
+                pods.update(services("job", job["jobTemplate"]["spec"]["template"]["spec"], index, files, cell))
         compose = Compose("chart", scratch_file("pods.yaml", {"services": pods}))
         self.addCleanup(compose.down)
         compose.up()
         return compose, names
 
-    def test_the_endpoint_of_each_pod_commits_on_the_writer_with_a_quorum(self):
-        compose, names = self.start(nodes=2, endpoint={"enabled": True})
+    def test_the_endpoint_of_each_pod_commits_on_the_writer_with_a_quorum_and_reaches_a_second_cell(self):
+        # All pods start at once, so those of b call on a cluster that has not begun.
+        compose, names = self.start(nodes=2, endpoint=ENDPOINT, cells=[{"name": "b", "nodes": 2}], maxNodes=32)
         for server in "postgres0", "postgres1":
             compose.sql(server, "CREATE ROLE app LOGIN PASSWORD 'secret'")
+        compose.sql("postgres0", "GRANT CREATE ON SCHEMA public TO app")
+
+        def ask(pod, statements, port=5000):
+            psql = "psql", f"postgresql://app:secret@{pod}:{port}/app", "-qAt", "--set=ON_ERROR_STOP=1"
+            return compose("exec", "-T", "postgres0", *psql, input=statements)
+
+        # The Service leads to the pods of b before that cell is added.
         question = "SELECT current_setting('synchronous_commit'), pg_postmaster_start_time(), synapse.check_quorum()"
-        ask = lambda pod: compose("exec", "-T", "postgres0", "psql", f"postgresql://app:secret@{pod}:5000/app", "-Atc", question)
-        answers = {until(lambda: ask(pod)) for pod in names}
+        answers = {until(lambda: ask(pod, question)) for pod in names}
         self.assertEqual(len(answers), 1, answers)
         self.assertRegex(answers.pop(), r"^remote_write\|.*\|t$")
+
+        ask(names[0], "CREATE TABLE notes (tenant int PRIMARY KEY); SELECT synapse.shard_table('notes', 'tenant')")
+        ask(names[-1], "INSERT INTO notes SELECT generate_series(1, 50)")
+        steps = recipe("kubernetes.md", "More cells").replace(" shop-synapse-b-2", "")
+        run("bash", "-e", "-o", "pipefail", "-c", KUBECTL + steps, input="")
+        compose.ctl("synapsed0", "shard", "rebalance", "--confirm")
+        until(lambda: 10 < int(compose.sql("postgresb-1", "SELECT count(*) FROM notes")) < 40)
+        reads = "".join(f"SELECT tenant FROM notes WHERE tenant = {tenant};" for tenant in range(1, 51))
+        for pod in names:
+            for port in 5000, 5001:
+                self.assertEqual(ask(pod, reads, port).split(), [str(tenant) for tenant in range(1, 51)], (pod, port))
+        self.assertEqual(compose.sql("postgresb-1", "SELECT node, max_nodes FROM synapse.node"), "b_1|32")
+        compose("run", "--rm", "backupb-1")
+        self.assertRegex(compose.ctl("synapsedb-1", "backup", "list"), "full.*Z$")
 
     def test_its_pods_become_a_cluster_and_its_job_takes_a_backup(self):
         compose, names = self.start(nodes=2)

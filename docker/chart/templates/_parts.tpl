@@ -19,10 +19,48 @@ app.kubernetes.io/name: synapsedb
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* The pods of nodes, and not those of backups. */}}
-{{- define "synapsedb.nodes" -}}
-{{ include "synapsedb.labels" . }}
-app.kubernetes.io/component: node
+{{/* `helm upgrade --reuse-values` from a chart without this value leaves it out. */}}
+{{- define "synapsedb.maxNodes" -}}
+{{ .Values.maxNodes | default 16 | int }}
+{{- end }}
+
+{{/*
+All cells as a list in JSON, main first. Each has:
+  name      its name
+  nodes     how many
+  set       the name of its StatefulSet, with which the names of its other parts begin
+  prefix    a node's name without the pod's index. No cell's name has a _, so no two nodes are named alike
+  selector  the labels of its pods, and of no others. Those of main cannot change: Kubernetes would refuse an upgrade
+*/}}
+{{- define "synapsedb.cells" -}}
+{{- $name := include "synapsedb.name" . }}
+{{- $labels := include "synapsedb.labels" . }}
+{{- $selector := printf "%s\napp.kubernetes.io/component: node" $labels }}
+{{- $cells := list (dict "name" "main" "nodes" .Values.nodes "set" $name "prefix" "n" "selector" $selector) }}
+{{- $names := list "main" }}
+{{- $places := add .Values.nodes (empty .Values.cells | ternary 0 1) }}
+{{- range .Values.cells }}
+  {{- if has .name $names }}
+    {{- fail (printf "cells: there is a cell %s already; main is the one of `nodes`" .name) }}
+  {{- end }}
+  {{- if gt (add (len $.Release.Name) (len .name)) 33 }}
+    {{- fail (printf "cells: the names %s and %s have more than 33 characters together" $.Release.Name .name) }}
+  {{- end }}
+  {{- $selector := printf "%s\napp.kubernetes.io/component: cell-%s" $labels .name }}
+  {{- $cells = append $cells (dict "name" .name "nodes" .nodes "set" (printf "%s-%s" $name .name) "prefix" (printf "%s_" .name) "selector" $selector) }}
+  {{- $names = append $names .name }}
+  {{- $places = add $places .nodes 1 }}
+{{- end }}
+{{- if and .Values.cells (not .Values.endpoint.enabled) }}
+  {{- fail "cells need endpoint.enabled: only an endpoint routes to them" }}
+{{- end }}
+{{- if and .Values.cells (eq (.Values.endpoint.quorum | default "off") "off") }}
+  {{- fail "cells need an endpoint.quorum other than off: shards do not move without one" }}
+{{- end }}
+{{- if gt $places (include "synapsedb.maxNodes" . | int) }}
+  {{- fail (printf "maxNodes is %s, and these nodes and cells need %d; it cannot be raised for a cluster that exists" (include "synapsedb.maxNodes" .) $places) }}
+{{- end }}
+{{- toJson $cells }}
 {{- end }}
 
 {{/* What all pods have in common. They meet the Pod Security Standard "restricted". */}}

@@ -1,15 +1,15 @@
-{{- $name := include "synapsedb.name" . }}
 {{- $backup := .Values.backup }}
 {{- if ne (hasPrefix "/" $backup.store) (not (empty $backup.existingClaim)) }}
 {{- fail "backup.existingClaim and a backup.store below /archive go together" }}
 {{- end }}
 {{- if $backup.store }}
-{{- range $index := until (int .Values.nodes) }}
+{{- range $cell := include "synapsedb.cells" . | fromJsonArray }}
+{{- range $index := until (int $cell.nodes) }}
 ---
 apiVersion: batch/v1
 kind: CronJob
 metadata:
-  name: {{ $name }}-backup-{{ $index }}
+  name: {{ $cell.set }}-backup-{{ $index }}
   labels: {{- include "synapsedb.labels" $ | nindent 4 }}
 spec:
   schedule: {{ quote $backup.schedule }}
@@ -33,10 +33,10 @@ spec:
                 - sh
                 - -ec
                 - |
-                  wal-archive base --dsn 'host={{ $name }}-{{ $index }}.{{ $name }}-nodes user=postgres dbname=postgres'
+                  wal-archive base --dsn 'host={{ $cell.set }}-{{ $index }}.{{ $cell.set }}-nodes user=postgres dbname=postgres'
                   wal-archive prune --keep-window {{ $backup.keepWindow }} --confirm
               env:
-                - { name: SYNAPSE_STORE, value: {{ replace "{node}" (printf "n%d" $index) $backup.store | quote }} }
+                - { name: SYNAPSE_STORE, value: {{ replace "{node}" (printf "%s%d" $cell.prefix $index) $backup.store | quote }} }
                 - name: PGPASSWORD
                   valueFrom:
                     secretKeyRef: { name: {{ include "synapsedb.secret" $ }}, key: password }
@@ -49,5 +49,6 @@ spec:
           volumes:
             - { name: archive, persistentVolumeClaim: { claimName: {{ quote . }} } }
           {{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,9 +1,12 @@
+{{- range $cell := include "synapsedb.cells" . | fromJsonArray }}
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ include "synapsedb.name" . }}
-  labels: {{- include "synapsedb.labels" . | nindent 4 }}
+  name: {{ $cell.set }}
+  labels: {{- include "synapsedb.labels" $ | nindent 4 }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "synapsedb.nodes" . | nindent 6 }}
+    matchLabels: {{- $cell.selector | nindent 6 }}
+{{- end }}

@@ -1,22 +1,27 @@
 {{- $name := include "synapsedb.name" . }}
 {{- /* YAML reads a bare off as false. */}}
 {{- $quorum := .Values.endpoint.quorum | default "off" }}
+{{- $maxNodes := include "synapsedb.maxNodes" . }}
+{{- $connections := (.Values.postgres.parameters).max_connections | default 100 }}
+{{- range $cell := include "synapsedb.cells" . | fromJsonArray }}
+{{- with $ }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $cell.set }}
   labels: {{- include "synapsedb.labels" . | nindent 4 }}
 spec:
-  replicas: {{ .Values.nodes }}
-  serviceName: {{ $name }}-nodes
+  replicas: {{ $cell.nodes }}
+  serviceName: {{ $cell.set }}-nodes
   # At the first start no node is ready before all have met.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
-    matchLabels: {{- include "synapsedb.nodes" . | nindent 6 }}
+    matchLabels: {{- $cell.selector | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "synapsedb.nodes" . | nindent 8 }}
+      labels: {{- $cell.selector | nindent 8 }}
       {{- $ours := dict "kubectl.kubernetes.io/default-container" "synapsed" "prometheus.io/scrape" "true" "prometheus.io/port" "7403" }}
       annotations: {{- merge (dict) .Values.podAnnotations $ours | toYaml | nindent 8 }}
     spec:
@@ -32,7 +37,7 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{- include "synapsedb.nodes" . | nindent 20 }}
+                  matchLabels: {{- $cell.selector | nindent 20 }}
         {{- end }}
       containers:
         - name: postgres
@@ -47,6 +52,9 @@ spec:
             - --synchronous_commit=local
             - --synchronous_standby_names="synapsed capture"
             {{- end }}
+            {{- if .Values.cells }}
+            - --max_prepared_transactions={{ int $connections }}
+            {{- end }}
             {{- range $key, $value := .Values.postgres.parameters }}
             - {{ printf "--%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
             {{- end }}
@@ -58,7 +66,8 @@ spec:
               valueFrom:
                 secretKeyRef: { name: {{ include "synapsedb.secret" . }}, key: password }
           ports:
-            - { name: postgres, containerPort: 5432 }
+            {{- /* The Service finds its port 5432 by this name, and so only in main. */}}
+            - { name: {{ eq $cell.name "main" | ternary "postgres" "cell-postgres" }}, containerPort: 5432 }
           {{- if .Values.endpoint.enabled }}
           # A daemon that stops hands the writes over, and needs its server for that.
           lifecycle:
@@ -84,10 +93,16 @@ spec:
             - name: INDEX
               valueFrom:
                 fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
-            - { name: SYNAPSE_NODE, value: n$(INDEX) }
+            - { name: SYNAPSE_NODE, value: {{ $cell.prefix }}$(INDEX) }
             - { name: SYNAPSE_CLUSTER, value: {{ quote .Release.Name }} }
-            - { name: SYNAPSE_ADVERTISE, value: "{{ $name }}-$(INDEX).{{ $name }}-nodes:7401" }
+            - { name: SYNAPSE_ADVERTISE, value: "{{ $cell.set }}-$(INDEX).{{ $cell.set }}-nodes:7401" }
+            {{- if eq $cell.name "main" }}
             - { name: SYNAPSE_NODES, value: "{{ range until (int .Values.nodes) }}{{ $name }}-{{ . }}.{{ $name }}-nodes:7401 {{ end }}" }
+            {{- else }}
+            - { name: SYNAPSE_CELL, value: {{ quote $cell.name }} }
+            {{- /* A cluster begins with main alone, and the others join it. With one pod here, `nodes` restarts only main. */}}
+            - { name: SYNAPSE_NODES, value: "{{ $name }}-0.{{ $name }}-nodes:7401" }
+            {{- end }}
             - { name: SYNAPSE_CA_DIR, value: /authority }
             - name: SYNAPSE_JOIN_TOKEN
               valueFrom:
@@ -100,6 +115,10 @@ spec:
                 journal-limit = {{ quote .Values.synapsed.journalLimit }}
                 memory-limit = {{ quote .Values.synapsed.memoryLimit }}
                 exclude = {{ toJson .Values.synapsed.exclude }}
+                {{- /* The daemon's default is left out, so that older releases keep their pods. */}}
+                {{- if ne $maxNodes "16" }}
+                max-nodes = {{ $maxNodes }}
+                {{- end }}
                 {{- if .Values.endpoint.enabled }}
                 [endpoint]
                 listen = "0.0.0.0:5000"
@@ -163,3 +182,5 @@ spec:
         storageClassName: {{ quote . }}
         {{- end }}
     {{- end }}
+{{- end }}
+{{- end }}
