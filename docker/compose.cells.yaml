@@ -1,5 +1,5 @@
 # Adds the cell b to compose.yaml and compose.endpoint.yaml. docs/operate/containers.md is the manual.
-# Its nodes publish no ports: every endpoint routes to all cells, and every status page shows them.
+# Its nodes publish only their status pages: the endpoints of main route to all cells.
 x-settings: &settings
   command:
     - postgres
@@ -68,6 +68,7 @@ services:
     <<: *synapsed
     environment: { <<: *cell, SYNAPSE_NODE: b1, SYNAPSE_POSTGRES_HOST: pgb1 }
     depends_on: { <<: *main, pgb1: { condition: service_healthy } }
+    ports: ["${BIND:-127.0.0.1}:${PAGEB1_PORT:-7433}:7403"]
     volumes: [b1:/var/lib/synapse, socketb1:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pgb2:
@@ -77,6 +78,7 @@ services:
     <<: *synapsed
     environment: { <<: *cell, SYNAPSE_NODE: b2, SYNAPSE_POSTGRES_HOST: pgb2 }
     depends_on: { <<: *main, pgb2: { condition: service_healthy } }
+    ports: ["${BIND:-127.0.0.1}:${PAGEB2_PORT:-7443}:7403"]
     volumes: [b2:/var/lib/synapse, socketb2:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   pgb3:
@@ -86,6 +88,7 @@ services:
     <<: *synapsed
     environment: { <<: *cell, SYNAPSE_NODE: b3, SYNAPSE_POSTGRES_HOST: pgb3 }
     depends_on: { <<: *main, pgb3: { condition: service_healthy } }
+    ports: ["${BIND:-127.0.0.1}:${PAGEB3_PORT:-7453}:7403"]
     volumes: [b3:/var/lib/synapse, socketb3:/var/run/postgresql, archive:/archive, authority:/authority:ro]
 
   prometheus:

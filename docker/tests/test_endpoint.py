@@ -99,14 +99,14 @@ class Endpoint(unittest.TestCase):
             with self.subTest(text):
                 until(lambda text=text: query(text))
 
-        self.look_at_cells("cells.png", 1200)
-        self.look_at_cells("cells-phone.png", 360, color_scheme="dark", is_mobile=True)
+        self.look_at_cells("cells.png", 7403, 1200)
+        self.look_at_cells("cells-phone.png", 7433, 360, color_scheme="dark", is_mobile=True)
 
-    def look_at_cells(self, picture, width, **options):
+    def look_at_cells(self, picture, port, width, **options):
         with self.browser.new_page(viewport={"width": width, "height": 700}, **options) as page:
             errors = []
             page.on("pageerror", lambda error: errors.append(error))
-            page.goto("http://127.0.0.1:7403/")
+            page.goto(f"http://127.0.0.1:{port}/")
             cards = page.get_by_role("region", name="Cells").get_by_role("listitem")
             expect(cards).to_contain_text([re.compile(r"main.*\d+ shards.*n\d \(writer\)"), re.compile(r"b.*\d+ shards.*b\d \(writer\)")])
             expect(page.locator("#shards .shard")).to_have_count(256)
