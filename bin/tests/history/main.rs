@@ -2,9 +2,10 @@
 //! it for longer.
 //!
 //! `workloads` make the histories, `faults` disturb the cluster, and `checks` judge. Start at `on_postgres`. `doctored`
-//! shows that the checks find each kind of violation.
+//! shows that the checks find each kind of violation. `cells` and `points` are for a cluster of several cells.
 #![cfg(test)]
 
+mod cells;
 mod checks;
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
@@ -15,6 +16,7 @@ mod doctored;
 mod faketime;
 mod faults;
 mod on_postgres;
+mod points;
 #[path = "../faults_on_postgres/proxy.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod proxy;

@@ -7,7 +7,16 @@ use crate::settings::Settings;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_history_under_overlapping_faults_has_a_violation() {
+    run(Settings::from_environment()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn transactions_in_two_cells_stay_whole_under_moves_and_faults_and_at_each_restore_point() {
     let settings = Settings::from_environment();
+    run(Settings { cells: 2, ..settings }).await;
+}
+
+async fn run(settings: Settings) {
     if settings.faults.contains(&Fault::FullDisk) && !disks::are_private() {
         return disks::run_privately();
     }

@@ -6,9 +6,11 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::Instant;
 
+use crate::cells::{self, Cell, Mover};
 use crate::checks::ending::{self, Ending};
 use crate::checks::{Kind, Violation};
 use crate::faults::Faults;
+use crate::points;
 use crate::settings::Settings;
 use crate::stage::{Diary, PATIENCE, Stage, patiently};
 use crate::workloads::load::Load;
@@ -25,21 +27,20 @@ pub(crate) struct Counts {
 
 pub(crate) async fn run(settings: &Settings) -> Counts {
     let mut stage = Stage::new(settings).await;
-    let (load, endpoints) = (Load::new(&stage.schema), stage.endpoints());
+    let (load, endpoints) = (Load::new(&stage.schema, settings.cells > 1), stage.endpoints());
     if let Err(why) = stage.create(&load.tables()).await {
         panic!("the tables are not made {why}\n{}", stage.cluster.report().await);
     }
-    let diary = Diary { start: Instant::now() };
+    let (diary, mover) = (Diary { start: Instant::now() }, Mover::new(&stage));
     let mut faults = Faults::new(&mut stage, diary);
-    let stuck = disturb(
-        settings,
-        &load,
-        load.run(settings, &endpoints, diary.start),
-        &mut faults,
-    )
-    .await
-    .err();
+    let clients = load.run(settings, &endpoints, diary.start);
+    let mut stuck = disturb(settings, &load, clients, (&mover, diary), &mut faults)
+        .await
+        .err();
     let (took, (struck, ended)) = (diary.start.elapsed(), faults.finish());
+    if stuck.is_none() {
+        stuck = cells::until_clean(&stage).await.err();
+    }
 
     let mut ending = Ending {
         stuck,
@@ -49,7 +50,9 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
     let mut found = Vec::new();
     // A cluster that is stuck has no last state to check a history against.
     if ending.stuck.is_none() {
-        compare(&stage, &mut ending).await;
+        for cell in &stage.cells {
+            compare(&stage, cell, &mut ending).await;
+        }
         for (workload, _) in &load.workloads {
             found.push((workload.name(), workload.check(&stage).await));
         }
@@ -72,7 +75,11 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
         "{transactions} transactions in {took:.0?}, {} a second",
         transactions / took.as_secs().max(1)
     );
-    let violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
+    mover.print();
+    let mut violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
+    if violations == 0 && settings.cells > 1 {
+        violations = show("restore points", &points::check(&mut stage).await);
+    }
     if violations > 0 {
         keep_logs(&stage, settings).await;
     }
@@ -83,20 +90,23 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
     }
 }
 
-/// Faults begin when each workload has committed something, so that no check is empty.
+/// Faults begin when each workload has committed something and shards have moved, so that no check is empty.
 async fn disturb(
     settings: &Settings,
     load: &Load,
     clients: impl Future<Output = ()>,
+    (mover, diary): (&Mover, Diary),
     faults: &mut Faults<'_>,
 ) -> Result<(), String> {
     let mut clients = pin!(clients);
     let strikes = async {
         patiently(async || load.idle().map_or(Ok(()), Err)).await?;
+        patiently(async || mover.has_moved().then_some(()).ok_or("no shard moves".to_owned())).await?;
         faults.run(settings).await
     };
     tokio::select! {
         recovered = strikes => recovered?,
+        never = mover.run(settings.seed, diary) => never,
         () = &mut clients => unreachable!("clients go on until they are stopped"),
     }
     load.stop();
@@ -105,17 +115,21 @@ async fn disturb(
     faults.recover().await
 }
 
-async fn compare(stage: &Stage, ending: &mut Ending) {
-    let (cluster, names) = (&stage.cluster, stage.cluster.names());
+async fn compare(stage: &Stage, cell: &Cell, ending: &mut Ending) {
+    let (cluster, names) = (&stage.cluster, &cell.nodes);
     // The tables that schema changes make are empty, and have a check of their own.
     let tables = "SELECT 'app.' || tablename FROM pg_tables WHERE schemaname = 'app' AND tablename !~ '^made_'";
     for table in cluster.query(&names[0], tables).await.into_iter().flatten().flatten() {
-        for node in &names {
+        for node in names {
             let digest = format!("{:?}", cluster.digest(node, &table).await);
-            ending.digests.entry(table.clone()).or_default().push(digest);
+            ending
+                .digests
+                .entry(format!("{table} in {}", cell.name))
+                .or_default()
+                .push(digest);
         }
     }
-    for node in &names {
+    for node in names {
         let logged = "SELECT table_name, count(*) FROM synapse.conflict_log GROUP BY 1";
         for row in cluster.query(node, logged).await {
             let [table, count] = [&row[0], &row[1]].map(|value| value.as_deref().unwrap());
@@ -124,7 +138,8 @@ async fn compare(stage: &Stage, ending: &mut Ending) {
                 .insert(format!("{table} on {node}"), count.parse().unwrap());
         }
     }
-    for command in [&["verify"][..], &["schema", "diff"]] {
+    let of_cells = (stage.cells.len() > 1).then_some(&["cell", "verify"][..]);
+    for command in [&["verify"][..], &["schema", "diff"]].into_iter().chain(of_cells) {
         // On a busy machine a node may fail to answer in time. A difference stays.
         let run = async || stage.ctl(&names[0]).run(command).await;
         if run().await.is_err() && run().await.is_err() {

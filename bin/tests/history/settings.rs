@@ -15,7 +15,9 @@ pub(crate) struct Settings {
     pub(crate) duration: Duration,
     /// It decides the faults and what each client does. It does not decide how they interleave.
     pub(crate) seed: u64,
+    /// Of each cell.
     pub(crate) nodes: usize,
+    pub(crate) cells: usize,
     pub(crate) quorum: String,
     pub(crate) major: &'static str,
     /// Clients begin about so many transactions a second, if the cluster keeps up.
@@ -39,6 +41,7 @@ impl Settings {
             duration: Duration::from_secs_f64(variable("MINUTES").unwrap_or(1.0) * 60.0),
             seed: variable("SEED").unwrap_or(1),
             nodes: variable("NODES").unwrap_or(3),
+            cells: variable("CELLS").unwrap_or(1),
             quorum: variable("QUORUM").unwrap_or_else(|| "durable".to_owned()),
             major: variable::<String>("MAJOR").map_or("15", |major| major.leak()),
             rate: variable("RATE").unwrap_or(50),
@@ -49,6 +52,10 @@ impl Settings {
             "MINUTES and RATE are above 0"
         );
         assert!(settings.nodes >= 3, "NODES is at least 3: fewer have no failover");
+        assert!(
+            settings.cells == 1 || (2..=3).contains(&settings.cells) && settings.nodes == 3,
+            "CELLS is 1, or else 2 or 3 with NODES=3"
+        );
         assert!(
             ["durable", "applied"].contains(&&*settings.quorum),
             "QUORUM is durable or applied"
@@ -78,6 +85,7 @@ impl fmt::Display for Settings {
             duration,
             seed,
             nodes,
+            cells,
             quorum,
             major,
             rate,
@@ -92,7 +100,7 @@ impl fmt::Display for Settings {
         let minutes = duration.as_secs_f64() / 60.0;
         write!(
             out,
-            "make history SEED={seed} MINUTES={minutes} NODES={nodes} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults}"
+            "make history SEED={seed} MINUTES={minutes} NODES={nodes} CELLS={cells} QUORUM={quorum} MAJOR={major} RATE={rate} FAULTS={faults}"
         )
     }
 }

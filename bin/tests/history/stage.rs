@@ -7,14 +7,17 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use synapse_engine_sandbox::PgBin;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::cells::{self, Cell};
 use crate::cluster::{Cluster, Programs, Server, What};
 use crate::faketime;
 use crate::faults::disks::Disks;
 use crate::faults::links::Links;
 use crate::faults::plan::Fault;
+use crate::points;
 use crate::settings::Settings;
 use crate::workloads::session::{Endpoint, Port, Rows, Session};
 
@@ -31,6 +34,8 @@ pub(crate) struct Stage {
     /// They are unmounted before the cluster is removed.
     _disks: Disks,
     pub(crate) cluster: Cluster,
+    /// `main` is the first.
+    pub(crate) cells: Vec<Cell>,
     pub(crate) links: Links,
     pub(crate) schema: SchemaLock,
 }
@@ -39,6 +44,17 @@ impl Stage {
     pub(crate) async fn new(settings: &Settings) -> Stage {
         let servers = vec![Server::Major(settings.major); settings.nodes];
         let mut cluster = Cluster::start_with(&servers, |dir| programs(settings, dir)).await;
+        let cells = Cell::all(settings);
+        for cell in &cells[1..] {
+            for node in &cell.nodes {
+                let server = PgBin::All(server(settings, cluster.dir(), node));
+                let added = cluster.sandbox_mut();
+                added
+                    .add_to(cell.name.parse().unwrap(), node, &server, &|_| {})
+                    .await
+                    .unwrap();
+            }
+        }
         cluster
             .sql_all("CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE app TO app")
             .await;
@@ -55,12 +71,16 @@ impl Stage {
             }
         }
         let links = Links::lay(&cluster).await;
+        if cells.len() > 1 {
+            cells.iter().for_each(|cell| points::configure(&cluster, cell));
+        }
         for node in cluster.names() {
             cluster.start_again(&node, what).await;
         }
         Stage {
             _disks: disks,
             cluster,
+            cells,
             links,
             schema: SchemaLock::default(),
         }
@@ -69,6 +89,7 @@ impl Stage {
     /// Makes the role's schema in one transaction. On a busy machine the writer may change meanwhile.
     pub(crate) async fn create(&self, tables: &str) -> Result<(), String> {
         let all = format!("CREATE SCHEMA app; CREATE TABLE probes (id bigserial PRIMARY KEY); {tables}");
+        cells::add(self).await?;
         patiently(async || {
             let mut session = Session::open(self.endpoints()[0], Port::Writer).await?;
             let made = session
@@ -79,7 +100,8 @@ impl Stage {
             }
             self.is_well().await
         })
-        .await
+        .await?;
+        cells::spread(self).await
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Endpoint> {
@@ -94,13 +116,13 @@ impl Stage {
         }
     }
 
-    /// The first node that says that it is the writer.
-    pub(crate) async fn writer(&self) -> Option<String> {
+    /// The first node of a cell that says that it is the writer.
+    pub(crate) async fn writer(&self, cell: &Cell) -> Option<String> {
         let ask = async |node: String| {
             let status = self.cluster.get(&node, "/v1/status").await.ok()?.json();
             (status["writer"]["node"] == node).then_some(node)
         };
-        let answers: FuturesUnordered<_> = self.cluster.names().into_iter().map(ask).collect();
+        let answers: FuturesUnordered<_> = cell.nodes.iter().cloned().map(ask).collect();
         timeout(ASK_MAX, answers.filter_map(std::future::ready).next())
             .await
             .ok()?
@@ -108,8 +130,7 @@ impl Stage {
 
     /// No node has a problem, each endpoint writes and reads, and all nodes catch up.
     pub(crate) async fn is_well(&self) -> Result<(), String> {
-        let names = self.cluster.names();
-        for node in &names {
+        for node in &self.cluster.names() {
             self.ctl(node).run(&["status"]).await?;
         }
         for endpoint in self.endpoints() {
@@ -121,7 +142,10 @@ impl Stage {
                 sent.map_err(|error| format!("{sql}, through {endpoint:?}: {error:?}"))?;
             }
         }
-        self.ctl(&names[0]).run(&["wait", "--timeout", "20s"]).await
+        for cell in &self.cells {
+            self.ctl(&cell.nodes[0]).run(&["wait", "--timeout", "20s"]).await?;
+        }
+        Ok(())
     }
 
     /// What is stored, read on a node's own port.
@@ -133,9 +157,13 @@ impl Stage {
             .collect()
     }
 
-    /// What the first node stores. The others are compared with it.
+    /// What the first node of each cell stores. The others are compared with it.
     pub(crate) async fn rows(&self, sql: &str) -> Rows {
-        self.rows_on(&self.cluster.names()[0], sql).await
+        let mut rows = Rows::new();
+        for cell in &self.cells {
+            rows.extend(self.rows_on(&cell.nodes[0], sql).await);
+        }
+        rows
     }
 
     pub(crate) async fn pairs(&self, sql: &str) -> Vec<(i64, i64)> {
@@ -144,19 +172,24 @@ impl Stage {
 }
 
 /// libfaketime slows all programs down, so they run under it only if clocks are to jump.
-fn programs(settings: &Settings, dir: &Path) -> Programs {
+fn clock_library(settings: &Settings) -> Option<PathBuf> {
     let has_clocks = settings.faults.contains(&Fault::Clock);
-    let library = has_clocks.then(|| fs::canonicalize(faketime::LIBRARY).expect("run .ci/prerequisites test"));
-    let server = |n| {
-        let (node, bin) = (format!("n{n}"), Server::Major(settings.major).bin());
-        let faked = library
-            .as_ref()
-            .map(|library| faketime::faked_server(dir, library, &node, bin.clone()));
-        (node, faked.unwrap_or(bin))
-    };
-    let faked = library.as_ref().map(|library| faketime::faked_synapsed(dir, library));
+    has_clocks.then(|| fs::canonicalize(faketime::LIBRARY).expect("run .ci/prerequisites test"))
+}
+
+fn server(settings: &Settings, dir: &Path, node: &str) -> PathBuf {
+    let bin = Server::Major(settings.major).bin();
+    match clock_library(settings) {
+        Some(library) => faketime::faked_server(dir, &library, node, bin),
+        None => bin,
+    }
+}
+
+fn programs(settings: &Settings, dir: &Path) -> Programs {
+    let nodes = (1..=settings.nodes).map(|n| format!("n{n}"));
+    let faked = clock_library(settings).map(|library| faketime::faked_synapsed(dir, &library));
     Programs {
-        servers: (1..=settings.nodes).map(server).collect(),
+        servers: nodes.map(|node| (node.clone(), server(settings, dir, &node))).collect(),
         synapsed: faked.unwrap_or_else(|| env!("CARGO_BIN_EXE_synapsed").into()),
         schema_changes: None,
         endpoint: Some(format!("quorum = '{}'", settings.quorum)),
@@ -188,23 +221,25 @@ pub(crate) struct Ctl {
 impl Ctl {
     /// The error has all that it has printed.
     pub(crate) async fn run(&self, arguments: &[&str]) -> Result<(), String> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_synapsectl"));
-        command
-            .args(arguments)
-            .arg("--config")
-            .arg(&self.config)
-            .kill_on_drop(true);
-        let output = command.output().await.unwrap();
-        if output.status.success() {
-            return Ok(());
-        }
-        let said = [output.stderr, output.stdout].concat();
-        Err(format!(
-            "{} on {}: {}",
-            arguments.join(" "),
-            self.node,
-            String::from_utf8_lossy(&said).trim()
-        ))
+        let all = [arguments, &["--config", self.config.to_str().unwrap()]].concat();
+        let said = |why| format!("{} on {}: {why}", arguments.join(" "), self.node);
+        run("synapsectl", &all).await.map(drop).map_err(said)
+    }
+}
+
+/// Runs one of our programs, and returns its output. The error has all that it has printed.
+pub(crate) async fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
+    let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_synapsectl")).with_file_name(program));
+    let output = command
+        .args(arguments)
+        .kill_on_drop(true)
+        .output()
+        .await
+        .expect(program);
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(text(&[output.stderr, output.stdout].concat())),
     }
 }
 

@@ -6,6 +6,8 @@ pub(crate) mod documents;
 pub(crate) mod ending;
 pub(crate) mod families;
 pub(crate) mod lists;
+pub(crate) mod payments;
+pub(crate) mod points;
 pub(crate) mod receipts;
 
 use std::time::Duration;
@@ -56,7 +58,7 @@ pub(crate) enum Kind {
     Cycle,
     /// The stored row is not the one that the client was told of.
     WrongAnswer,
-    /// Two clients were given the same name, job or id.
+    /// Two clients were given the same name, job or id, or two cells the same shard.
     TwoOwners,
     /// The balances of one read do not add up.
     WrongTotal,
@@ -85,7 +87,7 @@ pub(crate) struct Violation {
 }
 
 impl Kind {
-    fn of(self, detail: String) -> Violation {
+    pub(crate) fn of(self, detail: String) -> Violation {
         Violation { kind: self, detail }
     }
 }

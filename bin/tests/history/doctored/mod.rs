@@ -1,5 +1,6 @@
 //! Each check gets an honest history, and then that history with one thing changed.
 
+mod cells;
 mod lists;
 mod rows;
 

@@ -28,7 +28,8 @@ const TICK: Duration = Duration::from_millis(100);
 enum Harm {
     Down(What),
     Frozen(Vec<Process>),
-    CutFrom(Vec<String>),
+    /// Between these pairs.
+    Cut(Vec<[String; 2]>),
     Full(What),
     Clock,
 }
@@ -68,7 +69,7 @@ impl Faults<'_> {
     /// Follows the plan for the time of a round. Fails if the cluster does not recover where it has to.
     pub(crate) async fn run(&mut self, settings: &Settings) -> Result<(), String> {
         let end = Instant::now() + settings.duration;
-        for strike in plan::plan(settings.seed, &settings.faults, settings.nodes) {
+        for strike in plan::plan(settings.seed, &settings.faults, settings.nodes, settings.cells) {
             self.tend_until(end.min(Instant::now() + strike.after)).await;
             if Instant::now() >= end {
                 break;
@@ -114,7 +115,7 @@ impl Faults<'_> {
         if fault == Fault::Leave || (fault == Fault::Drain && !self.absence.is_empty()) {
             self.recover().await?;
         }
-        let (node, mut peers) = self.aim(strike).await;
+        let (node, peers) = self.aim(strike).await;
         let peer = peers[strike.peer - 1].clone();
         self.diary.note(&format!(
             "{} of {node} for {lasts:.1?} ({what:?}, with {peer})",
@@ -126,7 +127,7 @@ impl Faults<'_> {
             asked: self.stage.ctl(&peer),
             diary: self.diary,
         };
-        let Stage { cluster, links, .. } = &*self.stage;
+        let cluster = &self.stage.cluster;
         let harm = match fault {
             Fault::Kill | Fault::Stop => {
                 let signals = if fault == Fault::Kill {
@@ -139,21 +140,7 @@ impl Faults<'_> {
             }
             Fault::Freeze => Harm::Frozen(processes::freeze(cluster, &node, what)),
             Fault::PowerLoss => self.lose_power(&node).await,
-            Fault::Cut => {
-                peers.iter().for_each(|peer| links.cut(&node, peer));
-                Harm::CutFrom(peers)
-            }
-            Fault::OneWay => {
-                peers.retain(|other| what == What::Both || *other == peer);
-                peers.iter().for_each(|peer| {
-                    if heads {
-                        links.lose(&node, peer)
-                    } else {
-                        links.lose(peer, &node)
-                    }
-                });
-                Harm::CutFrom(peers)
-            }
+            Fault::Cut | Fault::OneWay => self.cut(strike, &node, &peers),
             Fault::FullDisk => {
                 disks::fill(cluster, &node, what);
                 Harm::Full(what)
@@ -181,13 +168,39 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// The node that a strike hits, and all others.
+    /// The node that a strike hits, and the others of its cell.
     async fn aim(&self, strike: Strike) -> (String, Vec<String>) {
-        let mut names = self.stage.cluster.names();
-        let writer = self.stage.writer().await.filter(|_| strike.seeks_writer);
+        let count = self.stage.cells[0].nodes.len();
+        let cell = &self.stage.cells[strike.node / count];
+        let writer = self.stage.writer(cell).await.filter(|_| strike.seeks_writer);
+        let mut names = cell.nodes.clone();
         let place = names.iter().position(|name| Some(name) == writer.as_ref());
-        names.rotate_left(place.unwrap_or(strike.node));
+        names.rotate_left(place.unwrap_or(strike.node % count));
         (names.remove(0), names)
+    }
+
+    fn cut(&self, strike: Strike, node: &str, peers: &[String]) -> Harm {
+        let mut others = self.stage.cluster.names();
+        others.retain(|other| other != node);
+        let mut own = vec![node];
+        if strike.fault == Fault::OneWay && strike.what != What::Both {
+            others = vec![peers[strike.peer - 1].clone()];
+        } else if strike.fault == Fault::Cut && strike.heads && others.len() > peers.len() {
+            others.retain(|other| !peers.contains(other));
+            own.extend(peers.iter().map(String::as_str));
+        }
+        let pairs = own
+            .iter()
+            .flat_map(|own| others.iter().map(|other| [(*own).to_owned(), other.clone()]));
+        let (pairs, links) = (Vec::from_iter(pairs), &self.stage.links);
+        for [own, other] in &pairs {
+            match (strike.fault == Fault::Cut, strike.heads) {
+                (true, _) => links.cut(own, other),
+                (false, true) => links.lose(own, other),
+                (false, false) => links.lose(other, own),
+            }
+        }
+        Harm::Cut(pairs)
     }
 
     async fn lose_power(&mut self, node: &str) -> Harm {
@@ -210,7 +223,7 @@ impl Faults<'_> {
         match harm {
             Harm::Down(_) => {}
             Harm::Frozen(all) => all.iter().for_each(|process| process.signal(Signal::CONT)),
-            Harm::CutFrom(peers) => peers.iter().for_each(|peer| links.mend(node, peer)),
+            Harm::Cut(pairs) => pairs.iter().for_each(|[a, b]| links.mend(a, b)),
             Harm::Full(what) => {
                 disks::free(cluster, node, what);
                 self.journals.keep(&cluster.data_dir(node));

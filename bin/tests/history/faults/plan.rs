@@ -17,7 +17,7 @@ pub(crate) enum Fault {
     Freeze,
     /// All processes of a node die at once, and what they had not synced is lost.
     PowerLoss,
-    /// A node is cut off from its peers. Clients still reach it.
+    /// A node is cut off from all others, or its whole cell from the other cells. Clients still reach it.
     Cut,
     /// What one node sends to another is lost.
     OneWay,
@@ -59,6 +59,7 @@ pub(super) struct Strike {
     pub(super) fault: Fault,
     /// Whether it hits the writer of that moment, if there is one, in place of `node`.
     pub(super) seeks_writer: bool,
+    /// Among the nodes of all cells. It also chooses the cell whose writer is sought.
     pub(super) node: usize,
     /// How many places further the second node is, for a fault that needs one.
     pub(super) peer: usize,
@@ -70,7 +71,7 @@ pub(super) struct Strike {
 }
 
 /// Strikes without end, in bursts that overlap. Every fault comes before any comes again, but kills come three times.
-pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize) -> impl Iterator<Item = Strike> + use<> {
+pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize, cells: usize) -> impl Iterator<Item = Strike> + use<> {
     let mut random = StdRng::seed_from_u64(seed);
     let kills = faults.iter().filter(|fault| **fault == Fault::Kill);
     let all: Vec<Fault> = faults.iter().chain(kills.clone()).chain(kills).copied().collect();
@@ -86,7 +87,7 @@ pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize) -> impl Iterator<I
             after: Duration::from_millis(random.random_range(after)),
             lasts: Duration::from_millis(random.random_range(500..5_000)),
             seeks_writer: random.random_ratio(3, 5),
-            node: random.random_range(0..nodes),
+            node: random.random_range(0..nodes * cells),
             peer: random.random_range(1..nodes),
             what: *[What::Engine, What::Postgres, What::Both].choose(&mut random)?,
             heads: random.random(),

@@ -11,7 +11,7 @@ use crate::checks::receipts::{self, Receipt};
 use crate::stage::Stage;
 
 /// Runs a statement that returns one value or none, alone or in a transaction. Its first parameter is the token.
-async fn claim(client: &mut Client, sql: &str, more: &[i64]) -> Receipt {
+pub(super) async fn claim(client: &mut Client, sql: &str, more: &[i64]) -> Receipt {
     let is_alone = client.random.random();
     let (call, rows) = client
         .call(async |session, token| {

@@ -19,8 +19,20 @@ fn body(author: &str) -> String {
     format!("repeat(document || ':' || {author} || ';', 1000)")
 }
 
-#[derive(Default)]
-pub(super) struct Documents(RefCell<Vec<Update>>);
+pub(super) struct Documents {
+    /// Then the key begins with the shard key.
+    is_sharded: bool,
+    history: RefCell<Vec<Update>>,
+}
+
+impl Documents {
+    pub(super) fn new(is_sharded: bool) -> Documents {
+        Documents {
+            is_sharded,
+            history: RefCell::default(),
+        }
+    }
+}
 
 impl Workload for Documents {
     fn name(&self) -> &'static str {
@@ -28,12 +40,17 @@ impl Workload for Documents {
     }
 
     fn tables(&self) -> String {
+        let key = if self.is_sharded { "document, key" } else { "key" };
         format!(
-            "CREATE TABLE documents (key bigint PRIMARY KEY, document bigint, count bigint, author bigint, body text);
+            "CREATE TABLE documents (key bigint, document bigint NOT NULL, count bigint, author bigint, body text, PRIMARY KEY ({key}));
              ALTER TABLE documents ALTER body SET STORAGE EXTERNAL;
              INSERT INTO documents SELECT document, document, 0, 0, {} FROM generate_series(0, {DOCUMENTS} - 1) document;",
             body("0")
         )
+    }
+
+    fn kinds(&self) -> &'static str {
+        "SELECT synapse.shard_table('documents', 'document');"
     }
 
     fn clients(&self) -> &'static [Port] {
@@ -57,7 +74,7 @@ impl Workload for Documents {
                 .call(async |session, token| session.alone(&sql, &[document, token, key]).await)
                 .await;
             let counts = rows.unwrap_or_default().concat();
-            self.0.borrow_mut().push(Update {
+            self.history.borrow_mut().push(Update {
                 call,
                 document,
                 writes_body,
@@ -80,7 +97,7 @@ impl Workload for Documents {
                 digest_wanted: row[4],
             };
             let stored: Vec<_> = stage.rows(&sql).await.into_iter().map(row).collect();
-            documents::check(DOCUMENTS, &self.0.borrow(), &stored)
+            documents::check(DOCUMENTS, &self.history.borrow(), &stored)
         })
     }
 }

@@ -16,12 +16,20 @@ const RECENT: Token = 2_000;
 
 #[derive(Default)]
 pub(super) struct Families {
+    is_sharded: bool,
     history: RefCell<History>,
     /// Those that were acknowledged, and that nobody has tried to delete.
     standing: RefCell<Vec<Token>>,
 }
 
 impl Families {
+    pub(super) fn new(is_sharded: bool) -> Families {
+        Families {
+            is_sharded,
+            ..Families::default()
+        }
+    }
+
     async fn create(&self, client: &mut Client) {
         let (call, answer) = client
             .call(async |session, token| {
@@ -54,9 +62,20 @@ impl Families {
     }
 
     async fn read(&self, client: &mut Client) {
-        let sql = "SELECT count(*) FROM children c WHERE family > $1 AND NOT EXISTS (SELECT FROM parents WHERE id = c.parent)";
+        let last = self.standing.borrow().last().copied().unwrap_or_default();
         let (call, rows) = client
-            .call(async |session, token| session.query(sql, &[token - RECENT]).await)
+            .call(async |session, token| {
+                let (comparison, family) = if self.is_sharded {
+                    ('=', last)
+                } else {
+                    ('>', token - RECENT)
+                };
+                let sql = format!(
+                    "SELECT count(*) FROM children c WHERE family {comparison} $1
+                        AND NOT EXISTS (SELECT FROM parents WHERE id = c.parent AND family = c.family)"
+                );
+                session.query(&sql, &[family]).await
+            })
             .await;
         self.history
             .borrow_mut()
@@ -71,10 +90,14 @@ impl Workload for Families {
     }
 
     fn tables(&self) -> String {
-        "CREATE TABLE parents (id bigserial PRIMARY KEY, family bigint);
-         CREATE TABLE children (id bigserial PRIMARY KEY, family bigint, parent bigint REFERENCES parents ON DELETE CASCADE);
+        "CREATE TABLE parents (id bigserial PRIMARY KEY, family bigint NOT NULL);
+         CREATE TABLE children (id bigserial PRIMARY KEY, family bigint NOT NULL, parent bigint REFERENCES parents ON DELETE CASCADE);
          CREATE INDEX ON parents (family); CREATE INDEX ON children (family); CREATE INDEX ON children (parent);"
             .to_owned()
+    }
+
+    fn kinds(&self) -> &'static str {
+        "SELECT synapse.shard_table('parents', 'family'), synapse.shard_table('children', 'family');"
     }
 
     fn clients(&self) -> &'static [Port] {

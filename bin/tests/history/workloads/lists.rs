@@ -33,14 +33,16 @@ enum Way {
 
 pub(super) struct Appends {
     isolation: Isolation,
+    is_sharded: bool,
     writes: Cell<i64>,
     history: RefCell<Vec<Transaction>>,
 }
 
 impl Appends {
-    pub(super) fn new(isolation: Isolation) -> Appends {
+    pub(super) fn new(isolation: Isolation, is_sharded: bool) -> Appends {
         Appends {
             isolation,
+            is_sharded,
             writes: Cell::new(0),
             history: RefCell::default(),
         }
@@ -62,15 +64,24 @@ impl Appends {
         format!("INSERT INTO {table} AS l VALUES {rows} ON CONFLICT (key) DO UPDATE SET tokens = l.tokens || $1")
     }
 
-    async fn read(&self, session: &mut Session, first: Key, last: Key) -> Result<Lists, Error> {
-        let rows = session
-            .query(&self.select("WHERE key BETWEEN $1 AND $2"), &[first, last])
-            .await?;
-        let mut lists = gather(&rows);
-        for key in first..=last {
-            lists.entry(key).or_default();
+    /// One for each statement. A sharded table is read key by key.
+    async fn read(&self, session: &mut Session, first: Key, last: Key) -> Result<Vec<Lists>, Error> {
+        let (condition, ranges) = match self.is_sharded {
+            true => (
+                "WHERE key = $1 AND key = $2",
+                (first..=last).map(|key| [key, key]).collect(),
+            ),
+            false => ("WHERE key BETWEEN $1 AND $2", vec![[first, last]]),
+        };
+        let mut reads = Vec::new();
+        for range in ranges {
+            let mut lists = gather(&session.query(&self.select(condition), &range).await?);
+            for key in range[0]..=range[1] {
+                lists.entry(key).or_default();
+            }
+            reads.push(lists);
         }
-        Ok(lists)
+        Ok(reads)
     }
 
     async fn reader(&self, client: &mut Client) -> Transaction {
@@ -80,12 +91,12 @@ impl Appends {
         let (call, _) = client
             .call(async |session, _| {
                 if !is_long {
-                    reads.push(latest(session).await?);
+                    reads.extend(latest(session).await?);
                     return Ok(());
                 }
                 session.send("BEGIN").await?;
                 for _ in 0..LONG_READ.0 {
-                    reads.push(latest(session).await?);
+                    reads.extend(latest(session).await?);
                     tokio::time::sleep(LONG_READ.1).await;
                 }
                 session.send("COMMIT").await
@@ -128,7 +139,7 @@ impl Appends {
                     }
                     Way::Steps => {
                         session.send(begin).await?;
-                        reads.push(self.read(session, read, read + 1).await?);
+                        reads.extend(self.read(session, read, read + 1).await?);
                         session.query(&append, &[token, a]).await?;
                     }
                     Way::Savepoint => {
@@ -172,6 +183,14 @@ impl Workload for Appends {
             "CREATE TABLE {} (key bigint PRIMARY KEY, tokens bigint[] NOT NULL);",
             self.name()
         )
+    }
+
+    fn kinds(&self) -> &'static str {
+        if self.is_sharded {
+            "SELECT synapse.shard_table('lists', 'key');"
+        } else {
+            ""
+        }
     }
 
     fn clients(&self) -> &'static [Port] {

@@ -24,19 +24,28 @@ type SharedTally = Rc<RefCell<Tally>>;
 
 pub(crate) struct Load {
     pub(crate) workloads: Vec<(Box<dyn Workload>, SharedTally)>,
+    has_cells: bool,
     is_over: Cell<bool>,
 }
 
 impl Load {
-    pub(crate) fn new(schema: &SchemaLock) -> Load {
+    pub(crate) fn new(schema: &SchemaLock, has_cells: bool) -> Load {
         Load {
-            workloads: super::all(schema).into_iter().map(|it| (it, Rc::default())).collect(),
+            workloads: super::all(schema, has_cells)
+                .into_iter()
+                .map(|it| (it, Rc::default()))
+                .collect(),
+            has_cells,
             is_over: Cell::new(false),
         }
     }
 
     pub(crate) fn tables(&self) -> String {
-        self.workloads.iter().map(|(workload, _)| workload.tables()).collect()
+        let kinds = |workload: &dyn Workload| if self.has_cells { workload.kinds() } else { "" };
+        self.workloads
+            .iter()
+            .map(|(it, _)| it.tables() + kinds(it.as_ref()))
+            .collect()
     }
 
     /// A workload that has not committed anything yet.

@@ -10,7 +10,8 @@ mod documents;
 mod families;
 mod lists;
 pub(crate) mod load;
-mod schema;
+pub(crate) mod payments;
+pub(crate) mod schema;
 pub(crate) mod session;
 
 use futures_util::future::LocalBoxFuture;
@@ -27,6 +28,11 @@ pub(crate) trait Workload {
     /// The statements that make its tables and first rows.
     fn tables(&self) -> String;
 
+    /// The statements that shard its tables, if there are several cells. Other tables stay in `main`.
+    fn kinds(&self) -> &'static str {
+        ""
+    }
+
     /// The port of each of its clients.
     fn clients(&self) -> &'static [Port];
 
@@ -37,16 +43,21 @@ pub(crate) trait Workload {
     fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>>;
 }
 
-fn all(schema: &SchemaLock) -> Vec<Box<dyn Workload>> {
-    vec![
-        Box::new(lists::Appends::new(Isolation::ReadCommitted)),
-        Box::new(lists::Appends::new(Isolation::Serializable)),
+fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
+    let mut all: Vec<Box<dyn Workload>> = vec![
+        Box::new(lists::Appends::new(Isolation::ReadCommitted, has_cells)),
+        Box::new(lists::Appends::new(Isolation::Serializable, false)),
         Box::new(bank::Bank::new(bank::Business::Transfers)),
         Box::new(bank::Bank::new(bank::Business::Swaps)),
         Box::new(claims::Names::default()),
         Box::new(claims::Queue::default()),
-        Box::new(families::Families::default()),
-        Box::new(documents::Documents::default()),
-        Box::new(schema::Changes::new(schema.clone())),
-    ]
+        Box::new(families::Families::new(has_cells)),
+        Box::new(documents::Documents::new(has_cells)),
+        Box::new(schema::Changes::new(schema.clone(), has_cells)),
+    ];
+    if has_cells {
+        all.push(Box::new(payments::Payments::default()));
+        all.push(Box::new(payments::Notices::default()));
+    }
+    all
 }

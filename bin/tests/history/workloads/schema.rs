@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
 use rand::Rng;
+use rand::seq::IndexedRandom;
 
 use super::{Client, Port, Workload};
 use crate::checks::Violation;
@@ -14,20 +15,27 @@ use crate::stage::{SchemaLock, Stage};
 /// A change holds up the writers of its table on all nodes, so changes are rare.
 const PAUSE_MAX: Duration = Duration::from_secs(4);
 
-const MADE: &str = "SELECT substr(name, 6) FROM (
+pub(crate) const MADE: &str = "SELECT substr(name, 6) FROM (
         SELECT relname::text FROM pg_class
-        UNION ALL SELECT attname::text FROM pg_attribute WHERE attrelid = 'transfers_ledger'::regclass
+        UNION ALL SELECT attname::text FROM pg_attribute WHERE attrelid IN (to_regclass('transfers_ledger'), to_regclass('entries'))
     ) made (name) WHERE name ~ '^made_[0-9]+$'";
 
 pub(super) struct Changes {
     lock: SchemaLock,
+    /// Those that it changes.
+    tables: &'static [&'static str],
     history: RefCell<Vec<Receipt>>,
 }
 
 impl Changes {
-    pub(super) fn new(lock: SchemaLock) -> Changes {
+    pub(super) fn new(lock: SchemaLock, has_cells: bool) -> Changes {
         Changes {
             lock,
+            tables: if has_cells {
+                &["transfers_ledger", "entries"]
+            } else {
+                &["transfers_ledger"]
+            },
             history: RefCell::default(),
         }
     }
@@ -50,11 +58,12 @@ impl Workload for Changes {
         Box::pin(async move {
             if let Ok(_held) = self.lock.try_lock() {
                 let (kind, is_alone) = (client.random.random_range(0..3), client.random.random());
+                let table = self.tables.choose(&mut client.random).unwrap();
                 let (call, _) = client
                     .call(async |session, token| {
                         let sql = match kind {
-                            0 => format!("ALTER TABLE transfers_ledger ADD made_{token} int DEFAULT 1"),
-                            1 => format!("CREATE INDEX made_{token} ON transfers_ledger (id) WHERE token = {token}"),
+                            0 => format!("ALTER TABLE {table} ADD made_{token} int DEFAULT 1"),
+                            1 => format!("CREATE INDEX made_{token} ON {table} (id) WHERE token = {token}"),
                             _ => format!("CREATE TABLE made_{token} (id int PRIMARY KEY)"),
                         };
                         if is_alone {
