@@ -9,7 +9,7 @@ use crate::{Error, Move, Shard, ShardSet};
 
 /// Weights are parts of this. With it, all products below fit into 128 bits.
 const WHOLE: u128 = 1 << 32;
-/// An unused shard weighs a tenth of the mean, because new keys will come to it.
+/// No shard weighs less than a tenth of the mean, because new keys will come to it.
 const WEIGHT_MIN: u128 = WHOLE / 2560;
 /// Cells within a twentieth of their share are even.
 const TOLERANCE: u128 = 20;
@@ -53,22 +53,35 @@ impl Layout {
     /// # Errors
     /// [`Error::NoRoom`].
     pub fn plan(&self) -> Result<Vec<Planned>, Error> {
+        let is_used = |shard: &Shard| self.shards[shard.index()].1 != Usage::default();
+        let used = ShardSet::from_iter(ShardSet::ALL.iter().filter(is_used));
+        // New keys come to all shards alike. So the unused ones are divided by themselves, however little they weigh.
+        let [of_used, of_unused] = [self.divide(used)?, self.divide(ShardSet::ALL - used)?];
+        let owner = |shard: Shard| {
+            if used.contains(shard) {
+                of_used[shard.index()]
+            } else {
+                of_unused[shard.index()]
+            }
+        };
+        Ok(self.moves_to(owner))
+    }
+
+    /// The cells that these shards should have, if there were no others.
+    fn divide(&self, shards: ShardSet) -> Result<[CellName; Shard::COUNT], Error> {
         let with_room = self.capacities.iter().filter(|(_, capacity)| **capacity > 0);
+        let load = |capacity: &u16| Load {
+            weight: 0,
+            capacity: (*capacity).into(),
+        };
         let mut draft = Draft {
             owners: self.shards.map(|(cell, _)| cell),
             weights: self.weights(),
-            loads: with_room
-                .map(|(cell, capacity)| {
-                    (
-                        *cell,
-                        Load {
-                            weight: 0,
-                            capacity: (*capacity).into(),
-                        },
-                    )
-                })
-                .collect(),
+            loads: with_room.map(|(cell, capacity)| (*cell, load(capacity))).collect(),
         };
+        (ShardSet::ALL - shards)
+            .iter()
+            .for_each(|other| draft.weights[other.index()] = 0);
         for (cell, weight) in draft.owners.iter().zip(draft.weights) {
             draft.loads.entry(*cell).and_modify(|load| load.weight += weight);
         }
@@ -76,7 +89,7 @@ impl Layout {
             self.capacities.get(cell).ok_or(Error::NoRoom(*shard))?;
             draft.put(*shard, *cell);
         }
-        let mut free = Vec::from_iter(ShardSet::ALL.iter().filter(|shard| !self.pins.contains_key(shard)));
+        let mut free = Vec::from_iter(shards.iter().filter(|shard| !self.pins.contains_key(shard)));
         free.sort_by_key(|shard| Reverse(draft.weights[shard.index()]));
         for shard in &free {
             if !draft.loads.contains_key(&draft.owners[shard.index()]) {
@@ -86,7 +99,7 @@ impl Layout {
         while let Some((shard, cell)) = draft.improvement(&free) {
             draft.put(shard, cell);
         }
-        Ok(self.moves_to(&draft.owners))
+        Ok(draft.owners)
     }
 
     /// Whether a cell that has a capacity is 20 % above its share of what such cells have.
@@ -120,10 +133,10 @@ impl Layout {
         std::array::from_fn(|at| bytes[at].max(transactions[at]).max(WEIGHT_MIN))
     }
 
-    fn moves_to(&self, owners: &[CellName; Shard::COUNT]) -> Vec<Planned> {
+    fn moves_to(&self, owner: impl Fn(Shard) -> CellName) -> Vec<Planned> {
         let mut ways = BTreeMap::<_, Vec<Shard>>::new();
         for shard in ShardSet::ALL.iter() {
-            ways.entry((self.shards[shard.index()].0, owners[shard.index()]))
+            ways.entry((self.shards[shard.index()].0, owner(shard)))
                 .or_default()
                 .push(shard);
         }

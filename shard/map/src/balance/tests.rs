@@ -64,6 +64,21 @@ fn a_busy_shard_gets_a_cell_to_itself_and_the_others_are_even() {
 }
 
 #[test]
+fn a_new_cell_of_a_young_cluster_gets_half_of_the_keys_to_come() {
+    let mut layout = one_cell();
+    layout
+        .shards
+        .iter_mut()
+        .take(24)
+        .for_each(|(_, usage)| usage.bytes = 100);
+    layout.capacities.insert(cell(1), 1);
+    carry_out(&mut layout);
+    let used = layout.shards[..24].iter().filter(|(owner, _)| *owner == cell(1));
+    assert_eq!(used.count(), 12);
+    assert!(count(&layout, 1).abs_diff(128) <= 128 / 20);
+}
+
+#[test]
 fn a_shard_without_a_cell_is_named() {
     let mut layout = one_cell();
     layout.capacities.insert(cell(0), 0);
