@@ -338,6 +338,7 @@ async fn detached(config: &Config, discard: Discard) -> Result<Detached, Failure
                 Setup::Living { .. }
                     | Setup::SlotActive { .. }
                     | Setup::OriginActive { .. }
+                    | Setup::PreparedPart { .. }
                     | Setup::SkippedRows { .. }
                     | Setup::DisplacedRows { .. }
                     | Setup::Busy { .. }

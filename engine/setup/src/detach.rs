@@ -56,6 +56,7 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
     if ours {
         refuse_living(client).await?;
         refuse_other_roles(client).await?;
+        refuse_parts(client).await?;
         refuse_losses(client, request.discard).await?;
     }
     if let Some(slot) = &request.slot {
@@ -131,6 +132,18 @@ async fn refuse_losses(client: &Client, discard: Discard) -> Result<()> {
         return Err(Error::DisplacedRows { rows: displaced });
     }
     Ok(())
+}
+
+async fn refuse_parts(client: &Client) -> Result<()> {
+    let sql =
+        "SELECT min(gid) FROM pg_prepared_xacts WHERE database = current_database() AND gid LIKE 'synapse part %'";
+    let found = client
+        .query_one(sql, &[])
+        .await
+        .map_err(Error::doing("look for prepared parts"))?;
+    found
+        .get::<_, Option<String>>(0)
+        .map_or(Ok(()), |name| Err(Error::PreparedPart { name }))
 }
 
 /// The number of rows in a table. It is 0 if an earlier version did not create the table.

@@ -79,6 +79,14 @@ pub enum Error {
         /// PostgreSQL's message about the first.
         first: String,
     },
+    /// A part of a transaction in several cells would keep its locks for ever.
+    #[error(
+        "failed to detach: \"{name}\" is prepared here, as a part of a transaction in several cells\nhint: start the daemon, which ends it. If its cell is gone, end it with COMMIT PREPARED or ROLLBACK PREPARED"
+    )]
+    PreparedPart {
+        /// The first one.
+        name: String,
+    },
     /// Skipped transactions would be lost.
     #[error(
         "failed to detach: synapse.skipped holds {rows} transactions\nhint: keep a copy of them and detach with --discard-skipped"
@@ -153,6 +161,7 @@ impl Error {
             | Error::SchemaTaken
             | Error::OtherNode { .. }
             | Error::Failed { .. }
+            | Error::PreparedPart { .. }
             | Error::SkippedRows { .. }
             | Error::DisplacedRows { .. }
             | Error::Refused(_) => ErrorClass::Definite,

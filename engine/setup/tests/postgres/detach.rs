@@ -110,6 +110,24 @@ async fn skipped_transactions_and_displaced_rows_are_lost_only_when_asked() {
 }
 
 #[tokio::test]
+async fn a_prepared_part_keeps_a_database_from_being_detached() {
+    for server in Server::each(FIT) {
+        let mut client = server.database("app").await;
+        install(&mut client, &wanted()).await.unwrap();
+        let part = "BEGIN; INSERT INTO synapse.commits VALUES (1, 'main', false); PREPARE TRANSACTION 'synapse part 1 for main'";
+        client.batch_execute(part).await.unwrap();
+        let error = detach(&mut client, &PLAIN).await.unwrap_err();
+        assert!(matches!(error, Error::PreparedPart { .. }), "{error}");
+        assert_eq!(value::<i64>(&client, "SELECT count(*) FROM pg_publication").await, 1);
+        client
+            .batch_execute("ROLLBACK PREPARED 'synapse part 1 for main'")
+            .await
+            .unwrap();
+        detach(&mut client, &PLAIN).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn a_schema_of_an_earlier_version_is_taken_away_too() {
     for server in Server::each(FIT) {
         let mut client = server.database("app").await;
