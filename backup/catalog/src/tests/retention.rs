@@ -130,6 +130,26 @@ fn a_backup_in_the_making_keeps_what_it_names() {
 }
 
 #[test]
+fn a_restore_point_goes_with_the_last_backup_before_it() {
+    let point = |minutes: i64, is_named| {
+        (
+            Object::Point {
+                time: PgTimestamp(minutes * HOUR / 60),
+                is_named,
+            },
+            1,
+        )
+    };
+    let points = [point(90, true), point(119, false), point(121, false), point(200, true)];
+    let complete = [backup(1, &[1]), backup(2, &[2]), backup(3, &[3])];
+    let keep = Keep {
+        backups: 2,
+        since: None,
+    };
+    assert_eq!(keep.unneeded(&complete, &[], &points, &one()), points[..2]);
+}
+
+#[test]
 fn without_a_backup_nothing_goes() {
     let keep = Keep {
         backups: 0,
