@@ -191,7 +191,7 @@ function cellCard(cell, index) {
   return tag(`li.${tone}`,
     tag("p.pair", tag("span", square(index), " ", tag("b", cell.name)), tag(`b.${tone}`, state)),
     tag("small", nodes.join(" · ")),
-    moving && tag("p", [`${moving.shards} from ${moving.source} to ${moving.target}: ${progress.doing ?? moving.stage}`,
+    moving && tag("p", [`${counted(shardsOf(moving.shards).length, "shard")} from ${moving.source} to ${moving.target}: ${progress.doing ?? moving.stage}`,
       progress.sends && `${bytes(progress.bytes)} sent`].filter(Boolean).join(", ")));
 }
 
@@ -200,7 +200,7 @@ function shardMap(cells) {
   const owners = new Map(cells.flatMap((cell, index) => shardsOf(cell.shards).map((shard) => [shard, index])));
   return Array.from({ length: SHARDS }, (_, shard) => {
     const index = owners.get(shard);
-    const element = index === undefined ? tag("span.shard", "?") : square(index, moving.has(shard) ? ".moves" : "");
+    const element = index === undefined ? tag("span.shard.lost", "?") : square(index, moving.has(shard) ? ".moves" : "");
     element.title = `shard ${shard}: ${cells[index]?.name ?? "no cell answers for it"}`;
     return element;
   });

@@ -262,6 +262,7 @@ fn warnings(
     warnings.extend(expires);
     warnings.extend(daemon.backups.status().warning());
     let view = daemon.membership.view();
+    warnings.extend(problems::of_other_cells(&view));
     if view.agreed && view.leader.is_none() {
         warnings.push(
             "no majority of the members is connected: replication continues, and membership changes wait; hint: \

@@ -32,6 +32,12 @@ impl State {
         &self.cells.get(&cell).unwrap_or(&NO_CELL).terms
     }
 
+    /// The `max-nodes` with which the cluster has begun.
+    #[must_use]
+    pub fn places(&self) -> u16 {
+        self.places
+    }
+
     /// The place in whose windows the writers of a cell draw ids. `main` has the last one, unless a member had that first.
     #[must_use]
     pub fn writers_place(&self, cell: CellName) -> Option<u16> {

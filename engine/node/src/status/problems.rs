@@ -9,7 +9,9 @@ use synapse_engine_local::damage;
 use synapse_engine_local::peer::Peer;
 use synapse_engine_local::server::Phase;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
+use synapse_engine_membership::View;
 use synapse_engine_membership::presence::Health;
+
 use synapse_engine_replication::Members;
 use synapse_engine_setup::{SlotState, WalStatus};
 
@@ -58,6 +60,7 @@ pub(super) fn problems(
         ));
     }
     problems.extend(of_places(shared.me.node, shared.state().ordinal, &shared.members()));
+    problems.extend(of_max_nodes(daemon));
     problems.extend(peers.iter().filter_map(of_clock));
     problems.extend(of_archive(daemon));
     problems.extend(daemon.schema.problems());
@@ -131,6 +134,35 @@ fn of_places(me: NodeId, ordinal: u16, members: &Members) -> Vec<String> {
             )
         })
         .collect()
+}
+
+fn of_max_nodes(daemon: &Daemon) -> Option<String> {
+    let (agreed, own) = (
+        daemon.membership.state()?.places(),
+        daemon.shared.config.replication.max_nodes,
+    );
+    (own != agreed).then(|| {
+        format!(
+            "[replication] max-nodes is {own} here and {agreed} in the cluster, so this node may draw the same values from sequences as \
+             another; hint: set it to {agreed}, and restart the daemon"
+        )
+    })
+}
+
+/// No cell can change the schema or move shards without them.
+pub(super) fn of_other_cells(view: &View) -> Vec<String> {
+    let members = view
+        .other_cells
+        .iter()
+        .flat_map(|(cell, members)| members.iter().map(move |it| (cell, it)));
+    let down = members.filter(|(_, it)| it.state == Health::Failed);
+    down.map(|(cell, it)| {
+        format!(
+            "{} of cell {cell} is down; hint: `synapsectl status` on a node of that cell",
+            it.node
+        )
+    })
+    .collect()
 }
 
 fn of_peer(peer: &Peer) -> Vec<String> {
