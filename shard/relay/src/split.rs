@@ -223,9 +223,13 @@ impl Binding<'_> {
             self.read_keys(it)?;
         }
         if it.stage == Stage::Computed {
-            let Some(parts) = self.divide(it) else {
+            let Some(mut parts) = self.divide(it) else {
                 return self.refuse_statement(cannot_cut());
             };
+            if it.verdict.session_effects.contains(&SessionEffect::Draws) {
+                // `currval` is to find what the last row has drawn.
+                parts.sort_by_key(|part| part.rows.last() == it.keys.len().checked_sub(1).as_ref());
+            }
             (it.parts, it.stage) = (parts, Stage::Divided);
         }
         if let Some(part) = it.parts.get(it.progress.0) {
