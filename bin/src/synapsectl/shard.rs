@@ -120,18 +120,20 @@ impl Tables {
                 kind: Kind::Sharded,
                 shard_key: Some(key.to_owned()),
                 per_cell,
+                by_schema: false,
             })
         };
         let tables: Result<Vec<_>, Failure> = self.names.iter().map(sharded).collect();
         self.send(&tables?, reach, output)
     }
 
-    pub(crate) fn make(&self, kind: Kind, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn make(&self, kind: Kind, by_schema: bool, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         let tables = self.names.iter().map(|table| TableKind {
             table: table.clone(),
             kind,
             shard_key: None,
             per_cell: false,
+            by_schema,
         });
         self.send(&Vec::from_iter(tables), reach, output)
     }
@@ -161,7 +163,12 @@ impl Tables {
 }
 
 fn text(plan: &Plan) -> String {
-    let mut rows = vec![row(["TABLE", if plan.done { "IS NOW" } else { "WOULD BE" }])];
+    let what = if plan.tables.iter().all(|it| it.by_schema) {
+        "SCHEMA"
+    } else {
+        "TABLE"
+    };
+    let mut rows = vec![row([what, if plan.done { "IS NOW" } else { "WOULD BE" }])];
     rows.extend(plan.tables.iter().map(|it| row([&it.table, &it.to_string()])));
     let mut parts = vec![aligned(&rows)];
     if plan.tables.iter().any(|it| it.kind == Kind::Sharded) {

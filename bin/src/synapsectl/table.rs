@@ -33,7 +33,7 @@ pub(crate) enum Table {
         #[arg(long, value_name = "RULE")]
         foreign_keys: Option<String>,
     },
-    /// Divide tables into shards by a column; without --confirm only print the plan, with every obstacle
+    /// Divide tables into shards by a column or by their schema; without --confirm only print the plan, with every obstacle
     Shard {
         #[command(flatten)]
         tables: Tables,
@@ -43,11 +43,20 @@ pub(crate) enum Table {
         /// Accept unique and exclusion constraints that hold in each cell only
         #[arg(long)]
         per_cell: bool,
+        /// The names are schemas. Each is a tenant, whose present and future tables share one shard
+        #[arg(long, conflicts_with_all = ["by", "per_cell"])]
+        by_schema: bool,
     },
     /// Keep tables whole in every cell, so that sharded tables may refer to them; without --confirm only print the plan
     Reference(Tables),
     /// Make sharded or reference tables ordinary ones again; without --confirm only print the plan
-    Unshard(Tables),
+    Unshard {
+        #[command(flatten)]
+        tables: Tables,
+        /// The names are schemas
+        #[arg(long)]
+        by_schema: bool,
+    },
 }
 
 #[derive(Deserialize)]
@@ -69,9 +78,16 @@ impl Table {
                 output.pass(&body, || text(&tables))?;
                 Ok(Exit::Done.into())
             }
-            Table::Shard { tables, by, per_cell } => tables.shard(by.as_deref(), per_cell, reach, output),
-            Table::Reference(tables) => tables.make(Kind::Reference, reach, output),
-            Table::Unshard(tables) => tables.make(Kind::Unsharded, reach, output),
+            Table::Shard {
+                tables,
+                by_schema: true,
+                ..
+            } => tables.make(Kind::Sharded, true, reach, output),
+            Table::Shard {
+                tables, by, per_cell, ..
+            } => tables.shard(by.as_deref(), per_cell, reach, output),
+            Table::Reference(tables) => tables.make(Kind::Reference, false, reach, output),
+            Table::Unshard { tables, by_schema } => tables.make(Kind::Unsharded, by_schema, reach, output),
             Table::Set {
                 table,
                 policy,

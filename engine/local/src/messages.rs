@@ -362,7 +362,7 @@ pub enum Answer {
     /// `None` if the origin has told nothing.
     HeardDrops(Option<Heard>),
     InDoubt(bool),
-    /// The rows of `synapse.table_kinds`, as JSON. It comes before [`Answer::CopyOpened`] if there are any.
+    /// What `synapse.declared` has, as JSON. It comes before [`Answer::CopyOpened`] if there are any.
     TableKinds(String),
 }
 

@@ -45,7 +45,7 @@ BEGIN
     CREATE TABLE synapse_restored.state AS
     SELECT current_setting('synapse.point') AS point, n.cell, max_nodes, p.version, serves, v_drawn AS drawn,
            NULL::jsonb AS all_drawn, NULL::text[] AS cells, (SELECT settings FROM synapse.balance) AS balance,
-           (SELECT coalesce(jsonb_agg(k), '[]') FROM synapse.table_kinds k) AS kinds,
+           (TABLE synapse.declared) AS kinds,
            (SELECT coalesce(jsonb_agg(v), '[]') FROM synapse.schema_versions v) AS versions
       FROM synapse.node n, synapse.present_placement p;
     ALTER TABLE synapse_restored.state ADD PRIMARY KEY (cell);

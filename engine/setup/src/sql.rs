@@ -52,9 +52,10 @@ const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 11] = [
+const SHARDS: [&str; 12] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
+    include_str!("../sql/shard/tenants.sql"),
     include_str!("../sql/shard/foreign_keys.sql"),
     include_str!("../sql/shard/obstacles.sql"),
     include_str!("../sql/shard/moves.sql"),
@@ -69,7 +70,7 @@ const SHARDS: [&str; 11] = [
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");
 /// A further part of [`FACTS`].
 const KIND_FACTS: &str = "UNION ALL SELECT object, 'kind', concat_ws(' ', upper(kind), 'BY ' || quote_ident(shard_key), \
-    CASE WHEN per_cell THEN 'PER CELL' END), 'all' FROM relations r JOIN synapse.all_kinds ON relation = r.oid";
+    CASE WHEN tenant IS NOT NULL THEN 'BY SCHEMA' END, CASE WHEN per_cell THEN 'PER CELL' END), 'all' FROM relations r JOIN synapse.all_kinds ON relation = r.oid";
 /// Keeps all of this out of `pg_dump`.
 const DUMP: &str = include_str!("../sql/dump.sql");
 /// What a restored server does before it is detached.

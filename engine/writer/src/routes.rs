@@ -17,7 +17,7 @@ pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 
 
 const RELATIONS: &str = "SELECT c.oid, relname::text, nspname::text, c.relkind = 'v', shard_key::text, key_type, \
         (SELECT count(*) FROM pg_attribute WHERE attrelid = relation AND attnum BETWEEN 1 AND key - 1 AND NOT attisdropped), \
-        kind = 'reference' IS TRUE \
+        kind = 'reference' IS TRUE, tenant IS NOT NULL \
     FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace LEFT JOIN synapse.all_kinds ON relation = c.oid \
     WHERE c.oid >= 16384 AND c.relkind NOT IN ('i', 'I', 't', 'c') AND nspname !~ '^pg_|^synapse$'";
 const FOREIGN_KEYS: &str = "SELECT conrelid, nspname::text, relname::text, array_agg(own.attname::text), array_agg(its.attname::text) \
@@ -106,6 +106,7 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
                 foreign_keys: foreign_keys.remove(&row.try_get(0)?).unwrap_or_default(),
             }),
             (false, ..) if row.try_get(7)? => Kind::Reference,
+            (false, ..) if row.try_get(8)? => Kind::Tenant,
             (false, ..) => Kind::Main,
         };
         let (name, schema) = (row.try_get(1)?, row.try_get(2)?);

@@ -109,6 +109,7 @@ fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
             *found = found.and(match &relation.kind {
                 Kind::View | Kind::Reference => Found::default(),
                 Kind::Main => Found::at(Place::MAIN),
+                Kind::Tenant => Found::of_sharded(KeyType::Text),
                 Kind::Sharded(table) => Found::of_sharded(table.key_type),
             });
         }

@@ -31,6 +31,6 @@ mod ties;
 pub use broadcast::Broadcast;
 pub use keys::{Key, Origin, Text, Value};
 pub use obstacle::Obstacle;
-pub use route::Route;
+pub use route::{Route, Tenants};
 pub use split::{Rows, Source, Split};
 pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables};

@@ -9,9 +9,10 @@ use pg_raw_parse::raw::LockClauseStrength;
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
 use crate::route::Router;
+use crate::split::name_of;
 use crate::tables::Meaning;
 use crate::ties::Ties;
-use crate::{Broadcast, Obstacle, Origin, Place, Shards};
+use crate::{Broadcast, Key, KeyType, Obstacle, Origin, Place, Shards, Value};
 
 pub(crate) fn children(node: Node<'_>) -> Vec<Node<'_>> {
     let mut children = Vec::new();
@@ -98,7 +99,10 @@ impl Router<'_> {
     pub(crate) fn uses(&mut self, relation: &RangeVar, obstacle: impl FnOnce(String, String) -> Option<Obstacle>) {
         let name = relation.relname().unwrap_or_default();
         self.has_names = true;
-        match self.tables.meaning(relation) {
+        let meaning = self.tables.meaning(relation);
+        self.route.tenants.has_others |= !matches!(meaning, Meaning::Tenant);
+        match meaning {
+            Meaning::Tenant => self.uses_tenant(relation),
             Meaning::NoRows | Meaning::Reference => {}
             Meaning::Main => self.needs_main(name),
             Meaning::Sharded(table, _) => self.needs_all(obstacle(name.to_owned(), table.key.clone())),
@@ -108,6 +112,17 @@ impl Router<'_> {
             }
         }
         self.runs_code_of(&self.tables.reads, Some(name));
+    }
+
+    fn uses_tenant(&mut self, relation: &RangeVar) {
+        self.has_tenant = true;
+        self.route.tenants.names.insert(name_of(relation));
+        self.route.tenants.follows_path |= relation.schemaname().is_none();
+        self.route.keys.extend(relation.schemaname().map(|schema| Key {
+            key_type: KeyType::Text,
+            value: Value::Constant(schema.to_owned()),
+            origin: Origin::Compared,
+        }));
     }
 
     pub(crate) fn writes(&mut self, relation: Option<&RangeVar>) {
@@ -131,6 +146,7 @@ impl Router<'_> {
         let (name, tables) = (name.unwrap_or_default(), self.tables);
         let mut place = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
+        self.route.tenants.has_others |= tables.arguments.contains_key(name);
         if let Some(argument) = tables.arguments.get(name) {
             let value = call.args().iter().enumerate().find_map(|(at, value)| match value {
                 Node::NamedArgExpr(named) => (named.name() == Some(&argument.name)).then(|| named.arg()),

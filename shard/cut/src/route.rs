@@ -1,6 +1,7 @@
 //! What each kind of statement needs.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar, TruncateStmt};
@@ -17,6 +18,8 @@ use crate::{Broadcast, Key, Obstacle, Split, Tables, Text};
 pub struct Route {
     /// The values of its shard keys.
     pub keys: Vec<Key>,
+    /// Its names of tenants' tables.
+    pub tenants: Tenants,
     /// Why it needs all shards.
     pub obstacle: Option<Obstacle>,
     /// A name because of which it needs the cell `main`.
@@ -45,12 +48,25 @@ pub struct Route {
     pub literals_matter: bool,
 }
 
+/// The tables of tenants that a text names. The cell resolves these names once more.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tenants {
+    /// As SQL.
+    pub names: BTreeSet<String>,
+    /// Whether one has no schema, so that the session's search path decides. Each of the others has given a key.
+    pub follows_path: bool,
+    /// Whether the text has other names too, whose meaning only the endpoint has looked up.
+    pub has_others: bool,
+}
+
 pub(crate) struct Router<'a> {
     pub(crate) tables: &'a Tables,
     pub(crate) values: &'a Values<'a>,
     pub(crate) route: Route,
     /// Whether the present statement names a relation or a function.
     pub(crate) has_names: bool,
+    /// Whether it names a table of a tenant.
+    pub(crate) has_tenant: bool,
     /// Its code that uses the rows of the statement's own keys.
     pub(crate) needs_a_key: Option<String>,
 }
@@ -70,6 +86,7 @@ impl Route {
             values: &values,
             route: Route::default(),
             has_names: false,
+            has_tenant: false,
             needs_a_key: None,
         };
         let mut is_checked = false;
@@ -79,7 +96,13 @@ impl Route {
             let does = router.statement(statement.stmt());
             let is_broadcast = router.route.broadcast > Broadcast::None;
             router.route.broadcast = router.route.broadcast.max(before);
-            let code = router.needs_a_key.take().filter(|_| router.route.keys.len() == keys);
+            let has_tenant = std::mem::take(&mut router.has_tenant);
+            // An earlier statement may have changed the search path.
+            is_checked &= !has_tenant;
+            let code = router
+                .needs_a_key
+                .take()
+                .filter(|_| router.route.keys.len() == keys && !has_tenant);
             router.needs_all(code.map(Obstacle::Code));
             let has_names = std::mem::take(&mut router.has_names);
             if has_names && tables.is_none() {
@@ -152,7 +175,10 @@ impl Router<'_> {
 
     /// A statement with a key stays in its cell. If its code does change all cells, the server refuses that.
     fn place_broadcast(&mut self) {
-        match (self.route.broadcast, self.route.keys.is_empty()) {
+        match (
+            self.route.broadcast,
+            self.route.keys.is_empty() && self.route.tenants.names.is_empty(),
+        ) {
             (Broadcast::None, _) => {}
             (Broadcast::Code, _) if self.route.obstacle.is_some() => {}
             (Broadcast::Code, true) => self.needs_main("code that may change all cells"),
@@ -249,6 +275,7 @@ impl Router<'_> {
     fn lock(&mut self, node: Node<'_>) {
         if let Node::RangeVar(relation) = node {
             self.uses(relation, |_, _| Some(Obstacle::Utility));
+            self.needs_all(self.has_tenant.then_some(Obstacle::Utility));
             self.needs_main(relation.relname().unwrap_or_default());
         }
     }
@@ -286,7 +313,7 @@ impl Router<'_> {
                 _ => {}
             }
         }
-        if self.route.keys.len() > keys {
+        if self.route.keys.len() > keys || self.has_tenant {
             self.needs_all(Some(Obstacle::Code("the table's definition".to_owned())));
         }
     }

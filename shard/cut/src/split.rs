@@ -172,7 +172,7 @@ fn ends_select(sql: &[u8], rest: &[Piece]) -> bool {
         .is_none_or(|it| it.is_word(sql, "on") || it.is_word(sql, "returning"))
 }
 
-fn name_of(relation: &RangeVar) -> String {
+pub(crate) fn name_of(relation: &RangeVar) -> String {
     Vec::from_iter(relation.schemaname().into_iter().chain(relation.relname()).map(quoted)).join(".")
 }
 

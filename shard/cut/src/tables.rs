@@ -20,7 +20,13 @@ const OF_ALL_CELLS: [&str; 9] = [
     "setval",
 ];
 /// Those that change the schema.
-const OF_SCHEMA: [&str; 3] = ["shard_table", "unshard_table", "reference_table"];
+const OF_SCHEMA: [&str; 5] = [
+    "shard_table",
+    "unshard_table",
+    "reference_table",
+    "shard_schema",
+    "unshard_schema",
+];
 /// Those whose state is in one server.
 const OF_MAIN: [&str; 6] = [
     "pg_advisory_",
@@ -72,6 +78,8 @@ pub enum Kind {
     Reference,
     /// In the cells of their shards.
     Sharded(Sharded),
+    /// In the cell that has the shard of its schema's name.
+    Tenant,
 }
 
 /// A sharded table.
@@ -195,6 +203,8 @@ pub(crate) enum Meaning<'a> {
     Reference,
     /// Tables that are sharded alike. The schema is known if there is only one.
     Sharded(&'a Sharded, Option<&'a str>),
+    /// A table of a tenant. Without a schema in the name, the search path says whose, and may find a relation that is not sharded.
+    Tenant,
     /// A sharded table, or another relation.
     Several,
 }
@@ -213,6 +223,7 @@ impl Tables {
         let is_of_server = name.starts_with("pg_") || matches!(schema, Some("information_schema" | "synapse"));
         let form = |it: &Sharded| (it.key.clone(), it.key_type, it.position);
         match sharded[..] {
+            [] if all.iter().any(|it| it.kind == Kind::Tenant) => Meaning::Tenant,
             [] if all.is_empty() && is_of_server => Meaning::NoRows,
             [] if all.is_empty() || all.iter().any(|it| it.kind == Kind::Main) => Meaning::Main,
             [] if all.iter().any(|it| it.kind == Kind::Reference) => Meaning::Reference,
@@ -230,7 +241,7 @@ impl Kind {
     fn sharded(&self) -> Option<&Sharded> {
         match self {
             Kind::Sharded(table) => Some(table),
-            Kind::View | Kind::Main | Kind::Reference => None,
+            Kind::View | Kind::Main | Kind::Reference | Kind::Tenant => None,
         }
     }
 }

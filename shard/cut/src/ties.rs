@@ -166,7 +166,12 @@ impl<'a> Ties<'a> {
                 sharded,
                 schema,
             }),
-            Meaning::Sharded(..) | Meaning::NoRows | Meaning::Main | Meaning::Reference | Meaning::Several => None,
+            Meaning::Sharded(..)
+            | Meaning::NoRows
+            | Meaning::Main
+            | Meaning::Reference
+            | Meaning::Tenant
+            | Meaning::Several => None,
         };
         Item::new(name.map_or(Name::Unknown, Name::Is), table)
     }

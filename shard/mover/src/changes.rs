@@ -73,7 +73,7 @@ pub(crate) struct Layout {
     pub(crate) name: String,
     pub(crate) columns: Vec<String>,
     pub(crate) key: Vec<usize>,
-    /// `None` for a reference table.
+    /// `None` if all its rows are meant: those of a reference table, or of a tenant.
     pub(crate) shard_key: Option<(usize, KeyType)>,
 }
 

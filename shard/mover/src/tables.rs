@@ -53,9 +53,14 @@ pub(crate) struct Readiness {
 }
 
 impl Tables {
+    /// Without the tables of tenants in other shards.
     pub(crate) async fn read(shared: &Shared, session: &mut Client, shards: ShardSet) -> Result<Self, Error> {
         let catalog = TableCatalog::read(session, &exclusions(shared), &shared.numbers).await?;
-        Self::of(session, &catalog, shards, "AND kind = 'sharded'").await
+        let moves = format!(
+            "get_bit(B'{}', synapse.shard_of(tenant::text)) IS DISTINCT FROM 0",
+            shards.bits()
+        );
+        Self::of(session, &catalog, shards, &format!("AND kind = 'sharded' AND {moves}")).await
     }
 
     /// The sharded and reference tables with all their rows, as the open transaction has made them.
@@ -135,7 +140,7 @@ impl Sharded {
             definition: format!(
                 "{name} ({columns}) with the key ({}), sharded by {}",
                 key.join(", "),
-                shard_key.unwrap_or_default()
+                shard_key.unwrap_or("its schema")
             ),
         })
     }

@@ -189,6 +189,7 @@ impl Binding<'_> {
             }
             (FromServer::ParameterDescription, Some(Answer::Parameters)) => self.note_parameters(message),
             (_, Some(&mut Answer::Portal(rows))) => self.relay.expect_rows(message, rows),
+            (FromServer::DataRow, Some(Answer::Path)) => self.relay.path.hear(message),
             (FromServer::DataRow, Some(Answer::CommitId)) => self.relay.transaction.commit = Commit::answered(message),
             (FromServer::CommandComplete, Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
             (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),

@@ -135,6 +135,8 @@ pub(crate) enum Answer {
     Rows,
     /// The rows of a statement that is split, or their keys.
     Part,
+    /// The shard of the search path.
+    Path,
     /// The transaction's id.
     CommitId,
     /// An error that was provoked. The client gets this one in its place.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use synapse_shard_cut::{Broadcast, Route};
 use synapse_shard_map::ShardSet;
 
-use crate::Binding;
 use crate::backend::Answer;
 use crate::wire::{Field, FromServer, Response, text};
+use crate::{Binding, tenants};
 
 /// The name of the column by which the answer to a check is known among those of a `Query`.
 const COLUMN: &str = "synapse: the route";
@@ -58,7 +58,10 @@ impl Binding<'_> {
         let routing = self.relay.transaction.routing.as_mut()?;
         let locked = if route.locks_rows { *shards } else { ShardSet::EMPTY };
         let is_new = (*shards - routing.entered) | (locked - routing.locked) != ShardSet::EMPTY;
-        let is_due = !route.checks.is_empty() && (is_new || route.releases && *shards != ShardSet::EMPTY);
+        let tenants = tenants::check(route).filter(|_| !route.checks.is_empty());
+        let is_due = !route.checks.is_empty()
+            && (tenants.is_none() || route.tenants.has_others)
+            && (is_new || route.releases && *shards != ShardSet::EMPTY);
         if route.releases {
             (routing.entered, routing.locked) = Default::default();
         } else if is_due {
@@ -70,18 +73,16 @@ impl Binding<'_> {
             routing.entered = ShardSet::EMPTY;
             routing.span.forget_checks();
         }
-        if !is_due {
-            return begin.map(|it| format!("SELECT {it} AS \"{COLUMN}\""));
-        }
-        let list = Vec::from_iter(shards.iter().map(|it| it.to_string())).join(",");
-        let begin = begin.map(|it| format!(", {it}")).unwrap_or_default();
-        let enter = format!("SELECT synapse.enter('{{{list}}}') AS \"{COLUMN}\"{begin}");
-        Some(match route.locks_rows {
-            true => format!(
-                "{enter}, pg_catalog.count(synapse.may_write(it)) FROM pg_catalog.unnest('{{{list}}}'::pg_catalog.int4[]) AS it"
-            ),
-            false => enter,
-        })
+        let list = is_due.then(|| Vec::from_iter(shards.iter().map(|it| it.to_string())).join(","));
+        let enter = list.as_ref().map(|list| format!("synapse.enter('{{{list}}}', false)"));
+        let lock = list.filter(|_| route.locks_rows).map(|list| {
+            format!(
+                "pg_catalog.count(synapse.may_write(it)) FROM pg_catalog.unnest('{{{list}}}'::pg_catalog.int4[]) AS it"
+            )
+        });
+        let mut calls = [tenants, enter, begin.map(String::from), lock].into_iter().flatten();
+        let first = format!("SELECT {} AS \"{COLUMN}\"", calls.next()?);
+        Some(calls.fold(first, |sql, call| sql + ", " + &call))
     }
 
     /// Sends the check before a statement of the extended protocol.

@@ -55,6 +55,7 @@ mod span;
 mod split;
 mod state;
 mod statements;
+mod tenants;
 mod types;
 pub mod wire;
 

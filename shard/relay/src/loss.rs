@@ -200,6 +200,7 @@ impl Relay {
         }
         self.output.rewind();
         self.names.undo(0);
+        self.path.settle();
         let Transaction { from, repeats, .. } = self.transaction;
         (self.cursor, self.status, self.exchange) = (0, from, Exchange::default());
         self.transaction = Transaction {

@@ -11,6 +11,8 @@ use crate::{Binding, Pooling, Problem, Relay, Step};
 pub(crate) const WRONG_CELL: &[u8] = b"57P99";
 /// How the guard's refusal of an old snapshot begins. The server does not translate it.
 const OLD_SNAPSHOT: &[u8] = b"shards have moved since";
+/// How the refusal of `synapse.enter_tenants` begins.
+const OTHER_PATH: &[u8] = b"search path leads to";
 
 impl Binding<'_> {
     /// The transaction begins again when the server has rolled it back. A connection with the session's state is closed instead.
@@ -47,7 +49,14 @@ impl Binding<'_> {
         let can_repeat = transaction.repeats < REPEATS_MAX
             && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound());
         let broadcasts = self.relay.broadcasts();
+        self.relay.path.may_change();
         let problem = match self.relay.routing().refusal {
+            Refusal::Lasting if error.field(Field::Message).starts_with(OTHER_PATH) => Problem::new(
+                "0A000",
+                "the statement needs another cell than that of the first tenant in its search path",
+            )
+            .detail(&format!("The {}.", Problem::of(error).message))
+            .hint("Set search_path in a statement of its own, with the tenant first. Or name the table's schema."),
             Refusal::Lasting if !is_old && broadcasts => row_of_another_cell(&Problem::of(error))
                 .hint("If this transaction has created or sharded the table, commit that first."),
             Refusal::Lasting if !is_old => row_of_another_cell(&Problem::of(error)),

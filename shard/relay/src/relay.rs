@@ -17,6 +17,7 @@ use crate::names::{Named, Names};
 use crate::output::{HELD_BYTES_MAX, Output};
 use crate::settings::Setters;
 use crate::state::{Exchange, Flow, Phase, Status, Transaction};
+use crate::tenants::Path;
 use crate::types::Numbers;
 use crate::wire::{FromClient, FromServer, HEADER, Request, header, numbers, text};
 use crate::{Problem, Settings, Task};
@@ -79,6 +80,7 @@ pub struct Relay {
     pub(crate) drawn_with: Option<Box<Needs>>,
     /// That of the last transaction, until the endpoint has counted it.
     pub(crate) used_shard: Option<Shard>,
+    pub(crate) path: Path,
 }
 
 /// What a session without a server connection needs.
@@ -380,6 +382,7 @@ impl Relay {
         self.names.settle(usize::MAX);
         self.release_memory();
         (self.status, self.interrupted) = (status, None);
+        self.path.settle();
         self.used_shard = self.transaction.routing.as_ref().and_then(|it| it.last_shard());
         self.transaction = Transaction {
             from: status,

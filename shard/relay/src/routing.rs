@@ -191,11 +191,14 @@ impl Relay {
 
     fn first_needs(&mut self, cache: &mut Cache) -> Option<Needs> {
         let (map, is_utf8, mut parsed) = (self.map.as_ref()?, self.is_utf8(), Vec::new());
-        let drawn_with = self.drawn_with.as_deref().copied().unwrap_or_default();
+        let (drawn_with, path) = (self.drawn_with.as_deref().copied().unwrap_or_default(), self.path);
         for (at, message) in Request::all(&self.input[self.cursor..]).enumerate() {
             let (first, rest) = text(message.body);
             let of = |verdict: &Verdict, arguments: Arguments<'_>| {
-                let needs = arguments.needs(verdict.route.as_ref()?, is_utf8).0;
+                let needs = verdict
+                    .route
+                    .as_ref()
+                    .map(|it| arguments.needs(it, is_utf8).0 | path.needs(it))?;
                 Some(if reads_last_value(verdict) && needs.is_empty() {
                     drawn_with
                 } else {
@@ -307,7 +310,9 @@ impl Binding<'_> {
         arguments: &Arguments<'_>,
         verdict: Option<&Verdict>,
     ) -> Result<Option<Check>, Stalled> {
+        self.know_path(&route)?;
         let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
+        let needs = needs | self.relay.path.needs(&route);
         self.await_broadcast(needs)?;
         let problem = match self.relay.map.as_ref().map(|map| map.find(needs)) {
             // While one cell has all shards, no key has to be known.

@@ -252,7 +252,10 @@ impl Binding<'_> {
             span.names
                 .extend(relay.settings.iter().map(|(name, _)| name.to_owned()));
         }
-        span.version += u64::from(needs_home(verdict) || undoes(verdict));
+        if needs_home(verdict) || undoes(verdict) {
+            span.version += 1;
+            relay.path.may_change();
+        }
     }
 
     pub(crate) fn has_entered(&mut self, cell: CellName, shards: ShardSet) -> bool {
@@ -371,7 +374,7 @@ impl Binding<'_> {
     }
 
     /// Returns false if the transaction has failed, and therefore stays where it is.
-    fn go_to(&mut self, cell: CellName) -> Result<bool, Stalled> {
+    pub(crate) fn go_to(&mut self, cell: CellName) -> Result<bool, Stalled> {
         if cell == self.backend.cell && self.relay.routing().span.is_up_to_date(cell) {
             return Ok(true);
         }

@@ -28,11 +28,11 @@ pub enum Kind {
     Reference,
 }
 
-/// A table and its kind.
+/// A table and its kind, or a schema and the kind of all its tables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TableKind {
-    /// The table.
+    /// The table. With `by_schema`, a request and its plan name the schema here.
     pub table: String,
     /// Its kind.
     pub kind: Kind,
@@ -42,6 +42,9 @@ pub struct TableKind {
     /// Whether a unique or exclusion constraint may hold in each cell only.
     #[serde(default)]
     pub per_cell: bool,
+    /// Whether the name of the schema is the shard key, in place of a column.
+    #[serde(default)]
+    pub by_schema: bool,
 }
 
 impl fmt::Display for TableKind {
@@ -50,6 +53,7 @@ impl fmt::Display for TableKind {
         match self.kind {
             Kind::Unsharded => f.write_str("unsharded"),
             Kind::Reference => f.write_str("reference"),
+            Kind::Sharded if self.by_schema => f.write_str("sharded by schema"),
             Kind::Sharded => {
                 let rest = if self.per_cell { ", unique per cell" } else { "" };
                 write!(f, "sharded by {}{rest}", self.shard_key.as_deref().unwrap_or_default())
@@ -58,8 +62,13 @@ impl fmt::Display for TableKind {
     }
 }
 
+/// In the form of `synapse.declared`.
 pub(crate) fn json(tables: &[TableKind]) -> String {
-    serde_json::to_string(tables).expect("names and flags are JSON")
+    let declared = |it: &TableKind| match it.by_schema {
+        true => serde_json::json!({ "schema": it.table, "kind": it.kind }),
+        false => serde_json::json!(it),
+    };
+    serde_json::Value::from_iter(tables.iter().map(declared)).to_string()
 }
 
 /// The tables that have this name, with or without its schema. The names that it returns are SQL.
@@ -86,7 +95,7 @@ pub fn export(client: &Client) -> BoxFuture<'_, Result<Option<String>, Error>> {
         if client.query_opt(HAS_KINDS, &[]).await?.is_none() {
             return Ok(None);
         }
-        let sql = "SELECT json_agg(k)::text FROM synapse.table_kinds k";
+        let sql = "SELECT nullif(kinds, '[]')::text FROM synapse.declared";
         Ok(client.query_one(sql, &[]).await?.try_get(0)?)
     })
 }

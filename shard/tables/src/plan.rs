@@ -45,7 +45,12 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
         let write = "SELECT synapse.write_kinds($1::text::jsonb)";
         client.execute(write, &[&json(&tables)]).await?;
         let triggers = client
-            .query(TRIGGERS, &[&Vec::from_iter(tables.iter().map(|it| &it.table))])
+            .query(
+                TRIGGERS,
+                &[&Vec::from_iter(
+                    tables.iter().filter(|it| !it.by_schema).map(|it| &it.table),
+                )],
+            )
             .await?;
         let plan = Plan {
             tables,

@@ -8,12 +8,13 @@ use tokio_postgres::Client;
 
 const CELLS: &str = "SELECT s::int2, CASE get_bit(serves, s) WHEN 1 THEN cell END FROM synapse.present_placement, generate_series(0, 255) AS s";
 /// A query for each table. Together they read about 128 MB, and each at least 256 kB.
-const SAMPLES: &str = "SELECT format('SELECT synapse.shard_of(%I::%s), (count(*) / %s::numeric)::int8, (count(*) * %s::numeric / sum(count(*)) OVER ())::int8 \
-           FROM ONLY %s TABLESAMPLE SYSTEM (100 * %3$s) GROUP BY 1', shard_key, key_type, share, pg_total_relation_size(relation), relation), share < 1 \
+const SAMPLES: &str = "SELECT format('SELECT %s::int4, (count(*) / %s::numeric)::int8, (count(*) * %s::numeric / sum(count(*)) OVER ())::int8 \
+           FROM ONLY %s c TABLESAMPLE SYSTEM (100 * %2$s) GROUP BY 1', shard, share, pg_total_relation_size(relation), relation), share < 1 \
       FROM (SELECT *, least(1, greatest(134217728 / sum(bytes) OVER (), 262144.0 / bytes)) AS share \
-              FROM synapse.all_kinds, pg_relation_size(relation) AS bytes WHERE relkind = 'r' AND key_type IS NOT NULL AND bytes > 0) AS tables";
-const KEY_TYPES: &str = "SELECT key_type, array_agg(relation::text ORDER BY relation::text) FROM synapse.all_kinds \
-    WHERE key_type IS NOT NULL AND NOT relispartition GROUP BY 1 ORDER BY 1";
+              FROM synapse.all_kinds, pg_relation_size(relation) AS bytes WHERE relkind = 'r' AND shard IS NOT NULL AND bytes > 0) AS tables";
+const KEY_TYPES: &str = "SELECT key_type, array_agg(name ORDER BY name) FROM (\
+    SELECT key_type, relation::text FROM synapse.all_kinds WHERE key_type IS NOT NULL AND NOT relispartition \
+    UNION ALL SELECT 'text', quote_ident(name) || '.*' FROM synapse.tenants WHERE name = $1::text) AS keyed (key_type, name) GROUP BY 1 ORDER BY 1";
 
 /// All shards.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -80,7 +81,7 @@ pub fn sizes(client: &Client) -> BoxFuture<'_, Result<Sizes, Error>> {
 pub fn locate<'a>(client: &'a Client, key: &'a str) -> BoxFuture<'a, Result<Vec<Location>, Error>> {
     Box::pin(async move {
         let mut found = Vec::new();
-        for row in client.query(KEY_TYPES, &[]).await? {
+        for row in client.query(KEY_TYPES, &[&key]).await? {
             let key_type: String = row.try_get(0)?;
             let sql = format!("{CELLS} WHERE s = synapse.shard_of($1::text::{key_type})");
             match client.query_one(&sql, &[&key]).await {

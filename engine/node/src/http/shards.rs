@@ -22,8 +22,8 @@ use super::failure::Failure;
 
 /// The other nodes have fenced the tables already, so they only make triggers.
 const APPLY_MAX: Duration = Duration::from_secs(60);
-const KINDS: &str = "SELECT nspname || '.' || relname, json_build_object('table', relation, 'kind', kind, 'shard_key', shard_key, 'per_cell', per_cell)::text \
-    FROM synapse.all_kinds JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace";
+const KINDS: &str = "SELECT nspname || '.' || relname, json_build_object('table', relation, 'kind', kind, 'shard_key', shard_key, 'per_cell', per_cell, \
+    'by_schema', tenant IS NOT NULL)::text FROM synapse.all_kinds JOIN pg_class c ON c.oid = relation JOIN pg_namespace n ON n.oid = relnamespace";
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -130,7 +130,15 @@ async fn resolve(client: &Client, wanted: Vec<TableKind>) -> Result<Vec<TableKin
     for it in wanted {
         let name = &it.table;
         let is_sharded = it.kind == Kind::Sharded;
-        if it.shard_key.is_some() != is_sharded || it.per_cell && !is_sharded {
+        if it.by_schema {
+            if it.kind == Kind::Reference || it.shard_key.is_some() || it.per_cell {
+                return Err(Failure::usage(format!(
+                    "schema {name:?}: it can be sharded or unsharded, and takes neither shard_key nor per_cell"
+                )));
+            }
+            tables.push(it);
+            continue;
+        } else if it.shard_key.is_some() != is_sharded || it.per_cell && !is_sharded {
             return Err(Failure::usage(format!(
                 "table {name:?}: a sharded table needs shard_key, and no other takes it or per_cell"
             )));

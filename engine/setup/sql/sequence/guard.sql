@@ -130,11 +130,11 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key, synapse.truncates,
-                            synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded}';
+                            synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded, synapse.refuse_unseen}';
     v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN
-        UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE WHEN tgfoid = ANY (v_guards) THEN 'O' ELSE tgenabled END
+        UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE WHEN tgfoid = 'synapse.refuse_unseen'::regproc THEN 'R' WHEN tgfoid = ANY (v_guards) THEN 'O' ELSE tgenabled END
          WHERE oid = ANY (synapse.noted('guards', '{}')::oid[]) AND tgfoid = ANY (v_guards || 'synapse.fenced'::regproc);
         PERFORM synapse.note('guards', NULL);
         RETURN;

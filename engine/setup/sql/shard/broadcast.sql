@@ -84,7 +84,7 @@ CREATE OR REPLACE FUNCTION synapse.note_meanings(p_tag text, p_shape text, p_tab
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.note('meanings', 'changed')
+    PERFORM synapse.note('meanings', CASE WHEN p_tag ~ '^([A-Z]+ TABLE|CREATE TABLE AS|SELECT INTO|ALTER SEQUENCE|DROP SEQUENCE)$' THEN synapse.noted('meanings', 'names') ELSE 'code' END)
       WHERE p_tag !~ '^((CREATE|ALTER) (TABLE|TYPE|SEQUENCE)|CREATE (SCHEMA|TABLE AS)|SELECT INTO|[A-Z]+ (INDEX|STATISTICS)|COMMENT|GRANT|REVOKE)$'
          OR p_tag !~ 'INDEX' AND p_shape ~ ' (rename|set schema|inherit|attach|detach) '
          OR p_tag !~ '^ALTER' AND EXISTS (SELECT FROM synapse.kinds JOIN pg_class k ON k.oid = relation JOIN pg_class c USING (relname)
@@ -115,15 +115,15 @@ BEGIN
     CLOSE v_rows;
 END $$;
 
--- p_tables is an array of rows like those of table_kinds.
+-- p_tables is like synapse.declared.
 CREATE OR REPLACE FUNCTION synapse.keep_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_table regclass;
 BEGIN
-    PERFORM synapse.keep('declare', coalesce(jsonb_agg(t || jsonb_build_object('columns', synapse.spell_columns((t ->> 'table')::regclass, true))), '[]'))
-       FROM jsonb_array_elements(p_tables) AS t;
+    PERFORM synapse.keep('columns', jsonb_build_object('table', it::regclass, 'columns', synapse.spell_columns(it, true))) FROM synapse.tables_of(p_tables) AS it;
+    PERFORM synapse.keep('declare', p_tables);
     FOR v_table IN SELECT "table" FROM jsonb_to_recordset(p_tables) AS t ("table" regclass, kind text) WHERE kind = 'reference' LOOP
         PERFORM synapse.keep_rows(v_table);
     END LOOP;
@@ -237,7 +237,7 @@ BEGIN
             IF EXISTS (SELECT FROM unnest(v_tables) AS it WHERE NOT synapse.try_lock(it, 'SHARE', '50ms')) THEN
                 RAISE SQLSTATE 'SY000';
             END IF;
-            PERFORM synapse.keep_kinds((SELECT coalesce(jsonb_agg(k), '[]') FROM synapse.table_kinds k)),
+            PERFORM synapse.keep_kinds((TABLE synapse.declared)),
                     synapse.keep('added', (SELECT coalesce(jsonb_agg(d), '[]') FROM synapse.known_drawn() d WHERE place >= 0));
             RETURN;
         EXCEPTION WHEN SQLSTATE 'SY000' THEN

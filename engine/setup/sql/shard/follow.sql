@@ -128,8 +128,9 @@ BEGIN
     CASE p_kind
     WHEN 'run' THEN
         PERFORM synapse.follow_statement(p_body);
+    WHEN 'columns' THEN
+        PERFORM synapse.require_columns(p_body);
     WHEN 'declare' THEN
-        PERFORM synapse.require_columns(t) FROM jsonb_array_elements(p_body) AS t;
         PERFORM synapse.on_all_rows(relation, format('DELETE FROM ONLY %s', relation), '{}')
            FROM jsonb_to_recordset(p_body) AS t ("table" regclass, kind text) JOIN synapse.kinds k ON relation = "table"
           WHERE k.kind = 'reference' AND t.kind <> 'reference';

@@ -111,6 +111,12 @@ AS $$
       JOIN pg_attribute a ON (attrelid, attnum) = (k.relation, k.key)
      WHERE NOT p_all AND bit_count(serves) < 256 AND relkind = 'r' AND key_type IS NOT NULL
        AND (age(noted.xmin) BETWEEN -1000000 AND 0 OR age(a.xmin) BETWEEN -1000000 AND 0)
+    UNION ALL
+    SELECT relation, relation, format('SELECT set_config(''synapse.ddl_mixed'', %L, true) FROM ONLY %s LIMIT 1',
+                                      format('%s has rows, and its shard is in another cell', relation), relation),
+           format('Move shard %s to main first, or insert the rows through an endpoint afterwards.', synapse.shard_of(tenant::text))
+      FROM synapse.present_placement, synapse.kinds
+     WHERE NOT p_all AND age(kinds.xmin) BETWEEN -1000000 AND 0 AND get_bit(serves, synapse.shard_of(tenant::text)) = 0 AND pg_relation_size(relation) > 0
      ORDER BY 1, 3
 $$;
 

@@ -21,6 +21,12 @@ CREATE OR REPLACE VIEW synapse.shard_triggers AS
            ('partition', 'BEFORE UPDATE', 'new.%1$I <> old.%1$I')) AS e (name, moment, condition)
      WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'partition')
     UNION ALL
+    SELECT relation, 'synapse_shard_tenant', 'AFTER INSERT OR UPDATE OR DELETE', pg_catalog.format('NOT synapse.may_write_key(%L::text)', tenant),
+           'refuse_new_key', pg_catalog.md5(tenant) FROM synapse.all_kinds WHERE relkind = 'r' AND tenant IS NOT NULL
+    UNION ALL
+    SELECT relation, 'synapse_shard_unseen', 'BEFORE TRUNCATE' || CASE kind WHEN 'reference' THEN ' OR INSERT OR UPDATE OR DELETE' ELSE '' END, NULL,
+           'refuse_unseen', kind FROM synapse.all_kinds WHERE relkind = 'r'
+    UNION ALL
     SELECT relation, e.*, NULL, 'truncates', '' FROM synapse.all_kinds,
            (VALUES ('synapse_shard_truncate'::name, 'BEFORE TRUNCATE'), ('synapse_shard_truncated', 'AFTER TRUNCATE')) AS e WHERE relkind = 'r'
     UNION ALL
@@ -73,9 +79,10 @@ BEGIN
             CONTINUE;
         END IF;
         EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)', t.name, t.moment, t.relation::regclass,
-                       CASE WHEN t.function IN ('truncates', 'reference_changes') THEN 'STATEMENT' ELSE 'ROW' END,
+                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen') THEN 'STATEMENT' ELSE 'ROW' END,
                        'WHEN (' || t.condition || ')', t.function, t.argument);
-        UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
+        UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE t.function WHEN 'refuse_unseen' THEN 'R' ELSE tgenabled END
+         WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
         -- The columns of WHEN could not be altered otherwise.
         DELETE FROM pg_depend WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass) AND refobjsubid <> 0;
     END LOOP;
@@ -88,17 +95,20 @@ AS $$
 BEGIN
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
-    IF tg_tag !~ 'TABLE|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
-       OR NOT EXISTS (SELECT FROM synapse.kinds) THEN
+    IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
+       OR NOT EXISTS (SELECT FROM synapse.kinds UNION ALL SELECT FROM synapse.tenants) THEN
         RETURN;
     -- Without the turn, the statement was about temporary objects.
     ELSIF synapse.ddl_way() = 'replicate' AND NOT synapse.has_turn() THEN
         RETURN;
     ELSIF tg_tag !~ 'INDEX' THEN
+        PERFORM synapse.refuse_during_move() WHERE synapse.ddl_way() <> 'replay' AND EXISTS (TABLE synapse.new_tenant_tables);
         PERFORM synapse.write_kinds('[]'), synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN
                     ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass) END);
         -- Endpoints route by the names of tables and columns.
         PERFORM synapse.at_commit('announce_code');
+        -- Other tables may count now.
+        PERFORM synapse.excuse_scans();
     END IF;
     PERFORM synapse.at_commit('check_kinds') WHERE synapse.ddl_way() <> 'replay' AND synapse.has_slot();
 END $$;

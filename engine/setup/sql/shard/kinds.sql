@@ -1,16 +1,36 @@
 -- Which tables are sharded or reference tables. A change of that is a schema change.
 
--- Each partition has a row of its own, so it keeps its kind when it is detached. `key` is a column's number.
+-- Each partition has a row of its own, so it keeps its kind when it is detached. `key` is a column's number. A table that is
+-- sharded by its schema has that schema's name as `tenant` instead (tenants.sql).
 CREATE TABLE IF NOT EXISTS synapse.kinds (
     relation regclass PRIMARY KEY,
     kind     text     NOT NULL CHECK (kind IN ('sharded', 'reference')),
-    key      smallint CHECK ((key IS NOT NULL) = (kind = 'sharded')),
-    per_cell boolean  NOT NULL
+    key      smallint,
+    per_cell boolean  NOT NULL,
+    tenant   name,
+    CHECK (num_nonnulls(key, tenant) = (kind = 'sharded')::integer)
 );
 
+-- The schemas whose tables are all sharded by the schema's name. Such a schema is a *tenant*.
+CREATE TABLE IF NOT EXISTS synapse.tenants (schema oid PRIMARY KEY, name name NOT NULL UNIQUE);
+
+-- An extension fills its own tables in each cell.
+DO $$ BEGIN PERFORM synapse.define_view('synapse.schema_tables', $view$
+    SELECT c.oid AS relation, relowner, relnamespace, nspname AS schema FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+     WHERE relkind IN ('r', 'p') AND NOT relispartition
+       AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e'))
+$view$); END $$;
+
+DO $$ BEGIN PERFORM synapse.define_view('synapse.new_tenant_tables', $view$
+    SELECT relation, name AS schema FROM synapse.schema_tables JOIN synapse.tenants t ON t.schema = relnamespace
+    EXCEPT SELECT relation::oid, name FROM synapse.kinds JOIN pg_catalog.pg_class c ON c.oid = relation JOIN synapse.tenants ON schema = relnamespace
+$view$); END $$;
+
 -- `key_type` is the type that the key is hashed as, or null if it cannot be. A domain has the output function of its base type.
--- `form` changes with what the guard's triggers were built for.
+-- `form` changes with what the guard's triggers were built for. `shard` is an expression for the shard of the row `c`.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.all_kinds', $view$
+    SELECT *, CASE WHEN tenant IS NOT NULL THEN synapse.shard_of(tenant::text)::text
+                   WHEN key_type IS NOT NULL THEN pg_catalog.format('synapse.shard_of(c.%I::%s)', shard_key, key_type) END AS shard FROM (
     SELECT k.*, c.relkind, c.relispartition, coalesce(pg_catalog.pg_partition_root(relation), relation) AS root, a.attname AS shard_key,
            CASE WHEN a.attnotnull AND a.attgenerated = '' THEN
                CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::pg_catalog.regproc[]) THEN 'bigint'
@@ -19,27 +39,45 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.all_kinds', $view$
            pg_catalog.concat_ws(' ', a.attnum, a.atttypid, a.atttypmod, a.attcollation) AS form
       FROM synapse.kinds k JOIN pg_catalog.pg_class c ON c.oid = relation
       LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (relation, key) AND NOT a.attisdropped
-      LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_collation l ON l.oid = a.attcollation
+      LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_collation l ON l.oid = a.attcollation) AS kinds
 $view$); END $$;
 
 DO $$ BEGIN PERFORM synapse.define_view('synapse.table_kinds', $view$
-    SELECT relation AS "table", kind, shard_key, per_cell FROM synapse.all_kinds WHERE NOT relispartition
+    SELECT relation AS "table", kind, shard_key, per_cell, tenant FROM synapse.all_kinds WHERE NOT relispartition
 $view$); END $$;
 
--- Notes the kinds in this database, and nothing else. p_tables is an array of rows like those of table_kinds.
+-- All that was declared. Each element has a `kind`, and either a `schema`, or a `table` with the other columns of table_kinds.
+DO $$ BEGIN PERFORM synapse.define_view('synapse.declared', $view$
+    SELECT coalesce(pg_catalog.jsonb_agg(it), '[]') AS kinds FROM (
+        SELECT pg_catalog.to_jsonb(k) FROM synapse.table_kinds k WHERE tenant IS NULL
+        UNION ALL SELECT pg_catalog.jsonb_build_object('schema', name, 'kind', 'sharded') FROM synapse.tenants) AS declared (it)
+$view$); END $$;
+
+-- The tables that such elements concern, without partitions.
+CREATE OR REPLACE FUNCTION synapse.tables_of(p_tables jsonb) RETURNS SETOF oid
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT "table" FROM jsonb_to_recordset(p_tables) AS t ("table" regclass) WHERE "table" IS NOT NULL
+    UNION SELECT relation FROM jsonb_to_recordset(p_tables) AS t (schema name) JOIN synapse.schema_tables USING (schema)
+$$;
+
+-- Notes the kinds in this database, and nothing else. p_tables is like synapse.declared.
 CREATE OR REPLACE FUNCTION synapse.write_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     t record;
 BEGIN
-    FOR t IN SELECT n.*, relkind, relispartition, relpersistence = 't' OR synapse.is_local_schema(relnamespace::regnamespace::name) AS is_local
+    PERFORM synapse.write_tenant(schema, kind) FROM jsonb_to_recordset(p_tables) AS n (schema name, kind text) WHERE schema IS NOT NULL;
+    FOR t IN SELECT n.*, relkind, relnamespace, relispartition, relpersistence = 't' OR synapse.is_local_schema(relnamespace::regnamespace::name) AS is_local
                FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name, per_cell boolean) JOIN pg_class ON oid = n."table"
     LOOP
         IF t.relkind NOT IN ('r', 'p') OR t.is_local THEN
             PERFORM synapse.refuse_ddl(format('%s is not a table that the cluster replicates', t."table"), 'Name an ordinary table.', '42809');
         ELSIF t.relispartition THEN
             PERFORM synapse.refuse_ddl(format('%s is a partition', t."table"), format('Name %s.', pg_partition_root(t."table")), '42809');
+        ELSIF EXISTS (SELECT FROM synapse.tenants WHERE schema = t.relnamespace) THEN
+            PERFORM synapse.refuse_ddl(format('%s is sharded with its schema', t."table"), 'Keep the table in another schema, or unshard the schema.', '42809');
         ELSIF t.kind = 'sharded' AND NOT EXISTS (SELECT FROM pg_attribute WHERE (attrelid, attname) = (t."table", t.shard_key) AND attnum > 0) THEN
             PERFORM synapse.refuse_ddl(format('%s has no column "%s"', t."table", t.shard_key), 'Name the column as it is stored, without quotes.', '42703');
         END IF;
@@ -48,10 +86,12 @@ BEGIN
                                          t.per_cell IS TRUE WHERE t.kind <> 'unsharded';
     END LOOP;
     DELETE FROM synapse.kinds WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = relation);
+    DELETE FROM synapse.tenants WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE oid = schema);
+    INSERT INTO synapse.kinds SELECT relation, 'sharded', NULL, false, schema FROM synapse.new_tenant_tables;
     INSERT INTO synapse.kinds
-    SELECT relid, kind, (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (relid, shard_key)), per_cell
+    SELECT relid, kind, (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (relid, shard_key)), per_cell, tenant
       FROM synapse.all_kinds, pg_partition_tree(relation)
-     WHERE relkind = 'p' AND NOT relispartition AND (shard_key IS NOT NULL OR kind = 'reference')
+     WHERE relkind = 'p' AND NOT relispartition AND (shard_key IS NOT NULL OR key IS NULL)
        AND NOT EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = relid);
 END $$;
 
@@ -59,7 +99,7 @@ CREATE OR REPLACE FUNCTION synapse.set_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.write_kinds(p_tables), synapse.guard_shards(ARRAY(SELECT (t ->> 'table')::regclass::oid FROM jsonb_array_elements(p_tables) AS t));
+    PERFORM synapse.write_kinds(p_tables), synapse.guard_shards(ARRAY(SELECT synapse.tables_of(p_tables)));
     PERFORM synapse.at_commit('announce_code') WHERE p_tables <> '[]';
 END $$;
 
@@ -69,6 +109,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     DELETE FROM synapse.kinds;
+    DELETE FROM synapse.tenants;
     PERFORM synapse.set_kinds(p_tables), setval('synapse.drained', 0), setval('synapse.awaited', 0);
 END $$;
 
@@ -81,16 +122,16 @@ DECLARE
 BEGIN
     IF synapse.ddl_way() = 'replicate' THEN
         PERFORM synapse.refuse_nested(), synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}');
-        v_tables := synapse.shared_tables(ARRAY(SELECT synapse.with_heirs((t ->> 'table')::regclass) FROM jsonb_array_elements(p_tables) AS t));
+        v_tables := synapse.shared_tables(ARRAY(SELECT synapse.with_heirs(it) FROM synapse.tables_of(p_tables) AS it));
         -- By synapse.kinds among the tables, the daemon knows that all nodes must be able to shard. Dropping a trigger stops readers.
         PERFORM synapse.ask(v_tables || 'synapse.kinds'::regclass::oid,
                             ARRAY(SELECT relation::oid FROM synapse.kinds WHERE relation = ANY (v_tables) AND kind = 'sharded'), '{}');
-        PERFORM synapse.emit('declare', left(format('the kind of %s', p_tables -> 0 ->> 'table'), 100), p_tables);
+        PERFORM synapse.emit('declare', left(format('the kind of %s', coalesce(p_tables -> 0 ->> 'table', p_tables -> 0 ->> 'schema')), 100), p_tables);
     ELSIF synapse.ddl_way() <> 'alone' AND p_tables @? '$[*] ? (@.kind != "unsharded")' THEN
         PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Sharding needs [schema] changes = "replicate".', '55000');
     END IF;
     PERFORM synapse.refuse_misplaced(p_tables) WHERE synapse.noted('following', NULL) IS NULL;
-    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'), synapse.note('meanings', 'changed');
+    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'), synapse.note('meanings', synapse.noted('meanings', 'names'));
     IF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('schema change refused: it') THEN
         PERFORM synapse.refuse_ddl(format('%s is too large to be sent to the other cells', "table"),
                     'Create the reference table empty, and copy the rows in portions. Or raise synapse.ddl_resend_limit.', '54000')
@@ -100,21 +141,31 @@ BEGIN
     END IF;
 END $$;
 
-CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_kind text, p_key name, p_per_cell boolean) RETURNS void
+-- It concerns a table, or else a schema.
+CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_schema regnamespace, p_kind text, p_key name, p_per_cell boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_hint text;
 BEGIN
     -- Anybody may own a temporary table.
-    IF NOT EXISTS (SELECT FROM pg_class WHERE oid = p_table AND relpersistence <> 't') THEN
-        RAISE wrong_object_type USING MESSAGE = 'expected a table that is not temporary';
-    ELSIF NOT pg_has_role(synapse.session_role(), (SELECT relowner FROM pg_class WHERE oid = p_table), 'USAGE') THEN
-        RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s', p_table);
+    IF p_schema IS NULL AND NOT EXISTS (SELECT FROM pg_class WHERE oid = p_table AND relpersistence <> 't') THEN
+        RAISE wrong_object_type USING MESSAGE = 'expected a schema, or a table that is not temporary';
     END IF;
-    -- The table's name is certain once the earlier changes of peers are here.
-    PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}') WHERE synapse.ddl_way() = 'replicate';
-    PERFORM synapse.change_kinds(jsonb_build_array(jsonb_build_object('table', p_table, 'kind', p_kind, 'shard_key', p_key, 'per_cell', p_per_cell)));
+    -- The name is certain once the earlier changes of peers are here.
+    FOR v_round IN 1 .. 2 LOOP
+        SELECT what INTO v_hint FROM (
+            SELECT 'schema ' || p_schema, nspowner FROM pg_namespace WHERE oid = p_schema
+            UNION ALL SELECT 'table ' || oid::regclass, relowner FROM pg_class WHERE oid = p_table
+            UNION ALL SELECT 'table ' || relation::regclass, relowner FROM synapse.schema_tables WHERE relnamespace = p_schema) AS owned (what, owner)
+         WHERE NOT pg_has_role(synapse.session_role(), owner, 'USAGE') LIMIT 1;
+        IF FOUND THEN
+            RAISE insufficient_privilege USING MESSAGE = 'must be owner of ' || v_hint;
+        END IF;
+        PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}') WHERE synapse.ddl_way() = 'replicate';
+    END LOOP;
+    PERFORM synapse.change_kinds(jsonb_build_array(jsonb_build_object('table', p_table, 'kind', p_kind, 'shard_key', p_key, 'per_cell', p_per_cell,
+                                                                      'schema', (SELECT nspname FROM pg_namespace WHERE oid = p_schema))));
 EXCEPTION WHEN OTHERS THEN
     IF SQLERRM NOT LIKE 'schema change refused: %' THEN
         RAISE;
@@ -124,11 +175,15 @@ EXCEPTION WHEN OTHERS THEN
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.shard_table("table" regclass, key name, per_cell boolean DEFAULT false) RETURNS void
-LANGUAGE sql RETURN synapse.change_own_kind("table", 'sharded', key, per_cell);
+LANGUAGE sql RETURN synapse.change_own_kind("table", NULL, 'sharded', key, per_cell);
 CREATE OR REPLACE FUNCTION synapse.reference_table("table" regclass) RETURNS void
-LANGUAGE sql RETURN synapse.change_own_kind("table", 'reference', NULL, false);
+LANGUAGE sql RETURN synapse.change_own_kind("table", NULL, 'reference', NULL, false);
 CREATE OR REPLACE FUNCTION synapse.unshard_table("table" regclass) RETURNS void
-LANGUAGE sql RETURN synapse.change_own_kind("table", 'unsharded', NULL, false);
+LANGUAGE sql RETURN synapse.change_own_kind("table", NULL, 'unsharded', NULL, false);
+CREATE OR REPLACE FUNCTION synapse.shard_schema(schema regnamespace) RETURNS void
+LANGUAGE sql RETURN synapse.change_own_kind(NULL, schema, 'sharded', NULL, false);
+CREATE OR REPLACE FUNCTION synapse.unshard_schema(schema regnamespace) RETURNS void
+LANGUAGE sql RETURN synapse.change_own_kind(NULL, schema, 'unsharded', NULL, false);
 
 -- The default of a table's shard key, for an endpoint that has to know a new row's cell. It sets no search path, because the
 -- default is the caller's code.

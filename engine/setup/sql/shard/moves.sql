@@ -48,6 +48,9 @@ AS $$
 DECLARE
     t record;
 BEGIN
+    PERFORM synapse.refuse_ddl(format('another cell has the rows of the schema %I', name), format('Move shard %s into this cell first.', synapse.shard_of(name::text)), '55000')
+       FROM jsonb_to_recordset(p_tables) AS n (schema name, kind text) JOIN synapse.tenants ON name = n.schema, synapse.present_placement
+      WHERE kind = 'unsharded' AND get_bit(serves, synapse.shard_of(name::text)) = 0;
     FOR t IN SELECT n."table", n.kind, k.kind AS was FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name)
                LEFT JOIN synapse.all_kinds k ON relation = n."table"
               WHERE n.shard_key IS DISTINCT FROM k.shard_key AND (SELECT bit_count(serves) < 256 FROM synapse.present_placement)
@@ -76,8 +79,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.spell_served(p_schema text, p_table text) RETURNS text
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT format('get_bit(%L::bit(256), synapse.shard_of(c.%I::%s)) <> 0', serves, shard_key, key_type)
-      FROM synapse.placement, synapse.all_kinds WHERE relation = to_regclass(format('%I.%I', p_schema, p_table)) AND key_type IS NOT NULL
+    SELECT format('get_bit(%L::bit(256), %s) <> 0', serves, shard)
+      FROM synapse.placement, synapse.all_kinds WHERE relation = to_regclass(format('%I.%I', p_schema, p_table)) AND shard IS NOT NULL
 $$;
 
 -- A sharded table whose rows may still change without a write of the application.

@@ -44,6 +44,14 @@ AS $$
           FROM k JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE key_type IS NULL
         UNION SELECT root, format('%s.%I is text, which can be a shard key only in a database with the encoding UTF8', root, shard_key),
                      'Choose a column of an integer type or uuid.' FROM k WHERE key_type = 'text' AND getdatabaseencoding() <> 'UTF8'
+        UNION SELECT root, format('the schema %I can be a shard key only in a database with the encoding UTF8', tenant),
+                     'Shard its tables by a column of an integer type or uuid.' FROM k WHERE tenant IS NOT NULL AND getdatabaseencoding() <> 'UTF8'
+        UNION SELECT 'pg_namespace', format('the name of the schema %I is its shard key, and cannot be changed', name), 'Unshard the schema first.'
+                FROM synapse.tenants JOIN pg_namespace n ON n.oid = schema WHERE name <> nspname
+        UNION SELECT root, format('%s is %s, and lies in %s', relation, coalesce('sharded with the schema ' || quote_ident(tenant), 'not sharded by its schema'),
+                                  coalesce('the sharded schema ' || quote_ident(name), 'another one')),
+                     'A sharded schema has only tables of its own. Create the table anew, and copy the rows. Or unshard the table or the schema first.'
+                FROM k JOIN pg_class c ON c.oid = relation LEFT JOIN synapse.tenants ON schema = relnamespace WHERE tenant IS DISTINCT FROM name
         UNION SELECT root, format('%s is not replicated, because it is %s', relation, CASE k.relkind WHEN 'f' THEN 'a foreign table' ELSE 'unlogged' END),
                      format('Make it an ordinary table, or leave %s unsharded.', root)
                 FROM k JOIN pg_class c ON c.oid = relation WHERE k.relkind = 'f' OR relpersistence <> 'p'
@@ -58,7 +66,7 @@ AS $$
                      'Do without that, or leave the table unsharded.' FROM k JOIN pg_class c ON c.oid = relation
                WHERE kind = 'reference' AND (relforcerowsecurity OR relation IN (SELECT ev_class FROM pg_rewrite))
         UNION SELECT k.root, format('%s is a partition of %s, and is sharded otherwise', k.relation, k.root), 'Give both the same kind and key before you attach it.'
-                FROM k LEFT JOIN k r ON r.relation = k.root WHERE (k.kind, k.shard_key) IS DISTINCT FROM (r.kind, r.shard_key)
+                FROM k LEFT JOIN k r ON r.relation = k.root WHERE (k.kind, k.shard_key, k.tenant) IS DISTINCT FROM (r.kind, r.shard_key, r.tenant)
         UNION SELECT root, format('%s (%s) would hold in each cell only', indexrelid::regclass,
                                   (SELECT string_agg(pg_get_indexdef(indexrelid, i, true), ', ' ORDER BY i) FROM generate_series(1, indnkeyatts) AS i)),
                      format('Make %I one of its equal columns, or accept that with --per-cell, or per_cell => true in SQL.', shard_key)
@@ -68,7 +76,7 @@ AS $$
         UNION SELECT conrelid::regclass, why, hint
                 FROM pg_constraint LEFT JOIN k c ON c.relation = conrelid LEFT JOIN k p ON p.relation = confrelid, LATERAL (
                      SELECT format('%s refers to %s and is not sharded', conrelid::regclass, p.relation),
-                            format('Shard both tables by the same key or neither, or drop the constraint %I.', conname)
+                            format('Shard both tables by the same key or neither, with synapse.shard_table() in this transaction, or drop the constraint %I.', conname)
                       WHERE p.kind = 'sharded' AND c.kind IS DISTINCT FROM 'sharded'
                      UNION ALL SELECT format('%s refers to %s, which only the cell main has', c.relation, confrelid::regclass),
                                       format('Make %s a reference table%s, unshard both, or drop the constraint %I.', confrelid::regclass,
@@ -76,7 +84,10 @@ AS $$
                       WHERE c.kind IS NOT NULL AND p.kind IS NULL
                      UNION ALL SELECT format('%s refers to %s, and their shard keys have different types', c.relation, p.relation),
                                       format('Shard both by the same key, or drop the constraint %I.', conname)
-                      WHERE c.key_type <> p.key_type) AS said (why, hint)
+                      WHERE c.key_type <> p.key_type
+                     UNION ALL SELECT format('%s refers to %s, which is not sharded with the same schema', c.relation, p.relation),
+                                      format('Keep both in one schema, make %s a reference table, or drop the constraint %I.', p.relation, conname)
+                      WHERE (c.kind, p.kind) = ('sharded', 'sharded') AND c.tenant IS DISTINCT FROM p.tenant) AS said (why, hint)
                WHERE contype = 'f' AND conparentid = 0)
     SELECT * FROM found ORDER BY relation::text COLLATE "C", why COLLATE "C"
 $$;

@@ -43,7 +43,11 @@ DECLARE
     v_locked  boolean := pg_advisory_xact_lock_shared(1400456220, CASE WHEN v_is_wide THEN 256 ELSE p_shard END) IS NOT NULL;
     p         record;
 BEGIN
-    SELECT cell, version, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END AS writes INTO p FROM synapse.present_placement LIMIT 1;
+    -- The view takes longer to start than the table, and each transaction comes here.
+    SELECT cell, version, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END AS writes INTO p FROM synapse.placement;
+    IF NOT FOUND THEN
+        SELECT cell, version, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END AS writes INTO p FROM synapse.present_placement LIMIT 1;
+    END IF;
     IF get_bit(p.writes, p_shard) IS DISTINCT FROM 1 THEN
         RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not write shard %s', p.cell, p_shard), HINT = 'Connect through an endpoint.';
     ELSIF p.version < pg_sequence_last_value('synapse.drained') THEN
@@ -78,13 +82,16 @@ DECLARE
     p       record;
     v_shard integer;
 BEGIN
-    SELECT cell, serves, moving INTO p FROM synapse.present_placement LIMIT 1;
+    SELECT cell, serves, moving INTO p FROM synapse.placement;
+    IF NOT FOUND THEN
+        SELECT cell, serves, moving INTO p FROM synapse.present_placement LIMIT 1;
+    END IF;
     FOREACH v_shard IN ARRAY shards LOOP
         IF get_bit(p.serves, v_shard) IS DISTINCT FROM 1 THEN
             RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not serve shard %s', p.cell, v_shard), HINT = 'Connect through an endpoint.';
         END IF;
     END LOOP;
-    IF current_setting('synapse.ddl_meanings', true) = 'changed' AND bit_count(p.serves) < 256 THEN
+    IF current_setting('synapse.ddl_meanings', true) <> '' AND bit_count(p.serves) < 256 THEN
         RAISE feature_not_supported USING MESSAGE = 'the transaction has changed names or code by which statements find their cell',
             HINT = 'Commit the schema change first, and use sharded rows in the next transaction.';
     ELSIF alone AND p.moving | p.serves <> p.serves THEN

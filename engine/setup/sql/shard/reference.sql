@@ -8,6 +8,18 @@ BEGIN
     RETURN NULL;
 END $$;
 
+-- With the role `replica` the other triggers do not fire. This one does, and lets only the daemon pass.
+CREATE OR REPLACE FUNCTION synapse.refuse_unseen() RETURNS trigger
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF (CASE synapse.ddl_way() WHEN 'replicate' THEN synapse.concerns_cells() END) THEN
+        RAISE feature_not_supported USING MESSAGE = format('with session_replication_role = replica this %s of %s would stay in one cell', tg_op, tg_relid::regclass),
+            HINT = 'Reset that setting. To change one cell on purpose, SET synapse.ddl = ''cell''.';
+    END IF;
+    RETURN NULL;
+END $$;
+
 -- WHEN calls it as the row changes. The row's item comes later, and another trigger may have changed the row again by then.
 CREATE OR REPLACE FUNCTION synapse.place_row() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

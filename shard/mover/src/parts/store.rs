@@ -23,7 +23,7 @@ use crate::failure;
 use crate::node::Node;
 
 /// The server decodes all its WAL a second time for the stream. It ends when no endpoint has wanted it for so long.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_MAX: Duration = Duration::from_secs(20);
 /// How long one question waits for a part.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often the server hears that it may remove its WAL.
@@ -37,7 +37,9 @@ const PIECES_MAX: usize = 32;
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// The prefix of the messages of `synapse.follow`.
 const FOLLOW: &str = "synapse-follow";
-const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1";
+/// A schema change may have created the table itself. Outside of `main` only a table with a kind takes rows.
+const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1 \
+    UNION ALL SELECT WHERE $2 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = $1)";
 const INSERT: &str = "INSERT INTO synapse.parts SELECT * FROM unnest($1, $2, $3, $4, $5)";
 
 #[derive(Debug)]
@@ -340,7 +342,9 @@ impl Reader<'_> {
         }
         if relation.has_kind.is_none() {
             let session = self.node.session().await?;
-            let found = session.query_typed(HAS_KIND, &[(&table, Type::OID)]).await?;
+            let found = session
+                .query_typed(HAS_KIND, &[(&table, Type::OID), (&piece.part.is_final, Type::BOOL)])
+                .await?;
             relation.has_kind = Some(!found.is_empty());
             self.node.keep(session);
         }
