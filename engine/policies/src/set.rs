@@ -99,8 +99,26 @@ pub enum PolicyRequest {
     ForeignKeys(String),
 }
 
-/// Changes a setting of a table, and waits for a while until it is in force on every node. This works on any node.
+/// Changes a setting of a table, and waits for a while until it is in force on every node. This works on any node of
+/// `main`, whose settings the other cells follow.
 pub fn set_and_wait<'a>(
+    shared: &'a Arc<Shared>,
+    schema: &'a str,
+    table: &'a str,
+    wanted: PolicyRequest,
+) -> BoxFuture<'a, Result<PolicyChange, SetError>> {
+    if shared.cell().is_main() {
+        return set_in_cell(shared, schema, table, wanted);
+    }
+    Box::pin(std::future::ready(Err(SetError::Refused {
+        node: shared.me.node,
+        why: format!("cell {} follows the policies of main", shared.cell()),
+        hint: Some("set it on a node of main".to_owned()),
+    })))
+}
+
+/// The same in any cell.
+pub fn set_in_cell<'a>(
     shared: &'a Arc<Shared>,
     schema: &'a str,
     table: &'a str,

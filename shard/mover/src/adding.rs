@@ -14,9 +14,9 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::messages::OfWriter;
-use crate::moves::Writing;
 use crate::plan::{PATIENCE, SCAN_PATIENCE, in_cell};
 use crate::status::Progress;
+use crate::writing::Writing;
 use crate::{Balance, BalanceChange, CAPACITY, CellPlan, When};
 
 /// So many differences of the schemas are named.

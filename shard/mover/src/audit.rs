@@ -13,8 +13,8 @@ use synapse_shard_map::{Placement, ShardSet};
 
 use crate::Moves;
 use crate::messages::OfWriter;
-use crate::moves::Writing;
 use crate::plan::in_cell;
+use crate::writing::Writing;
 
 /// How long reading all rows may take.
 pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
@@ -23,9 +23,8 @@ const TURN: &str = "SELECT pg_advisory_xact_lock(1400456200, 8)";
 /// Each table with a query, whose answer is null if there is nothing to say.
 const QUERIES: &str = "SELECT relation::text, kind = 'reference', CASE kind \
     WHEN 'reference' THEN format('SELECT concat(count(*), '' '', sum(hashtextextended(concat(t.*) COLLATE \"C\", 1))) FROM ONLY %s t', relation) \
-    ELSE format('SELECT nullif(count(*), 0)::text FROM ONLY %s t WHERE get_bit(%L::bit(256), synapse.shard_of(t.%I::%s)) = 0', \
-                relation, serves | moving, shard_key, key_type) END \
-    FROM synapse.all_kinds, synapse.present_placement WHERE relkind = 'r' AND (kind = 'reference' OR key_type IS NOT NULL AND $1) ORDER BY 1";
+    ELSE format('SELECT nullif(count(*), 0)::text FROM ONLY %s c WHERE get_bit(%L::bit(256), %s) = 0', relation, serves | moving, shard) END \
+    FROM synapse.all_kinds, synapse.present_placement WHERE relkind = 'r' AND (kind = 'reference' OR shard IS NOT NULL AND $1) ORDER BY 1";
 
 /// What a comparison of the cells has found.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

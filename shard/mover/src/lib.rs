@@ -31,6 +31,7 @@ mod parts;
 mod placement;
 mod plan;
 mod points;
+mod policies;
 mod rebalance;
 mod rows;
 mod status;
@@ -38,6 +39,7 @@ mod stream;
 mod tables;
 mod term;
 mod waits;
+mod writing;
 
 pub use audit::{AUDIT_PATIENCE, Audit};
 pub use balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};

@@ -78,6 +78,8 @@ pub(crate) enum OfWriter {
     Point(Option<String>),
     /// Its share in one.
     OfPoint(WriterStep),
+    /// `Policies`, from `main`.
+    Policies,
     /// `Audit`, from `main`.
     Audit,
     /// `Contents`. With `false` for a second look.

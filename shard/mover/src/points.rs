@@ -25,8 +25,8 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::messages::{OfWriter, Question};
-use crate::moves::Writing;
 use crate::plan::{PATIENCE, in_cell};
+use crate::writing::Writing;
 use crate::{Moves, failure, members};
 
 const EVERY: Duration = Duration::from_secs(60);

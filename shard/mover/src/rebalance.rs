@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::types::Type;
 
 use crate::messages::OfWriter;
-use crate::moves::Writing;
 use crate::plan::{PATIENCE, Plan, PlannedMove, SCAN_PATIENCE, in_cell, not_added};
+use crate::writing::Writing;
 use crate::{Balance, BalanceChange, Moves, Rebalancing, When, failure};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);

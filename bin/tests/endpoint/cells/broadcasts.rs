@@ -69,6 +69,7 @@ async fn schema_roles_and_reference_rows_change_in_three_cells_as_on_one_server(
     let wrong = transcript(&cluster, include_str!("broadcasts.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     roles_follow(&cluster).await;
+    policies_follow(&cluster).await;
     writers_of_one_row_take_turns(&cluster).await;
     all_are_equal(&cluster, &["n1", "b1", "c1"]).await;
     differences_are_found(&cluster).await;
@@ -76,7 +77,19 @@ async fn schema_roles_and_reference_rows_change_in_three_cells_as_on_one_server(
 }
 
 async fn differences_are_found(cluster: &Cluster) {
-    let unguarded = |sql| format!("SET session_replication_role = replica; {sql}");
+    let mut admin = Raw::connect(cluster.port("b1"), &[("user", "postgres")]).await;
+    admin
+        .value("ALTER TABLE countries DISABLE TRIGGER ALL; ALTER TABLE countries ENABLE TRIGGER ALL")
+        .await;
+    admin.value("SET session_replication_role = replica").await;
+    for sql in [
+        "DELETE FROM countries",
+        "INSERT INTO countries VALUES ('no')",
+        "TRUNCATE items",
+    ] {
+        has(&admin.query(sql).await, "E0A000");
+    }
+    let unguarded = |sql| format!("SET session_replication_role = replica; SET synapse.ddl = 'cell'; {sql}");
     let harm = unguarded("UPDATE countries SET name = 'harmed' WHERE code = 'de'; INSERT INTO items VALUES (2)");
     cluster.sql("b1", &harm).await;
     let found = cluster.ctl("c1", &["cell", "verify"]).await;
@@ -93,6 +106,22 @@ async fn differences_are_found(cluster: &Cluster) {
     client.value("SELECT synapse.reference_table('countries')").await;
     cluster.sql("b1", &unguarded("DELETE FROM items WHERE k = 2")).await;
     has(&cluster.ctl("c1", &["cell", "verify"]).await, "exit 0");
+}
+
+async fn policies_follow(cluster: &Cluster) {
+    let set = ["table", "set", "--table", "orders", "--policy", "first-write-wins"];
+    has(&cluster.ctl("b1", &set).await, "set it on a node of main");
+    has(&cluster.ctl("n1", &set).await, "exit 0");
+    has(
+        &cluster
+            .ctl("n1", &["table", "set", "--table", "orders", "--foreign-keys", "report"])
+            .await,
+        "exit 0",
+    );
+    let latest = "SELECT concat_ws(' ', policy, foreign_keys) FROM synapse.policies WHERE table_name = 'orders' ORDER BY epoch DESC LIMIT 1";
+    for node in ["b1", "c1"] {
+        cluster.until_value(node, latest, "first-write-wins report").await;
+    }
 }
 
 async fn roles_follow(cluster: &Cluster) {

@@ -1,0 +1,83 @@
+//! The other cells follow the conflict policies of `main`, and its rules for foreign keys.
+//!
+//! Each writer compares regularly. So a cell that was down, or is added later, needs no further step.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_policies::set::{PolicyRequest, set_in_cell};
+use tokio::time::sleep;
+
+use crate::failure;
+use crate::messages::OfWriter;
+use crate::plan::PATIENCE;
+use crate::writing::Writing;
+
+const EVERY: Duration = Duration::from_secs(5);
+const LATEST: &str = "SELECT schema_name, table_name, (array_agg(policy ORDER BY epoch DESC))[1], \
+        (array_agg(foreign_keys ORDER BY epoch DESC) FILTER (WHERE foreign_keys IS NOT NULL))[1] \
+    FROM synapse.policies JOIN pg_class c ON relname = table_name JOIN pg_namespace n ON (n.oid, nspname) = (relnamespace, schema_name) \
+    GROUP BY 1, 2";
+
+/// By schema and table: the policy, and the rule for foreign keys.
+pub(crate) type Policies = BTreeMap<(String, String), (String, Option<String>)>;
+
+impl Writing {
+    pub(crate) async fn policies(&self) -> Result<Policies, Error> {
+        let session = self.term.node.session().await?;
+        let rows = session.query_typed(LATEST, &[]).await?;
+        self.term.node.keep(session);
+        let entry =
+            |row: &tokio_postgres::Row| Ok(((row.try_get(0)?, row.try_get(1)?), (row.try_get(2)?, row.try_get(3)?)));
+        rows.iter().map(entry).collect()
+    }
+
+    pub(crate) async fn follow_policies(&self) {
+        loop {
+            sleep(EVERY).await;
+            // Whether `main` answers is told elsewhere.
+            let asked = self
+                .term
+                .node
+                .ask_writer(CellName::MAIN, OfWriter::Policies, PATIENCE)
+                .await;
+            if let Ok(wanted) = asked {
+                let why = self.take_policies(wanted).await.err().map(|error| error.to_string());
+                *self.policy_failure.lock().expect(UNPOISONED) = why;
+            }
+        }
+    }
+
+    async fn take_policies(&self, wanted: Policies) -> Result<(), Error> {
+        if wanted.is_empty() || !self.is_added().await? {
+            return Ok(());
+        }
+        let own = self.policies().await?;
+        for (name, (policy, rule)) in wanted {
+            let (own_policy, own_rule) = own
+                .get(&name)
+                .map_or((None, None), |(policy, rule)| (Some(policy), rule.as_ref()));
+            let policy = Some(policy)
+                .filter(|it| Some(it) != own_policy)
+                .map(PolicyRequest::Policy);
+            let rule = rule.filter(|it| Some(it) != own_rule).map(PolicyRequest::ForeignKeys);
+            for request in policy.into_iter().chain(rule) {
+                let set = set_in_cell(&self.term.node.shared, &name.0, &name.1, request).await;
+                set.map_err(|error| failure(format!("{}.{}: {error}", name.0, name.1)))?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_added(&self) -> Result<bool, Error> {
+        let session = self.term.node.session().await?;
+        let row = session
+            .query_typed_one("SELECT synapse.other_cells() <> '{}'", &[])
+            .await?;
+        self.term.node.keep(session);
+        Ok(row.try_get(0)?)
+    }
+}
