@@ -1,5 +1,6 @@
 //! The source's steps of a move, and the rules by which either cell ends one that nobody runs.
 
+use futures_util::future::try_join;
 use synapse_engine_identity::CellName;
 
 use crate::host::step;
@@ -84,9 +85,11 @@ impl<'h, H: Host> Mover<'h, H> {
 
     /// Sends the stream up to its end. Returns how many transactions that took.
     async fn forward(&self, it: &Move, stream: &mut H::Stream) -> Result<usize, Error> {
-        let mut count = 0;
-        while let Some(rows) = self.host.read(stream).await? {
-            self.host.ask(it.target, Request::Write(it.id, rows)).await?;
+        let (mut next, mut count) = (self.host.read(stream).await?, 0);
+        while let Some(rows) = next {
+            // The source reads on while the target writes.
+            let written = self.host.ask(it.target, Request::Write(it.id, rows));
+            (_, next) = try_join(written, self.host.read(stream)).await?;
             count += 1;
         }
         Ok(count)

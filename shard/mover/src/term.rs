@@ -31,10 +31,10 @@ const WAITS_MAX: Duration = Duration::from_secs(300);
 const STEP_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the other cell may take to say how far it has come.
 const STAGE_MAX: Duration = Duration::from_secs(10);
-/// One transaction deletes the strays of so many pages.
-const DELETE_PAGES: u32 = 256;
+/// One transaction deletes the strays of so many pages. The cell's other commits wait while capture reads it.
+const DELETE_PAGES: u32 = 32;
 /// After so many transactions of a copy or a deletion, peers get this long to apply them.
-const PACE: (u32, Duration) = (8, Duration::from_secs(2));
+const PACE: (u32, Duration) = (32, Duration::from_secs(2));
 
 #[derive(Debug)]
 pub(crate) struct Term {
@@ -171,7 +171,7 @@ impl Term {
             Request::Take(_) | Request::Stage(_) => (false, STAGE_MAX),
         };
         let definitions = match compares {
-            true => Some(self.tables(ShardSet::EMPTY).await?.definitions()),
+            true => Some(self.tables(ShardSet::ALL).await?.definitions()),
             false => None,
         };
         self.node

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Context;
 use futures_util::future::try_join_all;
 
-use super::{Bench, server, settle, writer_port};
+use super::{Bench, endpoint, server, settle, writer_port};
 use crate::measure::{Metric, Outcome, Side, micros_each};
 use crate::ours::Ours;
 use crate::{cpu, pgbench, sql};
@@ -95,9 +95,7 @@ pub(super) async fn split_copy(bench: &Bench<'_>, outcome: &mut Outcome) -> anyh
             let ran = bench.session.raw.run(&name, &mut psql).await?;
             anyhow::ensure!(ran.stdout.trim() == format!("COPY {rows}"), "{}", ran.stdout);
             outcome.add("COPY into 3 cells", LOAD, side, ran.wall.as_secs_f64());
-            for cell in 0..ours.nodes().len() {
-                sql::run(&server(ours, cell).await?, &["TRUNCATE loaded"]).await?;
-            }
+            sql::run(&endpoint(ours).await?, &["TRUNCATE loaded"]).await?;
             settle(ours).await?;
         }
     }
