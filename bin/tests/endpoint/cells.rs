@@ -1,5 +1,6 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
+mod applications;
 mod balance;
 mod bank;
 mod broadcasts;
@@ -9,6 +10,7 @@ mod moves;
 mod points;
 mod routes;
 mod shop;
+mod tenants;
 mod transactions;
 
 use std::collections::BTreeSet;
@@ -165,6 +167,7 @@ async fn main_outlives_the_other_cell(mut cluster: Cluster) {
         () = cluster.until("b takes no commit", is_stuck) => {}
     }
     cluster.cell_client("n1").await.value("INSERT INTO t VALUES (3)").await;
+    cluster.until_status("n1", "warnings", "of cell b is down").await;
 
     // Without the votes of `b` it has to remove those nodes before it can fail over.
     cluster.kill(&last, What::Engine).await;
@@ -195,4 +198,16 @@ async fn main_outlives_the_other_cell(mut cluster: Cluster) {
     let mut client = cluster.cell_client(without(&MAIN, &lost)[0]).await;
     client.value("INSERT INTO t VALUES (4)").await;
     assert_eq!(client.value(ROWS).await, "1 2 3 4");
+}
+
+#[tokio::test]
+async fn a_changed_max_nodes_is_a_problem() {
+    let mut cluster = start_with(&[Server::Own], "").await;
+    cluster.writer_of(&["n1"]).await;
+    cluster
+        .reconfigure("n1", |it| format!("{it}\n[replication]\nmax-nodes = 32\n"))
+        .await;
+    cluster
+        .until_status("n1", "problems", "is 32 here and 16 in the cluster")
+        .await;
 }

@@ -1,6 +1,8 @@
 //! Applications behind one address.
 #![cfg(test)]
 
+#[path = "../applications/tools.rs"]
+mod applications;
 mod cells;
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]

@@ -1,6 +1,8 @@
 //! Clusters in which schema changes travel.
 #![cfg(test)]
 
+#[path = "../applications/tools.rs"]
+mod applications;
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]
 mod cluster;

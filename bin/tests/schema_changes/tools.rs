@@ -1,72 +1,17 @@
 //! Django, Alembic, Knex and Sequelize run their histories with their own commands, while the other nodes write.
 
 use std::cell::Cell;
-use std::path::Path;
 
 use futures_util::future::join_all;
 use tokio::process::Command;
 
+use crate::applications::{TOOLS, Tool};
 use crate::cluster::{Cluster, Server};
 use crate::start;
 
-/// A directory of `tests/applications`, the commands for its first migration and for the rest, and a write that fits both.
-struct Tool {
-    directory: &'static str,
-    commands: [&'static str; 2],
-    write: &'static str,
-}
-
-const TOOLS: [Tool; 4] = [
-    Tool {
-        directory: "django",
-        commands: ["python3 manage.py migrate shop 0001", "python3 manage.py migrate"],
-        write: "INSERT INTO shop_product (sku, name, price, stock) VALUES (left(md5(random()::text), 16), 'A thing', 1, 1)",
-    },
-    Tool {
-        directory: "sqlalchemy",
-        commands: [
-            "python3 -m alembic -x node=n1 upgrade 0001",
-            "python3 -m alembic -x node=n1 upgrade head",
-        ],
-        write: "INSERT INTO project (name, tickets_made) VALUES (gen_random_uuid(), 0)",
-    },
-    Tool {
-        directory: "knex",
-        commands: ["$NODE_PATH/.bin/knex migrate:up", "$NODE_PATH/.bin/knex migrate:latest"],
-        write: "INSERT INTO authors (email) VALUES (gen_random_uuid())",
-    },
-    Tool {
-        directory: "sequelize",
-        commands: [
-            "$NODE_PATH/.bin/sequelize db:migrate --url $URL --to 1-guests.js",
-            "$NODE_PATH/.bin/sequelize db:migrate --url $URL",
-        ],
-        write: r#"INSERT INTO "Guests" (name) VALUES (gen_random_uuid())"#,
-    },
-];
-
 impl Tool {
     async fn command(&self, cluster: &Cluster, node: &str, line: &str) {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let dsn = cluster.node(node).dsn.replace("user=postgres", "user=app");
-        let mut command = Command::new("sh");
-        command
-            .args(["-c", line])
-            .current_dir(root.join("tests/applications").join(self.directory))
-            .env(
-                "PYTHONPATH",
-                format!("{0}/../.servers/python:{0}/tests/applications", root.display()),
-            )
-            .env("PYTHONDONTWRITEBYTECODE", "1")
-            .env("NODE_PATH", root.join("../.servers/node/node_modules"))
-            .env(
-                "URL",
-                format!("postgres://app@127.0.0.1:{}/app", cluster.node(node).postgres_port),
-            )
-            .envs(["N1", "N2", "N3"].map(|name| (name, &dsn)));
-        let done = command.output().await.unwrap();
-        let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-        assert!(done.status.success(), "{line}: {said}\n{}", cluster.report().await);
+        self.run(cluster, cluster.node(node).postgres_port, line).await;
     }
 
     async fn migrate(&self, cluster: &Cluster, node: &str) {

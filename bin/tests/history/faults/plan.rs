@@ -81,7 +81,9 @@ pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize, cells: usize) -> i
             deck.clone_from(&all);
             deck.shuffle(&mut random);
         }
-        let after = if random.random() { 0..1_500 } else { 3_000..7_000 };
+        // A move needs all nodes of two cells, and is to reach its late steps too.
+        let calm = if cells == 1 { 3_000..7_000 } else { 3_000..20_000 };
+        let after = if random.random() { 0..1_500 } else { calm };
         Some(Strike {
             fault: deck.pop()?,
             after: Duration::from_millis(random.random_range(after)),

@@ -17,7 +17,7 @@ pub(crate) struct Tally {
     pub(crate) committed: u64,
     pub(crate) failed: u64,
     pub(crate) unknown: u64,
-    /// By SQLSTATE.
+    /// By SQLSTATE. One that no failover or deadlock explains has its reason too.
     pub(crate) errors: BTreeMap<String, u64>,
 }
 
@@ -68,8 +68,15 @@ impl Tally {
             Outcome::Unknown => self.unknown += 1,
         }
         if let Some(error) = error {
-            let code = error.code().map_or("closed", |code| code.code());
-            *self.errors.entry(code.to_owned()).or_default() += 1;
+            let kind = match error
+                .as_db_error()
+                .map(|it| (it.code().code(), it.detail().unwrap_or(it.message())))
+            {
+                None => "closed".to_owned(),
+                Some((code, _)) if ["08", "40", "57"].contains(&&code[..2]) => code.to_owned(),
+                Some((code, why)) => format!("{code} {}", why.replace(char::is_numeric, "")),
+            };
+            *self.errors.entry(kind).or_default() += 1;
         }
     }
 }
