@@ -193,7 +193,8 @@ class Chart(unittest.TestCase):
         ask(names[-1], "INSERT INTO notes SELECT generate_series(1, 50)")
         steps = recipe("kubernetes.md", "More cells").replace(" shop-synapse-b-2", "")
         run("bash", "-e", "-o", "pipefail", "-c", KUBECTL + steps, input="")
-        compose.ctl("synapsed0", "shard", "rebalance", "--confirm")
+        # A writer that stalls on a busy machine loses its lease. That undoes a move, which the cluster then repeats.
+        until(lambda: compose.ctl("synapsed0", "shard", "rebalance", "--confirm", "--output=json"))
         until(lambda: 10 < int(compose.sql("postgresb-1", "SELECT count(*) FROM notes")) < 40)
         reads = "".join(f"SELECT tenant FROM notes WHERE tenant = {tenant};" for tenant in range(1, 51))
         for pod in names:

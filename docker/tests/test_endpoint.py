@@ -7,15 +7,20 @@ import unittest
 
 from playwright.sync_api import expect, sync_playwright
 
-from machine import DOCKER, PATIENCE, PICTURES, PROJECT, Compose, get, query, recipe, run, until
+from machine import DOCKER, PATIENCE, PICTURES, PROJECT, Compose, get, query, recipe, run, scratch_file, until
 from test_monitoring import WATCHED_WITH_CELLS
 
 ADDRESS = re.search(r"postgresql://app@127\S+", (PROJECT / "docs/operate/containers.md").read_text())[0]
 FILES = DOCKER / "compose.yaml", DOCKER / "compose.endpoint.yaml"
 PASSWORDS = {"POSTGRES_PASSWORD": "root", "GRAFANA_PASSWORD": "unused"}
 compose = Compose("endpoint", *FILES, **PASSWORDS)
-with_cells = Compose("endpoint", *FILES, DOCKER / "compose.cells.yaml", **PASSWORDS)
 MAIN, B = ["n1", "n2", "n3"], ["b1", "b2", "b3"]
+CELLS = *FILES, DOCKER / "compose.cells.yaml"
+as_shipped = Compose("endpoint", *CELLS, **PASSWORDS)
+# Twelve containers beside a build can stall for longer than a writer's lease, and a new writer would undo the move.
+SECTION = json.loads(as_shipped("config", "--format=json"))["services"]["n1"]["environment"]["SYNAPSE_EXTRA_CONFIG"]
+PATIENT = {"environment": {"SYNAPSE_EXTRA_CONFIG": SECTION + 'failover-after = "20s"'}}
+with_cells = Compose("endpoint", *CELLS, scratch_file("patient.yaml", {"services": dict.fromkeys(MAIN + B, PATIENT)}), **PASSWORDS)
 TENANTS = range(1, 201)
 
 
@@ -35,7 +40,7 @@ def follow(heading, project):
 
 class Files(unittest.TestCase):
     def test_the_nodes_of_the_second_cell_are_set_up_like_those_of_main(self):
-        services = json.loads(with_cells("config", "--format=json"))["services"]
+        services = json.loads(as_shipped("config", "--format=json"))["services"]
 
         def settings(name):
             own = "SYNAPSE_NODE", "SYNAPSE_POSTGRES_HOST", "SYNAPSE_CELL"
