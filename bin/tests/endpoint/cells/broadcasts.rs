@@ -118,7 +118,7 @@ async fn policies_follow(cluster: &Cluster) {
             .await,
         "exit 0",
     );
-    let latest = "SELECT concat_ws(' ', policy, foreign_keys) FROM synapse.policies WHERE table_name = 'orders' ORDER BY epoch DESC LIMIT 1";
+    let latest = "SELECT concat(min(policy), ' ', min(foreign_keys)) FROM synapse.policies WHERE table_name = 'orders'";
     for node in ["b1", "c1"] {
         cluster.until_value(node, latest, "first-write-wins report").await;
     }

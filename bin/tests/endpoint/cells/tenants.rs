@@ -95,10 +95,9 @@ async fn a_session_follows_its_tenant_back(cluster: &Cluster, shards: &str) {
 /// Also those without a table.
 async fn a_new_node_gets_the_tenants(cluster: &Cluster) {
     let names = "SELECT string_agg(name, ' ' ORDER BY name) FROM synapse.tenants";
-    let session = cluster.session("b1").await;
-    let kinds = synapse_shard_tables::export(&cluster.session("n1").await)
-        .await
-        .unwrap();
+    let (source, session) = (cluster.session("n1").await, cluster.session("b1").await);
+    source.batch_execute("SET search_path = pg_catalog").await.unwrap();
+    let kinds = synapse_shard_tables::export(&source).await.unwrap();
     synapse_shard_tables::import(&session, None).await.unwrap();
     assert_eq!(cluster.value("b1", names).await, None);
     synapse_shard_tables::import(&session, kinds.as_deref()).await.unwrap();

@@ -111,7 +111,7 @@ async fn skipped_transactions_and_displaced_rows_are_lost_only_when_asked() {
 
 #[tokio::test]
 async fn a_prepared_part_keeps_a_database_from_being_detached() {
-    for server in Server::each(FIT) {
+    for server in Server::each(&[FIT, &["max_prepared_transactions=1"]].concat()) {
         let mut client = server.database("app").await;
         install(&mut client, &wanted()).await.unwrap();
         let part = "BEGIN; INSERT INTO synapse.commits VALUES (1, 'main', false); PREPARE TRANSACTION 'synapse part 1 for main'";
