@@ -7,6 +7,7 @@
 mod branch;
 mod cell;
 mod host;
+mod point;
 mod world;
 
 use std::rc::Rc;
@@ -35,6 +36,12 @@ pub enum Law {
     /// Checked at the end.
     #[error("no part and no decision is left")]
     PartsEnd,
+    /// Checked at the end.
+    #[error("a change of all cells is in all of them, or in none")]
+    OneSchema,
+    /// Checked at the end.
+    #[error("a restore point has each transaction in all of its cells or in none, and none that is void")]
+    WholeAtThePoint,
 }
 
 /// A promise that a host breaks on purpose.
@@ -76,6 +83,20 @@ pub enum Mutant {
     LateCommitNotAwaited,
     /// It writes a final part from its stored rows without the turn.
     RedoneWithoutTurn,
+    /// `main` commits a change of all cells that some cell has not followed.
+    OutboxLeft,
+    /// A cell is marked although it lacks its part of a decided commit.
+    NoDigest,
+    /// It waits until as many parts have ended, whichever these are.
+    CountForDigest,
+    /// A cell decides commits while it is held.
+    DecidedWhileHeld,
+    /// A writer releases a hold that has lapsed, or that its predecessor has had.
+    LapseUnseen,
+    /// It releases without a quorum.
+    ReleasedWithoutQuorum,
+    /// A point is made while a final part is open.
+    FinalPartAtPoint,
 }
 
 /// What a run has come by.
@@ -91,6 +112,8 @@ pub struct Counts {
     pub late: usize,
     /// Writers that were replaced.
     pub failovers: usize,
+    /// Restore points that were made.
+    pub points: usize,
 }
 
 impl std::ops::AddAssign for Counts {
@@ -100,6 +123,7 @@ impl std::ops::AddAssign for Counts {
         self.rewritten += other.rewritten;
         self.late += other.late;
         self.failovers += other.failovers;
+        self.points += other.points;
     }
 }
 
@@ -118,6 +142,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
             .tasks
             .spawn(Owner::Server(endpoint), branch::serve(Rc::clone(&world)));
     }
+    world.tasks.spawn(Owner::World, point::keep(Rc::clone(&world)));
     world.tasks.run_until(disturb(Rc::clone(&world)));
     world.verdict()
 }

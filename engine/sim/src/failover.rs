@@ -52,6 +52,8 @@ pub enum Mutant {
     DrawsBeyondReservation,
     /// The nodes of another cell count as members.
     QuorumOfStrangers,
+    /// A majority of the metadata log gives up a member, whichever cells it is of.
+    GivenUpByStrangers,
     /// A start takes any later write for a conflict with a key change, and resends the row as an ordinary write.
     ResentAsWrite,
     /// An undo takes the row that has a key now for the one that had it.

@@ -6,6 +6,7 @@
 mod cell;
 mod clients;
 mod host;
+mod ids;
 mod world;
 
 use std::rc::Rc;
@@ -34,6 +35,12 @@ pub enum Law {
     /// Checked at the end.
     #[error("every move ends or is undone by itself")]
     MovesEnd,
+    /// Checked at the end.
+    #[error("a schema change has reached every row")]
+    OneSchema,
+    /// Checked at the end.
+    #[error("a sequence has passed the ids of all cells")]
+    IdsNeverMeet,
 }
 
 /// A promise that a host breaks on purpose.
@@ -63,6 +70,10 @@ pub enum Mutant {
     DeletedBeforeTaken,
     /// Rows come and go under open transactions.
     ReadersNotAwaited,
+    /// A table is rewritten while its shards move.
+    ChangedUnderMove,
+    /// A sequence looks at the rows of its own cell only.
+    OwnCellAsked,
 }
 
 /// What a run has come by.
@@ -99,9 +110,11 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
             .spawn(Owner::Daemon(cell), lead(Writer::present(&world, cell)));
         world.tasks.spawn(Owner::World, replicate(Rc::clone(&world), cell));
     }
-    for _ in 0..4 {
+    for _ in 0..world.clients.get() {
         world.tasks.spawn(Owner::World, clients::work(Rc::clone(&world)));
     }
+    world.tasks.spawn(Owner::World, clients::migrate(Rc::clone(&world)));
+    world.tasks.spawn(Owner::World, ids::watch(Rc::clone(&world)));
     world.tasks.run_until(disturb(Rc::clone(&world)));
     world.verdict()
 }
@@ -121,6 +134,10 @@ async fn disturb(world: Rc<World>) {
             .spawn(Owner::Daemon(cell), lead(Writer::present(&world, cell)));
     }
     world.require(Law::MovesEnd, world.comes_to_rest(|| world.is_at_rest()).await);
+    // A look that has begun at rest has to end.
+    let wanted = world.looks.get() + 2;
+    let has_looked = world.comes_to_rest(|| world.looks.get() >= wanted).await;
+    world.require(Law::IdsNeverMeet, has_looked);
 }
 
 /// A writer's term. Its errors are those that the world has put in, and the laws judge what they leave.

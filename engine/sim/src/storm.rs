@@ -62,22 +62,30 @@ impl Storm {
     }
 
     /// Runs work in another process, where it goes on when the caller has given up or died.
-    pub(crate) async fn elsewhere<T: 'static>(self: &Rc<Self>, work: impl Future<Output = T> + 'static) -> Option<T> {
-        let outcome = Rc::new(RefCell::new(None));
-        let (world, sender) = (Rc::clone(self), Rc::clone(&outcome));
+    pub(crate) fn elsewhere<T: 'static>(
+        self: &Rc<Self>,
+        work: impl Future<Output = T> + 'static,
+    ) -> impl Future<Output = Option<T>> {
+        let answer = Rc::new((RefCell::new(None), Waiting::default()));
+        // In a box, a large future is not copied with each one around it.
+        let (world, sender, work) = (Rc::clone(self), Rc::clone(&answer), Box::pin(work));
         self.under_way.update(|count| count + 1);
         self.tasks.spawn(Owner::World, async move {
             world.pause(if world.strikes(60) { 3_000 } else { 5 }).await;
             let done = work.await;
             world.pause(5).await;
-            sender.replace(Some(done));
+            sender.0.replace(Some(done));
+            sender.1.wake();
             world.under_way.update(|count| count - 1);
-            world.changed.wake();
         });
-        if !self.strikes(100) {
-            self.soon(|| outcome.borrow().is_some()).await;
+        async move {
+            let (outcome, arrived) = &*answer;
+            if self.strikes(100) {
+                return None;
+            }
+            self.changed.wake();
+            self.tasks.within(self.timeout, arrived, || outcome.take()).await
         }
-        outcome.take()
     }
 
     /// Whether this comes true in the calm, while nothing is on its way.

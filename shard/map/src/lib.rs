@@ -15,7 +15,8 @@
 //! *The laws.* **One owner**: at most one cell serves a shard. **Nothing is left behind**: the target has every write before
 //! it serves. **The last copy stays**: a cell deletes rows only when the other cell no longer names the move. **A reader's rows
 //! stay**: rows come or go only when the transactions that saw an earlier placement have ended. **Moves end**: after any crash,
-//! [`Mover::recover`] alone ends or undoes a move. `engine/sim/src/moves` shows that each promise of [`Host`] is needed.
+//! [`Mover::recover`] alone ends or undoes a move. **Ids never meet**: see [`IdWatch`].
+//! `engine/sim/src/moves` shows that each promise of [`Host`] is needed.
 //!
 //! *What it is not.* It has no SQL, reads no statement, and stores no progress: a copy is never resumed.
 //!
@@ -25,6 +26,7 @@ mod balance;
 mod error;
 mod hash;
 mod host;
+mod ids;
 mod map;
 mod mover;
 mod placement;
@@ -35,6 +37,7 @@ pub use balance::{Layout, Planned, Usage};
 pub use error::Error;
 pub use hash::Key;
 pub use host::{Host, Reply, Request};
+pub use ids::{IdWatch, Sequences, Written};
 pub use map::{Found, Map, Needs};
 pub use mover::Mover;
 pub use placement::{Move, MoveId, Placement, Stage, Version};

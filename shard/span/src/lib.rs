@@ -17,6 +17,7 @@
 //! - **Only the present writer answers.** It proves that by a commit with a quorum, after it has read its answer.
 //! - **A final commit may be anywhere.** Before a writer says that one has not happened, it hears every member of its cell.
 //! - **A decision outlives its parts.** It is forgotten when no part of it is stored any more.
+//! - **Whole at the point.** A restore point of all cells has a transaction in each of its cells, or in none. See [`mark_all`].
 //!
 //! *What it is not.* It knows no SQL, and does not choose a statement's cell.
 //!
@@ -24,10 +25,12 @@
 
 mod commit;
 mod part;
+mod point;
 mod settle;
 mod waits;
 
 pub use commit::{Branch, Outcome, Vote, commit};
 pub use part::{Id, Part};
+pub use point::{Point, mark_all};
 pub use settle::{Decision, Host, Question, Reply, Settler, Stored, answer, forget};
 pub use waits::{Backend, Graph, Name, Process, Wait};

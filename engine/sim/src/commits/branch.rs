@@ -23,6 +23,7 @@ pub(super) async fn serve(world: Rc<World>) {
                     world: Rc::clone(&world),
                     writes: world.choose(6) > 0,
                     is_final: changes_schema && world.choose(4) > 0,
+                    has_outbox: false,
                     alive: Some(Rc::new(())),
                     id: Id(0),
                     is_seen: true,
@@ -31,6 +32,11 @@ pub(super) async fn serve(world: Rc<World>) {
                 });
             }
         }
+        let of_main = branches.iter().position(|it| it.cell == 0 && it.writes);
+        let of_main = of_main.filter(|_| world.choose(4) == 0);
+        if let Some(at) = of_main {
+            branches[at].has_outbox = branches.iter().filter(|it| it.writes).count() < world.cells.len();
+        }
         let (number, cells) = (world.attempts.borrow().len(), branches.iter().filter(|it| it.writes));
         if number >= Set::BITS as usize {
             return;
@@ -38,6 +44,7 @@ pub(super) async fn serve(world: Rc<World>) {
         let id = Id(number.try_into().expect("there are few"));
         world.attempts.borrow_mut().push(Attempt {
             cells: cells.map(|it| it.cell).collect(),
+            is_of_all_cells: of_main.is_some(),
             part: None,
             told: None,
         });
@@ -58,6 +65,8 @@ struct Connection {
     term: Rc<Term>,
     writes: bool,
     is_final: bool,
+    /// Whether it has made a change of all cells that some cell has not followed.
+    has_outbox: bool,
     /// The server rolls back when the endpoint and its last statement have let go of this.
     alive: Option<Rc<()>>,
     id: Id,
@@ -72,6 +81,12 @@ impl Connection {
         let answer = self.world.elsewhere(async move { statement(&term, &alive) }).await;
         self.alive.take_if(|_| answer.is_none());
         answer.ok_or(())
+    }
+
+    /// The statement that follows fails if it still meets the hold of a restore point.
+    async fn until_released(&self, heeds_hold: bool) {
+        let is_free = || !heeds_hold || !self.term.is_held(self.world.tasks.now());
+        self.world.soon(is_free).await;
     }
 
     /// What the nodes can say of the decider's commit.
@@ -112,17 +127,24 @@ impl Branch for Connection {
                 .update(|before| before | bit(id));
         }
         // A deferred constraint fails.
-        (!self.world.strikes(50)).then_some(vote).ok_or(())
+        let is_refused = self.world.strikes(50) || self.has_outbox && !self.world.has(Mutant::OutboxLeft);
+        (!is_refused).then_some(vote).ok_or(())
     }
 
     async fn prepare(&mut self, part @ Part { id, .. }: Part) -> Result<(), ()> {
         let number = usize::try_from(id.0).expect("there are few");
         self.world.attempts.borrow_mut()[number].part = Some(part);
+        let (world, heeds_hold) = (
+            Rc::clone(&self.world),
+            part.is_final && !self.world.has(Mutant::FinalPartAtPoint),
+        );
+        self.until_released(heeds_hold).await;
         let prepare = move |term: &Rc<Term>, _: &Rc<()>| {
             term.close(id);
-            term.prepared.update(|before| before | bit(id));
+            let may = !(heeds_hold && term.is_held(world.tasks.now()));
+            may.then(|| term.prepared.update(|before| before | bit(id)))
         };
-        self.run(prepare).await?;
+        self.run(prepare).await?.ok_or(())?;
         let term = Rc::clone(&self.term);
         let stored = self
             .world
@@ -136,11 +158,14 @@ impl Branch for Connection {
         let (world, id) = (Rc::clone(&self.world), self.id);
         let has_part = std::array::from_fn(|at| world.cells.get(at).is_some_and(|it| others.contains(&it.id)));
         let (there, cell, is_final) = (Rc::clone(&world), self.cell, self.is_final);
+        let heeds_hold = !others.is_empty() && !world.has(Mutant::DecidedWhileHeld);
+        self.until_released(heeds_hold).await;
         let decide = move |term: &Rc<Term>, _: &Rc<()>| {
             term.close(id);
-            there.cells[cell].commit(term, Change::Decides(id, has_part), is_final)
+            let may = !(heeds_hold && term.is_held(there.tasks.now()));
+            may.then(|| there.cells[cell].commit(term, Change::Decides(id, has_part), is_final))
         };
-        if let Ok(commit) = self.run(decide).await
+        if let Ok(Some(commit)) = self.run(decide).await
             && (world.has(Mutant::SecondPhaseEarly) || world.soon(|| self.term.certain.get() >= commit).await)
         {
             return Outcome::Committed;

@@ -15,11 +15,15 @@ pub(super) fn bit(id: Id) -> Set {
     1 << id.0
 }
 
-pub(super) fn ids(set: Set) -> impl Iterator<Item = Id> {
+fn bits(set: Set) -> impl Iterator<Item = usize> {
     let rests = std::iter::successors(Some(set), |rest| Some(rest & rest.checked_sub(1)?));
     rests
         .filter(|rest| *rest != 0)
-        .map(|rest| Id(rest.trailing_zeros().into()))
+        .map(|rest| rest.trailing_zeros() as usize)
+}
+
+pub(super) fn ids(set: Set) -> impl Iterator<Item = Id> {
+    bits(set).map(|bit| Id(bit.try_into().expect("there are few")))
 }
 
 /// The database after a commit.
@@ -103,6 +107,8 @@ pub(super) struct Term {
     pub(super) voted: RefCell<Vec<(Id, Weak<()>)>>,
     pub(super) prepared: Shared<Set>,
     pub(super) node: Shared<Node>,
+    /// For which attempt at a restore point it was held last, and until when.
+    pub(super) held: Shared<(usize, u64)>,
 }
 
 impl Term {
@@ -116,6 +122,10 @@ impl Term {
 
     pub(super) fn is_present(&self) -> bool {
         self.ended.get().is_none()
+    }
+
+    pub(super) fn is_held(&self, now: u64) -> bool {
+        now < self.held.get().1
     }
 
     pub(super) fn end(&self) -> usize {
@@ -188,7 +198,7 @@ impl Cell {
 
     pub(super) fn has_settled(&self) -> bool {
         let term = self.term();
-        term.certain.get() == term.end() && self.missing_finals().is_empty()
+        term.certain.get() == term.end() && self.missing_finals().next().is_none()
     }
 
     pub(super) fn commit(&self, term: &Rc<Term>, change: Change, is_final: bool) -> usize {
@@ -206,11 +216,24 @@ impl Cell {
     }
 
     /// Those that the present writer lacks, and can get.
-    fn missing_finals(&self) -> Vec<usize> {
-        let (finals, has) = (self.finals.borrow(), self.term().newest());
-        let is_missing =
-            |at: &usize| !has.has_final(*at) && !finals[*at].is_lost && finals[*at].term.node.get() != Node::Silent;
-        (0..finals.len()).filter(is_missing).collect()
+    fn missing_finals(&self) -> impl Iterator<Item = usize> {
+        let (finals, has) = (self.finals.borrow(), self.term().newest().finals);
+        let count = finals.len();
+        let lacking = (0..)
+            .step_by(128)
+            .zip(has)
+            .flat_map(|(first, set)| bits(!set).map(move |bit| first + bit));
+        lacking
+            .take_while(move |at| *at < count)
+            .filter(move |at| !finals[*at].is_lost && finals[*at].term.node.get() != Node::Silent)
+    }
+
+    /// The database of a peer, which has got the late commits before the writer.
+    pub(super) fn of_peer(&self) -> Database {
+        let (term, finals) = (self.term(), self.finals.borrow());
+        let mut database = term.at(term.certain.get());
+        self.missing_finals().for_each(|at| database.apply(finals[at].change));
+        database
     }
 
     pub(super) fn deliver_finals(&self) {

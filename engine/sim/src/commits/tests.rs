@@ -8,7 +8,12 @@ fn every_law_holds_while_transactions_commit_in_several_cells() {
     for seed in 0..SEEDS {
         all += run(seed, None).unwrap_or_else(|law| panic!("seed {seed} breaks: {law}"));
     }
-    let least = all.committed.min(all.aborted).min(all.rewritten).min(all.failovers);
+    let least = all
+        .committed
+        .min(all.aborted)
+        .min(all.rewritten)
+        .min(all.failovers)
+        .min(all.points);
     assert!(least as u64 > SEEDS && all.late as u64 > SEEDS / 10, "{all:?}");
 }
 
@@ -33,6 +38,13 @@ fn each_promise_of_an_endpoint_and_a_writer_is_needed() {
         (Mutant::OwnServerOnly, Law::AllOrNothing),
         (Mutant::LateCommitNotAwaited, Law::AllOrNothing),
         (Mutant::RedoneWithoutTurn, Law::AllOrNothing),
+        (Mutant::OutboxLeft, Law::OneSchema),
+        (Mutant::NoDigest, Law::WholeAtThePoint),
+        (Mutant::CountForDigest, Law::WholeAtThePoint),
+        (Mutant::DecidedWhileHeld, Law::WholeAtThePoint),
+        (Mutant::LapseUnseen, Law::WholeAtThePoint),
+        (Mutant::ReleasedWithoutQuorum, Law::WholeAtThePoint),
+        (Mutant::FinalPartAtPoint, Law::WholeAtThePoint),
     ] {
         let seed = (0..10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));

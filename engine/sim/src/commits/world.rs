@@ -15,6 +15,7 @@ use crate::storm::Storm;
 pub(super) struct Attempt {
     /// The cells in which it has written.
     pub(super) cells: Vec<usize>,
+    pub(super) is_of_all_cells: bool,
     pub(super) part: Option<Part>,
     pub(super) told: Option<Outcome<()>>,
 }
@@ -25,6 +26,8 @@ pub(super) struct World {
     pub(super) attempts: RefCell<Vec<Attempt>>,
     /// For each cell, the commits that clients were told of without a warning.
     pub(super) promised: RefCell<[Set; CELLS_MAX]>,
+    /// For each restore point, the transactions of each cell.
+    pub(super) points: RefCell<Vec<Vec<Set>>>,
     mutant: Option<Mutant>,
     broken: Shared<Option<Law>>,
 }
@@ -44,6 +47,7 @@ impl World {
             cells: (0..2 + rng.index(CELLS_MAX - 1)).map(Cell::new).collect(),
             attempts: RefCell::default(),
             promised: RefCell::default(),
+            points: RefCell::default(),
             storm: Storm::new(rng),
             mutant,
             broken: Shared::new(None),
@@ -83,6 +87,18 @@ impl World {
             if some && !all || last.iter().any(|it| it.doubled != 0) {
                 return Err(Law::AllOrNothing);
             }
+            self.require(
+                Law::OneSchema,
+                !(some && attempt.is_of_all_cells) || has.len() == last.len(),
+            );
+            for point in self.points.borrow().iter() {
+                let marked = attempt
+                    .cells
+                    .iter()
+                    .filter(|cell| point[**cell] >> number & 1 == 1)
+                    .count();
+                self.require(Law::WholeAtThePoint, marked == 0 || marked == has.len() && all);
+            }
             match attempt.told {
                 Some(Outcome::Committed) if !all => return Err(Law::OutcomeIsTrue),
                 Some(Outcome::Aborted(())) if some => return Err(Law::OutcomeIsTrue),
@@ -91,6 +107,7 @@ impl World {
             counts.committed += usize::from(has.len() > 1 && all);
             counts.aborted += usize::from(has.len() > 1 && !all);
         }
+        counts.points = self.points.borrow().len();
         counts.rewritten = last.iter().map(|it| it.rewritten.count_ones() as usize).sum();
         counts.late = self.cells.iter().map(|it| it.late.get()).sum();
         counts.failovers = self.cells.iter().map(|it| it.term().number).sum();

@@ -25,6 +25,7 @@ pub(super) async fn run(world: Rc<World>) {
     for _ in 0..FAULTS {
         let pause = world.up_to_ms(if world.one_in(3) { 300 } else { 3_000 });
         world.tasks.sleep(pause).await;
+        super::other_cell::try_giving_up(&world);
         let kind = kinds[world.rng.borrow_mut().index(kinds.len())];
         strike(&world, kind, &mut isolated);
         if world.one_in(4) {

@@ -3,14 +3,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use synapse_engine_cluster::reconfiguration::may_give_up;
 use synapse_engine_cluster::succession::Witness;
 use synapse_engine_cluster::{Command, LeaseName, Reply as Agreed, State};
 use synapse_engine_failover::{Answer, Candidate, Reply, Request, Sealed};
-use synapse_engine_identity::{CellName, Incarnation, Origin, VersionVector};
+use synapse_engine_identity::{CellName, Incarnation, Origin, TxnId, VersionVector};
 use synapse_engine_replication::{MemberChange, Monotonic};
 use synapse_wal_types::Lsn;
 
-use super::world::{World, founded};
+use super::world::{Node, World, founded};
+use super::{Law, Mutant};
 
 /// A cluster whose second cell has these members.
 pub(super) fn beside_main(origins: impl Iterator<Item = Origin>) -> (CellName, State) {
@@ -50,6 +52,26 @@ pub(super) async fn change_writers(world: Rc<World>) {
             [world.decide(&take), world.decide(&begin)],
             [Agreed::Changed, Agreed::Changed]
         );
+    }
+}
+
+/// If a node may give up those that it does not reach, the others must have every commit that was acknowledged.
+pub(super) fn try_giving_up(world: &World) {
+    let (state, acknowledged) = (world.agreed(), world.history.borrow().acknowledged.clone());
+    let members = match world.has(Mutant::GivenUpByStrangers) {
+        true => state.origins().collect(),
+        false => state.members(world.cell).clone(),
+    };
+    for at in (0..world.nodes.len()).filter(|at| world.daemon(*at).is_some()) {
+        let reached = world.peers(at).into_iter().map(|it| it.at).chain([at]);
+        let reached = Vec::from_iter(reached.map(|at| &world.nodes[at]));
+        let answers = |node| state.cell_of(node) != Some(world.cell) || reached.iter().any(|it| it.origin.node == node);
+        let is_kept = |(origin, lsn)| {
+            let has = |it: &&Node| it.origin == origin || it.disk.borrow().holds.covers(TxnId { origin, lsn });
+            reached.iter().any(has)
+        };
+        let holds = !may_give_up(&members, answers) || acknowledged.iter().all(is_kept);
+        world.history.borrow_mut().require(Law::NothingIsMissing, holds);
     }
 }
 

@@ -39,6 +39,7 @@ fn each_rule_of_the_writer_protocol_is_needed() {
         (Mutant::DrawsBeyondReservation, Law::IdsOnlyGrow, 0),
         (Mutant::ReadersStay, Law::NoReadIsVoid, 3),
         (Mutant::QuorumOfStrangers, Law::NothingIsMissing, 7),
+        (Mutant::GivenUpByStrangers, Law::NothingIsMissing, 0),
     ] {
         let seed = (from..from + 10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));

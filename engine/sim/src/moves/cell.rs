@@ -12,6 +12,8 @@ pub(super) const KEYS: usize = 2 * SHARDS as usize;
 
 /// Each write of a row sets a bit of its own.
 pub(super) type Row = u128;
+/// The bits above these are those of schema changes.
+pub(super) const WRITES_MAX: u32 = 112;
 
 pub(super) fn shards() -> impl Iterator<Item = Shard> {
     (0..SHARDS).map(Shard)
@@ -32,11 +34,18 @@ pub(super) struct Database {
     pub(super) rows: [Option<Row>; KEYS],
     /// How many of the peer's writes it has.
     pub(super) of_peer: usize,
+    /// The bits that schema changes have set in all rows. No stream carries those changes.
+    pub(super) schema: Row,
 }
 
 impl Database {
     pub(super) fn update(&mut self, key: usize, write: Row) {
         *self.rows[key].get_or_insert(0) |= write;
+    }
+
+    pub(super) fn highest_id(&self) -> u32 {
+        let all = self.rows.iter().flatten().fold(0, |all, row| all | row);
+        Row::BITS - (all & ((1 << WRITES_MAX) - 1)).leading_zeros()
     }
 }
 
@@ -108,6 +117,7 @@ impl Cell {
             placement,
             rows: [(number == 0).then_some(0); KEYS],
             of_peer: 0,
+            schema: 0,
         };
         Cell {
             id,

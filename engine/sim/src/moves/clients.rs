@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::cell::{Cell, Database, KEYS, Row, Server, Term, keys_of, shard_of};
+use super::cell::{Cell, Database, KEYS, Row, Server, Term, WRITES_MAX, keys_of, shard_of};
 use super::world::World;
 use super::{Law, Mutant};
 
@@ -22,6 +22,27 @@ pub(super) async fn work(world: Rc<World>) {
         }
         transaction.server().open.borrow_mut().remove(&transaction.number);
         world.changed.wake();
+    }
+    world.clients.update(|count| count - 1);
+}
+
+/// Rewrites the table in all cells by one commit, which a quorum of each has. It locks their placements.
+pub(super) async fn migrate(world: Rc<World>) {
+    let mut changes = (WRITES_MAX..Row::BITS).map(|it| 1 << it);
+    while !world.is_calm() {
+        world.pause(1_500).await;
+        let terms = Vec::from_iter(world.cells.iter().map(Cell::term));
+        let may = terms.iter().all(|it| it.newest().placement.moving.is_none()) || world.has(Mutant::ChangedUnderMove);
+        let Some(change) = may.then(|| changes.next()).flatten() else {
+            continue;
+        };
+        for term in terms {
+            term.certain.set(term.commit(|database| {
+                database.schema |= change;
+                database.rows.iter_mut().flatten().for_each(|row| *row |= change);
+            }));
+        }
+        world.check_placements();
     }
 }
 
@@ -81,7 +102,9 @@ impl Transaction<'_> {
         } else {
             self.server().drained.get()
         };
-        let write = Row::checked_shl(1, world.sent.borrow()[key]);
+        let write = Some(world.sent.borrow()[key])
+            .filter(|it| *it < WRITES_MAX)
+            .map(|it| 1 << it);
         let Some(write) = write.filter(|_| seen.admits_write(shard_of(key), drained)) else {
             return;
         };

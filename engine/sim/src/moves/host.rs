@@ -173,9 +173,10 @@ impl Host for Writer {
     async fn extend(&self, stream: &mut Stream) -> Result<(), Error> {
         self.world.pause(5).await;
         for commit in stream.end..self.term.end() {
-            let [before, after] = [commit, commit + 1].map(|it| self.term.at(it).rows);
-            let changed = keys_of(stream.shards).filter(|key| before[*key] != after[*key]);
-            stream.unread.extend(changed.map(|key| (key, after[key])));
+            let [before, after] = [commit, commit + 1].map(|it| self.term.at(it));
+            let is_changed = |key: &usize| before.rows[*key] != after.rows[*key] && before.schema == after.schema;
+            let changed = keys_of(stream.shards).filter(is_changed);
+            stream.unread.extend(changed.map(|key| (key, after.rows[key])));
         }
         stream.end = self.term.end();
         Ok(())

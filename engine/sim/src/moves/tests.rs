@@ -36,6 +36,8 @@ fn each_promise_of_a_host_is_needed() {
         (Mutant::GivenUpAlone, Law::LastCopyStays),
         (Mutant::DeletedBeforeTaken, Law::LastCopyStays),
         (Mutant::ReadersNotAwaited, Law::ReadersRowsStay),
+        (Mutant::ChangedUnderMove, Law::OneSchema),
+        (Mutant::OwnCellAsked, Law::IdsNeverMeet),
     ] {
         let seed = (0..10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));

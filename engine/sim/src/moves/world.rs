@@ -17,8 +17,13 @@ pub(super) struct World {
     pub(super) sent: RefCell<[u32; KEYS]>,
     /// The writes that a writer has acknowledged.
     pub(super) acknowledged: RefCell<[Row; KEYS]>,
+    /// How many clients still work.
+    pub(super) clients: Shared<usize>,
     /// The number of the next transaction.
     pub(super) transactions: Shared<u64>,
+    /// Where the sequence of [`ids`](super::ids) stands, and how often its node has heard all cells.
+    pub(super) sequence: Shared<u32>,
+    pub(super) looks: Shared<usize>,
     mutant: Option<Mutant>,
     broken: Shared<Option<Law>>,
 }
@@ -38,7 +43,10 @@ impl World {
             cells: (0..2 + rng.index(2)).map(Cell::new).collect(),
             sent: RefCell::default(),
             acknowledged: RefCell::default(),
+            clients: Shared::new(4),
             transactions: Shared::new(0),
+            sequence: Shared::new(0),
+            looks: Shared::new(0),
             storm: Storm::new(rng),
             mutant,
             broken: Shared::new(None),
@@ -68,7 +76,7 @@ impl World {
 
     pub(super) fn is_at_rest(&self) -> bool {
         let rests = |cell: &Cell| cell.has_settled() && cell.term().newest().placement.moving.is_none();
-        self.cells.iter().all(rests)
+        self.clients.get() == 0 && self.cells.iter().all(rests)
     }
 
     pub(super) fn verdict(&self) -> Result<Counts, Law> {
@@ -87,6 +95,9 @@ impl World {
                     last.rows[key].map(|row| row & promised) == wanted,
                 );
             }
+            let is_current = |row: &Row| row & last.schema == last.schema;
+            self.require(Law::OneSchema, last.rows.iter().flatten().all(is_current));
+            self.require(Law::IdsNeverMeet, self.sequence.get() >= last.highest_id());
             let mut stages = Vec::from_iter(term.log.borrow().iter().filter_map(|it| Some(it.placement.moving?.1)));
             stages.dedup();
             counts.moved += stages.iter().filter(|it| **it == Stage::Given).count();

@@ -1,9 +1,8 @@
 //! Runs seeds and prints each violation with the command that replays it: `sim [--seeds N] [--from S] [--mutant NAME]`.
 
 mod asked;
-mod commits;
+mod cells;
 mod failover;
-mod moves;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod schema;
@@ -29,8 +28,8 @@ fn main() -> ExitCode {
         (Some(name), _) => mutants(name, &asked),
         (None, World::Rows) => seeds::run(&asked),
         (None, World::Schema) => schema::run(&asked),
-        (None, World::Moves) => moves::run(&asked),
-        (None, World::Commits) => commits::run(&asked),
+        (None, World::Moves) => cells::moves(&asked),
+        (None, World::Commits) => cells::commits(&asked),
         (None, World::Failover) => failover::run(&asked),
     }
 }
