@@ -1,7 +1,6 @@
-//! Restore points of all cells (decision 31). The writer of `main` makes them.
+//! Restore points of all cells (decision 31). The writer of `main` makes them, by the steps of [`mark_all`].
 //!
-//! The law **whole at the point**: no cell decides a commit or changes its placement, from before the first archive gets its mark
-//! until the last one has. Each part that was decided before has committed. An archive lists only a point for which that has held.
+//! An archive lists only a point for which all steps have succeeded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -18,7 +17,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_map::{Placement, ShardSet};
-use synapse_shard_span::{Host, Id};
+use synapse_shard_span::{Host, Id, Point, mark_all};
 use synapse_wal_types::Lsn;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Client;
@@ -65,9 +64,10 @@ pub trait Archiver: Send + Sync {
 /// What the writer of each cell does. Each names the type of its answer.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum WriterStep {
-    /// `(VersionVector, Vec<Origin>)`: its position and its members, once the parts of these commits have ended.
-    Position(Vec<Id>),
-    /// `(Placement, BTreeSet<(CellName, Id)>)`: its placement and its decisions, which stay as they are for the point of this time.
+    /// `(VersionVector, Vec<Origin>)`: its position and its members, once the parts of these commits have ended. With a
+    /// time, only the writer answers that holds for it.
+    Position(Option<i64>, Vec<Id>),
+    /// `(Placement, Vec<Id>)`: its placement and its decisions, which stay as they are for the point of this time.
     Hold(i64),
     /// `()`, if they have stayed so, and no failover can take them back.
     Release(i64),
@@ -102,7 +102,11 @@ impl Writing {
     pub(crate) async fn step_of_point(&self, step: WriterStep) -> Result<Bytes, Error> {
         let node = &self.term.node;
         match step {
-            WriterStep::Position(decided) => {
+            WriterStep::Position(time, decided) => {
+                let held = self.points.held.lock().expect(UNPOISONED).as_ref().map(|(it, _)| *it);
+                if time.is_some() && time != held {
+                    return Err(failure("its writer has changed"));
+                }
                 let (session, began) = (node.session().await?, Instant::now());
                 let ids = Vec::from_iter(decided.iter().map(|it| it.0));
                 while !session
@@ -127,10 +131,8 @@ impl Writing {
                 let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", HOLD_MAX.as_millis());
                 session.batch_execute(&hold).await?;
                 *self.points.held.lock().expect(UNPOISONED) = Some((time, session));
-                Ok(encode(&(
-                    self.term.read_placement().await?,
-                    self.parts.decisions().await?,
-                )))
+                let decided = Vec::from_iter(self.parts.decisions().await?.into_iter().map(|(_, id)| id));
+                Ok(encode(&(self.term.read_placement().await?, decided)))
             }
             WriterStep::Release(time) => {
                 let held = self
@@ -209,7 +211,13 @@ impl Moves {
                 let archivers = self.archivers(&main.added(false).await?).await?;
                 let point = RestorePoint::now(name.clone())?;
                 attempts += 1;
-                match self.mark(main, &point, &archivers).await {
+                let attempt = Attempt {
+                    moves: self,
+                    main,
+                    point: &point,
+                    archivers: &archivers,
+                };
+                match mark_all(&attempt, &Vec::from_iter(archivers.keys().copied())).await {
                     Ok(marks) => break (point, marks),
                     Err(error) if attempts == ATTEMPTS => return Err(error),
                     Err(_) => sleep(HOLD_MAX).await,
@@ -237,7 +245,7 @@ impl Moves {
         let mut all = Archivers::new();
         for &cell in cells {
             let (position, members): (VersionVector, Vec<Origin>) =
-                self.step(cell, WriterStep::Position(Vec::new())).await?;
+                self.step(cell, WriterStep::Position(None, Vec::new())).await?;
             let steps = members
                 .into_iter()
                 .map(|it| (it, MemberStep::CatchUp(position.clone())));
@@ -247,57 +255,6 @@ impl Moves {
             all.insert(cell, ready);
         }
         Ok(all)
-    }
-
-    /// Each cell is released, whatever has failed.
-    async fn mark(
-        &self,
-        main: &Writing,
-        point: &RestorePoint,
-        archivers: &Archivers,
-    ) -> Result<Vec<(CellName, Vec<(Origin, u64)>)>, Error> {
-        let time = point.unix_micros;
-        let marks = async {
-            let held = join_all(archivers.keys().map(|it| self.step(*it, WriterStep::Hold(time)))).await;
-            let held: Vec<(Placement, BTreeSet<(CellName, Id)>)> = held.into_iter().collect::<Result<_, _>>()?;
-            let served = held.iter().fold(ShardSet::EMPTY, |all, (it, _)| all | it.serves);
-            if served != ShardSet::ALL || !main.added(false).await?.iter().eq(archivers.keys()) {
-                return Err(failure(
-                    "shards are between two cells; hint: `synapsectl cell list` shows them",
-                ));
-            }
-            let decided = Vec::from_iter(held.iter().flat_map(|(_, it)| it).map(|(_, id)| *id));
-            try_join_all(
-                archivers
-                    .iter()
-                    .map(|(cell, nodes)| self.mark_cell(*cell, nodes, &decided, &point.target)),
-            )
-            .await
-        };
-        let marks = marks.await;
-        let released = join_all(
-            archivers
-                .keys()
-                .map(|it| self.step::<()>(*it, WriterStep::Release(time))),
-        )
-        .await;
-        let marks = marks?;
-        released.into_iter().try_for_each(|it| it).map(|()| marks)
-    }
-
-    async fn mark_cell(
-        &self,
-        cell: CellName,
-        nodes: &[Origin],
-        decided: &[Id],
-        target: &str,
-    ) -> Result<(CellName, Vec<(Origin, u64)>), Error> {
-        let (position, _): (VersionVector, Vec<Origin>) =
-            self.step(cell, WriterStep::Position(decided.to_vec())).await?;
-        let marks = nodes
-            .iter()
-            .map(|it| (*it, MemberStep::Mark(position.clone(), target.to_owned())));
-        self.on_some(cell, marks.collect()).await
     }
 
     async fn step<T: DeserializeOwned>(&self, cell: CellName, step: WriterStep) -> Result<T, Error> {
@@ -358,6 +315,42 @@ impl Moves {
             MemberStep::Archive(end) => encode(&archiver.until_archived(Lsn(end)).await.map_err(failure)?),
             MemberStep::Note(point) => encode(&archiver.note(point).await.map_err(failure)?),
         })
+    }
+}
+
+struct Attempt<'a> {
+    moves: &'a Moves,
+    main: &'a Writing,
+    point: &'a RestorePoint,
+    archivers: &'a Archivers,
+}
+
+impl Point for Attempt<'_> {
+    type Error = Error;
+    type Placement = Placement;
+    type Marks = (CellName, Vec<(Origin, u64)>);
+
+    async fn hold(&self, cell: CellName) -> Result<(Placement, Vec<Id>), Error> {
+        self.moves.step(cell, WriterStep::Hold(self.point.unix_micros)).await
+    }
+
+    async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
+        let served = placements.iter().fold(ShardSet::EMPTY, |all, it| all | it.serves);
+        let are_all = served == ShardSet::ALL && self.main.added(false).await?.iter().eq(self.archivers.keys());
+        let why = "shards are between two cells; hint: `synapsectl cell list` shows them";
+        are_all.then_some(()).ok_or_else(|| failure(why))
+    }
+
+    async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
+        let step = WriterStep::Position(Some(self.point.unix_micros), decided.to_vec());
+        let (position, _): (VersionVector, Vec<Origin>) = self.moves.step(cell, step).await?;
+        let mark = |it: &Origin| (*it, MemberStep::Mark(position.clone(), self.point.target.clone()));
+        let marks = self.archivers[&cell].iter().map(mark).collect();
+        self.moves.on_some(cell, marks).await
+    }
+
+    async fn release(&self, cell: CellName) -> Result<(), Error> {
+        self.moves.step(cell, WriterStep::Release(self.point.unix_micros)).await
     }
 }
 

@@ -1,7 +1,7 @@
 -- Restore points of all cells (decision 31), and what a server that was restored to one takes into its new cluster.
 
--- Until its transaction ends, this cell decides no commit in several cells, and keeps its placement. The server ends a session that
--- takes too long, and then no COMMIT can succeed.
+-- Until its transaction ends, this cell decides no commit in several cells, prepares no final part, and keeps its placement. The
+-- server ends a session that takes too long, and then no COMMIT can succeed.
 CREATE OR REPLACE FUNCTION synapse.hold_for_point(p_limit_ms integer) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '250ms'
 AS $$
@@ -9,6 +9,10 @@ BEGIN
     PERFORM set_config('idle_in_transaction_session_timeout', p_limit_ms::text, true);
     LOCK TABLE synapse.placement IN SHARE MODE;
     PERFORM pg_advisory_xact_lock(1400456200, 9);
+    -- A former writer may have decided it. That commit can arrive at any moment, and passes no lock.
+    IF EXISTS (SELECT FROM synapse.parts p WHERE is_final AND NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = p.id)) THEN
+        RAISE object_in_use USING MESSAGE = 'a schema change has not ended in all cells; hint: synapsectl cell settle shows it';
+    END IF;
 END $$;
 
 -- Only a commit has the record flushed soon.

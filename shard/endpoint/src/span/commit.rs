@@ -16,6 +16,9 @@ use crate::borrow::RETRY_DELAY;
 use crate::session::{Checkout, Session};
 use crate::{Endpoint, lock};
 
+/// No restore point is made while a final part is prepared (`synapse.hold_for_point`).
+const BARS_POINTS: &str = ", pg_catalog.pg_advisory_xact_lock_shared(1400456200, 9)";
+
 /// What all branches of one commit share.
 struct Commit<'a> {
     endpoint: &'a Endpoint,
@@ -257,8 +260,9 @@ impl Branch for Connection<'_> {
         }
         // The store waits for the quorum instead.
         let sql = format!(
-            "{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
+            "{}{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
             self.commit.note(&[part.decider], false),
+            if part.is_final { BARS_POINTS } else { "" },
             self.commit.role
         );
         // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
