@@ -268,7 +268,8 @@ impl Rows<'_> {
         Some(item).filter(|it| !it.eq_ignore_ascii_case(b"default"))
     }
 
-    /// A query that computes the keys of these rows, in this order. It gives each as SQL, and its shard.
+    /// A query that computes the keys of these rows, in this order. It gives each as SQL, its shard, and
+    /// `synapse.last_draw` of the table.
     #[must_use]
     pub fn keys_of(&self, rows: &[usize]) -> Vec<u8> {
         let default = format!("synapse.next_key($synapse${}$synapse$)", self.split.table);
@@ -282,8 +283,11 @@ impl Rows<'_> {
             .concat()
         };
         let keys = Vec::from_iter(rows.iter().map(key)).join(&b',');
-        let select = b"SELECT pg_catalog.quote_nullable(it), synapse.shard_of(it) FROM pg_catalog.unnest(ARRAY[";
-        [select, &keys[..], b"]) AS it"].concat()
+        let select = format!(
+            "SELECT pg_catalog.quote_nullable(it), synapse.shard_of(it), (SELECT synapse.last_draw($synapse${}$synapse$)) FROM pg_catalog.unnest(ARRAY[",
+            self.split.table
+        );
+        [select.as_bytes(), &keys[..], b"]) AS it"].concat()
     }
 
     /// The statement with only these rows. Those that come with a key get it in place of what they had.

@@ -16,7 +16,7 @@ const CLEAN: &str = "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that the endpoint has failed'::pg_catalog.int4";
 
 /// The last draw on a connection whose values belong to several clients.
-const NO_CLIENT: (u64, u64) = (0, 0);
+pub(crate) const NO_CLIENT: (u64, u64) = (0, 0);
 
 /// What a client's `currval` and `lastval` need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -15,6 +15,7 @@ use synapse_shard_map::{Found, Needs, Shard, ShardSet};
 
 use crate::backend::Answer;
 use crate::checks::Check;
+use crate::handover::NO_CLIENT;
 use crate::keys::Arguments;
 use crate::names::{Named, Shape};
 use crate::requests::{ALL_ROWS, NO_ARGUMENTS, Sent, Stalled};
@@ -42,6 +43,7 @@ pub(crate) struct Splitting {
     keys: Vec<(Option<Shard>, Option<Vec<u8>>)>,
     /// The rows whose keys are being computed.
     computing: VecDeque<usize>,
+    last_draw: LastDraw,
     parts: Vec<Part>,
     /// How many of them have been sent, and how many have been answered.
     progress: (usize, usize),
@@ -58,6 +60,17 @@ enum Stage {
     Computed,
     Divided,
     Answered,
+}
+
+/// Where `lastval` finds what one server would answer.
+#[derive(Clone, Copy, Debug)]
+enum LastDraw {
+    /// In the cell of the last row.
+    Row,
+    /// Where its key was computed.
+    Key,
+    /// Nowhere: one server would have drawn the key after another column.
+    Both,
 }
 
 #[derive(Clone, Debug)]
@@ -79,6 +92,7 @@ impl Splitting {
             stage: Stage::Bound,
             keys: Vec::new(),
             computing: VecDeque::new(),
+            last_draw: LastDraw::Row,
             parts: Vec::new(),
             progress: (0, 0),
             inserted: 0,
@@ -124,6 +138,11 @@ impl Splitting {
                 let (key, shard) = (values.next().flatten(), values.next().flatten());
                 let shard = shard.and_then(|it| Some(Shard(str::from_utf8(it).ok()?.parse().ok()?)));
                 self.keys[row] = (shard, key.map(<[u8]>::to_vec));
+                self.last_draw = match values.next().flatten() {
+                    Some(b"row") => LastDraw::Row,
+                    Some(b"key") => LastDraw::Key,
+                    _ => LastDraw::Both,
+                };
             }
             _ if self.stage != Stage::Divided => {}
             (FromServer::DataRow, None) => {
@@ -359,16 +378,17 @@ impl Binding<'_> {
         self.provide_for(&it.verdict)?;
         self.runs(Effect::Write)?;
         self.note_controls(&it.verdict);
-        // `currval` is to find the key, which another connection may have drawn.
-        let is_computed = it.keys.iter().any(|(_, key)| key.is_some());
-        let counts = |effect: &&SessionEffect| !is_computed || **effect != SessionEffect::Draws;
-        self.leaves(&Vec::from_iter(
-            it.verdict.session_effects.iter().filter(counts).cloned(),
-        ));
-        if self.backend.last_draw != Some((self.relay.id, self.relay.draws))
-            && it.verdict.session_effects.contains(&SessionEffect::Draws)
-        {
-            self.backend.last_draw = Some((0, 0));
+        let is_draw = |effect: &SessionEffect| *effect == SessionEffect::Draws;
+        let (draws, rest): (Vec<_>, Vec<_>) = it.verdict.session_effects.iter().cloned().partition(is_draw);
+        self.leaves(&rest);
+        match it.last_draw {
+            LastDraw::Row => self.leaves(&draws),
+            LastDraw::Key if self.backend.last_draw == Some((self.relay.id, self.relay.draws)) => {}
+            LastDraw::Key => self.backend.last_draw = Some(NO_CLIENT),
+            LastDraw::Both => {
+                self.leaves(&draws);
+                self.backend.last_draw = Some(NO_CLIENT);
+            }
         }
         Ok(())
     }

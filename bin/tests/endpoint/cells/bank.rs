@@ -20,6 +20,7 @@ pub(super) const SCHEMA: &str = "
                           PRIMARY KEY (k, transfer));
     CREATE TABLE tenants (name text, id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY);
     CREATE TABLE \"values\" (\"the key\" uuid PRIMARY KEY DEFAULT gen_random_uuid(), n int);
+    CREATE TABLE numbers (n serial, k serial PRIMARY KEY);
     CREATE TABLE drafts (k int PRIMARY KEY, step int);
     CREATE FUNCTION draft() RETURNS trigger LANGUAGE plpgsql
         AS $$ BEGIN NEW.k := NEW.k + NEW.step; IF NEW.k IS NULL THEN RETURN NULL; END IF; RETURN NEW; END $$;
@@ -27,7 +28,8 @@ pub(super) const SCHEMA: &str = "
     CREATE TABLE jobs (id int PRIMARY KEY);
     CREATE FUNCTION set_tenant(name text) RETURNS text LANGUAGE sql AS $$ SELECT set_config('app.tenant', name, true) $$";
 const SHARD: &str = "SELECT synapse.shard_table('accounts', 'k'), synapse.shard_table('entries', 'k'),
-    synapse.shard_table('tenants', 'id'), synapse.shard_table('values', 'the key'), synapse.shard_table('drafts', 'k')";
+    synapse.shard_table('tenants', 'id'), synapse.shard_table('values', 'the key'), synapse.shard_table('drafts', 'k'),
+    synapse.shard_table('numbers', 'k')";
 /// An update sends no notes, so a stored part lacks them.
 pub(super) const ROWS: &str = "INSERT INTO accounts SELECT k, 0, repeat('n', 3000) FROM generate_series(1, 9) AS k";
 pub(super) const PREPARED: &str = "SELECT count(*) FROM synapse.distributed_transactions";

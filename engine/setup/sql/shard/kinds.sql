@@ -202,6 +202,17 @@ BEGIN
     RETURN v_key;
 END $$;
 
+-- Which of a new row's defaults draws from a sequence last: its shard key alone (key), another column (row), or the key after
+-- another column (both). An endpoint computes the key first, and has to know where lastval() finds its answer.
+CREATE OR REPLACE FUNCTION synapse.last_draw(p_table regclass) RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN (
+    SELECT CASE WHEN max(attnum) <> min(key) THEN 'row' WHEN count(*) > 1 THEN 'both' WHEN count(*) = 1 THEN 'key' ELSE 'row' END
+      FROM synapse.kinds JOIN pg_attribute ON attrelid = relation JOIN pg_type t ON t.oid = atttypid
+      LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
+     WHERE relation = p_table AND (attidentity <> '' OR coalesce(adbin, typdefaultbin)::text LIKE '%:funcid 1574 %'));
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.key_of(p_table regclass, OUT relation oid, OUT key smallint)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT relation::oid, key FROM synapse.kinds WHERE relation = p_table $$;
