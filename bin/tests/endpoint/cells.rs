@@ -6,6 +6,7 @@ mod bank;
 mod broadcasts;
 mod commits;
 mod failures;
+mod ids;
 mod moves;
 mod points;
 mod routes;

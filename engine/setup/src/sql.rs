@@ -52,7 +52,7 @@ const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 12] = [
+const SHARDS: [&str; 13] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -65,6 +65,7 @@ const SHARDS: [&str; 12] = [
     include_str!("../sql/shard/follow.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
+    include_str!("../sql/shard/ids.sql"),
 ];
 /// What everybody may use of them.
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");
@@ -119,7 +120,8 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
-    synapse.hold_for_point, synapse.mark_point, synapse.take_restored";
+    synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
+    synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::Broadcast;
 
-/// Functions of PostgreSQL and its `contrib` that run a query which is given as a value, or move a sequence.
-const OF_ALL_CELLS: [&str; 9] = [
+/// Functions of PostgreSQL and its `contrib` that run a query which is given as a value.
+const OF_ALL_CELLS: [&str; 8] = [
     "query_to_xml",
     "table_to_xml",
     "schema_to_xml",
@@ -17,7 +17,6 @@ const OF_ALL_CELLS: [&str; 9] = [
     "ts_rewrite",
     "crosstab",
     "connectby",
-    "setval",
 ];
 /// Those that change the schema.
 const OF_SCHEMA: [&str; 5] = [
@@ -28,7 +27,8 @@ const OF_SCHEMA: [&str; 5] = [
     "unshard_schema",
 ];
 /// Those whose state is in one server.
-const OF_MAIN: [&str; 6] = [
+const OF_MAIN: [&str; 7] = [
+    "setval",
     "pg_advisory_",
     "pg_try_advisory_",
     "pg_notify",

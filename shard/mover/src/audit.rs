@@ -1,4 +1,5 @@
-//! Whether the cells fit together: each shard has one cell, no row is in another, and the reference tables are equal.
+//! Whether the cells fit together: each shard has one cell, no row is in another, no unique key is in two, and the
+//! reference tables are equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -108,6 +109,7 @@ impl Moves {
                     )
                 }));
             }
+            findings.extend(self.duplicates(main, &cells).await?);
             Ok(Audit {
                 cells: cells.into_iter().collect(),
                 findings,

@@ -23,6 +23,8 @@ mod balance;
 mod cells;
 mod changes;
 mod decoder;
+mod duplicates;
+mod ids;
 mod members;
 mod messages;
 mod moves;

@@ -9,6 +9,8 @@ use synapse_shard_span::{Decision, Id};
 
 use crate::BalanceChange;
 use crate::changes::Rows;
+use crate::duplicates::KeyQuestion;
+use crate::ids::Mark;
 use crate::members::Round;
 use crate::points::{MemberStep, WriterStep};
 
@@ -84,4 +86,10 @@ pub(crate) enum OfWriter {
     Audit,
     /// `Contents`. With `false` for a second look.
     Contents(bool),
+    /// `Written`.
+    Written(Option<Mark>),
+    /// `Vec<(String, String)>`: what `synapse.ids_met` says to this answer of `synapse.ids_ahead`.
+    IdsMet(String),
+    /// About the index with this name.
+    Keys(String, KeyQuestion),
 }

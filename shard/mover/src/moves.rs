@@ -140,6 +140,7 @@ impl Moves {
                 () = self.node.shared.shutdown.cancelled() => {}
                 () = sessions => {}
                 () = self.keep_overview() => {}
+                () = self.watch_ids() => {}
                 () = self.write() => {}
             }
             Ok(())

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
+use crate::ids::Inserts;
 use crate::messages::OfWriter;
 use crate::moves::RECOVER_EVERY;
 use crate::node::Node;
@@ -47,6 +48,7 @@ pub(crate) struct Writing {
     pub(crate) parts: Parts,
     pub(crate) balancer: Balancer,
     pub(crate) points: Points,
+    pub(crate) inserts: Inserts,
     /// Why this cell lacks a policy of `main`.
     pub(crate) policy_failure: Mutex<Option<String>>,
     /// Held while a cell is added or removed.
@@ -62,6 +64,7 @@ impl Writing {
             order: watch::Sender::default(),
             balancer: Balancer::default(),
             points: Points::default(),
+            inserts: Inserts::default(),
             policy_failure: Mutex::default(),
             changing_cells: tokio::sync::Mutex::default(),
         }
@@ -169,6 +172,9 @@ impl Writing {
             OfWriter::Policies => encode(&self.policies().await?),
             OfWriter::Audit => encode(&moves.answer_audit(self).await?),
             OfWriter::Contents(is_first) => encode(&self.contents(is_first).await?),
+            OfWriter::Keys(index, question) => encode(&self.keys(&index, question).await?),
+            OfWriter::Written(since) => encode(&self.written(since).await?),
+            OfWriter::IdsMet(ahead) => encode(&self.ids_met(&ahead).await?),
             OfWriter::Point(name) => encode(&moves.make_point(self, name).await?),
             OfWriter::OfPoint(step) => self.step_of_point(step).await?,
             OfWriter::Remove(cell, confirm) => encode(&self.remove(cell, confirm).await?),

@@ -7,10 +7,11 @@ use synapse_engine_local::error::Error;
 use tokio_postgres::Client;
 
 use crate::kinds::json;
-use crate::{Sizes, TableKind, sizes};
+use crate::{Kind, Sizes, TableKind, sizes};
 
 const TRIGGERS: &str = "SELECT DISTINCT format('%I of %s', conname, root) FROM synapse.unpaired \
     JOIN synapse.all_kinds USING (relation) WHERE is_child AND roots && $1::text[]::regclass[]::oid[] ORDER BY 1";
+const HAS_CELLS: &str = "SELECT WHERE synapse.other_cells() <> '{}'";
 
 /// What new kinds would mean.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -52,15 +53,49 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
                 )],
             )
             .await?;
+        let mut obstacles = obstacles(client).await?;
+        if client.query_opt(HAS_CELLS, &[]).await?.is_some() {
+            obstacles.extend(needs_endpoint(&tables));
+        }
         let plan = Plan {
             tables,
-            obstacles: obstacles(client).await?,
+            obstacles,
             checked_foreign_keys: triggers.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
             sizes: sizes(client).await?,
             done: false,
         };
         client.batch_execute("ROLLBACK").await?;
         Ok(plan)
+    })
+}
+
+/// Only an endpoint carries a change to all cells, and the daemon has no password for one.
+fn needs_endpoint(tables: &[TableKind]) -> Option<Obstacle> {
+    let text = |it: &str| format!("'{}'", it.replace('\'', "''"));
+    let call = |it: &TableKind| {
+        let name = match it.by_schema {
+            true => text(&format!("\"{}\"", it.table.replace('"', "\"\""))),
+            false => text(&it.table),
+        };
+        match (it.kind, it.by_schema) {
+            (Kind::Sharded, false) => {
+                let key = text(it.shard_key.as_deref().unwrap_or_default());
+                let rest = if it.per_cell { ", per_cell => true" } else { "" };
+                format!("synapse.shard_table({name}, {key}{rest})")
+            }
+            (Kind::Sharded, true) => format!("synapse.shard_schema({name})"),
+            (Kind::Reference, _) => format!("synapse.reference_table({name})"),
+            (Kind::Unsharded, false) => format!("synapse.unshard_table({name})"),
+            (Kind::Unsharded, true) => format!("synapse.unshard_schema({name})"),
+        }
+    };
+    Some(Obstacle {
+        table: tables.first()?.table.clone(),
+        why: "the change must reach every cell, so it needs an endpoint".to_owned(),
+        hint: format!(
+            "Run there, as the owner: SELECT {};",
+            Vec::from_iter(tables.iter().map(call)).join(", ")
+        ),
     })
 }
 

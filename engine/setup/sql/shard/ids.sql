@@ -1,0 +1,90 @@
+-- A sequence passes the ids that stand before it in other cells, as it passes those of its own (windows.sql). shard/map/src/ids.rs
+-- says when. Numbers grow, as in synapse.counting.
+
+-- The sequences of these sharded tables whose numbers can be looked up.
+CREATE OR REPLACE FUNCTION synapse.sequences_of(p_tables oid[]) RETURNS SETOF text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
+AS $$
+DECLARE
+    v_root oid;
+BEGIN
+    FOR v_root IN SELECT DISTINCT coalesce(pg_partition_root(it)::oid, it) FROM unnest(p_tables) AS it LOOP
+        RETURN QUERY SELECT DISTINCT sequence::regclass::text FROM synapse.numbered WHERE relation = v_root AND indexed;
+    END LOOP;
+END $$;
+
+-- For each sequence of this node: its next number, how far it looks ahead, and the end of its window.
+CREATE OR REPLACE FUNCTION synapse.ids_ahead(p_names text[]) RETURNS jsonb
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
+AS $$
+DECLARE
+    v_of     synapse.counting;
+    v_name   text;
+    v_next   numeric;
+    v_window record;
+    v_all    jsonb := '[]';
+BEGIN
+    FOREACH v_name IN ARRAY p_names LOOP
+        SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(v_name) AND NOT cycle;
+        CONTINUE WHEN NOT FOUND;
+        v_next := v_of.sign * (synapse.position_of(v_of.sequence)).at::numeric + v_of.step;
+        v_window := synapse.own_window(v_of, v_next);
+        CONTINUE WHEN (v_window.low <= v_next) IS NOT TRUE;
+        v_all := v_all || jsonb_build_object('name', v_name, 'next', v_next, 'high', v_window.high, 'ahead', greatest(
+            2 * synapse.stretch(v_of, v_window.high - v_window.low + 1),
+            (SELECT v_of.sign * free::numeric - v_next FROM synapse.reserved WHERE sequence = v_of.sequence)));
+    END LOOP;
+    RETURN v_all;
+END $$;
+
+-- In another cell: the last id of the run that each of those sequences would meet here. A lone id far ahead belongs to no run.
+CREATE OR REPLACE FUNCTION synapse.ids_met(p_ahead jsonb) RETURNS TABLE (name text, number text)
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
+AS $$
+DECLARE
+    v_of    synapse.counting;
+    v_taken numeric;
+    r       record;
+BEGIN
+    FOR r IN SELECT * FROM jsonb_to_recordset(p_ahead) AS it (name text, next numeric, ahead numeric, high numeric) LOOP
+        SELECT * INTO v_of FROM synapse.counting WHERE sequence = to_regclass(r.name);
+        CONTINUE WHEN NOT FOUND;
+        v_of.writes := false;
+        name := r.name;
+        number := NULL;
+        WHILE r.next <= r.high LOOP
+            v_taken := synapse.taken(v_of, r.next, least(r.next + r.ahead, r.high), false);
+            EXIT WHEN v_taken IS NULL;
+            number := v_taken;
+            r.next := v_taken + 1;
+            r.ahead := 2 * r.ahead;
+        END LOOP;
+        CONTINUE WHEN number IS NULL;
+        RETURN NEXT;
+    END LOOP;
+END $$;
+
+-- Has a sequence go on beyond such an id, unless it has come there by itself.
+CREATE OR REPLACE FUNCTION synapse.pass_id(p_name text, p_number numeric) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
+AS $$
+DECLARE
+    v_of synapse.counting;
+    v_at numeric;
+BEGIN
+    SELECT * INTO v_of FROM synapse.counting c WHERE sequence = to_regclass(p_name) AND EXISTS (
+        SELECT FROM synapse.numbered n WHERE n.sequence = c.sequence AND indexed AND NOT partition
+           AND NOT (c.writes AND synapse.may_repeat(c.sequence, relation, name, c.sign * p_number)));
+    FOR v_round IN 1 .. 2 * FOUND::integer LOOP
+        v_at := v_of.sign * (synapse.position_of(v_of.sequence)).at::numeric;
+        IF v_at >= p_number OR (synapse.own_window(v_of, v_at + v_of.step)).high < p_number THEN
+            RETURN;
+        ELSIF v_round = 1 THEN
+            -- nextval waits for this lock, and sessions forget their caches.
+            EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', v_of.sequence::regclass, v_of.sign * v_of.step);
+        ELSE
+            PERFORM synapse.set_position(v_of, least(v_at + v_of.step * div(p_number - v_at + 2 * v_of.step - 1, v_of.step), v_of.high));
+            PERFORM synapse.place_sequence(v_of.sequence, true);
+        END IF;
+    END LOOP;
+END $$;
