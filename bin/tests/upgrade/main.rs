@@ -5,6 +5,7 @@
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
 mod cluster;
+mod load;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -12,6 +13,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use cluster::{Cluster, Programs, Server, What};
+use load::Load;
+use synapse_engine_sandbox::PgBin;
 
 const SERVERS: [Server; 3] = [Server::Own, Server::Eighteen, Server::Own];
 const UPGRADED: &str = env!("CARGO_BIN_EXE_synapsed");
@@ -20,7 +23,7 @@ const RELEASED_VERSION: &str = "0.1.0";
 const TABLES: &str = "CREATE TABLE t (id serial PRIMARY KEY, by text, n int NOT NULL DEFAULT 0); \
      CREATE TABLE u (id int PRIMARY KEY, a text UNIQUE); CREATE TABLE gone (id int PRIMARY KEY, a text)";
 
-const SHARD: [&str; 4] = ["table", "shard", "t:id", "--confirm"];
+const SHARD: [&str; 5] = ["table", "shard", "t:id", "paid:id", "--confirm"];
 
 /// The daemon of the release that the test begins with.
 fn released() -> PathBuf {
@@ -110,11 +113,11 @@ async fn upgrade(cluster: &mut Cluster, node: &str, rows: &mut i64) {
 }
 
 #[tokio::test]
-async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_step() {
+async fn a_cluster_of_2613dd2_is_upgraded_under_load_and_then_gets_a_second_cell() {
     let mut cluster = start(Some(String::new())).await;
     cluster.until_mode("replicate").await;
-    cluster.ddl(TABLES).await;
-    let mut rows = 0;
+    cluster.ddl(&format!("{TABLES}; {}", load::TABLE)).await;
+    let (mut rows, load) = (0, Load::start(&cluster));
     write(&cluster, &mut rows).await;
     let mut versions = [RELEASED_VERSION; SERVERS.len()];
     for (at, node) in cluster.names().iter().enumerate() {
@@ -132,12 +135,7 @@ async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_s
         for from in cluster.names() {
             let change = format!("ALTER TABLE gone ADD {node}_{from} int DEFAULT 1");
             cluster.sql(&from, &change).await;
-            let address = format!(
-                "postgresql://postgres@127.0.0.1:{}/app",
-                cluster.node(&from).endpoint_ports()[0]
-            );
-            let (client, connection) = tokio_postgres::connect(&address, tokio_postgres::NoTls).await.unwrap();
-            tokio::spawn(connection);
+            let client = load::connect(&cluster.node(&from).endpoint_ports()[..1]).await.unwrap();
             client
                 .batch_execute("INSERT INTO t (by) VALUES ('endpoint')")
                 .await
@@ -145,6 +143,7 @@ async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_s
             rows += 1;
         }
         write(&cluster, &mut rows).await;
+        load.goes_on(&cluster).await;
     }
     // The last upgrade lets the sequences follow the writer, above all that was drawn before.
     for node in cluster.names() {
@@ -174,6 +173,45 @@ async fn a_cluster_of_2613dd2_keeps_its_writer_and_its_schema_changes_at_every_s
     write(&cluster, &mut rows).await;
     let diff = cluster.synapsectl("n1", &["schema", "diff", "gone"]);
     assert!(diff.status.success(), "{diff:?}");
+    add_a_cell(&mut cluster).await;
+    load.goes_on(&cluster).await;
+    for (table, wanted) in [("paid", load.stop().await), ("t", rows)] {
+        let has_all = async || {
+            let sql = format!("SELECT count(*) FROM {table}");
+            let counts = [cluster.number("n1", &sql).await, cluster.number("b1", &sql).await];
+            (counts[0] + counts[1] == wanted && counts[1] > wanted / 8).then_some(())
+        };
+        cluster
+            .until(&format!("the cells share all rows of {table}"), has_all)
+            .await;
+    }
+    let verified = cluster.synapsectl("n1", &["cell", "verify"]);
+    assert!(verified.status.success(), "{verified:?}");
+}
+
+/// As the manual says. Returns when the cell has its share.
+async fn add_a_cell(cluster: &mut Cluster) {
+    choose(cluster.dir(), "b1", Path::new(UPGRADED));
+    let (cell, server) = ("b".parse().unwrap(), PgBin::All(Server::Own.bin()));
+    cluster
+        .sandbox_mut()
+        .add_to(cell, "b1", &server, &|_| {})
+        .await
+        .unwrap();
+    cluster.until_mode("replicate").await;
+    let mut dump = Command::new(Server::Own.bin().join("pg_dump"));
+    let dump = dump.args(["--schema-only", &cluster.node("n1").dsn]).output();
+    let dump = String::from_utf8(dump.unwrap().stdout).unwrap();
+    let schema = Vec::from_iter(dump.lines().filter(|line| !line.starts_with('\\'))).join("\n");
+    cluster.sql("b1", &schema).await;
+    let is_added = async || {
+        let added = cluster.synapsectl("n1", &["cell", "add", "b", "--confirm"]);
+        println!("{added:?}");
+        added.status.success().then_some(())
+    };
+    cluster.until("the cell is added", is_added).await;
+    let is_even = "SELECT (SELECT settings -> 'due' FROM synapse.balance)";
+    cluster.until_value("n1", is_even, "false").await;
 }
 
 /// The daemons' versions by node, as `upgrade plan` shows them once nothing stands in its way.
