@@ -157,7 +157,11 @@ impl Router<'_> {
                 place.shards = Shards::None;
             }
         }
-        self.runs(name, place.and(Place::of_built_in(name)));
+        match name {
+            "setval" => self.sets_sequence = true,
+            _ => place = place.and(Place::of_built_in(name)),
+        }
+        self.runs(name, place);
     }
 
     fn runs_code_of(&mut self, places: &HashMap<String, Place>, name: Option<&str>) {

@@ -67,6 +67,8 @@ pub(crate) struct Router<'a> {
     pub(crate) has_names: bool,
     /// Whether it names a table of a tenant.
     pub(crate) has_tenant: bool,
+    /// Whether it calls `setval`. Only a tenant's sequences are used in one cell.
+    pub(crate) sets_sequence: bool,
     /// Its code that uses the rows of the statement's own keys.
     pub(crate) needs_a_key: Option<String>,
 }
@@ -87,6 +89,7 @@ impl Route {
             route: Route::default(),
             has_names: false,
             has_tenant: false,
+            sets_sequence: false,
             needs_a_key: None,
         };
         let mut is_checked = false;
@@ -97,6 +100,9 @@ impl Route {
             let is_broadcast = router.route.broadcast > Broadcast::None;
             router.route.broadcast = router.route.broadcast.max(before);
             let has_tenant = std::mem::take(&mut router.has_tenant);
+            if std::mem::take(&mut router.sets_sequence) && !has_tenant {
+                router.needs_main("setval");
+            }
             // An earlier statement may have changed the search path.
             is_checked &= !has_tenant;
             let code = router

@@ -93,7 +93,7 @@ BEGIN
     END LOOP;
     IF current_setting('synapse.ddl_meanings', true) <> '' AND bit_count(p.serves) < 256 THEN
         RAISE feature_not_supported USING MESSAGE = 'the transaction has changed names or code by which statements find their cell',
-            HINT = 'Commit the schema change first, and use sharded rows in the next transaction.';
+            HINT = 'Commit the schema change first, and use sharded rows in the next transaction. For a new tenant, call synapse.shard_schema() before you create its tables.';
     ELSIF alone AND p.moving | p.serves <> p.serves THEN
         RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s holds rows of shards that it does not serve', p.cell), HINT = 'Connect through an endpoint.';
     END IF;
