@@ -63,7 +63,9 @@ impl Obstacle {
                 "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."
                     .to_owned()
             }
-            Obstacle::Utility => "Lock rows by their shard key, and let your driver prepare statements.".to_owned(),
+            Obstacle::Utility => "Lock rows by their shard key, and let your driver prepare statements. pg_dump reads \
+                one cell at a time, with PGOPTIONS='-c synapse.cell=NAME'."
+                .to_owned(),
             Obstacle::KeyedBroadcast => {
                 "Send a statement for each of the two. They can share a transaction.".to_owned()
             }

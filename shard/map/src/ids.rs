@@ -13,7 +13,8 @@ pub trait Sequences {
     /// A moment in the term of a cell's writer.
     type Mark: Copy;
 
-    /// The sequences whose tables have got rows in that cell since the mark. After a mark of another term, those are all.
+    /// The sequences whose tables have got rows in that cell since the mark, or that were set there. After a mark of another term,
+    /// those are all.
     fn written(
         &self,
         cell: CellName,

@@ -21,13 +21,14 @@ const EVERY: Duration = Duration::from_secs(3);
 const FAILURES_MAX: u32 = 100;
 /// One transaction locks the tables of so many sequences.
 const SEQUENCES_MAX: usize = 50;
-const INSERTED: &str =
-    "SELECT relation::oid, pg_stat_get_tuples_inserted(relation) FROM synapse.kinds WHERE kind = 'sharded'";
+/// The range that is noted for a sequence changes when it is set back, and as it counts on.
+const COUNTS: &str = "SELECT relation::oid, pg_stat_get_tuples_inserted(relation) FROM synapse.kinds WHERE kind = 'sharded' \
+    UNION ALL SELECT sequence::oid, low FROM synapse.reserved";
 
 /// A random number for a writer's [`Inserts`], and how often it had read them.
 pub(crate) type Mark = (u64, u64);
 
-/// For each sharded table: the server's count of inserted rows, and at which reading that has last changed.
+/// For each sharded table and each sequence: its number in [`COUNTS`], and at which reading that has last changed.
 type Counts = HashMap<u32, (i64, u64)>;
 
 /// What one term of a writer has read of its server's statistics.
@@ -41,7 +42,7 @@ impl Default for Inserts {
 }
 
 impl Inserts {
-    /// Takes a reading. Returns its mark, and the tables that have changed after the other one.
+    /// Takes a reading. Returns its mark, and what has changed after the other one.
     fn changed(&self, counts: Vec<(u32, i64)>, since: Option<Mark>) -> (Mark, Vec<u32>) {
         let (mark, tables) = &mut *self.0.lock().expect(UNPOISONED);
         mark.1 += 1;
@@ -59,7 +60,7 @@ impl Inserts {
 impl Writing {
     pub(crate) async fn written(&self, since: Option<Mark>) -> Result<Written<Moves>, Error> {
         let session = self.term.node.session().await?;
-        let counts = session.query_typed(INSERTED, &[]).await?;
+        let counts = session.query_typed(COUNTS, &[]).await?;
         let counts = counts.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?)));
         let (mark, tables) = self.inserts.changed(counts.collect::<Result<_, Error>>()?, since);
         let names = match tables.is_empty() {

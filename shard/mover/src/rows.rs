@@ -44,6 +44,7 @@ pub(crate) async fn write(session: &Client, tables: &Tables, rows: Rows) -> Resu
 
 fn refused(table: &str, error: &synapse_engine_session::Error) -> Error {
     failure(format!(
-        "{table}: {error}; hint: the server's log has the row. If two cells have one key, change it in one of them"
+        "{table}: {error}; hint: the server's log has the row. If two cells have one key, change it in one of them. If it breaks a \
+         NOT VALID constraint, correct it or drop that"
     ))
 }

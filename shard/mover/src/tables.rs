@@ -27,6 +27,12 @@ const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles
      WHERE contype IN ('p', 'u', 'x') AND condeferrable AND conparentid = 0 AND key <> ALL (conkey) AND NOT EXISTS (\
            SELECT FROM pg_constraint f JOIN synapse.kinds p ON p.relation = f.confrelid \
             WHERE f.conrelid = u.conrelid AND f.conkey <@ u.conkey AND p.kind = 'sharded') \
+    UNION SELECT format('the %s %I of %s would fire for the rows that a move copies and deletes; hint: ALTER TABLE %s ENABLE %s %I, without ALWAYS \
+                         or REPLICA', what, name, relation, relation, upper(what), name) \
+      FROM (SELECT 'trigger', tgname, tgrelid FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid \
+             WHERE tgenabled IN ('A', 'R') AND tgtype & 28 <> 0 AND pronamespace <> 'synapse'::regnamespace \
+            UNION ALL SELECT 'rule', rulename, ev_class FROM pg_rewrite WHERE ev_enabled IN ('A', 'R')) AS fired (what, name, of) \
+      JOIN synapse.kinds ON relation = of WHERE kind = 'sharded' \
     UNION SELECT 'a commit in several cells needs PostgreSQL 15; hint: upgrade its nodes' WHERE current_setting('server_version_num')::int < 150000 \
     UNION SELECT 'the server does not count scans; hint: set track_counts = on' WHERE NOT current_setting('track_counts')::boolean ORDER BY 1";
 

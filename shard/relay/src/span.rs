@@ -351,7 +351,8 @@ impl Binding<'_> {
         let (why, hint) = match span.obstacle.filter(|_| is_away) {
             _ if has(|it| it.effect == Effect::Unknown) => (
                 "The statement can end its transaction, and is no plain COMMIT or ROLLBACK.",
-                "Send BEGIN, COMMIT and ROLLBACK as statements of their own, without AND CHAIN.",
+                "Send BEGIN, COMMIT and ROLLBACK as statements of their own, without AND CHAIN. PREPARE TRANSACTION \
+                 works only for rows of cell main.",
             ),
             Some(why) => (why, "Give each shard key a transaction of its own."),
             None if is_away && is_isolated => (

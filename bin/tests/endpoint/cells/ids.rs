@@ -21,6 +21,8 @@ async fn sequences_pass_what_was_imported_into_another_cell_and_verify_finds_a_k
     let import = "INSERT INTO orders SELECT n, 1 FROM generate_series(1, 30000) AS n UNION ALL SELECT 900000000, 1";
     cluster.cell_client("b1").await.value(import).await;
     cluster.until_value("n1", POSITION, "30000").await;
+    client.value("SELECT setval('orders_id_seq', 1)").await;
+    cluster.until_value("n1", POSITION, "30000").await;
     assert_eq!(
         client.value("INSERT INTO orders (k) VALUES (2) RETURNING id").await,
         "30001"

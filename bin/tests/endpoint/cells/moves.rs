@@ -98,7 +98,16 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     has(&plan, "exit 5: ");
     has(&plan, "endpoints refuse a statement without a shard key");
     let mut all = cluster.client("n1").await;
-    all.value("ALTER TABLE s ADD r int UNIQUE DEFERRABLE").await;
+    let always =
+        "CREATE TRIGGER keep BEFORE DELETE ON s FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+        ALTER TABLE s ENABLE ALWAYS TRIGGER keep";
+    all.value(always).await;
+    has(
+        &cluster.shard_move("n1", &shard, "b").await,
+        "ALTER TABLE public.s ENABLE TRIGGER keep, without",
+    );
+    all.value("DROP TRIGGER keep ON s; ALTER TABLE s ADD r int UNIQUE DEFERRABLE")
+        .await;
     has(
         &cluster.shard_move("n1", &shard, "b").await,
         "s_r_key of public.s is deferrable",

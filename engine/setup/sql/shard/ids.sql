@@ -1,7 +1,7 @@
 -- A sequence passes the ids that stand before it in other cells, as it passes those of its own (windows.sql). shard/map/src/ids.rs
 -- says when. Numbers grow, as in synapse.counting.
 
--- The sequences of these sharded tables whose numbers can be looked up.
+-- The sequences whose numbers can be looked up in a sharded table: those among p_tables, and those of its tables.
 CREATE OR REPLACE FUNCTION synapse.sequences_of(p_tables oid[]) RETURNS SETOF text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
@@ -9,7 +9,9 @@ DECLARE
     v_root oid;
 BEGIN
     FOR v_root IN SELECT DISTINCT coalesce(pg_partition_root(it)::oid, it) FROM unnest(p_tables) AS it LOOP
-        RETURN QUERY SELECT DISTINCT sequence::regclass::text FROM synapse.numbered WHERE relation = v_root AND indexed;
+        RETURN QUERY SELECT sequence::regclass::text FROM synapse.numbered WHERE relation = v_root AND indexed
+                     UNION SELECT sequence::regclass::text FROM synapse.numbered n
+                            WHERE sequence = v_root AND indexed AND EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = n.relation::regclass AND kind = 'sharded');
     END LOOP;
 END $$;
 

@@ -27,7 +27,9 @@ BEGIN
         EXIT WHEN clock_timestamp() > v_limit;
         PERFORM pg_sleep(least(0.001 * v_round, 0.05));
     END LOOP;
-    RETURN coalesce('the transaction of process ' || v_pid, 'a prepared transaction');
+    RETURN coalesce('the transaction of process ' || v_pid, 'a prepared transaction (pg_prepared_xacts has ' || (
+        SELECT string_agg(quote_literal(gid), ', ') FROM (SELECT gid FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared LIMIT 3) AS p) || ')',
+                    'a prepared transaction');
 END $$;
 
 -- A copy has one definition of its tables, and strays would miss what a migration does to the rows. A move waits for a transaction
