@@ -180,7 +180,8 @@ fn clock_library(settings: &Settings) -> Option<PathBuf> {
 fn server(settings: &Settings, dir: &Path, node: &str) -> PathBuf {
     let bin = Server::Major(settings.major).bin();
     match clock_library(settings) {
-        Some(library) => faketime::faked_server(dir, &library, node, bin),
+        // A backend hangs for ever if a timer's signal comes while libfaketime opens its file.
+        Some(library) => faketime::faked_server(dir, &library, node, bin, "FAKETIME_CACHE_DURATION=2"),
         None => bin,
     }
 }

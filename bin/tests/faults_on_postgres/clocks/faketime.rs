@@ -18,7 +18,7 @@ impl Cluster {
         let cluster = Cluster::start_with(servers, |dir| {
             let of_node = |(i, server): (usize, &Server)| {
                 let name = format!("n{}", i + 1);
-                (name.clone(), faked_server(dir, &library, &name, server.bin()))
+                (name.clone(), faked_server(dir, &library, &name, server.bin(), AT_ONCE))
             };
             let servers = servers.iter().enumerate().map(of_node).collect();
             let synapsed = faked_synapsed(dir, &library);
@@ -45,18 +45,21 @@ fn clock(dir: &Path, node: &str) -> PathBuf {
     dir.join("clocks").join(node)
 }
 
+/// A program sees at once that its clock was set.
+const AT_ONCE: &str = "FAKETIME_NO_CACHE=1";
+
 /// The environment for programs that use the clock of `node`, as shell commands. Timers are not faked, so they do not
 /// jump when a clock is set.
-fn environment(library: &Path, clock: &str) -> String {
+fn environment(library: &Path, clock: &str, caching: &str) -> String {
     format!(
-        "export LD_PRELOAD='{}' FAKETIME_TIMESTAMP_FILE={clock} FAKETIME_NO_CACHE=1 FAKETIME_DONT_FAKE_MONOTONIC=1 \
+        "export LD_PRELOAD='{}' FAKETIME_TIMESTAMP_FILE={clock} {caching} FAKETIME_DONT_FAKE_MONOTONIC=1 \
          NO_FAKE_STAT=1 FAKETIME_DISABLE_SHM=1\n",
         library.display()
     )
 }
 
 /// Creates a directory with wrappers that run the programs of `bin` with the clock of `node`.
-pub(crate) fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf) -> PathBuf {
+pub(crate) fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf, caching: &str) -> PathBuf {
     let file = clock(dir, node);
     write(&file, "+0\n", 0o644);
     let faked = dir.join("servers").join(node);
@@ -69,7 +72,10 @@ pub(crate) fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf)
     });
     for (program, faketime) in [
         ("initdb", String::new()),
-        ("postgres", environment(library, &format!("'{}'", file.display()))),
+        (
+            "postgres",
+            environment(library, &format!("'{}'", file.display()), caching),
+        ),
     ] {
         let real = bin.join(program);
         let script = format!("#!/bin/sh\n{libraries}{faketime}exec '{}' \"$@\"\n", real.display());
@@ -87,7 +93,7 @@ pub(crate) fn faked_synapsed(dir: &Path, library: &Path) -> PathBuf {
     );
     let script = format!(
         "#!/bin/sh\n{}exec '{}' \"$@\"\n",
-        environment(library, &of_node),
+        environment(library, &of_node, AT_ONCE),
         env!("CARGO_BIN_EXE_synapsed")
     );
     let faked = dir.join("synapsed");
