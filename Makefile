@@ -150,6 +150,14 @@ regress: ## PostgreSQL's regression files travel, statement by statement (MAJORS
 	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 bin/tests/regress/run.py target/release/synapsectl \
 	  $$major "$$(realpath .servers/$${major/16/vector}/bin)" $(FILES); done
 
+.PHONY: queries
+queries: ## Three cells answer as one server (MAJORS=18 SUITES='tpch tpch-mixed tpcds regress generated' COUNT=100000 SEED=s FLAGS=--moves)
+	@.ci/prerequisites test
+	@cargo build --quiet --release -p synapse-bin
+	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 -B bin/tests/queries/run.py target/release/synapsectl \
+	  $$major .servers/$${major/16/vector}/bin $(or $(SUITES),tpch tpch-mixed tpcds regress generated) \
+	  $(if $(COUNT),--count $(COUNT)) $(if $(SEED),--seed $(SEED)) $(FLAGS); done
+
 soak-archive: ## Receiver, store and server killed (KILLS=150): what was acknowledged is in the archive
 	@.ci/prerequisites test
 	@cargo build --quiet -p synapse-bin-backup --examples

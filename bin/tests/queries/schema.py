@@ -1,0 +1,109 @@
+"""The tables and rows that the generated statements use.
+
+Values that compare as equal are also written alike: numerics have one scale, and floats are quarters, whose sums are exact. So no
+result depends on which row of a group comes first.
+"""
+
+import random
+import struct
+import uuid
+from dataclasses import dataclass
+
+from servers import literal
+
+
+@dataclass(frozen=True)
+class Kind:
+    """Expressions of one kind can be compared, and can stand in for each other."""
+
+    type: str
+    values: tuple[str, ...]
+    collation: str = ""
+
+    def constant(self, value: str) -> str:
+        return f"{literal(value)}::{self.type}"
+
+
+WORDS = ("a", "A", "ä", "b", "B", "ab", "Zoo", "zoo", "Öl", "", " a", "it's", 'q"\\,{}', "NULL", "10", "9")
+INT = Kind("int", tuple(map(str, range(-1, 16))))
+TEXT = Kind("text", WORDS)
+GERMAN = Kind("text", WORDS, " COLLATE german")
+BYTEWISE = Kind("text", WORDS, ' COLLATE "C"')
+CHAR = Kind("char(4)", ("a", "ab", "B", "", "abcd"))
+NUMERIC = Kind("numeric(14,2)", ("0.00", "1.50", "-2.25", "10.00", "33.33", "999.99", "0.01"))
+FLOAT = Kind("float8", ("0", "0.25", "-1.5", "2", "1024.75", "3.5"))
+BOOL = Kind("bool", ("true", "false"))
+UUID = Kind("uuid", tuple(str(uuid.UUID(int=number * 0x9E3779B97F4A7C15F39CC0605CEDC835 % 2**128)) for number in range(24)))
+MOOD = Kind("mood", ("sad", "ok", "happy"))
+PAIR = Kind("pair", ("(1,a)", "(1,)", "(,)", '(2,"x y")', "(3,B)"))
+INTS = Kind("int[]", ("{}", "{1}", "{1,2,3}", "{2,NULL}", "{7,5,7}", "[0:1]={4,5}"))
+TEXTS = Kind("text[]", ("{}", "{a,B}", '{"",NULL,"NULL"}', "{{a,b},{c,d}}"))
+STAMP = Kind("timestamptz", ("2020-01-01 00:00+00", "2020-01-01 12:30:00.123456+02", "1999-12-31 23:59:59+00", "2024-02-29 08:00-08"))
+JSONB = Kind("jsonb", ('{"a": 1}', '{"a": "b", "c": [1, 2]}', "[]", "null", '"a"', "3"))
+# It has no equality. It also stands for each result that is only returned, like an average.
+OPAQUE = Kind("json", ('{"a":  1}', '{"b":1,"a":2,"a":3}', "[1, 2]", "null"))
+COMPARABLE = (INT, TEXT, GERMAN, BYTEWISE, CHAR, NUMERIC, FLOAT, BOOL, UUID, MOOD, PAIR, INTS, TEXTS, STAMP, JSONB)
+# A type's OID, and its binary form.
+PARAMETERS = {INT: (23, lambda value: struct.pack("!i", int(value))), TEXT: (25, str.encode),
+              FLOAT: (701, lambda value: struct.pack("!d", float(value))), UUID: (2950, lambda value: uuid.UUID(value).bytes),
+              BOOL: (16, lambda value: bytes([value == "true"]))}
+
+
+@dataclass
+class Table:
+    columns: dict[str, Kind]
+    primary: tuple[str, ...]
+    rows: int
+    key: str | None = None
+
+
+TABLES = {
+    "accounts": Table({"k": INT, "n": INT, "name": GERMAN, "balance": NUMERIC, "mood": MOOD, "tags": TEXTS, "doc": OPAQUE,
+                       "code": TEXT}, ("k",), 24, "k"),
+    "orders": Table({"k": INT, "id": INT, "g": INT, "total": NUMERIC, "note": TEXT, "at": STAMP, "paid": BOOL, "amount": INT},
+                    ("k", "id"), 60, "k"),
+    "events": Table({"id": INT, "k": INT, "n": INT, "weight": FLOAT, "body": JSONB, "label": BYTEWISE, "list": INTS, "u": UUID},
+                    ("id",), 50, "k"),
+    "codes": Table({"code": TEXT, "n": INT, "flag": CHAR, "pair": PAIR, "title": GERMAN}, ("code",), 20, "code"),
+    "devices": Table({"u": UUID, "k": INT, "weight": FLOAT, "mood": MOOD, "note": TEXT}, ("u",), 20, "u"),
+    "regions": Table({"g": INT, "name": GERMAN, "code": TEXT, "rate": NUMERIC}, ("g",), 20),
+    "settings": Table({"id": INT, "k": INT, "note": TEXT, "paid": BOOL}, ("id",), 20),
+}
+REFERENCES = ["regions"]
+OTHER_TYPES = {("events", "k"): "bigint", ("orders", "amount"): "positive", ("codes", "n"): "smallint", ("devices", "note"): "varchar(9)"}
+VIEWS = {
+    "totals": ({"k": INT, "n": INT, "total": NUMERIC}, "SELECT k, count(*) AS n, sum(total) AS total FROM orders GROUP BY k"),
+    "loads": ({"label": BYTEWISE, "weight": FLOAT}, "SELECT label, sum(weight) AS weight FROM events GROUP BY label"),
+    "purchases": ({"k": INT, "id": INT, "name": GERMAN, "total": NUMERIC},
+                  "SELECT k, o.id, a.name, o.total FROM accounts a LEFT JOIN orders o USING (k) WHERE a.n IS DISTINCT FROM 3"),
+}
+
+
+def definitions(has_icu: bool) -> str:
+    collation = "(provider = icu, locale = 'de')" if has_icu else 'FROM "POSIX"'
+    text = f"""CREATE COLLATION german {collation}; CREATE TYPE mood AS ENUM ('sad', 'ok', 'happy');
+               CREATE TYPE pair AS (x int, y text); CREATE DOMAIN positive AS int CHECK (VALUE > -1000000);"""
+    for name, table in TABLES.items():
+        columns = [f"{column} {OTHER_TYPES.get((name, column), kind.type)}{kind.collation}{' NOT NULL' * (column == table.key)}"
+                   for column, kind in table.columns.items()]
+        text += f"CREATE TABLE {name} ({', '.join(columns)}, PRIMARY KEY ({', '.join(table.primary)}));"
+    text += "ALTER TABLE orders ADD FOREIGN KEY (k) REFERENCES accounts ON DELETE CASCADE;"
+    # An id that a sequence fills may be a primary key without the shard key.
+    text += "ALTER TABLE events ALTER id ADD GENERATED BY DEFAULT AS IDENTITY;"
+    return text + "".join(f"CREATE VIEW {name} AS {query};" for name, (_, query) in VIEWS.items())
+
+
+def inserts() -> list[str]:
+    chance = random.Random(0)
+
+    def value(table: Table, column: str, row: int) -> str:
+        kind = table.columns[column]
+        if column == table.primary[-1]:
+            return str(row) if kind is INT else literal(kind.values[row] if row < len(kind.values) else f"w{row}")
+        if column == table.key:
+            return str(chance.randrange(18))
+        return "NULL" if chance.random() < 0.2 else literal(chance.choice(kind.values))
+
+    return [f"INSERT INTO {name} VALUES "
+            + ", ".join(f"({', '.join(value(table, column, row) for column in table.columns)})" for row in range(table.rows))
+            for name, table in TABLES.items()]
