@@ -10,8 +10,9 @@ from functools import partial
 from pathlib import Path
 
 from compare import Statement
+from parameters import substitute
 from servers import Servers
-from session import Failed
+from session import Failed, Row
 from tally import Tally
 
 DUCKDB = "1.5.5"
@@ -61,12 +62,20 @@ def run(servers: Servers, tally: Tally, only: str | None, scale: float | None) -
             if only in (None, str(number)):
                 for session in (plain, cluster):
                     session.configure({"enable_nestloop": "off"} if (layout.benchmark, number) in WITHOUT_NESTED_LOOPS else {})
-                statement = Statement(str(number), for_postgresql(text))
+                statement = Statement(str(number), for_postgresql(substitute(layout.benchmark, number, text)))
                 if (wanted := plain.ask(statement.text)).sqlstate:
                     raise Failed(f"the plain server fails query {number}: {wanted.message}")
+                # The constants are chosen for the rows of the default scale alone.
+                if (scale or layout.scale) == layout.scale and is_blank(wanted.rows):
+                    raise Failed(f"query {number} selects nothing on the plain server, so a comparison would prove little")
                 outcome, got = tally.check(plain, cluster, statement, wanted)
                 print(f"{tally.suite} {number:2}: {outcome.value:12} {len(wanted.rows):5} rows, plain {wanted.seconds:7.3f} s, "
                       f"cluster {got.seconds:7.3f} s", flush=True)
+
+
+def is_blank(rows: list[Row]) -> bool:
+    """Aggregates over no rows still give a row, of NULLs and zeros."""
+    return all(value is None or re.fullmatch(rb"0(\.0+)?", value) for row in rows for value in row)
 
 
 def for_postgresql(text: str) -> str:
@@ -113,6 +122,9 @@ def generate(benchmark: str, scale: float) -> Path:
             used = " UNION ".join(f"SELECT {column} FROM {user} WHERE {column} IS NOT NULL" for user, column in users)
             duck.execute(f"DELETE FROM {table} WHERE {key} NOT IN ({used})")
         duck.execute("DELETE FROM date_dim WHERE d_year NOT BETWEEN 1997 AND 2004")
+        # Queries 16, 94 and 95 look for orders shipped from two warehouses, and small scales have only one.
+        for table, prefix in (("catalog_sales", "cs"), ("web_sales", "ws")):
+            duck.execute(f"UPDATE {table} SET {prefix}_warehouse_sk = 2 WHERE {prefix}_item_sk % 20 = 0")
     tables = {}
     for (table,) in duck.execute("SHOW TABLES").fetchall():
         tables[table] = [f"{name} {kind}" for name, kind, *_ in duck.execute(f"DESCRIBE {table}").fetchall()]
