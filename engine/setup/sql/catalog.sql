@@ -5,7 +5,7 @@ WITH RECURSIVE rel AS (
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
      WHERE c.relkind IN ('r', 'p', 'f') AND c.oid >= 16384
        AND (n.nspname NOT IN ('synapse', 'information_schema') AND n.nspname !~ '^pg_'
-            OR n.nspname = 'synapse' AND c.relname IN ('policies', 'schema_versions', 'placement', 'balance', 'cells', 'commits', 'parts', 'displaced', 'rivals'))
+            OR n.nspname = 'synapse' AND c.relname IN ('policies', 'schema_versions', 'placement', 'balance', 'cells', 'commits', 'past_commits', 'parts', 'displaced', 'rivals'))
        AND ($1::text[] IS NULL OR c.relname = ANY ($1::name[]))
 ), base(domain, oid, constrained) AS (
     SELECT t.oid, t.oid, false FROM pg_type t WHERE t.typtype <> 'd'

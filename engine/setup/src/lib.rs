@@ -78,7 +78,7 @@ pub const PLACEMENT: &str = "placement";
 /// The table in it in which each branch of a transaction in several cells notes its commit.
 pub const COMMITS: &str = "commits";
 /// The replicated tables in it that are empty without a second cell.
-pub const OF_CELLS: [&str; 5] = [PLACEMENT, COMMITS, "parts", "cells", "balance"];
+pub const OF_CELLS: [&str; 6] = [PLACEMENT, COMMITS, "past_commits", "parts", "cells", "balance"];
 /// The table in it whose inserted rows carry schema changes to peers.
 pub const OUTBOX: &str = "ddl_outbox";
 /// The table of rows that are displaced, in [`SCHEMA`].

@@ -52,7 +52,7 @@ const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 13] = [
+const SHARDS: [&str; 14] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -66,6 +66,7 @@ const SHARDS: [&str; 13] = [
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
+    include_str!("../sql/shard/queries.sql"),
 ];
 /// What everybody may use of them.
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");

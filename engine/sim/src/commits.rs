@@ -8,6 +8,7 @@ mod branch;
 mod cell;
 mod host;
 mod point;
+mod read;
 mod world;
 
 use std::rc::Rc;
@@ -42,6 +43,12 @@ pub enum Law {
     /// Checked at the end.
     #[error("a restore point has each transaction in all of its cells or in none, and none that is void")]
     WholeAtThePoint,
+    /// Checked at the end.
+    #[error("an accepted read has each transaction of several cells in all of them or in none, and none that is void")]
+    WholeOrNotAtAll,
+    /// Checked at the end.
+    #[error("a read is accepted when all is at rest")]
+    ReadsAgreeAgain,
 }
 
 /// A promise that a host breaks on purpose.
@@ -86,9 +93,9 @@ pub enum Mutant {
     /// `main` commits a change of all cells that some cell has not followed.
     OutboxLeft,
     /// A cell is marked although it lacks its part of a decided commit.
-    NoDigest,
+    MarkedWithoutPart,
     /// It waits until as many parts have ended, whichever these are.
-    CountForDigest,
+    AnyPartsAwaited,
     /// A cell decides commits while it is held.
     DecidedWhileHeld,
     /// A writer releases a hold that has lapsed, or that its predecessor has had.
@@ -97,6 +104,18 @@ pub enum Mutant {
     ReleasedWithoutQuorum,
     /// A point is made while a final part is open.
     FinalPartAtPoint,
+    /// A read compares no digests.
+    NoDigest,
+    /// It compares how many commits two cells have in common, whichever these are.
+    CountForDigest,
+    /// It takes no snapshot after that of its statement.
+    NoSecondSnapshot,
+    /// A part that is written from its stored rows leaves no note.
+    RedoNotesNothing,
+    /// The notes of parts leave the digest when they are swept.
+    SweepDropsDigest,
+    /// Those of decisions leave it when they are forgotten.
+    ForgetDropsDigest,
 }
 
 /// What a run has come by.
@@ -114,6 +133,18 @@ pub struct Counts {
     pub failovers: usize,
     /// Restore points that were made.
     pub points: usize,
+    /// Reads whose snapshots have agreed.
+    pub accepted: usize,
+    /// Those whose snapshots have not.
+    pub rejected: usize,
+}
+
+impl Counts {
+    /// Whether so few reads were accepted that their law says little.
+    #[must_use]
+    pub const fn starves_reads(&self) -> bool {
+        self.accepted * 4 <= self.rejected
+    }
 }
 
 impl std::ops::AddAssign for Counts {
@@ -124,6 +155,8 @@ impl std::ops::AddAssign for Counts {
         self.late += other.late;
         self.failovers += other.failovers;
         self.points += other.points;
+        self.accepted += other.accepted;
+        self.rejected += other.rejected;
     }
 }
 
@@ -143,6 +176,7 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
             .spawn(Owner::Server(endpoint), branch::serve(Rc::clone(&world)));
     }
     world.tasks.spawn(Owner::World, point::keep(Rc::clone(&world)));
+    world.tasks.spawn(Owner::World, read::keep(Rc::clone(&world)));
     world.tasks.run_until(disturb(Rc::clone(&world)));
     world.verdict()
 }

@@ -7,6 +7,7 @@ mod cell;
 mod clients;
 mod host;
 mod ids;
+mod read;
 mod world;
 
 use std::rc::Rc;
@@ -16,6 +17,9 @@ use synapse_shard_map::{Mover, ShardSet};
 use crate::tasks::Owner;
 use host::Writer;
 use world::World;
+
+/// One of so many seeds has transfers and reads of several cells, which make a run slower.
+const SEEDS_PER_READER: u64 = 4;
 
 /// What must hold in every run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -41,6 +45,12 @@ pub enum Law {
     /// Checked at the end.
     #[error("a sequence has passed the ids of all cells")]
     IdsNeverMeet,
+    /// Checked by each accepted read of several cells.
+    #[error("an accepted read has each shard once, from a cell that has all its rows")]
+    EachShardOnce,
+    /// Checked by each accepted read of several cells.
+    #[error("an accepted read has both halves of a transfer or none")]
+    WholeOrNotAtAll,
 }
 
 /// A promise that a host breaks on purpose.
@@ -74,6 +84,18 @@ pub enum Mutant {
     ChangedUnderMove,
     /// A sequence looks at the rows of its own cell only.
     OwnCellAsked,
+    /// A read accepts a shard that two of its snapshots serve.
+    OverlapAccepted,
+    /// It accepts one that none of them serves.
+    GapAccepted,
+    /// It takes no snapshot after that of its statement.
+    NoSecondSnapshot,
+    /// A transfer leaves no note in its cells.
+    TransferNotesNothing,
+    /// A move leaves none.
+    MoveNotesNothing,
+    /// A read does not ask a cell that serves nothing by its map.
+    EmptyCellUnasked,
 }
 
 /// What a run has come by.
@@ -87,6 +109,20 @@ pub struct Counts {
     pub failovers: usize,
     /// Writes that were acknowledged.
     pub writes: usize,
+    /// Reads whose snapshots have agreed.
+    pub accepted: usize,
+    /// Those of them that have asked several cells.
+    pub accepted_of_several: usize,
+    /// Reads whose snapshots have not agreed.
+    pub rejected: usize,
+}
+
+impl Counts {
+    /// Whether so few reads were accepted that their laws say little.
+    #[must_use]
+    pub const fn starves_reads(&self) -> bool {
+        self.accepted_of_several * 4 <= self.rejected
+    }
 }
 
 impl std::ops::AddAssign for Counts {
@@ -95,6 +131,9 @@ impl std::ops::AddAssign for Counts {
         self.undone += other.undone;
         self.failovers += other.failovers;
         self.writes += other.writes;
+        self.accepted += other.accepted;
+        self.accepted_of_several += other.accepted_of_several;
+        self.rejected += other.rejected;
     }
 }
 
@@ -115,6 +154,10 @@ pub fn run(seed: u64, mutant: Option<Mutant>) -> Result<Counts, Law> {
     }
     world.tasks.spawn(Owner::World, clients::migrate(Rc::clone(&world)));
     world.tasks.spawn(Owner::World, ids::watch(Rc::clone(&world)));
+    if seed.is_multiple_of(SEEDS_PER_READER) {
+        world.tasks.spawn(Owner::World, clients::transfer(Rc::clone(&world)));
+        world.tasks.spawn(Owner::World, read::keep(Rc::clone(&world)));
+    }
     world.tasks.run_until(disturb(Rc::clone(&world)));
     world.verdict()
 }

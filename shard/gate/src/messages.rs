@@ -183,6 +183,12 @@ pub enum PartRequest {
     Admit([u8; 32], u32),
     /// Any later writer may follow these, for a part that is stored.
     AdmitStored(Vec<[u8; 32]>),
+    /// The writer is to decide no commit while the read with this number takes its snapshots. That ends by itself.
+    Pause(u64),
+    /// That read has them.
+    Resume(u64),
+    /// The writer of `main` is to find the digests that differ for good, and to make them equal.
+    Even,
 }
 
 /// What a node answers.

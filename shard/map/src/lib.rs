@@ -32,6 +32,7 @@ mod mover;
 mod placement;
 mod shard;
 mod target;
+mod whole;
 
 pub use balance::{Layout, Planned, Usage};
 pub use error::Error;
@@ -43,3 +44,4 @@ pub use mover::Mover;
 pub use placement::{Move, MoveId, Placement, Stage, Version};
 pub use shard::{Shard, ShardSet};
 pub use target::answer;
+pub use whole::{Discord, Snapshot};

@@ -56,6 +56,11 @@ impl Map {
         self.0.insert(placement.cell, placement);
     }
 
+    /// What is known of each cell.
+    pub fn placements(&self) -> impl Iterator<Item = &Placement> {
+        self.0.values()
+    }
+
     /// That of a cell's placement.
     #[must_use]
     pub fn version(&self, cell: CellName) -> Option<Version> {

@@ -23,6 +23,7 @@ mod balance;
 mod cells;
 mod changes;
 mod decoder;
+mod digests;
 mod duplicates;
 mod ids;
 mod members;

@@ -274,7 +274,15 @@ impl PartKeeper for Moves {
     fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>> {
         Box::pin(async move {
             let writing = self.writing()?;
-            writing.term.tenure.during(writing.parts.answer(request)).await?
+            let answer = async {
+                match request {
+                    PartRequest::Even if self.node.shared.cell().is_main() => {
+                        self.even(&writing).await.map(Answer::Whether)
+                    }
+                    request => writing.parts.answer(request).await,
+                }
+            };
+            writing.term.tenure.during(answer).await?
         })
     }
 }

@@ -2,6 +2,7 @@
 
 mod host;
 mod member;
+mod pause;
 mod redo;
 mod store;
 
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
 pub(crate) use member::{admit_here, open_here};
+use pause::Pauses;
 use store::Store;
 
 /// A part that has lost its endpoint keeps its locks for up to twice this time.
@@ -32,6 +34,7 @@ pub(crate) struct Parts {
     node: Arc<Node>,
     tenure: Tenure,
     store: Store,
+    pauses: Pauses,
     settler: tokio::sync::Mutex<Settler>,
     seen: Mutex<Seen>,
 }
@@ -48,6 +51,7 @@ impl Parts {
     pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
         Parts {
             store: Store::new(Arc::clone(&node), tenure.clone()),
+            pauses: Pauses::default(),
             settler: tokio::sync::Mutex::default(),
             seen: Mutex::default(),
             node,
@@ -78,7 +82,7 @@ impl Parts {
                 }
             }
         };
-        tokio::join!(settling, forgetting, self.store.run());
+        tokio::join!(settling, forgetting, self.store.run(), self.pauses.run(&self.node));
     }
 
     /// Returns whether no part of an earlier term is left.
@@ -132,6 +136,15 @@ impl Parts {
             PartRequest::AdmitStored(digests) => {
                 member::admit(&self.node, digests).await.map(|()| Answer::Whether(true))
             }
+            PartRequest::Pause(read) => {
+                self.pauses.begin(read).await;
+                Ok(Answer::Whether(true))
+            }
+            PartRequest::Resume(read) => {
+                self.pauses.end(read);
+                Ok(Answer::Whether(true))
+            }
+            PartRequest::Even => Err(crate::failure("only the writer of main evens digests")),
             PartRequest::Settle(id) => {
                 let left = self.settle(Some(id)).await?;
                 Ok(Answer::Whether(left.iter().all(|it| it.id != id)))

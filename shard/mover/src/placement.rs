@@ -10,9 +10,13 @@ const REPLACE: &str = "INSERT INTO synapse.placement AS p (cell, version, serves
     SELECT $1, $2, $3::bit(256), $4::bit(256), $5, $6, $7, $8 WHERE $9 = 0 OR EXISTS (SELECT FROM synapse.placement) \
     ON CONFLICT (only_row) DO UPDATE SET (version, serves, moving, stage, source, after, target) \
         = ($2, excluded.serves, excluded.moving, $5, $6, $7, $8) WHERE p.version = $9";
+/// Both cells note a move, in the commit that gives or takes its shards (`Snapshot` in `shard/map`).
+const NOTE: &str = "INSERT INTO synapse.past_commits (cell, digest) \
+    SELECT CASE cell WHEN source THEN target ELSE source END, hashtextextended((source || ' ' || after) COLLATE \"C\", 0) \
+      FROM synapse.placement WHERE version = $1 AND serves <> $2::bit(256) AND stage IS NOT NULL";
 const HOLD: &str = "SELECT moving::text FROM synapse.placement WHERE version = $1 FOR SHARE";
 
-/// Returns false, and changes nothing, unless the placement has this version.
+/// Returns false unless the placement has this version. The open transaction must not commit then.
 pub(crate) async fn replace(session: &Client, version: Version, new: &Placement) -> Result<bool, Error> {
     let it = new.moving.map(|(it, _)| it);
     let parameters = [
@@ -26,6 +30,9 @@ pub(crate) async fn replace(session: &Client, version: Version, new: &Placement)
         (&it.map(|it| it.target.to_string()) as _, Type::TEXT),
         (&version.0.cast_signed() as _, Type::INT8),
     ];
+    session
+        .execute_typed(NOTE, &[parameters[8].clone(), parameters[2].clone()])
+        .await?;
     Ok(session.execute_typed(REPLACE, &parameters).await? == 1)
 }
 

@@ -71,6 +71,10 @@ pub(crate) enum WriterStep {
     Hold(i64),
     /// `()`, if they have stayed so, and no failover can take them back.
     Release(i64),
+    /// `Vec<(CellName, Id)>`: its digests for the other cells.
+    Digests,
+    /// `()`, once its digest for that cell differs by these bits.
+    Even(CellName, Id),
 }
 
 /// What a member does.
@@ -91,7 +95,7 @@ pub(crate) enum MemberStep {
 /// What one term of a writer knows.
 #[derive(Debug, Default)]
 pub(crate) struct Points {
-    making: tokio::sync::Mutex<()>,
+    pub(crate) making: tokio::sync::Mutex<()>,
     held: Mutex<Option<(i64, Client)>>,
     failure: Mutex<Option<String>>,
 }
@@ -134,6 +138,8 @@ impl Writing {
                 let decided = Vec::from_iter(self.parts.decisions().await?.into_iter().map(|(_, id)| id));
                 Ok(encode(&(self.term.read_placement().await?, decided)))
             }
+            WriterStep::Digests => self.parts.digests().await.map(|it| encode(&it)),
+            WriterStep::Even(other, difference) => self.parts.even(other, difference).await.map(|()| encode(&())),
             WriterStep::Release(time) => {
                 let held = self
                     .points
@@ -257,7 +263,7 @@ impl Moves {
         Ok(all)
     }
 
-    async fn step<T: DeserializeOwned>(&self, cell: CellName, step: WriterStep) -> Result<T, Error> {
+    pub(crate) async fn step<T: DeserializeOwned>(&self, cell: CellName, step: WriterStep) -> Result<T, Error> {
         in_cell(cell, self.ask(cell, OfWriter::OfPoint(step), PATIENCE).await)
     }
 

@@ -9,6 +9,20 @@ CREATE TABLE IF NOT EXISTS synapse.commits (
     PRIMARY KEY (id, cell)
 );
 
+-- The XOR of the ids that were deleted from that table, and of the moves, for each other cell. It is replicated too. Rows are only
+-- added and deleted, so two commits never conflict.
+CREATE TABLE IF NOT EXISTS synapse.past_commits (
+    entry  uuid   PRIMARY KEY DEFAULT pg_catalog.gen_random_uuid(),
+    cell   text   NOT NULL,
+    digest bigint NOT NULL
+);
+
+-- Two cells have seen the same common commits if their digests for each other are equal (shard/map/src/whole.rs).
+DO $$ BEGIN PERFORM synapse.define_view('synapse.digests', $view$
+    SELECT cell, pg_catalog.bit_xor(id) AS digest FROM (SELECT cell, id FROM synapse.commits UNION ALL SELECT cell, digest FROM synapse.past_commits) AS noted
+     WHERE cell ~ '^[^ |]+$' GROUP BY cell
+$view$); END $$;
+
 -- What a prepared part has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its transaction cannot
 -- become void.
 CREATE TABLE IF NOT EXISTS synapse.parts (
@@ -48,7 +62,7 @@ CREATE OR REPLACE FUNCTION synapse.note_commit(p_secret uuid, p_cells text[], p_
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    -- A restore point has no decision without its parts (points.sql).
+    -- A restore point has no decision without its parts (points.sql), and a read of several cells can hold decisions back.
     PERFORM pg_advisory_xact_lock_shared(1400456200, 9) WHERE p_decides;
     INSERT INTO synapse.commits SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;
 END $$;

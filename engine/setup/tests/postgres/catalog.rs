@@ -63,6 +63,7 @@ async fn every_table_is_replicated_or_says_why_not() {
                 "commits",
                 "displaced",
                 "parts",
+                "past_commits",
                 "placement",
                 "policies",
                 "rivals",

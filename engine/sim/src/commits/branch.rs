@@ -159,6 +159,8 @@ impl Branch for Connection {
         let has_part = std::array::from_fn(|at| world.cells.get(at).is_some_and(|it| others.contains(&it.id)));
         let (there, cell, is_final) = (Rc::clone(&world), self.cell, self.is_final);
         let heeds_hold = !others.is_empty() && !world.has(Mutant::DecidedWhileHeld);
+        let is_unpaused = || others.is_empty() || self.term.paused.get() <= world.tasks.now();
+        world.soon(is_unpaused).await;
         self.until_released(heeds_hold).await;
         let decide = move |term: &Rc<Term>, _: &Rc<()>| {
             term.close(id);

@@ -37,6 +37,9 @@ pub(super) struct Database {
     pub(super) committed: Set,
     /// For each other cell.
     pub(super) decisions: [Set; CELLS_MAX],
+    /// What `synapse.past_commits` has of the two above. A transaction that came twice would leave again, as its id would.
+    pub(super) past_parts: Set,
+    pub(super) past_decisions: [Set; CELLS_MAX],
     /// Which of the cell's final commits it has.
     finals: [Set; 2],
 }
@@ -47,7 +50,8 @@ pub(super) enum Change {
     /// For these other cells.
     Decides(Id, [bool; CELLS_MAX]),
     Finishes(Id),
-    Redoes(Id),
+    /// With the note that it leaves.
+    Redoes(Id, Set),
 }
 
 /// A commit that cannot become void.
@@ -68,7 +72,7 @@ pub(super) enum Node {
 
 impl Database {
     pub(super) fn apply(&mut self, change: Change) {
-        let (Change::Decides(id, _) | Change::Finishes(id) | Change::Redoes(id)) = change;
+        let (Change::Decides(id, _) | Change::Finishes(id) | Change::Redoes(id, _)) = change;
         self.doubled |= self.written & bit(id);
         self.written |= bit(id);
         match change {
@@ -78,7 +82,10 @@ impl Database {
                     .for_each(|(set, _)| *set |= bit(id));
             }
             Change::Finishes(_) => self.committed |= bit(id),
-            Change::Redoes(_) => (self.rewritten, self.stored) = (self.rewritten | bit(id), self.stored & !bit(id)),
+            Change::Redoes(_, note) => {
+                (self.rewritten, self.stored) = (self.rewritten | bit(id), self.stored & !bit(id));
+                self.committed |= note;
+            }
         }
     }
 
@@ -109,6 +116,8 @@ pub(super) struct Term {
     pub(super) node: Shared<Node>,
     /// For which attempt at a restore point it was held last, and until when.
     pub(super) held: Shared<(usize, u64)>,
+    /// Until when it holds its decisions back for a read.
+    pub(super) paused: Shared<u64>,
 }
 
 impl Term {

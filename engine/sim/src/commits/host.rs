@@ -41,9 +41,15 @@ impl Writer {
             .collect()
     }
 
+    fn redoes(&self, id: Id) -> Change {
+        let notes = !self.world.has(Mutant::RedoNotesNothing);
+        Change::Redoes(id, if notes { bit(id) } else { 0 })
+    }
+
     /// Runs on the writer's server. With the turn, the writer has all that its cell has committed.
     async fn redo(&self, id: Id) -> Result<(), ()> {
         let (world, term, cell) = (Rc::clone(&self.world), Rc::clone(&self.term), self.cell);
+        let redoes = self.redoes(id);
         let redone = self.world.elsewhere(async move {
             let cell = &world.cells[cell];
             let seen = match world.has(Mutant::RedoneWithoutTurn) {
@@ -56,7 +62,7 @@ impl Writer {
             };
             let is_stored = seen.stored & term.newest().stored & bit(id) != 0;
             Some(if is_stored {
-                cell.commit(&term, Change::Redoes(id), true)
+                cell.commit(&term, redoes, true)
             } else {
                 term.end()
             })
@@ -113,7 +119,11 @@ impl Host for Writer {
         if self.look(|term| term.newest().committed == 0).await? {
             return Ok(BTreeSet::new());
         }
-        let sweep = |database: &mut Database| {
+        let keeps_digest = !self.world.has(Mutant::SweepDropsDigest);
+        let sweep = move |database: &mut Database| {
+            if keeps_digest {
+                database.past_parts ^= database.committed;
+            }
             database.stored &= !database.committed;
             ids(std::mem::take(&mut database.committed)).collect()
         };
@@ -131,9 +141,10 @@ impl Host for Writer {
         if commits && is_final {
             return self.redo(id).await;
         }
+        let redoes = self.redoes(id);
         let take = move |database: &mut Database| {
             if commits && database.stored & bit(id) != 0 {
-                database.apply(Change::Redoes(id));
+                database.apply(redoes);
             }
             database.stored &= !bit(id);
         };
@@ -180,7 +191,14 @@ impl Host for Writer {
 
     async fn forget(&self, cell: CellName, ids: &[Id]) -> Result<(), ()> {
         let (cell, set) = (self.world.number(cell), ids.iter().map(|id| bit(*id)).sum::<Set>());
-        self.commit(move |database| database.decisions[cell] &= !set).await
+        let keeps_digest = !self.world.has(Mutant::ForgetDropsDigest);
+        let forget = move |database: &mut Database| {
+            if keeps_digest {
+                database.past_decisions[cell] ^= database.decisions[cell] & set;
+            }
+            database.decisions[cell] &= !set;
+        };
+        self.commit(forget).await
     }
 
     async fn confirm(&self) -> Result<(), ()> {

@@ -85,9 +85,9 @@ impl Point for Attempt {
         let mark = async move |world: &World, cell: usize, term: Rc<Term>| {
             (term.held.get().0 == number).then_some(())?;
             let (cell, others) = (&world.cells[cell], (unfinished(&term) & !decided).count_ones());
-            let has_them = || match world.has(Mutant::CountForDigest) {
+            let has_them = || match world.has(Mutant::AnyPartsAwaited) {
                 true => unfinished(&term).count_ones() <= others,
-                false => unfinished(&term) & decided == 0 || world.has(Mutant::NoDigest),
+                false => unfinished(&term) & decided == 0 || world.has(Mutant::MarkedWithoutPart),
             };
             world.soon(has_them).await.then_some(())?;
             let position = term.end();

@@ -15,6 +15,7 @@ fn every_law_holds_while_transactions_commit_in_several_cells() {
         .min(all.failovers)
         .min(all.points);
     assert!(least as u64 > SEEDS && all.late as u64 > SEEDS / 10, "{all:?}");
+    assert!(!all.starves_reads() && all.rejected as u64 > SEEDS, "{all:?}");
 }
 
 #[test]
@@ -39,12 +40,19 @@ fn each_promise_of_an_endpoint_and_a_writer_is_needed() {
         (Mutant::LateCommitNotAwaited, Law::AllOrNothing),
         (Mutant::RedoneWithoutTurn, Law::AllOrNothing),
         (Mutant::OutboxLeft, Law::OneSchema),
-        (Mutant::NoDigest, Law::WholeAtThePoint),
-        (Mutant::CountForDigest, Law::WholeAtThePoint),
+        (Mutant::MarkedWithoutPart, Law::WholeAtThePoint),
+        (Mutant::AnyPartsAwaited, Law::WholeAtThePoint),
         (Mutant::DecidedWhileHeld, Law::WholeAtThePoint),
         (Mutant::LapseUnseen, Law::WholeAtThePoint),
         (Mutant::ReleasedWithoutQuorum, Law::WholeAtThePoint),
         (Mutant::FinalPartAtPoint, Law::WholeAtThePoint),
+        (Mutant::NoDigest, Law::WholeOrNotAtAll),
+        (Mutant::CountForDigest, Law::WholeOrNotAtAll),
+        (Mutant::NoSecondSnapshot, Law::WholeOrNotAtAll),
+        (Mutant::RedoNotesNothing, Law::WholeOrNotAtAll),
+        (Mutant::RedoNotesNothing, Law::ReadsAgreeAgain),
+        (Mutant::SweepDropsDigest, Law::ReadsAgreeAgain),
+        (Mutant::ForgetDropsDigest, Law::ReadsAgreeAgain),
     ] {
         let seed = (0..10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));

@@ -7,7 +7,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_span::{Outcome, Part};
 
 use super::cell::{CELLS_MAX, Cell, Set};
-use super::{Counts, Law, Mutant};
+use super::{Counts, Law, Mutant, read};
 use crate::rng::Rng;
 use crate::storm::Storm;
 
@@ -28,6 +28,10 @@ pub(super) struct World {
     pub(super) promised: RefCell<[Set; CELLS_MAX]>,
     /// For each restore point, the transactions of each cell.
     pub(super) points: RefCell<Vec<Vec<Set>>>,
+    /// The same for each accepted read.
+    pub(super) reads: RefCell<Vec<Vec<Set>>>,
+    /// How many reads were not accepted.
+    pub(super) rejected: Shared<usize>,
     mutant: Option<Mutant>,
     broken: Shared<Option<Law>>,
 }
@@ -48,6 +52,8 @@ impl World {
             attempts: RefCell::default(),
             promised: RefCell::default(),
             points: RefCell::default(),
+            reads: RefCell::default(),
+            rejected: Shared::new(0),
             storm: Storm::new(rng),
             mutant,
             broken: Shared::new(None),
@@ -81,6 +87,7 @@ impl World {
             Counts::default(),
             Vec::from_iter(self.cells.iter().map(|it| it.term().newest())),
         );
+        let mut are_reads_whole = true;
         for (number, attempt) in self.attempts.borrow().iter().enumerate() {
             let has = Vec::from_iter(attempt.cells.iter().map(|cell| last[*cell].written >> number & 1 == 1));
             let (some, all) = (has.contains(&true), !has.contains(&false));
@@ -91,14 +98,13 @@ impl World {
                 Law::OneSchema,
                 !(some && attempt.is_of_all_cells) || has.len() == last.len(),
             );
-            for point in self.points.borrow().iter() {
-                let marked = attempt
-                    .cells
-                    .iter()
-                    .filter(|cell| point[**cell] >> number & 1 == 1)
-                    .count();
-                self.require(Law::WholeAtThePoint, marked == 0 || marked == has.len() && all);
-            }
+            let is_whole = |seen: &Vec<Set>| {
+                let count = attempt.cells.iter().filter(|it| seen[**it] >> number & 1 == 1).count();
+                count == 0 || count == has.len() && all
+            };
+            self.require(Law::WholeAtThePoint, self.points.borrow().iter().all(is_whole));
+            // A writer shows a commit of its cell alone that becomes void, to these reads as to any.
+            are_reads_whole &= has.len() < 2 || self.reads.borrow().iter().all(is_whole);
             match attempt.told {
                 Some(Outcome::Committed) if !all => return Err(Law::OutcomeIsTrue),
                 Some(Outcome::Aborted(())) if some => return Err(Law::OutcomeIsTrue),
@@ -107,6 +113,9 @@ impl World {
             counts.committed += usize::from(has.len() > 1 && all);
             counts.aborted += usize::from(has.len() > 1 && !all);
         }
+        self.require(Law::WholeOrNotAtAll, are_reads_whole);
+        self.require(Law::ReadsAgreeAgain, read::agree_at_rest(self, &last));
+        (counts.accepted, counts.rejected) = (self.reads.borrow().len(), self.rejected.get());
         counts.points = self.points.borrow().len();
         counts.rewritten = last.iter().map(|it| it.rewritten.count_ones() as usize).sum();
         counts.late = self.cells.iter().map(|it| it.late.get()).sum();

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Placement, Shard, ShardSet, Version};
 
+pub(super) const CELLS_MAX: usize = 3;
 const SHARDS: u8 = 3;
 pub(super) const KEYS: usize = 2 * SHARDS as usize;
 
@@ -36,6 +37,8 @@ pub(super) struct Database {
     pub(super) of_peer: usize,
     /// The bits that schema changes have set in all rows. No stream carries those changes.
     pub(super) schema: Row,
+    /// For each other cell, the XOR of the ids of their transfers.
+    pub(super) digests: [i64; CELLS_MAX],
 }
 
 impl Database {
@@ -118,6 +121,7 @@ impl Cell {
             rows: [(number == 0).then_some(0); KEYS],
             of_peer: 0,
             schema: 0,
+            digests: [0; CELLS_MAX],
         };
         Cell {
             id,
@@ -130,6 +134,24 @@ impl Cell {
 
     pub(super) fn term(&self) -> Rc<Term> {
         Rc::clone(self.terms.borrow().last().expect("a cell begins with a writer"))
+    }
+
+    /// That of a writer, or else the peer's.
+    pub(super) fn server<'c>(&'c self, writer: Option<&'c Term>) -> &'c Server {
+        writer.map_or(&self.peer, |term| &term.server)
+    }
+
+    /// What a snapshot shows on a writer, or else on the peer.
+    pub(super) fn database(&self, writer: Option<&Term>) -> Database {
+        writer.map_or_else(|| self.term().at(self.applied.get()), Term::newest)
+    }
+
+    /// Only a move waits for every peer. So one may lack all that has come since the cell's last move.
+    pub(super) fn of_slow_peer(&self, choose: impl Fn(usize) -> usize) -> Database {
+        let (term, applied) = (self.term(), self.applied.get());
+        let log = &term.log.borrow()[..=applied];
+        let since = log.iter().rev().take_while(|it| it.placement.moving.is_none()).count();
+        log[applied - choose(since)]
     }
 
     /// The next writer inherits all that is certain, and perhaps more.

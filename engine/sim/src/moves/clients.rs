@@ -5,6 +5,7 @@ use std::rc::Rc;
 use super::cell::{Cell, Database, KEYS, Row, Server, Term, WRITES_MAX, keys_of, shard_of};
 use super::world::World;
 use super::{Law, Mutant};
+use crate::rng::Rng;
 
 pub(super) async fn work(world: Rc<World>) {
     while !world.is_calm() {
@@ -46,6 +47,51 @@ pub(super) async fn migrate(world: Rc<World>) {
     }
 }
 
+/// What a transfer has written in one of its two cells.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Half {
+    cell: usize,
+    pub(super) key: usize,
+    pub(super) write: Row,
+}
+
+/// Writes a row in each of two cells by one commit, which a quorum of each has at once. The other world has its phases.
+pub(super) async fn transfer(world: Rc<World>) {
+    let half = |key: usize| {
+        let admits = |term: Rc<Term>| {
+            let (placement, drained) = (term.newest().placement, term.server.drained.get());
+            term.certain.get() == term.end() && placement.admits_write(shard_of(key), drained)
+        };
+        let cell = world.cells.iter().map(Cell::term).position(admits)?;
+        let write = Some(world.sent.borrow()[key]).filter(|it| *it < WRITES_MAX)?;
+        Some(Half {
+            cell,
+            key,
+            write: 1 << write,
+        })
+    };
+    while !world.is_calm() {
+        world.pause(50).await;
+        let halves = half(world.choose(KEYS)).zip(half(world.choose(KEYS)));
+        let Some((one, other)) = halves.filter(|(one, other)| one.cell != other.cell) else {
+            continue;
+        };
+        let id = Rng::new(world.tasks.now()).next().cast_signed();
+        for (own, other) in [(one, other), (other, one)] {
+            let term = world.cells[own.cell].term();
+            term.certain.set(term.commit(|database| {
+                database.update(own.key, own.write);
+                if !world.has(Mutant::TransferNotesNothing) {
+                    database.digests[other.cell] ^= id;
+                }
+            }));
+            world.sent.borrow_mut()[own.key] += 1;
+            world.acknowledged.borrow_mut()[own.key] |= own.write;
+        }
+        world.transfers.borrow_mut().push([one, other]);
+    }
+}
+
 struct Transaction<'w> {
     world: &'w World,
     cell: &'w Cell,
@@ -56,13 +102,11 @@ struct Transaction<'w> {
 
 impl Transaction<'_> {
     fn server(&self) -> &Server {
-        self.writer.as_ref().map_or(&self.cell.peer, |term| &term.server)
+        self.cell.server(self.writer.as_deref())
     }
 
     fn snapshot(&self) -> Database {
-        self.writer
-            .as_ref()
-            .map_or_else(|| self.cell.term().at(self.cell.applied.get()), |term| term.newest())
+        self.cell.database(self.writer.as_deref())
     }
 
     /// READ COMMITTED. It filters its rows only if the cell had some that it does not serve.

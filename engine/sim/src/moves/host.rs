@@ -102,7 +102,20 @@ impl Host for Writer {
         if new.version == version && self.world.has(Mutant::TakenOnVoid) {
             return Ok(());
         }
-        let commit = self.commit(version, move |database| database.placement = new).await?;
+        let world = Rc::clone(&self.world);
+        let change = move |database: &mut Database| {
+            let old = std::mem::replace(&mut database.placement, new);
+            if let Some((it, _)) = old
+                .moving
+                .filter(|_| old.serves != new.serves && !world.has(Mutant::MoveNotesNothing))
+            {
+                let other = if it.target == new.cell { it.id.source } else { it.target };
+                let number = |cell| world.cells.iter().take_while(|it| it.id != cell).count();
+                let seed = it.id.after.0 << 8 | number(it.id.source) as u64;
+                database.digests[number(other)] ^= crate::rng::Rng::new(!seed).next().cast_signed();
+            }
+        };
+        let commit = self.commit(version, change).await?;
         self.until(|| self.term.certain.get() >= commit).await
     }
 

@@ -14,6 +14,7 @@ fn every_law_holds_while_shards_move() {
             .all(|it| *it as u64 > SEEDS),
         "{all:?}"
     );
+    assert!(!all.starves_reads() && all.rejected as u64 > SEEDS, "{all:?}");
 }
 
 #[test]
@@ -38,6 +39,12 @@ fn each_promise_of_a_host_is_needed() {
         (Mutant::ReadersNotAwaited, Law::ReadersRowsStay),
         (Mutant::ChangedUnderMove, Law::OneSchema),
         (Mutant::OwnCellAsked, Law::IdsNeverMeet),
+        (Mutant::OverlapAccepted, Law::EachShardOnce),
+        (Mutant::GapAccepted, Law::EachShardOnce),
+        (Mutant::NoSecondSnapshot, Law::EachShardOnce),
+        (Mutant::TransferNotesNothing, Law::WholeOrNotAtAll),
+        (Mutant::EmptyCellUnasked, Law::WholeOrNotAtAll),
+        (Mutant::MoveNotesNothing, Law::WholeOrNotAtAll),
     ] {
         let seed = (0..10 * SEEDS).find(|seed| run(*seed, Some(mutant)) == Err(law));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} does not break: {law}"));

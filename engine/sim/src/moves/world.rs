@@ -5,7 +5,8 @@ use std::rc::Rc;
 
 use synapse_shard_map::{ShardSet, Stage};
 
-use super::cell::{Cell, KEYS, Row, shard_of, shards};
+use super::cell::{CELLS_MAX, Cell, KEYS, Row, shard_of, shards};
+use super::clients::Half;
 use super::{Counts, Law, Mutant};
 use crate::rng::Rng;
 use crate::storm::Storm;
@@ -24,6 +25,9 @@ pub(super) struct World {
     /// Where the sequence of [`ids`](super::ids) stands, and how often its node has heard all cells.
     pub(super) sequence: Shared<u32>,
     pub(super) looks: Shared<usize>,
+    pub(super) transfers: RefCell<Vec<[Half; 2]>>,
+    /// Those of reads. The verdict adds the others.
+    counts: RefCell<Counts>,
     mutant: Option<Mutant>,
     broken: Shared<Option<Law>>,
 }
@@ -40,13 +44,15 @@ impl World {
     pub(super) fn new(seed: u64, mutant: Option<Mutant>) -> Self {
         let mut rng = Rng::new(seed);
         World {
-            cells: (0..2 + rng.index(2)).map(Cell::new).collect(),
+            cells: (0..2 + rng.index(CELLS_MAX - 1)).map(Cell::new).collect(),
             sent: RefCell::default(),
             acknowledged: RefCell::default(),
             clients: Shared::new(4),
             transactions: Shared::new(0),
             sequence: Shared::new(0),
             looks: Shared::new(0),
+            transfers: RefCell::default(),
+            counts: RefCell::default(),
             storm: Storm::new(rng),
             mutant,
             broken: Shared::new(None),
@@ -59,6 +65,10 @@ impl World {
 
     pub(super) fn require(&self, law: Law, holds: bool) {
         self.broken.update(|first| first.or((!holds).then_some(law)));
+    }
+
+    pub(super) fn count(&self, add: impl FnOnce(&mut Counts)) {
+        add(&mut self.counts.borrow_mut());
     }
 
     /// A commit that is not certain may still become void, so the placement before it counts too.
@@ -80,7 +90,7 @@ impl World {
     }
 
     pub(super) fn verdict(&self) -> Result<Counts, Law> {
-        let (mut counts, mut promised) = (Counts::default(), *self.acknowledged.borrow());
+        let (mut counts, mut promised) = (self.counts.take(), *self.acknowledged.borrow());
         for (key, write) in self.cells.iter().flat_map(|cell| cell.of_peer.take()) {
             promised[key] |= write;
         }

@@ -18,9 +18,15 @@ use crate::{OpenPart, failure};
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// A database that version 0.1.0 has set up lacks the tables.
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.parts') IS NOT NULL";
-const SWEEP: &str = "WITH committed AS (DELETE FROM synapse.commits WHERE NOT decides RETURNING id), \
-    gone AS (DELETE FROM synapse.parts WHERE id IN (TABLE committed)) TABLE committed";
-const FORGET: &str = "DELETE FROM synapse.commits WHERE decides AND cell = $1 AND id = ANY ($2) RETURNING id";
+const SWEEP: &str = "WITH ended AS (DELETE FROM synapse.commits WHERE NOT decides RETURNING id, cell), \
+    gone AS (DELETE FROM synapse.parts WHERE id IN (SELECT id FROM ended)), ";
+const FORGET: &str =
+    "WITH ended AS (DELETE FROM synapse.commits WHERE decides AND cell = $1 AND id = ANY ($2) RETURNING id, cell), ";
+/// The end of both. The cell's digests stay as they were.
+const KEEP_DIGESTS: &str = "older AS (DELETE FROM synapse.past_commits WHERE cell IN (SELECT cell FROM ended) RETURNING digest, cell), \
+    kept AS (INSERT INTO synapse.past_commits (digest, cell) SELECT bit_xor(id), cell FROM (TABLE ended UNION ALL TABLE older) AS noted \
+              WHERE cell <> '' GROUP BY cell) SELECT id FROM ended";
+const EVEN: &str = "INSERT INTO synapse.past_commits (cell, digest) VALUES ($1, $2) RETURNING digest";
 /// Peers are asked only for a commit that changes a row. The next sweep deletes it.
 const CONFIRM: &str = "INSERT INTO synapse.commits VALUES ($1, '', false) RETURNING id";
 const OPEN_PARTS: &str = "SELECT id, decider, state, extract(epoch FROM now() - prepared)::float8 FROM synapse.distributed_transactions ORDER BY prepared";
@@ -66,6 +72,18 @@ impl Parts {
         Ok(!self.read(IS_INSTALLED, &[]).await?.is_empty())
     }
 
+    pub(crate) async fn digests(&self) -> Result<Vec<(CellName, Id)>, Error> {
+        Ok(with_cells(&self.read("SELECT digest, cell FROM synapse.digests", &[]).await?).collect())
+    }
+
+    /// Changes this cell's digest for another one by these bits.
+    pub(crate) async fn even(&self, other: CellName, Id(difference): Id) -> Result<(), Error> {
+        let other = other.as_str();
+        self.write(EVEN, &[(&other, Type::TEXT), (&difference, Type::INT8)])
+            .await
+            .map(drop)
+    }
+
     pub(crate) async fn open_parts(&self) -> Result<Vec<OpenPart>, Error> {
         let part = |row: &Row| {
             Ok(OpenPart {
@@ -105,7 +123,7 @@ impl Host for Parts {
     }
 
     async fn sweep(&self) -> Result<BTreeSet<Id>, Error> {
-        ids(&self.write(SWEEP, &[]).await?)
+        ids(&self.write(&[SWEEP, KEEP_DIGESTS].concat(), &[]).await?)
     }
 
     async fn end(&self, part: Part, commits: bool) -> Result<(), Error> {
@@ -141,9 +159,8 @@ impl Host for Parts {
 
     async fn forget(&self, cell: CellName, ids: &[Id]) -> Result<(), Error> {
         let (cell, ids) = (cell.as_str(), numbers(ids));
-        let forgotten = self
-            .write(FORGET, &[(&cell, Type::TEXT), (&ids, Type::INT8_ARRAY)])
-            .await;
+        let sql = [FORGET, KEEP_DIGESTS].concat();
+        let forgotten = self.write(&sql, &[(&cell, Type::TEXT), (&ids, Type::INT8_ARRAY)]).await;
         forgotten.map(drop)
     }
 

@@ -16,6 +16,8 @@ use crate::{failure, rows};
 /// An earlier attempt may still commit. This one then waits for it, and finds nothing.
 const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";
 const TAKE: &str = "DELETE FROM synapse.parts WHERE (id, piece) = ($1, $2) RETURNING changes";
+/// As the prepared part has, for the cell's digest.
+const NOTE: &str = "INSERT INTO synapse.commits VALUES ($1, $2, false) ON CONFLICT DO NOTHING";
 
 /// The caller waits for the quorum of a final part.
 pub(super) async fn write(node: &Node, tenure: &Tenure, part: Part) -> Result<(), Error> {
@@ -32,6 +34,12 @@ pub(super) async fn write(node: &Node, tenure: &Tenure, part: Part) -> Result<()
         session.execute_typed("SELECT synapse.hold_schema($1)", &key).await?;
     }
     let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
+    if !pieces.is_empty() {
+        let decider = part.decider.as_str();
+        session
+            .execute_typed(NOTE, &[(&id, Type::INT8), (&decider, Type::TEXT)])
+            .await?;
+    }
     for piece in &pieces {
         let number: i32 = piece.try_get(0)?;
         let row = session

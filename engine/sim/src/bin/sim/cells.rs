@@ -9,32 +9,39 @@ use synapse_engine_sim::{commits, moves};
 
 use crate::Asked;
 
+/// Fewer seeds may well accept no read.
+const SEEDS_FOR_READS_MIN: u64 = 100;
+
 pub(crate) fn moves(asked: &Asked) -> ExitCode {
     let tell = |all: moves::Counts| {
-        format!(
-            "{} moves, {} undone, {} failovers, {} writes",
-            all.moved, all.undone, all.failovers, all.writes
-        )
+        let told = format!(
+            "{} moves, {} undone, {} failovers, {} writes, \
+             {} reads accepted ({} of several cells), {} rejected",
+            all.moved, all.undone, all.failovers, all.writes, all.accepted, all.accepted_of_several, all.rejected
+        );
+        (told, all.starves_reads())
     };
     on_all_cores(asked, "--moves", |seed| moves::run(seed, None), tell)
 }
 
 pub(crate) fn commits(asked: &Asked) -> ExitCode {
     let tell = |all: commits::Counts| {
-        format!(
-            "{} commits, {} aborted, {} parts written by a later writer, {} late commits, {} failovers, {} restore points",
-            all.committed, all.aborted, all.rewritten, all.late, all.failovers, all.points
-        )
+        let told = format!(
+            "{} commits, {} aborted, {} parts written by a later writer, {} late commits, {} failovers, {} restore points, \
+             {} reads accepted, {} rejected",
+            all.committed, all.aborted, all.rewritten, all.late, all.failovers, all.points, all.accepted, all.rejected
+        );
+        (told, all.starves_reads())
     };
     on_all_cores(asked, "--commits", |seed| commits::run(seed, None), tell)
 }
 
-/// Stops at the first violation.
+/// Stops at the first violation. `tell` also says whether hardly any read was accepted.
 fn on_all_cores<Counts: AddAssign + Default + Send, Law: Display + Send>(
     asked: &Asked,
     flag: &str,
     run: impl Fn(u64) -> Result<Counts, Law> + Sync,
-    tell: impl Fn(Counts) -> String,
+    tell: impl Fn(Counts) -> (String, bool),
 ) -> ExitCode {
     let (next, end) = (AtomicU64::new(asked.from), asked.from.saturating_add(asked.seeds));
     let work = || {
@@ -59,6 +66,11 @@ fn on_all_cores<Counts: AddAssign + Default + Send, Law: Display + Send>(
         println!("broken: {law}; replay: make sim FLAGS={flag} FROM={seed} SEEDS=1");
         return ExitCode::FAILURE;
     }
-    println!("{} seeds, {}: every law holds", asked.seeds, tell(all));
+    let (told, starves_reads) = tell(all);
+    if starves_reads && asked.seeds >= SEEDS_FOR_READS_MIN {
+        println!("{} seeds, {told}: hardly any read is accepted", asked.seeds);
+        return ExitCode::FAILURE;
+    }
+    println!("{} seeds, {told}: every law holds", asked.seeds);
     ExitCode::SUCCESS
 }

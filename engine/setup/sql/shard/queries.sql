@@ -1,0 +1,197 @@
+-- The server's side of a statement in several cells (decision 33). shard/gather has the texts that call these.
+
+-- What a snapshot shows of shards and commits: `Snapshot` in shard/map. It leaves the lock by which a move finds its readers.
+CREATE OR REPLACE FUNCTION synapse.snapshot() RETURNS text
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF current_setting('synapse.ddl_meanings', true) <> '' THEN
+        PERFORM synapse.enter('{}');
+    END IF;
+    RETURN (SELECT concat_ws('|', version, serves, CASE stage WHEN 'closed' THEN serves & ~moving ELSE serves END, serves | moving,
+                (SELECT coalesce(string_agg(cell || ' ' || digest, ' '), '') FROM synapse.digests),
+                coalesce((SELECT array_to_string(others, ' ') FROM synapse.cells), ''))
+              FROM synapse.present_placement LIMIT 1);
+END $$;
+
+-- After it no shard leaves that the cell writes. It does not lock during a switch, which it would hold up.
+CREATE OR REPLACE FUNCTION synapse.lock_served() RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF NOT EXISTS (SELECT FROM synapse.placement WHERE stage = 'closed') THEN
+        PERFORM pg_advisory_xact_lock_shared(1400456220, 256);
+    END IF;
+    IF (SELECT version FROM synapse.present_placement LIMIT 1) < pg_sequence_last_value('synapse.drained') THEN
+        RAISE serialization_failure USING MESSAGE = 'shards have moved since this transaction took its snapshot', HINT = 'Retry the transaction.';
+    END IF;
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.served() RETURNS bit
+LANGUAGE plpgsql STABLE PARALLEL SAFE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN (SELECT serves FROM synapse.present_placement LIMIT 1); END $$;
+
+CREATE OR REPLACE FUNCTION synapse.refuse_strays() RETURNS boolean
+LANGUAGE plpgsql PARALLEL RESTRICTED
+AS $$
+BEGIN
+    RAISE serialization_failure USING MESSAGE = 'shards are moving, and this statement cannot tell their rows from the others',
+        DETAIL = 'It reads a view that hides the shard key, or has WHEN NOT MATCHED BY SOURCE.', HINT = 'Run it again after the move.';
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.refuse_rows(p_tables text, p_limit bigint) RETURNS boolean
+LANGUAGE plpgsql PARALLEL RESTRICTED SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RAISE program_limit_exceeded USING
+        MESSAGE = format('the statement would gather more than %s of rows of %s', pg_size_pretty(p_limit), coalesce(nullif(p_tables, ''), 'a subquery')),
+        HINT = 'Filter these rows, join on shard keys, or raise [endpoint] gather-limit. EXPLAIN says why they travel.';
+END $$;
+
+-- A text that any session reads as the same value.
+CREATE OR REPLACE FUNCTION synapse.exact_text(p_value anyelement) RETURNS text
+LANGUAGE plpgsql STABLE STRICT PARALLEL RESTRICTED
+SET search_path = pg_catalog, pg_temp SET extra_float_digits = 3 SET datestyle = ISO SET intervalstyle = iso_8601
+AS $$ BEGIN RETURN concat(p_value); END $$;
+
+-- The rows of an earlier stage. A parallel plan could compute a later stage first.
+CREATE OR REPLACE FUNCTION synapse.rows_of(p_setting text) RETURNS text
+LANGUAGE plpgsql STABLE PARALLEL UNSAFE
+AS $$ BEGIN RETURN pg_catalog.current_setting(p_setting); END $$;
+
+-- Arrays have no statistics, so the planner takes a few conditions to leave one row, and joins large parts by a nested loop. It is
+-- called before and after a statement is planned. Up to version 17 a nested loop that is needed all the same would turn JIT on.
+CREATE OR REPLACE FUNCTION synapse.plan_for_rows(p_begins boolean) RETURNS void
+LANGUAGE plpgsql
+AS $$
+DECLARE
+    v_name pg_catalog.text;
+BEGIN
+    FOREACH v_name IN ARRAY '{enable_nestloop, jit}'::pg_catalog.text[] LOOP
+        IF p_begins THEN
+            PERFORM pg_catalog.set_config(pg_catalog.concat('synapse.had_', v_name), pg_catalog.current_setting(v_name), true);
+        END IF;
+        PERFORM pg_catalog.set_config(v_name, CASE WHEN p_begins THEN 'off' ELSE pg_catalog.current_setting(pg_catalog.concat('synapse.had_', v_name)) END, true);
+    END LOOP;
+END $$;
+
+-- How a column of a part travels: `Form` in shard/gather. Only the type of the argument counts.
+CREATE OR REPLACE FUNCTION synapse.form_of(p_column anyelement) RETURNS json
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_own       oid := pg_typeof(p_column);
+    v_collation text;
+    t           pg_type;
+BEGIN
+    SELECT * INTO t FROM pg_type WHERE oid = v_own;
+    WHILE t.typtype = 'd' LOOP
+        SELECT * INTO t FROM pg_type WHERE oid = t.typbasetype;
+    END LOOP;
+    IF t.typcollation <> 0 THEN
+        v_collation := pg_collation_for(p_column);
+    END IF;
+    RETURN json_build_object('number', t.oid::bigint, 'name', format_type(v_own, -1), 'is_domain', v_own <> t.oid, 'is_pseudo', t.typtype = 'p',
+        'element', CASE WHEN t.typarray <> 0 AND t.typcategory <> 'A' AND t.typdelim = ',' THEN format_type(t.oid, -1) END,
+        'collation', CASE WHEN v_own <> t.oid OR v_collation::regcollation <> t.typcollation THEN v_collation END,
+        'is_plain', t.oid < 16384 AND NOT EXISTS (SELECT FROM pg_collation WHERE oid = v_collation::regcollation AND NOT collisdeterministic));
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.first_value(anyelement, anyelement) RETURNS anyelement
+LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE AS 'SELECT $1';
+CREATE OR REPLACE AGGREGATE synapse.any_value(anyelement) (SFUNC = synapse.first_value, STYPE = anyelement);
+
+-- When the transaction began in its first cell. An endpoint sets that in the others, in seconds since 1970.
+CREATE OR REPLACE FUNCTION synapse.now() RETURNS timestamptz
+LANGUAGE plpgsql STABLE PARALLEL SAFE
+AS $$
+BEGIN
+    RETURN coalesce('epoch'::pg_catalog.timestamptz OPERATOR(pg_catalog.+) (nullif(pg_catalog.current_setting('synapse.began', true), '')
+                    OPERATOR(pg_catalog.||) ' s')::pg_catalog.interval, pg_catalog.now());
+END $$;
+
+DO $$
+DECLARE
+    f record;
+BEGIN
+    FOR f IN SELECT * FROM (VALUES ('transaction_timestamp', 'timestamptz'), ('current_timestamp', 'timestamptz'), ('localtimestamp', 'timestamp'),
+                                   ('current_date', 'date'), ('current_time', 'timetz'), ('localtime', 'time')) AS v (name, type) LOOP
+        EXECUTE pg_catalog.format('CREATE OR REPLACE FUNCTION synapse.%1$I() RETURNS pg_catalog.%2$I LANGUAGE sql STABLE PARALLEL SAFE '
+                                  'RETURN synapse.now()::pg_catalog.%2$I', f.name, f.type);
+    END LOOP;
+END $$;
+
+-- to_regclass would ask for a right on the schema.
+CREATE OR REPLACE FUNCTION synapse.relation_named(p_schema name, p_name name) RETURNS regclass
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN RETURN (SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE (relname, nspname) = (p_name, p_schema)); END $$;
+
+-- Whether a role sees the same rows by a view's text as by its name.
+CREATE OR REPLACE FUNCTION synapse.is_transparent(p_view pg_catalog.pg_class, p_role name) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    RETURN has_table_privilege(p_role, p_view.oid, 'SELECT') AND (
+        pg_get_userbyid(p_view.relowner) = p_role
+        OR EXISTS (SELECT FROM pg_options_to_table(p_view.reloptions) WHERE CASE option_name WHEN 'security_invoker' THEN option_value::boolean END)
+        OR NOT EXISTS (SELECT FROM pg_rewrite r JOIN pg_depend d ON (d.classid, d.objid) = (r.tableoid, r.oid)
+                         JOIN pg_class c ON (d.refclassid, d.refobjid) = (c.tableoid, c.oid)
+                        WHERE ev_class = p_view.oid AND ev_type = '1' AND c.oid <> ev_class AND c.relkind NOT IN ('c', 'S') AND NOT (
+                              has_table_privilege(p_role, c.oid, 'SELECT') AND has_table_privilege(p_view.relowner, c.oid, 'SELECT')
+                              AND has_schema_privilege(p_role, c.relnamespace, 'USAGE') AND NOT c.relrowsecurity)));
+END $$;
+
+-- What names mean: `Facts` in shard/gather. The client's session has resolved the relations. Any role can read all this in the catalogue.
+CREATE OR REPLACE FUNCTION synapse.meanings(p_relations regclass[], p_functions name[], p_prepared text, p_role name) RETURNS json
+LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET jit = off
+SET extra_float_digits = 3 SET datestyle = ISO SET intervalstyle = iso_8601
+AS $$
+DECLARE
+    v_all  jsonb := '[]';
+    v_kind jsonb;
+    v_oid  oid;
+    c      pg_class;
+BEGIN
+    FOREACH v_oid IN ARRAY p_relations LOOP
+        SELECT * INTO c FROM pg_class WHERE oid = v_oid;
+        SELECT CASE WHEN tenant IS NOT NULL THEN jsonb_build_object('kind', 'tenant', 'shard', synapse.shard_of(tenant::text))
+                    ELSE jsonb_build_object('kind', kind, 'key', shard_key, 'key_type', replace(initcap(key_type), 'Bigint', 'Integer')) END
+          INTO v_kind FROM synapse.all_kinds WHERE relation = v_oid;
+        IF c.oid < 16384 OR c.relnamespace = 'synapse'::regnamespace THEN
+            v_kind := '{"kind": "catalog"}';
+        ELSIF c.relkind = 'v' THEN
+            v_kind := jsonb_build_object('kind', 'view', 'text', pg_get_viewdef(v_oid), 'is_transparent', synapse.is_transparent(c, p_role));
+        END IF;
+        v_all := v_all || jsonb_build_array(CASE WHEN c.oid IS NOT NULL THEN coalesce(v_kind, '{"kind": "main"}') || jsonb_build_object(
+            'schema', (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), 'name', c.relname, 'is_partitioned', c.relkind = 'p',
+            'columns', ARRAY(
+                SELECT jsonb_build_object('name', attname, 'of_type', format_type(atttypid, -1), 'form', concat_ws(' ', atttypmod, attcollation),
+                           'is_generated', attgenerated <> '', 'is_in_primary_key',
+                           EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (v_oid, 'p') AND attnum = ANY (conkey)))
+                  FROM pg_attribute WHERE attrelid = v_oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum)) END);
+    END LOOP;
+    RETURN json_build_object('relations', v_all, 'array_nulls', current_setting('array_nulls')::boolean,
+        'prepared', CASE WHEN p_prepared IS NOT NULL THEN (
+            SELECT json_build_array(statement, ARRAY(SELECT format_type(it, -1) FROM unnest(parameter_types) AS it))
+              FROM pg_prepared_statements WHERE name = p_prepared AND from_sql) END,
+        'functions', (SELECT coalesce(jsonb_object_agg(proname, it), '{}') FROM (
+            SELECT proname, jsonb_build_object(
+                       'aggregates', CASE WHEN bool_and(prokind = 'a') THEN 'all' WHEN bool_or(prokind = 'a') THEN 'some' ELSE 'none' END,
+                       'is_volatile', bool_or(provolatile = 'v'), 'returns_set', bool_or(proretset),
+                       'is_scalar', bool_and(proallargtypes IS NULL AND (SELECT typtype IN ('b', 'e', 'r', 'm') FROM pg_type WHERE oid = prorettype)),
+                       'is_standard', bool_or(p.oid < 16384) AND bool_and(p.oid < 16384 OR (prokind = 'a' OR provolatile = 'v') AND EXISTS (
+                           SELECT FROM pg_depend WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'e'))))
+              FROM pg_proc p WHERE proname = ANY (p_functions) AND (pronamespace <> 'synapse'::regnamespace OR proname NOT IN ('now', 'transaction_timestamp', 'any_value', 'first_value'))
+             GROUP BY proname) AS named (proname, it)));
+END $$;
+
+-- pg_dump forbids its session to use views, and these read ours. Servers from before August 2024 lack that setting.
+DO $$
+DECLARE
+    v_name text;
+BEGIN
+    FOREACH v_name IN ARRAY '{snapshot, served, meanings, enter, enter_tenants, shard_of_path}'::text[] LOOP
+        CONTINUE WHEN pg_catalog.current_setting('restrict_nonsystem_relation_kind', true) IS NULL;
+        EXECUTE pg_catalog.format('ALTER FUNCTION synapse.%I SET restrict_nonsystem_relation_kind = ''foreign-table''', v_name);
+    END LOOP;
+END $$;

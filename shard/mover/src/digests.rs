@@ -1,0 +1,72 @@
+//! Makes digests equal that differ for good, so that reads of several cells go on.
+//!
+//! That happens when an operator ends a part otherwise than its decider, or a role notes a commit of its own. While all cells are
+//! held as for a restore point, no commit and no move is half done. So a difference that is seen then has no such cause.
+
+use std::collections::BTreeMap;
+
+use synapse_engine_identity::{CellName, Origin, VersionVector};
+use synapse_engine_local::error::Error;
+use synapse_shard_map::{Placement, ShardSet};
+use synapse_shard_span::{Id, Point, mark_all};
+
+use crate::points::WriterStep;
+use crate::writing::Writing;
+use crate::{Moves, failure};
+
+/// Its number names its holds.
+struct Look<'a>(&'a Moves, i64);
+
+impl Moves {
+    /// Returns whether it has found a difference. If another task holds the cells, it does nothing.
+    pub(crate) async fn even(&self, main: &Writing) -> Result<bool, Error> {
+        let Ok(_alone) = main.points.making.try_lock() else {
+            return Ok(false);
+        };
+        let cells = Vec::from_iter(main.added(false).await?);
+        let (all, mut has_evened) = (mark_all(&Look(self, rand::random()), &cells).await?, false);
+        let digest = |of: usize, other: usize| all[of].get(&cells[other]).map_or(0, |it| it.0);
+        for (one, other) in (0..cells.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
+            let difference = digest(one, other) ^ digest(other, one);
+            if difference != 0 {
+                let (one, other) = (cells[one], cells[other]);
+                tracing::warn!(%one, %other, "two cells have noted different commits; a transaction may be half done for good");
+                self.step::<()>(one, WriterStep::Even(other, Id(difference))).await?;
+                has_evened = true;
+            }
+        }
+        Ok(has_evened)
+    }
+}
+
+impl Point for Look<'_> {
+    type Error = Error;
+    type Placement = Placement;
+    type Marks = BTreeMap<CellName, Id>;
+
+    async fn hold(&self, cell: CellName) -> Result<(Placement, Vec<Id>), Error> {
+        self.0.step(cell, WriterStep::Hold(self.1)).await
+    }
+
+    async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
+        let served = placements.iter().fold(ShardSet::EMPTY, |all, it| all | it.serves);
+        (served == ShardSet::ALL)
+            .then_some(())
+            .ok_or_else(|| failure("shards are between two cells"))
+    }
+
+    async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
+        let ended = WriterStep::Position(Some(self.1), decided.to_vec());
+        self.0.step::<(VersionVector, Vec<Origin>)>(cell, ended).await?;
+        Ok(self
+            .0
+            .step::<Vec<_>>(cell, WriterStep::Digests)
+            .await?
+            .into_iter()
+            .collect())
+    }
+
+    async fn release(&self, cell: CellName) -> Result<(), Error> {
+        self.0.step(cell, WriterStep::Release(self.1)).await
+    }
+}

@@ -1,0 +1,70 @@
+//! Holds this cell's decisions back, so that reads of several cells find snapshots that agree.
+//!
+//! A pause proves nothing: the digests do. So it may fail, and ends by itself. All reads that wait for one share it, and the
+//! commits that have waited pass before the next.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::node::Node;
+
+/// How long commits in several cells wait for reads at most.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Deciders hold that lock until their quorum has their commit.
+const HOLD: &str = "BEGIN; SET LOCAL lock_timeout = '250ms'; SELECT pg_advisory_xact_lock(1400456200, 9)";
+
+#[derive(Debug, Default)]
+pub(super) struct Pauses(watch::Sender<Reads>);
+
+/// By the numbers that they have drawn.
+#[derive(Debug, Default)]
+struct Reads {
+    waiting: BTreeSet<u64>,
+    holding: BTreeSet<u64>,
+}
+
+impl Pauses {
+    /// Returns when the decisions are held for this read, or cannot be.
+    pub(super) async fn begin(&self, read: u64) {
+        self.0.send_if_modified(|it| it.waiting.insert(read));
+        self.until(|it| !it.waiting.contains(&read)).await;
+    }
+
+    pub(super) fn end(&self, read: u64) {
+        self.0
+            .send_if_modified(|it| it.holding.remove(&read) | it.waiting.remove(&read));
+    }
+
+    async fn until(&self, holds: impl FnMut(&Reads) -> bool) {
+        drop(self.0.subscribe().wait_for(holds).await);
+    }
+
+    pub(super) async fn run(&self, node: &Node) {
+        loop {
+            self.until(|it| !it.waiting.is_empty()).await;
+            if let Err(error) = self.hold(node).await {
+                tracing::debug!(%error, "cannot hold decisions back for a read of several cells");
+                self.0.send_replace(Reads::default());
+            }
+        }
+    }
+
+    async fn hold(&self, node: &Node) -> Result<(), Error> {
+        let session = node.session().await?;
+        session.batch_execute(HOLD).await?;
+        self.0.send_modify(|it| it.holding = std::mem::take(&mut it.waiting));
+        if timeout(PAUSE_MAX, self.until(|it| it.holding.is_empty()))
+            .await
+            .is_err()
+        {
+            tracing::debug!("a read of several cells has not ended its pause");
+        }
+        session.batch_execute("ROLLBACK").await?;
+        node.keep(session);
+        Ok(())
+    }
+}
