@@ -30,7 +30,9 @@ mod ties;
 
 pub use broadcast::Broadcast;
 pub use keys::{Key, Origin, Text, Value};
+pub use names::children;
 pub use obstacle::Obstacle;
-pub use route::{Route, Tenants};
-pub use split::{Rows, Source, Split};
+pub use pieces::tokens;
+pub use route::{Crossing, Route, Tenants};
+pub use split::{Rows, Source, Split, quoted};
 pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables};

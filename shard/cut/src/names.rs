@@ -14,7 +14,9 @@ use crate::tables::Meaning;
 use crate::ties::Ties;
 use crate::{Broadcast, Key, KeyType, Obstacle, Origin, Place, Shards, Value};
 
-pub(crate) fn children(node: Node<'_>) -> Vec<Node<'_>> {
+/// The nodes directly below one.
+#[must_use]
+pub fn children(node: Node<'_>) -> Vec<Node<'_>> {
     let mut children = Vec::new();
     match node {
         // The relations of `FOR UPDATE OF` are aliases.

@@ -43,6 +43,18 @@ pub(crate) fn pieces(sql: &[u8], within: Range<usize>) -> Option<Vec<Piece>> {
     (depth == 0).then_some(all)
 }
 
+/// Where the words, strings and signs of a text are, without comments and semicolons. `None` if a quote is not closed.
+#[must_use]
+pub fn tokens(sql: &[u8]) -> Option<Vec<Range<usize>>> {
+    let (mut all, mut at) = (Vec::new(), 0);
+    while at < sql.len() {
+        let (length, counts) = token(&sql[at..])?;
+        all.extend(counts.then_some(at..at + length));
+        at += length;
+    }
+    Some(all)
+}
+
 /// How long the first token is, and whether it means anything.
 fn token(text: &[u8]) -> Option<(usize, bool)> {
     let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();

@@ -13,6 +13,9 @@ use crate::keys::Values;
 use crate::tables::Meaning;
 use crate::{Broadcast, Key, Obstacle, Split, Tables, Text};
 
+/// `AccessShareLock` of `lockdefs.h`.
+const ACCESS_SHARE: i32 = 1;
+
 /// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
@@ -26,6 +29,8 @@ pub struct Route {
     pub main: Option<String>,
     /// How its rows can be divided among the cells.
     pub split: Option<Split>,
+    /// Whether `shard/gather` may cut it, if it needs several cells.
+    pub crossing: Option<Crossing>,
     /// What it may change in all cells.
     pub broadcast: Broadcast,
     /// If it does: its statements between a first `BEGIN` and a last `COMMIT`, where it has one of these.
@@ -34,6 +39,10 @@ pub struct Route {
     pub each_cell: bool,
     /// Whether it has one statement.
     pub is_lone: bool,
+    /// Whether that is `EXPLAIN`.
+    pub is_explain: bool,
+    /// Whether it locks a sharded table for reading, as `pg_dump` does long before it reads any.
+    pub announces_reads: bool,
     /// Whether it locks rows. No guard sees that.
     pub locks_rows: bool,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
@@ -46,6 +55,33 @@ pub struct Route {
     pub is_outdated: bool,
     /// Whether a text with other literals or comments might have another route.
     pub literals_matter: bool,
+}
+
+/// A lone statement that has a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Crossing {
+    /// Its cells take their snapshots when it is bound.
+    Statement,
+    /// `COPY TO`. They take them only when it runs, unless its transaction has one.
+    Copy,
+}
+
+impl Crossing {
+    fn of(statement: Node<'_>) -> Option<Self> {
+        match statement {
+            Node::CopyStmt(it) => (!it.is_from).then_some(Crossing::Copy),
+            Node::SelectStmt(_)
+            | Node::InsertStmt(_)
+            | Node::UpdateStmt(_)
+            | Node::DeleteStmt(_)
+            | Node::MergeStmt(_)
+            | Node::DeclareCursorStmt(_)
+            | Node::ExplainStmt(_)
+            | Node::CreateTableAsStmt(_)
+            | Node::ExecuteStmt(_) => Some(Crossing::Statement),
+            _ => None,
+        }
+    }
 }
 
 /// The tables of tenants that a text names. The cell resolves these names once more.
@@ -131,6 +167,8 @@ impl Route {
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
         Route {
             split: only.and_then(|it| router.split(it)),
+            crossing: only.and_then(Crossing::of),
+            is_explain: matches!(only, Some(Node::ExplainStmt(_))),
             body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),
             is_lone: only.is_some(),
             literals_matter: values.literals_matter.get(),
@@ -245,6 +283,7 @@ impl Router<'_> {
             Node::NotifyStmt(_) => self.needs_main("NOTIFY"),
             Node::PrepareStmt(_) => self.needs_main("PREPARE"),
             Node::LoadStmt(_) => self.needs_main("LOAD"),
+            Node::LockStmt(it) if it.mode == ACCESS_SHARE => it.relations().iter().for_each(|it| self.share(it)),
             Node::LockStmt(it) => it.relations().iter().for_each(|it| self.lock(it)),
             Node::CreateStmt(it) => self.create_table(it),
             Node::DropStmt(it) if self.drops_temporary_tables(it) => {
@@ -276,6 +315,15 @@ impl Router<'_> {
         self.writes(copy.relation().filter(|_| copy.is_from));
         self.query(copy.where_clause());
         self.query(copy.query());
+    }
+
+    /// Such a lock only keeps schema changes out, and these begin in `main`.
+    fn share(&mut self, node: Node<'_>) {
+        self.needs_main("LOCK");
+        if let Node::RangeVar(relation) = node {
+            let meaning = self.tables.meaning(relation);
+            self.route.announces_reads |= !matches!(meaning, Meaning::NoRows | Meaning::Main | Meaning::Reference);
+        }
     }
 
     fn lock(&mut self, node: Node<'_>) {

@@ -55,7 +55,9 @@ pub struct Rows<'a> {
     rows: Vec<Vec<Range<usize>>>,
 }
 
-fn quoted(name: &str) -> String {
+/// A name as SQL.
+#[must_use]
+pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
@@ -102,7 +104,9 @@ impl Router<'_> {
             return None;
         }
         let rows = select.values_lists();
-        if let Some(it) = position.and_then(|at| listed(select, at)) {
+        if rows.is_empty() && !keeps_rows(select) {
+            return None;
+        } else if let Some(it) = position.and_then(|at| listed(select, at)) {
             let are_bare = select.target_list().iter().all(|it| bare_column(it.val()).is_some());
             let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(it.rows);
             return is_plain.then(|| Source::Listed(quoted(it.name)));
@@ -146,6 +150,16 @@ impl Router<'_> {
         }
         true
     }
+}
+
+/// Whether it gives the rows of its `FROM`, in their order.
+fn keeps_rows(select: &SelectStmt) -> bool {
+    let clauses = [select.where_clause(), select.limit_count(), select.limit_offset()];
+    let mut sorted = select.sort_clause().iter();
+    clauses.iter().all(|it| matches!(it, Node::None))
+        && select.group_clause().is_empty()
+        && select.distinct_clause().is_empty()
+        && sorted.all(|it| bare_column(it.node()) == Some("sen_counter"))
 }
 
 fn has_only_rows(values: &SelectStmt) -> bool {

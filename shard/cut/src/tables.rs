@@ -238,7 +238,9 @@ impl Tables {
 }
 
 impl Kind {
-    fn sharded(&self) -> Option<&Sharded> {
+    /// If it is sharded by a column.
+    #[must_use]
+    pub fn sharded(&self) -> Option<&Sharded> {
         match self {
             Kind::Sharded(table) => Some(table),
             Kind::View | Kind::Main | Kind::Reference | Kind::Tenant => None,

@@ -1,0 +1,292 @@
+//! `UPDATE`, `DELETE`, `MERGE` and `INSERT … SELECT`. The rest runs where the target is, and keeps what it can join there.
+//!
+//! Each cell runs that rest by itself. So a subquery that could give two answers is answered once, before.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{InsertStmt, MergeStmt};
+use pg_raw_parse::raw::{MergeMatchKind, OverridingKind};
+use synapse_shard_cut::{KeyType, Obstacle, quoted};
+
+use super::{Cutter, is_served, type_name};
+use crate::facts::{Kind, Relation};
+use crate::model::{Column, ItemId, QueryId, Source, Trait};
+use crate::place::{Freedom, Meeting, Needs, Site, is_sorted};
+use crate::plan::{Ending, Part, Way};
+use crate::refusal::{Refusal, Result, require};
+use crate::sql::{Bit, column, literal, sql};
+use crate::text::own_nodes;
+
+const STATEMENT: QueryId = QueryId(0);
+
+impl<'a> Cutter<'_, 'a> {
+    pub(crate) fn write(&mut self) -> Result<Ending> {
+        let query = &self.model[STATEMENT];
+        let (&target, others) = query.items.split_first().ok_or_else(Refusal::spelling)?;
+        let Source::Table(table) = self.model[target].source else {
+            return Err(Refusal::spelling());
+        };
+        let is_listed = query
+            .arms
+            .iter()
+            .all(|it| self.model[*it].select().is_some_and(|it| !it.values_lists().is_empty()));
+        let Kind::Sharded { key, key_type } = &table.kind else {
+            return self.in_one_cell(others);
+        };
+        let mut meeting = Meeting {
+            site: Site::Split,
+            ..Meeting::default()
+        };
+        self.placer.add_tied(target, self.placer.item(target)?, &mut meeting);
+        match query.node {
+            Node::InsertStmt(_) if is_listed => return self.in_one_cell(others),
+            Node::InsertStmt(it) => self.insert(it, table, (key, *key_type))?,
+            Node::MergeStmt(it) => self.merge(it, target, &mut meeting)?,
+            _ => {
+                self.placer.tie(STATEMENT, &self.split_ones(others), &mut meeting)?;
+                meeting.needs.anchors.insert(target);
+                self.beside_target(others, &mut meeting)?;
+            }
+        }
+        self.in_each_cell(meeting).map(|()| Ending::Write)
+    }
+
+    /// The rest finds its cell as any statement does.
+    fn in_one_cell(&mut self, others: &[ItemId]) -> Result<Ending> {
+        let left = self.tables(STATEMENT, others)?;
+        self.below(STATEMENT, &left).map(|()| Ending::Statement)
+    }
+
+    fn split_ones(&self, items: &[ItemId]) -> Vec<ItemId> {
+        let may_be_tied = |it: &ItemId| self.placer.item(*it).ok().is_none_or(|it| it.site == Site::Split);
+        items.iter().copied().filter(may_be_tied).collect()
+    }
+
+    /// Those that each cell has stay. The others become parts.
+    fn beside_target(&mut self, items: &[ItemId], meeting: &mut Meeting) -> Result<()> {
+        let mut others = Vec::new();
+        for &item in items.iter().filter(|it| !meeting.tied.items.contains(it)) {
+            match self.placer.item(item) {
+                Ok(placed) if placed.site == Site::Anywhere => meeting.needs.add(placed.needs),
+                _ => others.push(item),
+            }
+        }
+        self.placer.items_run(STATEMENT, meeting)?;
+        for item in self.tables(STATEMENT, &others)? {
+            match self.model[item].source {
+                Source::Query(query) => self.once(query)?,
+                Source::Cte(cte) => drop(self.done.ctes.insert(cte)),
+                Source::Table(table) => return Err(Refusal::new(format!("each cell has its own {}", table.name))),
+                Source::Function => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Afterwards all cells get the same answer from a subquery, or it is asked for each row.
+    fn once(&mut self, id: QueryId) -> Result<()> {
+        let query = &self.model[id];
+        if self.placer.can_feed(id) && query.outer_ctes.is_empty() {
+            return self.feed(id).map(drop);
+        }
+        require(
+            !query.is(Trait::Unsteady) || !query.outer.is_empty(),
+            "a subquery could give each cell other rows",
+        )
+        .map_err(|it| it.hint("Read its rows first, and send them as parameters."))?;
+        self.query(id)
+    }
+
+    /// The expressions of the statement itself.
+    fn in_each_cell(&mut self, mut meeting: Meeting) -> Result<()> {
+        let (model, query, mut far) = (self.model, &self.model[STATEMENT], Vec::new());
+        let mut roots = query.expressions.clone();
+        for conjunct in &query.conjuncts {
+            let (mut tried, first) = (meeting.clone(), conjunct.node().into_iter().flat_map(own_nodes));
+            let is_moved = first
+                .filter_map(crate::model::subquery_location)
+                .any(|it| self.edits.is_replaced(it));
+            match self.placer.conjunct_runs(conjunct, &mut tried, Freedom::Write) {
+                _ if is_moved => {}
+                Ok(()) => meeting = tried,
+                Err(_) => roots.extend(conjunct.node()),
+            }
+        }
+        for node in roots.into_iter().flat_map(own_nodes) {
+            match (node, model.subquery(node)) {
+                (_, Some(id)) if self.placer.subquery_runs(id, &mut meeting).is_err() => far.push(id),
+                (Node::FuncCall(call), _) => self.placer.call_runs(call, &mut meeting, Freedom::Write)?,
+                _ => {}
+            }
+        }
+        self.provide(&meeting.needs)?;
+        far.into_iter().try_for_each(|it| self.once(it))?;
+        // A `WITH` query cannot stay for one name, and be gathered for another.
+        let stay = meeting.needs.ctes;
+        let twice = "a WITH query is joined on the shard key, and otherwise too";
+        require(stay.is_disjoint(&self.done.ctes), twice)?;
+        self.done.ctes.extend(&stay);
+        self.done.kept = stay;
+        self.ctes(STATEMENT, |cutter, cte| match cutter.done.kept.contains(&cte) {
+            true => Ok(()),
+            false => {
+                let is_apart = cutter.model[cte].outer_ctes.is_disjoint(&cutter.done.kept);
+                require(is_apart, twice).and_then(|()| cutter.once(cte))
+            }
+        })
+    }
+
+    fn insert(&mut self, insert: &InsertStmt, table: &Relation, (key, key_type): (&str, KeyType)) -> Result<()> {
+        let rows = *self.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
+        let (query, computed) = (&self.model[rows], || {
+            Obstacle::Computed(table.name.clone(), key.to_owned())
+        });
+        let position = match insert.cols().is_empty() {
+            true => Some(
+                table
+                    .columns
+                    .iter()
+                    .position(|it| it.name == key)
+                    .filter(|at| *at < query.outputs.len())
+                    .ok_or_else(computed)?,
+            ),
+            false => insert
+                .cols()
+                .iter()
+                .position(|it| matches!(it, Node::ResTarget(it) if it.name() == Some(key))),
+        };
+        require(
+            insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
+            "the INSERT needs several cells, and overrides its values",
+        )?;
+        let together = self.attempt(|it| {
+            let placed = it.placer.unsorted(rows, Freedom::Write)?;
+            let is_key =
+                |(at, it): &(usize, crate::place::Key)| Some(*at) == position && !it.is_weak && it.key_type == key_type;
+            require(
+                placed.site == Site::Split && placed.keys.iter().any(is_key),
+                "the rows do not keep their shard key",
+            )?;
+            require(
+                !query.select().is_some_and(is_sorted) && placed.needs.ctes.is_empty(),
+                "the rows are sorted or limited",
+            )?;
+            it.placer.keeps_distinct(rows, &placed)?;
+            it.provide(&placed.needs)
+        });
+        let Err(why) = together else { return Ok(()) };
+        self.reasons.push(why.what);
+        require(
+            !query.is(Trait::Open),
+            "only the server knows the columns of the INSERT's query",
+        )
+        .map_err(|it| it.hint("Name them in the place of the *."))?;
+        let (mut part, mut outputs, span) = (self.feed(rows)?, self.outputs(rows)?, self.span(rows)?);
+        let at = position.unwrap_or(query.outputs.len());
+        if position.is_none() {
+            let draw = format!(
+                "SELECT *, CAST(synapse.next_key({}) AS {}) FROM ",
+                literal(&table.sql()),
+                type_name(key_type)
+            );
+            let drawn = Part::new(
+                sql![draw, Bit::Rows(part, None), " AS synapse_rows"],
+                Site::Rest,
+                at + 1,
+                Way::Pushed,
+            );
+            part = self.add_part(drawn, &Needs::default())?;
+            outputs.push(format!(", synapse_rows.{}", column(at)));
+            self.name_key(insert, key)?;
+        }
+        self.divides_rows = true;
+        let is_own = is_served(&format!("synapse_rows.{}", column(at)), key_type);
+        self.edits.replace(
+            span,
+            sql![
+                "SELECT ",
+                outputs,
+                " FROM ",
+                Bit::Rows(part, None),
+                " AS synapse_rows WHERE ",
+                is_own
+            ],
+        );
+        Ok(())
+    }
+
+    /// Adds the shard key to the list of columns.
+    fn name_key(&mut self, insert: &InsertStmt, key: &str) -> Result<()> {
+        let Some(Node::ResTarget(first)) = insert.cols().first() else {
+            return Err(Refusal::spelling());
+        };
+        let bracket = self.text.before(usize::try_from(first.location).unwrap_or_default(), 1);
+        let end = bracket
+            .and_then(|it| self.text.pieces_at(it.start).next())
+            .ok_or_else(Refusal::spelling)?
+            .end;
+        let overrides = insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE;
+        let clause = if overrides { "" } else { " OVERRIDING SYSTEM VALUE" };
+        self.edits.replace(end - 1..end, format!(", {}){clause}", quoted(key)));
+        Ok(())
+    }
+
+    /// Each row of the source goes to the cell of the key that it is compared with, and to no other.
+    fn merge(&mut self, merge: &MergeStmt, target: ItemId, meeting: &mut Meeting) -> Result<()> {
+        let (model, query) = (self.model, &self.model[STATEMENT]);
+        let [_, source] = query.items[..] else {
+            return Err(
+                Refusal::new("the MERGE needs several cells, and its source is a join").hint("Make it a subquery.")
+            );
+        };
+        let has = |kind| merge.merge_when_clauses().iter().any(|it| it.match_kind == kind);
+        let pairs = self.placer.pairs(target, query.conjuncts.iter());
+        let keyed = pairs
+            .into_iter()
+            .filter(|_| !self.placer.tables.has_own_equality)
+            .find_map(|[own, other]| {
+                let (name, key) = (quoted(&model[source].columns[other.at].0), meeting.tied.key(own)?);
+                Some((
+                    other,
+                    is_served(&format!("{}.{name}", quoted(model[source].name?)), key.key_type),
+                ))
+            });
+        let is_key = |(at, _): &(usize, _)| {
+            keyed
+                .as_ref()
+                .is_some_and(|(it, _)| *it == Column { item: source, at: *at })
+        };
+        let placed = self.placer.item(source).ok().filter(|it| it.keys.iter().any(is_key));
+        if let Some(placed) =
+            placed.filter(|it| self.placer.is_joined(source, it, query.conjuncts.iter(), &meeting.tied))
+        {
+            self.placer.add_tied(source, placed, meeting);
+        }
+        self.beside_target(&[source], meeting)?;
+        let (condition, span) = (
+            self.text.expression(merge.join_condition())?,
+            self.text.item(model[source].node)?,
+        );
+        let strays = match has(MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE) {
+            // They would be rows without a source.
+            true => "(SELECT synapse.refuse_strays())".to_owned(),
+            false => self.key_filter(target)?.unwrap_or_default(),
+        };
+        self.edits.wrap(
+            condition,
+            Bit::Strays(" (".to_owned()),
+            Bit::Strays(format!(") AND {strays} ")),
+        );
+        let Some((_, is_own)) = keyed else {
+            return require(
+                !has(MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_TARGET),
+                "the MERGE inserts, and does not compare the shard key",
+            )
+            .map_err(|it| it.hint("Compare the target's shard key with a column of the source."));
+        };
+        self.divides_rows = true;
+        let name = quoted(model[source].name.unwrap_or_default());
+        self.edits
+            .wrap(span, " (SELECT * FROM ", format!(" WHERE {is_own}) AS {name} "));
+        Ok(())
+    }
+}

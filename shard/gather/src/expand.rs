@@ -1,0 +1,192 @@
+//! Spells out what stands for a query: `EXECUTE`, `COPY` of a table, `TABLE`, and views.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt};
+use synapse_shard_cut::{Obstacle, Tables, quoted};
+
+use crate::facts::{Facts, Kind};
+use crate::model::{ItemId, QueryId, Source, Use};
+use crate::refusal::{Refusal, Result, require};
+use crate::resolve::resolve;
+use crate::sql::{Bit, Edits, Sql};
+use crate::text::{Span, Text, inner, nodes, own_nodes, parse};
+use crate::views::{NESTING_MAX, is_beyond_main};
+
+/// Views that name each other twice double the text at each level.
+const BYTES_MAX: usize = 2 << 20;
+
+fn plain(sql: Sql) -> String {
+    let texts = sql.0.into_iter().filter_map(|bit| match bit {
+        Bit::Text(text) => Some(text),
+        Bit::Rows(..) | Bit::Type(..) | Bit::Strays(_) => None,
+    });
+    texts.collect()
+}
+
+/// Runs `edit` on a text of one statement. `None` if it has changed nothing.
+fn edited(sql: &str, edit: impl FnOnce(Node<'_>, &Text<'_>, &mut Edits) -> Result<()>) -> Result<Option<String>> {
+    let (tree, text, mut edits) = (parse(sql)?, Text::new(sql)?, Edits::default());
+    edit(tree.stmts().next().ok_or(Obstacle::Unparsed)?, &text, &mut edits)?;
+    Ok((!edits.0.is_empty()).then(|| plain(edits.apply(sql, text.whole()))))
+}
+
+/// The same statement, with a query of its own.
+pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
+    let own = edited(sql, |statement, text, edits| match statement {
+        Node::ExecuteStmt(it) => prepared(it, text, facts).map(|it| edits.replace(text.whole(), it)),
+        Node::CopyStmt(it) => copied(it, text, facts, edits),
+        _ => Ok(()),
+    })?;
+    let sql = own.as_deref().unwrap_or(sql);
+    let tables = edited(sql, |statement, text, edits| {
+        for select in
+            nodes(inner(statement), |_| true).filter_map(|it| <&pg_raw_parse::nodes::SelectStmt>::try_from(it).ok())
+        {
+            // The grammar has made up its `*`.
+            if let (Some(..0), Some(table)) = (
+                select.target_list().first().map(|it| it.location),
+                select.from_clause().first(),
+            ) {
+                let word = text.before(text.item(table)?.start, 1).ok_or_else(Refusal::spelling)?;
+                edits.replace(word, "SELECT * FROM");
+            }
+        }
+        Ok(())
+    })?;
+    Ok(tables.unwrap_or_else(|| sql.to_owned()))
+}
+
+/// The prepared statement, with the arguments in the place of its parameters.
+fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<String> {
+    let (source, types) = facts.prepared.as_ref().ok_or(Obstacle::Utility)?;
+    let tree = parse(source)?;
+    let is_it =
+        |it: &&pg_raw_parse::nodes::RawStmt| matches!(it.stmt(), Node::PrepareStmt(it) if it.name() == execute.name());
+    let found = Vec::from_iter(tree.iter().filter(is_it));
+    let ([statement], true) = (&found[..], types.len() == execute.params().len()) else {
+        return Err(Obstacle::Utility.into());
+    };
+    let [start, length] =
+        [statement.stmt_location, statement.stmt_len].map(|it| usize::try_from(it).unwrap_or_default());
+    let source = &source[start..if length == 0 { source.len() } else { start + length }];
+    let mut arguments = Vec::new();
+    for (argument, of_type) in execute.params().iter().zip(types) {
+        let is_constant = !own_nodes(argument).any(|it| matches!(it, Node::FuncCall(_) | Node::ParamRef(_)));
+        require(
+            is_constant,
+            "EXECUTE needs several cells, and an argument is no constant",
+        )?;
+        arguments.push(format!(
+            "(CAST(({}) AS {of_type}))",
+            &text.sql[text.expression(argument)?]
+        ));
+    }
+    let (tree, text, mut edits) = (parse(source)?, Text::new(source)?, Edits::default());
+    let query = inner(tree.stmts().next().ok_or(Obstacle::Utility)?);
+    for node in nodes(query, |_| true) {
+        if let Node::ParamRef(it) = node {
+            let argument = usize::try_from(it.number - 1).ok().and_then(|at| arguments.get(at));
+            edits.replace(text.expression(node)?, &**argument.ok_or(Obstacle::Utility)?);
+        }
+    }
+    Ok(plain(edits.apply(source, text.tail(query)?)))
+}
+
+/// `COPY` reads neither the children of a table nor its generated columns.
+fn copied(copy: &CopyStmt, text: &Text<'_>, facts: &Facts, edits: &mut Edits) -> Result<()> {
+    let Some(relation) = copy.relation() else { return Ok(()) };
+    let table = facts.relation(relation)?;
+    let mut columns = Vec::from_iter(copy.attlist().iter().filter_map(Node::as_str).map(quoted));
+    if columns.is_empty() {
+        columns.extend(
+            table
+                .columns
+                .iter()
+                .filter(|it| !it.is_generated)
+                .map(|it| quoted(&it.name)),
+        );
+    }
+    let start = usize::try_from(relation.location).unwrap_or_default();
+    let is_name = |it: &Span| !text.sql[it.clone()].eq_ignore_ascii_case("to");
+    let end = text
+        .pieces_at(start)
+        .take_while(is_name)
+        .last()
+        .ok_or_else(Refusal::spelling)?
+        .end;
+    let only = if table.is_partitioned { "" } else { "ONLY " };
+    let name = Vec::from_iter(relation.schemaname().into_iter().chain(relation.relname()).map(quoted)).join(".");
+    edits.replace(start..end, format!("(SELECT {} FROM {only}{name})", columns.join(", ")));
+    Ok(())
+}
+
+/// The same statement with the texts of its transparent views of sharded rows. Any other view stays by its name.
+pub(crate) fn without_views(mut sql: String, facts: &Facts, tables: &Tables) -> Result<String> {
+    for _ in 0..NESTING_MAX {
+        require(
+            sql.len() <= BYTES_MAX,
+            "the statement has more than 2 MB with its views",
+        )?;
+        let Some(next) = edited(&sql, |statement, text, edits| {
+            open_views(inner(statement), text, edits, facts, tables)
+        })?
+        else {
+            return Ok(sql);
+        };
+        sql = next;
+    }
+    Err(Refusal::new("views nest deeper than 32 levels"))
+}
+
+fn open_views(query: Node<'_>, text: &Text<'_>, edits: &mut Edits, facts: &Facts, tables: &Tables) -> Result<()> {
+    let model = resolve(query, facts, tables)?;
+    for &name in &model.long_names {
+        let Node::ColumnRef(it) = name else { continue };
+        let mut last = Vec::from_iter(
+            it.fields()
+                .iter()
+                .rev()
+                .take(2)
+                .map(|it| it.as_str().map_or("*".to_owned(), quoted)),
+        );
+        last.reverse();
+        edits.replace(text.expression(name)?, last.join("."));
+    }
+    let target = model[QueryId(0)]
+        .items
+        .first()
+        .filter(|_| !matches!(query, Node::SelectStmt(_)));
+    for (at, item) in model.items.iter().enumerate() {
+        let Source::Table(view) = item.source else { continue };
+        let Kind::View {
+            text: definition,
+            is_transparent,
+        } = &view.kind
+        else {
+            continue;
+        };
+        if !is_beyond_main(view, facts, tables, 0)? {
+            continue;
+        } else if target == Some(&ItemId(at)) {
+            let refusal = Refusal::new(format!(
+                "the statement writes sharded rows through the view {}",
+                view.name
+            ));
+            return Err(refusal.hint("Name its table."));
+        } else if *is_transparent {
+            let columns = Vec::from_iter(item.columns.iter().map(|(name, _)| quoted(name))).join(", ");
+            let (name, list) = (quoted(item.name.unwrap_or_default()), format!(" ({columns})"));
+            let list = if columns.is_empty() { "" } else { &list };
+            let mut rows = format!("({})", definition.trim_end_matches(';'));
+            // A subquery's row has no type of its own.
+            if model.names.values().any(|it| it.uses.contains(&Use::Row(ItemId(at)))) {
+                rows = format!(
+                    "pg_catalog.unnest(ARRAY(SELECT CAST(ROW(it.*) AS {}) FROM {rows} AS it))",
+                    view.sql()
+                );
+            }
+            edits.replace(text.item(item.node)?, format!("{rows} AS {name}{list}"));
+        }
+    }
+    Ok(())
+}

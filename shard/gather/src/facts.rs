@@ -1,0 +1,252 @@
+//! What a statement's names mean in the client's session. `synapse.meanings` answers.
+
+use std::collections::{BTreeSet, HashMap};
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{FuncCall, RangeVar};
+use serde::Deserialize;
+use synapse_shard_cut::{KeyType, Obstacle, quoted};
+
+use crate::refusal::{Refusal, Result, require};
+use crate::sql::literal;
+use crate::text::{inner, nodes, parse};
+
+/// Beginnings of the names of PostgreSQL's stable functions that each server answers in its own way.
+const OF_ONE_SERVER: [&str; 14] = [
+    "pg_",
+    "txid_",
+    "inet_server_",
+    "inet_client_",
+    "has_",
+    "to_reg",
+    "statement_timestamp",
+    "version",
+    "current_query",
+    "format_type",
+    "obj_description",
+    "col_description",
+    "shobj_description",
+    "row_security_active",
+];
+
+type Name = (Option<String>, String);
+
+/// The names of a statement, and of its views.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Wanted {
+    relations: BTreeSet<Name>,
+    functions: BTreeSet<String>,
+    /// The statement that it executes.
+    prepared: Option<String>,
+}
+
+/// What they mean.
+#[derive(Debug, Default)]
+pub struct Facts {
+    relations: HashMap<Name, Relation>,
+    functions: HashMap<String, Function>,
+    /// The text that has prepared it, and the types of its parameters.
+    pub(crate) prepared: Option<(String, Vec<String>)>,
+}
+
+#[derive(Deserialize)]
+struct Answer {
+    relations: Vec<Option<Relation>>,
+    functions: HashMap<String, Function>,
+    prepared: Option<(String, Vec<String>)>,
+    array_nulls: bool,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Relation {
+    pub(crate) schema: String,
+    pub(crate) name: String,
+    #[serde(flatten)]
+    pub(crate) kind: Kind,
+    pub(crate) columns: Vec<Attribute>,
+    pub(crate) is_partitioned: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(crate) enum Kind {
+    /// PostgreSQL's own. The rest reads it where it runs.
+    Catalog,
+    Main,
+    Reference,
+    Sharded {
+        key: String,
+        key_type: KeyType,
+    },
+    Tenant {
+        shard: u8,
+    },
+    /// It is transparent if its text shows this role the same rows.
+    View {
+        text: String,
+        is_transparent: bool,
+    },
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Attribute {
+    pub(crate) name: String,
+    pub(crate) of_type: String,
+    pub(crate) is_in_primary_key: bool,
+    pub(crate) is_generated: bool,
+}
+
+/// All functions of one name, in any schema.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(crate) struct Function {
+    pub(crate) aggregates: Aggregates,
+    pub(crate) is_volatile: bool,
+    pub(crate) returns_set: bool,
+    /// Whether each gives one column without a name of its own.
+    pub(crate) is_scalar: bool,
+    /// Whether all are PostgreSQL's own, or an extension's aggregates of the same name.
+    pub(crate) is_standard: bool,
+}
+
+/// How many of them are aggregates.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Aggregates {
+    #[default]
+    None,
+    Some,
+    All,
+}
+
+fn name_of(relation: &RangeVar) -> Name {
+    let name = relation.relname().unwrap_or_default();
+    (relation.schemaname().map(String::from), name.to_owned())
+}
+
+pub(crate) fn function_name(call: &FuncCall) -> &str {
+    call.funcname()
+        .iter()
+        .next_back()
+        .and_then(Node::as_str)
+        .unwrap_or_default()
+}
+
+impl Wanted {
+    /// Those of a statement.
+    ///
+    /// # Errors
+    /// If it is too deep, or the grammar does not read it.
+    pub fn of(sql: &str) -> Result<Self> {
+        let mut wanted = Wanted::default();
+        wanted.add(sql)?;
+        Ok(wanted)
+    }
+
+    /// Adds the names within views and prepared statements. Returns whether the server has to be asked again.
+    ///
+    /// # Errors
+    /// The same as [`Wanted::of`].
+    pub fn grow(&mut self, facts: &Facts) -> Result<bool> {
+        let before = (self.relations.len(), self.functions.len());
+        for relation in facts.relations.values() {
+            if let Kind::View { text, .. } = &relation.kind {
+                self.add(text)?;
+            }
+        }
+        facts.prepared.iter().try_for_each(|(text, _)| self.add(text))?;
+        Ok(before != (self.relations.len(), self.functions.len()))
+    }
+
+    fn add(&mut self, sql: &str) -> Result<()> {
+        for mut statement in parse(sql)?.stmts() {
+            if let Node::ExplainStmt(it) = statement {
+                statement = it.query();
+            }
+            if let (Node::ExecuteStmt(it), None) = (statement, &self.prepared) {
+                self.prepared = it.name().map(String::from);
+            }
+            for node in nodes(inner(statement), |_| true) {
+                match node {
+                    Node::RangeVar(it) => drop(self.relations.insert(name_of(it))),
+                    Node::FuncCall(it) => drop(self.functions.insert(function_name(it).to_owned())),
+                    // `(value).f` can mean `f(value)`.
+                    Node::A_Indirection(it) => {
+                        let fields = it.indirection().iter().filter_map(Node::as_str);
+                        self.functions.extend(fields.map(String::from));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Its one value goes to [`Wanted::hear`]. A view's owner may use a schema that this role may not.
+    #[must_use]
+    pub fn query(&self) -> String {
+        let find = |(schema, name): &Name| match schema.as_deref() {
+            None => format!("pg_catalog.to_regclass({})", literal(&quoted(name))),
+            Some("pg_temp") => format!(
+                "pg_catalog.to_regclass({})",
+                literal(&format!("pg_temp.{}", quoted(name)))
+            ),
+            Some(schema) => format!("synapse.relation_named({}, {})", literal(schema), literal(name)),
+        };
+        format!(
+            "SELECT synapse.meanings(ARRAY[{}]::pg_catalog.regclass[], ARRAY[{}]::pg_catalog.name[], {}, current_user)",
+            Vec::from_iter(self.relations.iter().map(find)).join(", "),
+            Vec::from_iter(self.functions.iter().map(|it| literal(it))).join(", "),
+            self.prepared.as_deref().map_or("NULL".to_owned(), literal)
+        )
+    }
+
+    /// Reads the answer.
+    ///
+    /// # Errors
+    /// If it is no such answer, or the session has a setting under which rows cannot travel.
+    pub fn hear(&self, answer: &[u8]) -> Result<Facts> {
+        let unread = |_| Refusal::new("the statement needs several cells, and has names outside of ASCII");
+        let answer: Answer =
+            serde_json::from_slice(answer).map_err(|it| unread(it).hint("Use the client encoding UTF8."))?;
+        require(
+            answer.array_nulls,
+            "the statement needs several cells, and array_nulls is off",
+        )
+        .map_err(|it| it.hint("SET array_nulls = on."))?;
+        let relations = self.relations.iter().cloned().zip(answer.relations);
+        Ok(Facts {
+            relations: relations.filter_map(|(name, it)| Some((name, it?))).collect(),
+            functions: answer.functions,
+            prepared: answer.prepared,
+        })
+    }
+}
+
+impl Facts {
+    pub(crate) fn relation(&self, relation: &RangeVar) -> Result<&Relation> {
+        let name = name_of(relation);
+        let missing = || Obstacle::Ambiguous(name.1.clone()).into();
+        self.relations.get(&name).ok_or_else(missing)
+    }
+
+    /// A name without a function is a cast.
+    pub(crate) fn function(&self, name: &str) -> Function {
+        self.functions.get(name).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn is_of_one_server(&self, name: &str) -> bool {
+        self.function(name).is_standard && OF_ONE_SERVER.iter().any(|start| name.starts_with(start))
+    }
+}
+
+impl Relation {
+    /// Whether several cells have rows of it.
+    pub(crate) fn is_divided(&self) -> bool {
+        matches!(self.kind, Kind::Sharded { .. } | Kind::Reference)
+    }
+
+    pub(crate) fn sql(&self) -> String {
+        format!("{}.{}", quoted(&self.schema), quoted(&self.name))
+    }
+}

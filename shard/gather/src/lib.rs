@@ -1,0 +1,51 @@
+//! Cuts a statement that needs several cells into what PostgreSQL can run in each, and in one.
+//!
+//! *What it is.* A [`Plan`] has *parts*, which the cells answer, and a *rest*, which gets their rows. Both are pieces of the
+//! client's own text.
+//!
+//! *The picture.* Floor 1. It is pure.
+//!
+//! ```text
+//! text -> Wanted -> (server) -> Facts -> expand views -> resolve columns -> place -> cut -> Plan -> (server) -> Forms
+//! ```
+//!
+//! *The laws.*
+//! - **The server resolves relations and functions**, in the client's session, each time that a statement runs.
+//! - **Cut only what is proven.** `place` lists what a cell may answer alone. All else stays in the rest, which is slower and right.
+//! - **Pieces, not prints.** No tree is printed. A piece of the text is used only if it parses to the node that it stands for.
+//! - **One snapshot for each cell.** A cell answers all its parts in one statement, and the rest of a read has no table.
+//! - **No unseen reader.** Code that may use a sharded table is refused.
+//!
+//! *What it is not.* It computes no value, and knows no cell.
+//!
+//! *Where to start.* [`Plan::of`].
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "PostgreSQL has hundreds of kinds of nodes"
+)]
+
+mod cut;
+mod expand;
+mod explain;
+mod facts;
+mod model;
+mod place;
+mod plan;
+mod print;
+mod refusal;
+mod resolve;
+mod rows;
+mod sql;
+mod text;
+mod views;
+
+pub use explain::CellPlans;
+pub use facts::{Facts, Wanted};
+pub use place::Site;
+pub use plan::{Depth, Ending, Explain, Header, Limit, Part, Plan, Spreads, Way};
+pub use print::{Form, Printed, Strays};
+pub use refusal::Refusal;
+pub use rows::{Gathered, PartColumn};
+
+#[cfg(test)]
+mod tests;

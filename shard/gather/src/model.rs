@@ -1,0 +1,415 @@
+//! A statement whose columns are resolved: its queries, their relations, and what each name uses of these.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::{Index, IndexMut};
+
+use pg_raw_parse::nodes::{CommonTableExpr, SelectStmt};
+use pg_raw_parse::{ConstValue, Node};
+use synapse_shard_cut::quoted;
+
+use crate::facts::Relation;
+use crate::text::{own_nodes, shape};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct QueryId(pub(crate) usize);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct ItemId(pub(crate) usize);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct Column {
+    pub(crate) item: ItemId,
+    pub(crate) at: usize,
+}
+
+/// What a name may need of a relation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Use {
+    Column(Column),
+    Row(ItemId),
+    /// `xmin` or the like, by its place in PostgreSQL's list.
+    System(ItemId, usize),
+    /// One of the columns that only the server knows.
+    Unknown(ItemId),
+}
+
+/// What a name means.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Meaning {
+    pub(crate) uses: Vec<Use>,
+    /// The column whose value it surely has.
+    pub(crate) exact: Option<Column>,
+}
+
+/// All maps go by a node's location.
+#[derive(Default)]
+pub(crate) struct Model<'a> {
+    pub(crate) queries: Vec<Query<'a>>,
+    pub(crate) items: Vec<Item<'a>>,
+    pub(crate) names: HashMap<i32, Meaning>,
+    /// The names in `GROUP BY`, `ORDER BY` and `DISTINCT ON` that mean a column of the result.
+    pub(crate) output_names: HashMap<i32, usize>,
+    pub(crate) subqueries: HashMap<i32, QueryId>,
+    /// The query over whose rows each call aggregates.
+    pub(crate) aggregates: HashMap<i32, QueryId>,
+    /// The names that have the schema of their table.
+    pub(crate) long_names: Vec<Node<'a>>,
+}
+
+/// A `SELECT`, a set operation, a `VALUES` or a write.
+pub(crate) struct Query<'a> {
+    pub(crate) node: Node<'a>,
+    pub(crate) role: Role<'a>,
+    pub(crate) ctes: Vec<QueryId>,
+    /// The two sides of a set operation, or the rows of an `INSERT`.
+    pub(crate) arms: Vec<QueryId>,
+    pub(crate) items: Vec<ItemId>,
+    pub(crate) conjuncts: Vec<Conjunct<'a>>,
+    /// All its other expressions, but for those of its items.
+    pub(crate) expressions: Vec<Node<'a>>,
+    pub(crate) outputs: Vec<Output<'a>>,
+    /// The expressions of `GROUP BY`, also within grouping sets.
+    pub(crate) group: Vec<Node<'a>>,
+    pub(crate) traits: BTreeSet<Trait>,
+    /// What it uses of the queries around it.
+    pub(crate) outer: BTreeSet<Use>,
+    pub(crate) outer_ctes: BTreeSet<QueryId>,
+}
+
+/// What a query is to the one around it.
+#[derive(Clone, Copy)]
+pub(crate) enum Role<'a> {
+    Other,
+    Arm,
+    Exists,
+    /// With whether its `WITH` is recursive.
+    Cte(&'a CommonTableExpr, bool),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Trait {
+    /// Only the server knows all columns of its result.
+    Open,
+    Grouped,
+    GroupingSets,
+    /// It has a name whose meaning is in doubt, so nothing is proven of it.
+    Odd,
+    /// It reads a table, also in a subquery.
+    Reads,
+    /// Two servers with the same rows may answer it differently.
+    Unsteady,
+}
+
+#[derive(Clone)]
+pub(crate) struct Output<'a> {
+    pub(crate) name: String,
+    /// The target. Several share a `*`.
+    pub(crate) node: Node<'a>,
+    /// If it is a bare column.
+    pub(crate) meaning: Option<Meaning>,
+}
+
+/// A relation of a `FROM`, or the target of a write.
+pub(crate) struct Item<'a> {
+    pub(crate) level: QueryId,
+    pub(crate) node: Node<'a>,
+    pub(crate) name: Option<&'a str>,
+    pub(crate) source: Source<'a>,
+    /// Name and type. With `is_open` there may be more.
+    pub(crate) columns: Vec<(String, Option<&'a str>)>,
+    pub(crate) is_open: bool,
+    /// Whether the alias of a join hides its name.
+    pub(crate) is_hidden: bool,
+    pub(crate) seat: Seat,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Source<'a> {
+    Table(&'a Relation),
+    Query(QueryId),
+    Cte(QueryId),
+    Function,
+}
+
+/// How outer joins concern an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Seat {
+    /// Each row of its query has one of its rows.
+    Trunk,
+    /// It is the whole right side of a `LEFT JOIN` on the trunk.
+    Left,
+    Nullable,
+}
+
+/// One of the conditions that `AND` joins in a `WHERE` or an `ON`.
+pub(crate) struct Conjunct<'a> {
+    pub(crate) test: Test<'a>,
+    /// The items whose rows it removes.
+    pub(crate) restricts: Vec<ItemId>,
+    /// Those of them that no outer join below it makes nullable. It may as well be asked of their own rows.
+    pub(crate) filters: Vec<ItemId>,
+    /// That of the items which it restricts, where the clause is.
+    pub(crate) seat: Seat,
+}
+
+#[derive(Clone)]
+pub(crate) enum Test<'a> {
+    Node(Node<'a>),
+    Using([Meaning; 2]),
+}
+
+/// An expression that may equal another one.
+#[derive(Clone)]
+pub(crate) struct Term<'a> {
+    /// Equal expressions have equal ones, however they name their columns.
+    pub(crate) id: String,
+    /// `None` for a column of a `*`.
+    pub(crate) node: Option<Node<'a>>,
+    pub(crate) meaning: Option<Meaning>,
+}
+
+impl Use {
+    pub(crate) fn item(self) -> ItemId {
+        match self {
+            Use::Column(Column { item, .. }) | Use::Row(item) | Use::System(item, _) | Use::Unknown(item) => item,
+        }
+    }
+}
+
+impl Meaning {
+    pub(crate) fn of(column: Column) -> Self {
+        Meaning {
+            uses: vec![Use::Column(column)],
+            exact: Some(column),
+        }
+    }
+
+    fn id(&self) -> Option<String> {
+        let is_known = !self.uses.iter().any(|it| matches!(it, Use::Unknown(_)));
+        is_known.then(|| format!("{:?}", self.uses))
+    }
+}
+
+impl<'a> Index<QueryId> for Model<'a> {
+    type Output = Query<'a>;
+
+    fn index(&self, id: QueryId) -> &Query<'a> {
+        &self.queries[id.0]
+    }
+}
+
+impl IndexMut<QueryId> for Model<'_> {
+    fn index_mut(&mut self, id: QueryId) -> &mut Self::Output {
+        &mut self.queries[id.0]
+    }
+}
+
+impl<'a> Index<ItemId> for Model<'a> {
+    type Output = Item<'a>;
+
+    fn index(&self, id: ItemId) -> &Item<'a> {
+        &self.items[id.0]
+    }
+}
+
+impl<'a> Query<'a> {
+    pub(crate) fn is(&self, what: Trait) -> bool {
+        self.traits.contains(&what)
+    }
+
+    pub(crate) fn select(&self) -> Option<&'a SelectStmt> {
+        self.node.try_into().ok()
+    }
+
+    /// Its conditions and other expressions.
+    pub(crate) fn all_expressions(&self) -> impl Iterator<Item = Node<'a>> {
+        let tests = self.conjuncts.iter().filter_map(Conjunct::node);
+        tests.chain(self.expressions.iter().copied())
+    }
+}
+
+impl<'a> Item<'a> {
+    /// The arguments of a function, or of `TABLESAMPLE`.
+    pub(crate) fn expression(&self) -> Node<'a> {
+        match (self.source, self.node) {
+            (Source::Function, node) => node,
+            (_, Node::RangeTableSample(it)) => Node::NodeList(it.args()),
+            _ => Node::None,
+        }
+    }
+
+    /// Whether each of its columns can be named.
+    pub(crate) fn has_plain_names(&self) -> bool {
+        let names = BTreeSet::from_iter(self.columns.iter().map(|(name, _)| name));
+        self.name.is_some() && !self.is_open && names.len() == self.columns.len()
+    }
+}
+
+impl<'a> Conjunct<'a> {
+    pub(crate) fn node(&self) -> Option<Node<'a>> {
+        match self.test {
+            Test::Node(node) => Some(node),
+            Test::Using(_) => None,
+        }
+    }
+}
+
+pub(crate) fn is_star(node: Node<'_>) -> bool {
+    let last = match node {
+        Node::ColumnRef(it) => it.fields().iter().next_back(),
+        Node::A_Indirection(it) => it.indirection().iter().next_back(),
+        _ => None,
+    };
+    matches!(last, Some(Node::A_Star(_)))
+}
+
+/// The number of a constant.
+pub(crate) fn integer(node: Node<'_>) -> Option<i32> {
+    match node {
+        Node::A_Const(it) if let Some(ConstValue::Integer(number)) = it.val() => Some(number),
+        _ => None,
+    }
+}
+
+/// Where a subquery of an expression stands.
+pub(crate) fn subquery_location(node: Node<'_>) -> Option<i32> {
+    match node {
+        Node::SubLink(it) => Some(it.location),
+        Node::JsonArrayQueryConstructor(it) => Some(it.location),
+        _ => None,
+    }
+}
+
+/// Where a call stands that may aggregate.
+pub(crate) fn call_location(node: Node<'_>) -> Option<i32> {
+    match node {
+        Node::FuncCall(it) => Some(it.location),
+        Node::JsonArrayAgg(it) => Some(it.constructor()?.location),
+        Node::JsonObjectAgg(it) => Some(it.constructor()?.location),
+        _ => None,
+    }
+}
+
+impl<'a> Model<'a> {
+    pub(crate) fn meaning(&self, node: Node<'_>) -> Option<&Meaning> {
+        match node {
+            Node::ColumnRef(it) => self.names.get(&it.location),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn column(&self, node: Node<'_>) -> Option<Column> {
+        self.meaning(node)?.exact
+    }
+
+    pub(crate) fn subquery(&self, node: Node<'_>) -> Option<QueryId> {
+        self.subqueries.get(&subquery_location(node)?).copied()
+    }
+
+    /// The query over whose rows this call aggregates.
+    pub(crate) fn aggregate(&self, node: Node<'_>) -> Option<QueryId> {
+        self.aggregates.get(&call_location(node)?).copied()
+    }
+
+    /// All that an expression uses of the relations around it.
+    pub(crate) fn uses(&self, root: Node<'_>) -> BTreeSet<Use> {
+        let mut uses = BTreeSet::new();
+        for node in own_nodes(root) {
+            uses.extend(self.meaning(node).iter().flat_map(|it| &it.uses));
+            uses.extend(self.subquery(node).iter().flat_map(|it| &self[*it].outer));
+        }
+        uses
+    }
+
+    pub(crate) fn uses_of_test(&self, test: &Test<'_>) -> BTreeSet<Use> {
+        match test {
+            Test::Node(node) => self.uses(*node),
+            Test::Using(sides) => sides.iter().flat_map(|it| it.uses.iter().copied()).collect(),
+        }
+    }
+
+    pub(crate) fn uses_of_item(&self, item: ItemId) -> BTreeSet<Use> {
+        match self[item].source {
+            Source::Query(query) | Source::Cte(query) => self[query].outer.clone(),
+            Source::Table(_) | Source::Function => self.uses(self[item].expression()),
+        }
+    }
+
+    /// The two columns of `one = other`.
+    pub(crate) fn equality(&self, test: &Test<'_>) -> Option<[Column; 2]> {
+        match test {
+            Test::Using([left, right]) => Some([left.exact?, right.exact?]),
+            Test::Node(node) => {
+                let [left, right] = equal_sides(*node)?;
+                Some([self.column(left)?, self.column(right)?])
+            }
+        }
+    }
+
+    /// The column of the result that an entry of `GROUP BY`, `ORDER BY` or `DISTINCT ON` names.
+    pub(crate) fn output(&self, node: Node<'_>) -> Option<usize> {
+        match node {
+            Node::ColumnRef(it) => self.output_names.get(&it.location).copied(),
+            _ => usize::try_from(integer(node)?).ok()?.checked_sub(1),
+        }
+    }
+
+    pub(crate) fn term(&self, node: Node<'a>) -> Term<'a> {
+        let meaning = self.meaning(node).cloned();
+        let id = meaning.as_ref().and_then(Meaning::id);
+        // Two equal subqueries have relations of their own. Their names go by their spelling.
+        let first_inner = own_nodes(node).filter_map(|it| self.subquery(it)).min();
+        let is_outer =
+            |it: &&Meaning| first_inner.is_none_or(|first| it.uses.iter().all(|it| self[it.item()].level < first));
+        Term {
+            id: id.unwrap_or_else(|| shape(node, |at| self.names.get(&at).filter(is_outer)?.id()).0),
+            node: Some(node),
+            meaning,
+        }
+    }
+
+    pub(crate) fn term_of_output(&self, output: &Output<'a>) -> Term<'a> {
+        match output.meaning.clone().filter(|_| is_star(output.node)) {
+            Some(meaning) => Term {
+                id: meaning.id().unwrap_or_default(),
+                node: None,
+                meaning: Some(meaning),
+            },
+            None => self.term(output.node),
+        }
+    }
+
+    /// What an entry of `GROUP BY`, `ORDER BY` or `DISTINCT ON` stands for.
+    pub(crate) fn entry(&self, query: QueryId, node: Node<'a>) -> Term<'a> {
+        let output = self.output(node).and_then(|at| self[query].outputs.get(at));
+        output.map_or_else(|| self.term(node), |it| self.term_of_output(it))
+    }
+
+    /// A column with its table. Within its query no other column has that name.
+    pub(crate) fn name_of(&self, Column { item, at }: Column) -> Option<String> {
+        let item = Some(&self[item]).filter(|it| it.has_plain_names())?;
+        Some(format!("{}.{}", quoted(item.name?), quoted(&item.columns[at].0)))
+    }
+
+    /// A name for a column of a `*`.
+    pub(crate) fn name_of_meaning(&self, meaning: &Meaning) -> Option<String> {
+        match meaning.uses[..] {
+            _ if meaning.uses.iter().any(|it| self[it.item()].is_hidden) => None,
+            [Use::Column(column)] => self.name_of(column),
+            [Use::Column(Column { item, at }), ..] => Some(quoted(&self[item].columns[at].0)),
+            _ => None,
+        }
+    }
+}
+
+/// Both sides of PostgreSQL's `=`.
+pub(crate) fn equal_sides(node: Node<'_>) -> Option<[Node<'_>; 2]> {
+    let Node::A_Expr(it) = node else { return None };
+    let is_operator = it.kind == pg_raw_parse::raw::A_Expr_Kind::AEXPR_OP;
+    (is_operator && is_equal_sign(it.name())).then(|| [it.lexpr(), it.rexpr()])
+}
+
+pub(crate) fn is_equal_sign(name: &pg_raw_parse::list::NodeList) -> bool {
+    let name = Vec::from_iter(name.iter().filter_map(Node::as_str));
+    matches!(name[..], ["="] | ["pg_catalog", "="])
+}

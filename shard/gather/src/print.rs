@@ -1,0 +1,289 @@
+//! The texts that servers get for a plan. `engine/setup/sql/shard/queries.sql` has their functions.
+//!
+//! Each column of a part travels as the text of one array. So it has no number of a type, and fits servers of any version.
+
+use std::sync::Arc;
+
+use serde::Deserialize;
+use synapse_shard_cut::{Route, Tables, Text};
+
+use crate::place::Site;
+use crate::plan::{Demand, Part, Plan};
+use crate::refusal::{Refusal, Result, require};
+use crate::rows::PartColumn;
+use crate::sql::{Bit, Sql, column, literal};
+
+/// What `synapse.form_of` says of a column.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Form {
+    /// The number of its type on that server.
+    pub number: u32,
+    /// Its type with the modifier, once that is known.
+    pub modified: Option<String>,
+    /// Whether its type is a domain, which has no modifier of its own.
+    pub is_domain: bool,
+    name: String,
+    /// The type of the array's elements. `None` if the values cannot be elements, and travel as texts.
+    element: Option<String>,
+    collation: Option<String>,
+    /// Whether the type is PostgreSQL's own, and the collation deterministic.
+    is_plain: bool,
+    is_pseudo: bool,
+}
+
+/// Whether a cell holds rows of shards that it does not serve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "they answer the question")]
+pub enum Strays {
+    None,
+    Some,
+}
+
+/// A text, and the columns of parts that it reads.
+#[derive(Clone, Debug, Default)]
+pub struct Printed {
+    /// The text.
+    pub sql: String,
+    /// It takes these as parameters, behind the client's.
+    pub parameters: Vec<PartColumn>,
+    /// It takes these from local settings, by [`PartColumn::setting`].
+    pub settings: Vec<PartColumn>,
+}
+
+/// How a text gets the rows of parts.
+#[derive(Clone, Copy)]
+enum Source {
+    /// The client has so many.
+    Parameters(usize),
+    Settings,
+    /// The settings are made after the text has been planned.
+    LaterSettings,
+}
+
+impl Form {
+    /// Reads it. `None` if the text is no such answer.
+    #[must_use]
+    pub fn of(json: &[u8]) -> Option<Self> {
+        serde_json::from_slice(json).ok()
+    }
+
+    /// The value of a column, from that of its array.
+    fn value(&self, element: &str) -> String {
+        let cast = format!("CAST({element} AS {})", self.modified.as_ref().unwrap_or(&self.name));
+        // An outer join can have made a value NULL that the domain forbids.
+        let value = match self.is_domain {
+            true => format!("(SELECT {cast} WHERE pg_catalog.num_nulls({element}) OPERATOR(pg_catalog.=) 0)"),
+            false => cast,
+        };
+        self.collation
+            .iter()
+            .fold(value, |value, it| format!("{value} COLLATE {it}"))
+    }
+}
+
+fn names(count: usize) -> String {
+    Vec::from_iter((0..count).map(column)).join(", ")
+}
+
+impl Plan {
+    /// The query for the forms of the next part that lacks them. Its row has each [`Form`], and then each column.
+    #[must_use]
+    pub fn question(&self, parameters: usize) -> Option<Printed> {
+        let part = self.parts.iter().find(|it| it.forms.is_empty())?;
+        let mut printed = self.print(&part.sql, Source::Parameters(parameters), Strays::None);
+        let forms = Vec::from_iter((0..part.columns).map(|at| format!("synapse.form_of(synapse_part.{})", column(at))));
+        printed.sql = format!(
+            "SELECT {}, synapse_part.* FROM (SELECT) AS synapse_row LEFT JOIN ({}) AS synapse_part ({}) ON false",
+            forms.join(", "),
+            printed.sql,
+            names(part.columns)
+        );
+        Some(printed)
+    }
+
+    /// Takes the answer.
+    ///
+    /// # Errors
+    /// If the cut does not hold for these types.
+    pub fn hear(&mut self, forms: Vec<Form>) -> Result<()> {
+        let part = self
+            .parts
+            .iter_mut()
+            .find(|it| it.forms.is_empty())
+            .ok_or_else(Refusal::spelling)?;
+        require(
+            forms.len() == part.columns,
+            "a part has other columns than the endpoint has counted",
+        )?;
+        require(
+            !forms.iter().any(|it| it.is_pseudo),
+            "a value of the type record cannot leave its cell",
+        )?;
+        for (at, demand) in &part.demands {
+            let is_met = match demand {
+                Demand::Number => matches!(&*forms[*at].name, "bigint" | "numeric" | "double precision"),
+                Demand::PlainEquality => forms[*at].is_plain,
+            };
+            require(
+                is_met,
+                &format!("values of the type {} cannot be combined", forms[*at].name),
+            )?;
+        }
+        part.forms = forms;
+        Ok(())
+    }
+
+    /// Finds the shard keys of the parts and of the rest.
+    pub fn finish(&mut self, tables: &Tables) {
+        let route = |plan: &Plan, sql: &Sql| {
+            let sql = &plan.plain(sql, Strays::None);
+            let tree = pg_raw_parse::parse(sql).ok();
+            Arc::new(tree.map_or_else(Route::unparsed, |it| {
+                Route::of(&it, Text { sql, literals: &[] }, Some(tables))
+            }))
+        };
+        self.route = match self.divides_rows {
+            true => Arc::new(Route::unparsed()),
+            false => route(self, &self.rest),
+        };
+        for at in 0..self.parts.len() {
+            self.parts[at].route = route(self, &self.parts[at].sql);
+        }
+    }
+
+    /// What runs in the place of the client's statement, which has so many parameters.
+    #[must_use]
+    pub fn rest(&self, parameters: usize, strays: Strays) -> Printed {
+        let source = if self.is_copy {
+            Source::Settings
+        } else {
+            Source::Parameters(parameters)
+        };
+        self.print(&self.rest, source, strays)
+    }
+
+    /// The query within it.
+    #[must_use]
+    pub fn query_of_rest(&self, parameters: usize) -> Printed {
+        self.print(&self.query_of_rest, Source::Parameters(parameters), Strays::None)
+    }
+
+    /// A part as a query of its own.
+    #[must_use]
+    pub fn part(&self, part: usize, parameters: usize, strays: Strays) -> Printed {
+        self.print(&self.parts[part].sql, Source::Parameters(parameters), strays)
+    }
+
+    /// The statement that answers these parts on one server, so with one snapshot. It has a row for each of their stages, with the
+    /// arrays of that stage's parts. No row is computed before it is asked for, and a part above `limit` bytes fails at once.
+    #[must_use]
+    pub fn answers(&self, parts: &[usize], parameters: usize, strays: Strays, limit: usize) -> Printed {
+        let mut parts = Vec::from_iter(parts.iter().map(|at| &self.parts[*at]));
+        parts.sort_by_key(|it| it.stage);
+        let stages = Vec::from_iter(parts.chunk_by(|one, other| one.stage == other.stage));
+        let width = |stage: &[&Part]| stage.iter().map(|it| it.columns).sum::<usize>();
+        let (widest, mut printed) = (stages.iter().map(|it| width(it)).max().unwrap_or(0), Printed::default());
+        let mut selects = Vec::new();
+        for stage in stages {
+            let mut from = Vec::new();
+            for (at, part) in stage.iter().enumerate() {
+                let source = if part.site == Site::Rest {
+                    Source::Parameters(parameters)
+                } else {
+                    Source::LaterSettings
+                };
+                let own = self.print_into(&part.sql, source, strays, &mut printed);
+                from.push(format!("({}) AS synapse_part_{at}", arrays(part, &own, limit)));
+            }
+            selects.push(format!(
+                "SELECT *{} FROM {}",
+                ", NULL".repeat(widest - width(stage)),
+                from.join(", ")
+            ));
+        }
+        printed.sql = selects.join(" UNION ALL ");
+        printed
+    }
+
+    pub(crate) fn plain(&self, sql: &Sql, strays: Strays) -> String {
+        self.print(sql, Source::Settings, strays).sql
+    }
+
+    fn print(&self, sql: &Sql, source: Source, strays: Strays) -> Printed {
+        let mut printed = Printed::default();
+        printed.sql = self.print_into(sql, source, strays, &mut printed);
+        printed
+    }
+
+    fn print_into(&self, sql: &Sql, source: Source, strays: Strays, printed: &mut Printed) -> String {
+        let mut text = String::new();
+        for bit in &sql.0 {
+            match bit {
+                Bit::Text(it) => text.push_str(it),
+                Bit::Strays(it) => text.extend((strays == Strays::Some).then_some(&**it)),
+                Bit::Type(part, at) => text.push_str(&self.parts[*part].forms[*at].name),
+                Bit::Rows(part, only) => text.push_str(&self.rows(*part, *only, source, printed)),
+            }
+        }
+        text
+    }
+
+    /// `unnest` stands in the list, because in `FROM` it would open a row into columns.
+    fn rows(&self, part: usize, only: Option<usize>, source: Source, printed: &mut Printed) -> String {
+        let (mut values, mut arrays) = (Vec::new(), Vec::new());
+        for (at, form) in self.parts[part]
+            .forms
+            .iter()
+            .enumerate()
+            .filter(|(at, _)| only.is_none_or(|it| it == *at))
+        {
+            let (own, name) = (PartColumn { part, at }, column(at));
+            let list = match source {
+                Source::Parameters(_) => &mut printed.parameters,
+                Source::Settings | Source::LaterSettings => &mut printed.settings,
+            };
+            list.extend((!list.contains(&own)).then_some(own));
+            let cast = |text: String| {
+                format!(
+                    "CAST({text} AS {}[])",
+                    form.element.as_deref().unwrap_or("pg_catalog.text")
+                )
+            };
+            let setting = || cast(format!("synapse.rows_of({})", literal(&own.setting())));
+            let array = match source {
+                Source::Parameters(before) => cast(format!(
+                    "${}",
+                    before + 1 + list.iter().take_while(|it| **it != own).count()
+                )),
+                Source::Settings => setting(),
+                Source::LaterSettings => format!("(SELECT {})", setting()),
+            };
+            values.push(format!("{} AS {name}", form.value(&name)));
+            arrays.push(format!("pg_catalog.unnest({array}) AS {name}"));
+        }
+        format!(
+            "(SELECT {} FROM (SELECT {}) AS synapse_arrays)",
+            values.join(", "),
+            arrays.join(", ")
+        )
+    }
+}
+
+/// A row's header has 24 bytes.
+fn arrays(part: &Part, sql: &str, limit: usize) -> String {
+    let array = |(at, form): (usize, &Form)| match form.element {
+        Some(_) => format!("synapse.exact_text(pg_catalog.array_agg({}))", column(at)),
+        None => format!(
+            "synapse.exact_text(pg_catalog.array_agg(synapse.exact_text({})))",
+            column(at)
+        ),
+    };
+    format!(
+        "SELECT {} FROM (SELECT *, pg_catalog.sum(GREATEST(pg_catalog.pg_column_size(ROW(synapse_part.*)) OPERATOR(pg_catalog.-) 24, 2)) \
+         OVER (ROWS UNBOUNDED PRECEDING) AS synapse_bytes FROM ({sql}) AS synapse_part ({})) AS synapse_part \
+         WHERE CASE WHEN synapse_bytes OPERATOR(pg_catalog.>) {limit} THEN synapse.refuse_rows({}, {limit}) ELSE true END",
+        Vec::from_iter(part.forms.iter().enumerate().map(array)).join(", "),
+        names(part.columns),
+        literal(&part.tables),
+    )
+}

@@ -1,0 +1,407 @@
+//! Says what each column's name uses, by the rules of PostgreSQL's `parse_clause.c` and `parse_relation.c`.
+//!
+//! The server has accepted the statement, so no name is missing or ambiguous. Where only the server knows a relation's columns, a
+//! name uses all that it could mean.
+
+mod from;
+mod names;
+mod outputs;
+
+use std::collections::BTreeSet;
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{FuncCall, InsertStmt, MergeStmt, RangeVar, ReturningClause, SelectStmt, WithClause};
+use pg_raw_parse::raw::{CoercionForm, SubLinkType};
+use synapse_shard_cut::{Obstacle, Place, Shards, Tables};
+
+use crate::facts::{Aggregates, Facts, Kind, function_name};
+use crate::model::{Model, Query, QueryId, Role, Seat, Source, Trait, call_location, subquery_location};
+use crate::refusal::{Refusal, Result};
+use crate::text::own_nodes;
+use from::Joined;
+use names::{Entry, Scope};
+pub(crate) use outputs::output_name;
+
+/// Their result does not depend on the order of the rows, and follows from that of any division of them.
+pub(crate) const COMBINED: [&str; 11] = [
+    "count", "sum", "avg", "min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or", "bit_xor",
+];
+
+struct Resolver<'a> {
+    facts: &'a Facts,
+    tables: &'a Tables,
+    model: Model<'a>,
+}
+
+/// The statement itself is the first query.
+pub(crate) fn resolve<'a>(statement: Node<'a>, facts: &'a Facts, tables: &'a Tables) -> Result<Model<'a>> {
+    let model = Model::default();
+    let mut resolver = Resolver { facts, tables, model };
+    sees_no_shard("an operator or a cast", Some(&tables.implicit))?;
+    let id = resolver.add_query(statement, Role::Other);
+    resolver.query(id, &Scope::default())?;
+    Ok(resolver.model)
+}
+
+/// The law **no unseen reader**.
+fn sees_no_shard(name: &str, place: Option<&Place>) -> Result<()> {
+    match place.map_or(Shards::None, |it| it.shards) {
+        Shards::None => Ok(()),
+        Shards::Own | Shards::All => Err(Obstacle::Code(name.to_owned()).into()),
+    }
+}
+
+impl<'a> Resolver<'a> {
+    fn add_query(&mut self, node: Node<'a>, role: Role<'a>) -> QueryId {
+        self.model.queries.push(Query {
+            node,
+            role,
+            ctes: Vec::new(),
+            arms: Vec::new(),
+            items: Vec::new(),
+            conjuncts: Vec::new(),
+            expressions: Vec::new(),
+            outputs: Vec::new(),
+            group: Vec::new(),
+            traits: BTreeSet::from([Trait::Open]),
+            outer: BTreeSet::new(),
+            outer_ctes: BTreeSet::new(),
+        });
+        QueryId(self.model.queries.len() - 1)
+    }
+
+    fn subquery(&mut self, node: Node<'a>, role: Role<'a>, scope: &Scope<'_, 'a>) -> Result<QueryId> {
+        let id = self.add_query(node, role);
+        self.query(id, scope).map(|()| id)
+    }
+
+    fn note(&mut self, id: QueryId, what: Trait) {
+        self.model[id].traits.insert(what);
+    }
+
+    fn query(&mut self, id: QueryId, outer: &Scope<'_, 'a>) -> Result<()> {
+        let node = self.model[id].node;
+        let with = match node {
+            Node::SelectStmt(it) => it.with_clause(),
+            _ if id != QueryId(0) => {
+                let refusal = Refusal::new("the statement needs several cells, and writes in a WITH query");
+                return Err(refusal.hint("Send each write as a statement of its own. They can share a transaction."));
+            }
+            Node::InsertStmt(it) => it.with_clause(),
+            Node::UpdateStmt(it) => it.with_clause(),
+            Node::DeleteStmt(it) => it.with_clause(),
+            Node::MergeStmt(it) => it.with_clause(),
+            _ => return Err(Obstacle::Utility.into()),
+        };
+        let ctes = with.map_or(Ok(Vec::new()), |it| self.with(it, outer))?;
+        self.model[id].ctes.clone_from(&ctes);
+        let outer = &outer.with(&ctes);
+        match node {
+            Node::SelectStmt(it) => self.select(id, it, outer)?,
+            Node::InsertStmt(it) => self.insert(id, it, outer)?,
+            Node::MergeStmt(it) => self.merge(id, it, outer)?,
+            Node::UpdateStmt(it) => {
+                let mut entries = self.change(id, it.relation(), it.from_clause().iter(), it.where_clause(), outer)?;
+                it.target_list()
+                    .iter()
+                    .try_for_each(|it| self.own(id, Node::ResTarget(it), &outer.inner(&entries)))?;
+                self.returning(id, it.returning_clause(), &mut entries, outer)?;
+            }
+            Node::DeleteStmt(it) => {
+                let mut entries = self.change(id, it.relation(), it.using_clause().iter(), it.where_clause(), outer)?;
+                self.returning(id, it.returning_clause(), &mut entries, outer)?;
+            }
+            _ => {}
+        }
+        self.sum_up(id);
+        Ok(())
+    }
+
+    fn with(&mut self, with: &'a WithClause, outer: &Scope<'_, 'a>) -> Result<Vec<QueryId>> {
+        let add = |it| {
+            self.add_query(
+                pg_raw_parse::nodes::CommonTableExpr::ctequery(it),
+                Role::Cte(it, with.recursive),
+            )
+        };
+        let all = Vec::from_iter(with.ctes().iter().map(add));
+        for (at, id) in all.iter().enumerate() {
+            self.query(*id, &outer.with(if with.recursive { &all } else { &all[..at] }))?;
+        }
+        Ok(all)
+    }
+
+    fn select(&mut self, id: QueryId, select: &'a SelectStmt, outer: &Scope<'_, 'a>) -> Result<()> {
+        if id != QueryId(0) && !select.locking_clause().is_empty() {
+            let refusal = Refusal::new("the statement needs several cells, and locks rows in a subquery");
+            return Err(refusal.hint("Lock the rows with a SELECT of their own, in the same transaction."));
+        }
+        for arm in [select.larg(), select.rarg()].into_iter().flatten() {
+            let arm = self.subquery(Node::SelectStmt(arm), Role::Arm, outer)?;
+            self.model[id].arms.push(arm);
+        }
+        let entries = self.change(id, None, select.from_clause().iter(), select.where_clause(), outer)?;
+        let scope = &outer.inner(&entries);
+        self.outputs(id, select, scope)?;
+        let lists = [select.values_lists(), select.window_clause()].into_iter().flatten();
+        for node in lists.chain([select.having_clause(), select.limit_count(), select.limit_offset()]) {
+            self.own(id, node, scope)?;
+        }
+        self.group_by(id, select, scope)?;
+        let distinct = select.distinct_clause().iter().filter(|it| !matches!(it, Node::None));
+        let has_limit = !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None]);
+        if has_limit || distinct.clone().next().is_some() {
+            self.note(id, Trait::Unsteady);
+        }
+        for node in select.sort_clause().iter().map(|it| it.node()).chain(distinct) {
+            self.entry(id, node, scope)?;
+        }
+        if select.into_clause().is_some() {
+            self.note(id, Trait::Odd);
+        }
+        Ok(())
+    }
+
+    fn group_by(&mut self, id: QueryId, select: &'a SelectStmt, scope: &Scope<'_, 'a>) -> Result<()> {
+        let mut open = Vec::from_iter(select.group_clause().iter().rev());
+        if !open.is_empty() || !matches!(select.having_clause(), Node::None) {
+            self.note(id, Trait::Grouped);
+        }
+        while let Some(node) = open.pop() {
+            match node {
+                Node::GroupingSet(it) => {
+                    self.note(id, Trait::GroupingSets);
+                    open.extend(it.content().iter().rev());
+                }
+                Node::RowExpr(it) if it.row_format == CoercionForm::COERCE_IMPLICIT_CAST => {
+                    open.extend(it.args().iter().rev());
+                }
+                _ => {
+                    self.model[id].group.push(node);
+                    // Here a column of the input comes before one of the result.
+                    match scope.has_column(node) {
+                        Some(true) => self.own(id, node, scope)?,
+                        Some(false) => self.entry(id, node, scope)?,
+                        None => self.own(id, node, scope).map(|()| self.note(id, Trait::Odd))?,
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The target of a write, a `FROM` and a `WHERE`.
+    fn change(
+        &mut self,
+        id: QueryId,
+        target: Option<&'a RangeVar>,
+        from: impl Iterator<Item = Node<'a>>,
+        condition: Node<'a>,
+        outer: &Scope<'_, 'a>,
+    ) -> Result<Vec<Entry<'a>>> {
+        let (mut entries, mut all) = (Vec::new(), Joined::default());
+        if let Some(target) = target {
+            all.add(self.target(id, target, &mut entries)?);
+        }
+        for node in from {
+            all.add(self.from(id, node, Seat::Trunk, &mut entries, outer)?);
+        }
+        if matches!(condition, Node::CurrentOfExpr(_)) {
+            return Err(Refusal::new("WHERE CURRENT OF cannot find its row in several cells")
+                .hint("Name the row by its primary key and its shard key."));
+        }
+        self.conjuncts(id, condition, &all, Seat::Trunk, &outer.inner(&entries))?;
+        Ok(entries)
+    }
+
+    fn insert(&mut self, id: QueryId, insert: &'a InsertStmt, outer: &Scope<'_, 'a>) -> Result<()> {
+        if !matches!(insert.select_stmt(), Node::None) {
+            let rows = self.subquery(insert.select_stmt(), Role::Arm, outer)?;
+            self.model[id].arms.push(rows);
+        }
+        let mut entries = self.change(id, insert.relation(), [].into_iter(), Node::None, outer)?;
+        entries.push(Entry::other_name("excluded", self.model[id].items[0]));
+        let conflict = insert.on_conflict_clause().map(Node::OnConflictClause);
+        for node in insert.cols().iter().chain(conflict) {
+            self.own(id, node, &outer.inner(&entries))?;
+        }
+        self.returning(id, insert.returning_clause(), &mut entries, outer)
+    }
+
+    /// Its condition counts as one that restricts the target. What follows from that is for the cut to say.
+    fn merge(&mut self, id: QueryId, merge: &'a MergeStmt, outer: &Scope<'_, 'a>) -> Result<()> {
+        let mut entries = Vec::new();
+        let target = merge.relation().ok_or_else(Refusal::spelling)?;
+        let target = self.target(id, target, &mut entries)?;
+        self.from(id, merge.source_relation(), Seat::Trunk, &mut entries, outer)?;
+        self.conjuncts(
+            id,
+            merge.join_condition(),
+            &target,
+            Seat::Nullable,
+            &outer.inner(&entries),
+        )?;
+        for clause in merge.merge_when_clauses() {
+            self.own(id, Node::MergeWhenClause(clause), &outer.inner(&entries).ambiguous())?;
+        }
+        self.returning(id, merge.returning_clause(), &mut entries, outer)
+    }
+
+    fn returning(
+        &mut self,
+        id: QueryId,
+        clause: Option<&'a ReturningClause>,
+        entries: &mut Vec<Entry<'a>>,
+        outer: &Scope<'_, 'a>,
+    ) -> Result<()> {
+        let Some(clause) = clause else { return Ok(()) };
+        let renamed = clause.options().iter().filter_map(|it| it.value());
+        let target = self.model[id].items[0];
+        entries.extend(
+            ["old", "new"]
+                .into_iter()
+                .chain(renamed)
+                .map(|it| Entry::other_name(it, target)),
+        );
+        clause
+            .exprs()
+            .iter()
+            .try_for_each(|it| self.own(id, it, &outer.inner(entries)))
+    }
+
+    /// An expression of the query itself.
+    fn own(&mut self, id: QueryId, node: Node<'a>, scope: &Scope<'_, 'a>) -> Result<()> {
+        self.model[id].expressions.push(node);
+        self.expression(id, node, scope)
+    }
+
+    fn expression(&mut self, id: QueryId, root: Node<'a>, scope: &Scope<'_, 'a>) -> Result<()> {
+        let mut aggregates = Vec::new();
+        for node in own_nodes(root) {
+            let (subquery, role) = match node {
+                Node::SubLink(it) if it.sub_link_type == SubLinkType::EXISTS_SUBLINK => (it.subselect(), Role::Exists),
+                Node::SubLink(it) => (it.subselect(), Role::Other),
+                Node::JsonArrayQueryConstructor(it) => (it.query(), Role::Other),
+                _ => (Node::None, Role::Other),
+            };
+            if let Some(location) = subquery_location(node) {
+                let subquery = self.subquery(subquery, role, scope)?;
+                self.model.subqueries.insert(location, subquery);
+            }
+            if self.node(id, node, scope)? {
+                aggregates.push(node);
+            }
+        }
+        for node in aggregates {
+            // Queries have their numbers from the outside in.
+            let levels = self.model.uses(node).into_iter().map(|it| self.model[it.item()].level);
+            let level = levels.max().unwrap_or(id);
+            self.model.aggregates.extend(call_location(node).map(|at| (at, level)));
+            self.note(level, Trait::Grouped);
+            if level != id {
+                [level, id].into_iter().for_each(|it| self.note(it, Trait::Odd));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether it calls an aggregate.
+    fn node(&mut self, id: QueryId, node: Node<'a>, scope: &Scope<'_, 'a>) -> Result<bool> {
+        let constructor = match node {
+            Node::JsonArrayAgg(it) => it.constructor(),
+            Node::JsonObjectAgg(it) => it.constructor(),
+            _ => None,
+        };
+        match node {
+            Node::FuncCall(call) => return self.call(id, call),
+            Node::ColumnRef(name) => self.name(id, name, scope)?,
+            Node::TypeName(it) => {
+                let name = it
+                    .names()
+                    .iter()
+                    .next_back()
+                    .and_then(|it| it.sval())
+                    .unwrap_or_default();
+                // A table's row is a type of the same name.
+                let place = self
+                    .tables
+                    .reads
+                    .get(name)
+                    .filter(|_| !self.tables.relations.contains_key(name));
+                sees_no_shard(name, place)?;
+            }
+            Node::A_Indirection(it) => {
+                for name in it.indirection().iter().filter_map(Node::as_str) {
+                    if self.tables.row_functions.contains(name)
+                        || self.facts.function(name).aggregates != Aggregates::None
+                    {
+                        self.may_call(id, name)?;
+                    }
+                }
+            }
+            _ if constructor.is_some() => self.note(id, Trait::Unsteady),
+            _ => {}
+        }
+        Ok(constructor.is_some_and(|it| it.over().is_none()))
+    }
+
+    /// `row.name` may be a call.
+    fn may_call(&mut self, id: QueryId, name: &str) -> Result<()> {
+        [Trait::Odd, Trait::Unsteady]
+            .into_iter()
+            .for_each(|it| self.note(id, it));
+        sees_no_shard(name, self.tables.calls.get(name))
+    }
+
+    fn call(&mut self, id: QueryId, call: &FuncCall) -> Result<bool> {
+        let name = function_name(call);
+        let function = self.facts.function(name);
+        sees_no_shard(name, self.tables.calls.get(name))?;
+        sees_no_shard(name, Some(&Place::of_built_in(name)))?;
+        let looks_like_one =
+            call.agg_star || call.agg_distinct || call.agg_within_group || !call.agg_order().is_empty();
+        let is_aggregate = call.over().is_none() && (looks_like_one || function.aggregates == Aggregates::All);
+        if function.is_volatile || call.over().is_some() || is_aggregate && !COMBINED.contains(&name) {
+            self.note(id, Trait::Unsteady);
+        }
+        if function.aggregates == Aggregates::Some && !is_aggregate && call.over().is_none() {
+            self.may_call(id, name)?;
+        }
+        Ok(is_aggregate)
+    }
+
+    /// A query has what its subqueries have.
+    fn sum_up(&mut self, id: QueryId) {
+        let (model, query) = (&self.model, &self.model[id]);
+        let (mut outer, mut ctes, mut traits) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut below = [&query.arms[..], &query.ctes].concat();
+        for &item in &query.items {
+            match model[item].source {
+                Source::Table(it) => traits.extend((!matches!(it.kind, Kind::Catalog)).then_some(Trait::Reads)),
+                Source::Query(it) => below.push(it),
+                Source::Cte(it) => {
+                    below.push(it);
+                    ctes.insert(it);
+                }
+                Source::Function => {}
+            }
+        }
+        for root in query
+            .all_expressions()
+            .chain(query.items.iter().map(|it| model[*it].expression()))
+        {
+            outer.extend(model.uses(root));
+            below.extend(own_nodes(root).filter_map(|it| model.subquery(it)));
+        }
+        for it in below.into_iter().map(|it| &model[it]) {
+            outer.extend(&it.outer);
+            ctes.extend(&it.outer_ctes);
+            traits.extend([Trait::Reads, Trait::Unsteady].into_iter().filter(|what| it.is(*what)));
+        }
+        outer.retain(|it| model[it.item()].level < id);
+        ctes.retain(|it| !query.ctes.contains(it));
+        let query = &mut self.model[id];
+        (query.outer, query.outer_ctes) = (outer, ctes);
+        query.traits.extend(traits);
+    }
+}

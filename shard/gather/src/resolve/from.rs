@@ -1,0 +1,387 @@
+//! The relations and joins of a `FROM`.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{Alias, FuncCall, JoinExpr, RangeVar};
+use pg_raw_parse::raw::{BoolExprType, JoinType};
+use synapse_shard_cut::{Obstacle, Shards};
+
+use super::names::{Entry, Scope, uses};
+use super::{Resolver, sees_no_shard};
+use crate::facts::{Kind, function_name};
+use crate::model::{Column, Conjunct, Item, ItemId, Meaning, QueryId, Role, Seat, Source, Test, Trait};
+use crate::refusal::{Refusal, Result, require};
+
+/// Their values are equal only if they have the same shard.
+const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
+
+/// The items of a side of a join.
+#[derive(Clone, Default)]
+pub(super) struct Joined {
+    items: Vec<ItemId>,
+    /// Those that no outer join within it makes nullable.
+    solid: Vec<ItemId>,
+}
+
+impl Joined {
+    pub(super) fn add(&mut self, other: Joined) {
+        self.items.extend(other.items);
+        self.solid.extend(other.solid);
+    }
+
+    fn nullable(&self) -> Joined {
+        let (items, solid) = (self.items.clone(), Vec::new());
+        Joined { items, solid }
+    }
+}
+
+fn new_names(alias: Option<&Alias>) -> impl Iterator<Item = &str> {
+    alias.into_iter().flat_map(|it| it.colnames()).filter_map(Node::as_str)
+}
+
+impl<'a> Resolver<'a> {
+    pub(super) fn target(&mut self, id: QueryId, target: &'a RangeVar, entries: &mut Vec<Entry<'a>>) -> Result<Joined> {
+        let item = self.table(id, target)?;
+        let (Source::Table(table), place) = (
+            item.source,
+            self.tables.writes.get(target.relname().unwrap_or_default()),
+        ) else {
+            return Err(Refusal::spelling());
+        };
+        // A trigger that keeps to its row's shard key finds its rows in any cell.
+        let is_sharded = matches!(table.kind, Kind::Sharded { .. });
+        if place.is_some_and(|it| {
+            it.shards == Shards::All || is_sharded && it.main || !is_sharded && it.shards == Shards::Own
+        }) {
+            return Err(Obstacle::Code(table.name.clone()).into());
+        }
+        Ok(self.add_item(item, target.alias(), entries))
+    }
+
+    pub(super) fn from(
+        &mut self,
+        id: QueryId,
+        node: Node<'a>,
+        seat: Seat,
+        entries: &mut Vec<Entry<'a>>,
+        outer: &Scope<'_, 'a>,
+    ) -> Result<Joined> {
+        let (item, alias) = match node {
+            Node::JoinExpr(join) => return self.join(id, join, seat, entries, outer),
+            Node::RangeVar(it) => match self.cte(it, outer) {
+                Some(cte) => (self.result(id, Source::Cte(cte), cte, it.relname()), it.alias()),
+                None => (self.table(id, it)?, it.alias()),
+            },
+            Node::RangeTableSample(it) => {
+                let Node::RangeVar(table) = it.relation() else {
+                    return Err(Refusal::spelling());
+                };
+                let is_plain = it
+                    .method()
+                    .iter()
+                    .all(|it| matches!(it.as_str(), Some("system" | "bernoulli")));
+                let what =
+                    "the statement needs several cells, and only SYSTEM and BERNOULLI without REPEATABLE sample them";
+                require(is_plain && matches!(it.repeatable(), Node::None), what)?;
+                self.note(id, Trait::Unsteady);
+                self.expression(id, Node::NodeList(it.args()), outer)?;
+                (self.table(id, table)?, table.alias())
+            }
+            Node::RangeSubselect(it) => {
+                let seen = if it.lateral { &entries[..] } else { &[] };
+                let query = self.subquery(it.subquery(), Role::Other, &outer.inner(seen))?;
+                (self.result(id, Source::Query(query), query, None), it.alias())
+            }
+            _ => {
+                self.expression(id, node, &outer.inner(entries))?;
+                self.function(id, node)
+            }
+        };
+        Ok(self.add_item(Item { node, seat, ..item }, alias, entries))
+    }
+
+    /// A function, `XMLTABLE` or `JSON_TABLE`.
+    fn function(&self, level: QueryId, node: Node<'a>) -> (Item<'a>, Option<&'a Alias>) {
+        let mut item = item(level, Source::Function);
+        let alias = match node {
+            Node::RangeFunction(it) => {
+                let first = it.functions().first().and_then(|it| it.as_node_list()?.first());
+                item.name = first.and_then(|it| <&FuncCall>::try_from(it).ok()).map(function_name);
+                let is_scalar = !it.is_rowsfrom && item.name.is_some_and(|it| self.facts.function(it).is_scalar);
+                let only = it
+                    .alias()
+                    .and_then(Alias::aliasname)
+                    .or(item.name)
+                    .filter(|_| is_scalar);
+                let names = Vec::from_iter(
+                    only.into_iter()
+                        .chain(it.coldeflist().iter().filter_map(|it| it.colname())),
+                );
+                item.is_open = names.is_empty();
+                let counter = (it.ordinality && !item.is_open).then_some("ordinality");
+                item.columns = names
+                    .into_iter()
+                    .chain(counter)
+                    .map(|it| (it.to_owned(), None))
+                    .collect();
+                it.alias()
+            }
+            Node::RangeTableFunc(it) => {
+                item.name = Some("xmltable");
+                it.alias()
+            }
+            Node::JsonTable(it) => {
+                item.name = Some("json_table");
+                it.alias()
+            }
+            _ => None,
+        };
+        (item, alias)
+    }
+
+    fn cte(&self, relation: &RangeVar, scope: &Scope<'_, 'a>) -> Option<QueryId> {
+        let name = relation.relname().filter(|_| relation.schemaname().is_none());
+        let is_it = |id: &QueryId| matches!(self.model[*id].role, Role::Cte(it, _) if it.ctename() == name);
+        scope.levels().flat_map(|it| it.ctes).copied().find(is_it)
+    }
+
+    fn table(&mut self, id: QueryId, relation: &'a RangeVar) -> Result<Item<'a>> {
+        let table = self.facts.relation(relation)?;
+        let place = self.tables.reads.get(&table.name);
+        match table.kind {
+            // Its text is read instead.
+            Kind::View { .. } | Kind::Catalog => {}
+            Kind::Main => sees_no_shard(&table.name, place)?,
+            Kind::Reference | Kind::Sharded { .. } | Kind::Tenant { .. } => {
+                sees_no_shard(&table.name, place)?;
+                let what = format!(
+                    "the code behind {} needs cell main, and the statement needs others",
+                    table.name
+                );
+                require(!place.is_some_and(|it| it.main), &what)
+                    .map_err(|it| it.hint("Let its policies read only reference tables."))?;
+            }
+        }
+        Ok(Item {
+            node: Node::RangeVar(relation),
+            name: relation.relname(),
+            columns: table
+                .columns
+                .iter()
+                .map(|it| (it.name.clone(), Some(&*it.of_type)))
+                .collect(),
+            is_open: false,
+            ..item(id, Source::Table(table))
+        })
+    }
+
+    /// A subquery, or a `WITH` query. A recursive one may not be resolved yet, and then is open.
+    fn result(&self, id: QueryId, source: Source<'a>, query: QueryId, name: Option<&'a str>) -> Item<'a> {
+        let (model, query) = (&self.model, &self.model[query]);
+        let of_type = |meaning: &Option<Meaning>| {
+            let Column { item, at } = meaning.as_ref()?.exact?;
+            model[item].columns[at].1
+        };
+        let known = query.outputs.iter().filter(|_| !query.is(Trait::Open));
+        let mut item = Item {
+            name,
+            columns: known.map(|it| (it.name.clone(), of_type(&it.meaning))).collect(),
+            is_open: query.is(Trait::Open),
+            ..item(id, source)
+        };
+        if let Role::Cte(cte, _) = query.role {
+            item.is_open |= cte.search_clause().is_some() || cte.cycle_clause().is_some();
+            rename(&mut item, cte.aliascolnames().iter().filter_map(Node::as_str));
+        }
+        item
+    }
+
+    fn add_item(&mut self, mut item: Item<'a>, alias: Option<&'a Alias>, entries: &mut Vec<Entry<'a>>) -> Joined {
+        let id = ItemId(self.model.items.len());
+        item.name = alias.and_then(Alias::aliasname).or(item.name);
+        rename(&mut item, new_names(alias));
+        let table = match item.source {
+            Source::Table(table) => Some(table),
+            Source::Query(_) | Source::Cte(_) | Source::Function => None,
+        };
+        let column = |(at, (name, _)): (usize, &(String, _))| (name.clone(), Meaning::of(Column { item: id, at }));
+        entries.push(Entry {
+            name: item.name,
+            schema: table.filter(|_| alias.is_none()).map(|it| &*it.schema),
+            columns: item.columns.iter().enumerate().map(column).collect(),
+            items: vec![id],
+            open: Vec::from_iter(item.is_open.then_some(id)),
+            table: table.filter(|it| !matches!(it.kind, Kind::View { .. })).map(|_| id),
+            shows_columns: true,
+        });
+        self.model[item.level].items.push(id);
+        self.model.items.push(item);
+        let (items, solid) = (vec![id], vec![id]);
+        Joined { items, solid }
+    }
+
+    fn join(
+        &mut self,
+        id: QueryId,
+        join: &'a JoinExpr,
+        seat: Seat,
+        entries: &mut Vec<Entry<'a>>,
+        outer: &Scope<'_, 'a>,
+    ) -> Result<Joined> {
+        let is_leaf = seat == Seat::Trunk && !matches!(join.rarg(), Node::JoinExpr(_));
+        let seats = match join.jointype {
+            JoinType::JOIN_INNER => [seat, seat],
+            JoinType::JOIN_LEFT => [seat, if is_leaf { Seat::Left } else { Seat::Nullable }],
+            JoinType::JOIN_RIGHT => [Seat::Nullable, seat],
+            _ => [Seat::Nullable; 2],
+        };
+        let start = entries.len();
+        let left = self.from(id, join.larg(), seats[0], entries, outer)?;
+        let middle = entries.len();
+        let right = self.from(id, join.rarg(), seats[1], entries, outer)?;
+        let both = |mut left: Joined, right| {
+            left.add(right);
+            left
+        };
+        let (restricted, seat, all) = match join.jointype {
+            JoinType::JOIN_INNER => (both(left.clone(), right.clone()), seat, both(left, right)),
+            JoinType::JOIN_LEFT => (right.clone(), seats[1], both(left, right.nullable())),
+            JoinType::JOIN_RIGHT => (left.clone(), Seat::Nullable, both(left.nullable(), right)),
+            _ => (
+                Joined::default(),
+                Seat::Nullable,
+                both(left.nullable(), right.nullable()),
+            ),
+        };
+        self.conjuncts(id, join.quals(), &restricted, seat, &outer.inner(&entries[start..]))?;
+        let (mut entry, pairs) = self.merged(join, [&entries[middle - 1], &entries[entries.len() - 1]])?;
+        entries[start..].iter_mut().for_each(|it| it.shows_columns = false);
+        if let Some(alias) = join.join_using_alias() {
+            entries.push(Entry {
+                name: alias.aliasname(),
+                columns: entry.columns[..pairs.len()].to_vec(),
+                ..Entry::default()
+            });
+        }
+        pairs
+            .into_iter()
+            .for_each(|it| self.conjunct(id, Test::Using(it), &restricted, seat));
+        if let Some(alias) = join.alias() {
+            require(
+                entry.open.is_empty() || alias.colnames().is_empty(),
+                "a join renames columns that only the server knows",
+            )?;
+            entries.truncate(start);
+            entry.name = alias.aliasname();
+            entry
+                .columns
+                .iter_mut()
+                .zip(new_names(Some(alias)))
+                .for_each(|(it, name)| it.0 = name.to_owned());
+            all.items.iter().for_each(|it| self.model.items[it.0].is_hidden = true);
+            // Names count by their place now, so none may go.
+            let all_columns = uses(entry.columns.iter().flat_map(|(_, it)| it.uses.clone()));
+            let kept = Test::Using([all_columns, Meaning::default()]);
+            self.conjunct(id, kept, &Joined::default(), Seat::Nullable);
+        }
+        entries.push(entry);
+        Ok(all)
+    }
+
+    /// The entry of a join, and the pairs of columns that `USING` or `NATURAL` compares.
+    fn merged(&self, join: &'a JoinExpr, sides: [&Entry<'a>; 2]) -> Result<(Entry<'a>, Vec<[Meaning; 2]>)> {
+        let [left, right] = sides;
+        let mut names = Vec::from_iter(join.using_clause().iter().filter_map(|it| it.sval()));
+        let open = [&left.open[..], &right.open].concat();
+        if join.is_natural {
+            require(
+                open.is_empty(),
+                "NATURAL JOIN has a side whose columns only the server knows",
+            )?;
+            let common = left
+                .columns
+                .iter()
+                .filter(|(name, _)| right.columns.iter().any(|it| it.0 == *name));
+            names.extend(common.map(|(name, _)| &**name));
+        }
+        let side = |entry: &Entry<'_>, name| entry.column(name).unwrap_or_else(|| uses(entry.unknown()));
+        let pairs = Vec::from_iter(names.iter().map(|name| sides.map(|it| side(it, name))));
+        let merge = |(name, [left, right]): (&&str, &[Meaning; 2])| {
+            let [one, other] = [left, right].map(|it| it.exact.and_then(|it| self.model[it.item].columns[it.at].1));
+            let are_alike = one
+                .zip(other)
+                .is_some_and(|(one, other)| one == other || INTEGERS.contains(&one) && INTEGERS.contains(&other));
+            let exact = match join.jointype {
+                JoinType::JOIN_INNER | JoinType::JOIN_LEFT => left.exact,
+                JoinType::JOIN_RIGHT => right.exact,
+                _ => None,
+            };
+            let (uses, exact) = ([&left.uses[..], &right.uses].concat(), exact.filter(|_| are_alike));
+            ((*name).to_owned(), Meaning { uses, exact })
+        };
+        let others = left
+            .columns
+            .iter()
+            .chain(&right.columns)
+            .filter(|(name, _)| !names.contains(&&**name));
+        let entry = Entry {
+            columns: names.iter().zip(&pairs).map(merge).chain(others.cloned()).collect(),
+            items: [&left.items[..], &right.items].concat(),
+            open,
+            shows_columns: true,
+            ..Entry::default()
+        };
+        Ok((entry, pairs))
+    }
+
+    pub(super) fn conjuncts(
+        &mut self,
+        id: QueryId,
+        condition: Node<'a>,
+        restricted: &Joined,
+        seat: Seat,
+        scope: &Scope<'_, 'a>,
+    ) -> Result<()> {
+        match condition {
+            Node::None => Ok(()),
+            Node::BoolExpr(it) if it.boolop == BoolExprType::AND_EXPR => it
+                .args()
+                .iter()
+                .try_for_each(|it| self.conjuncts(id, it, restricted, seat, scope)),
+            _ => {
+                self.conjunct(id, Test::Node(condition), restricted, seat);
+                self.expression(id, condition, scope)
+            }
+        }
+    }
+
+    fn conjunct(&mut self, id: QueryId, test: Test<'a>, restricted: &Joined, seat: Seat) {
+        self.model[id].conjuncts.push(Conjunct {
+            test,
+            restricts: restricted.items.clone(),
+            filters: restricted.solid.clone(),
+            seat,
+        });
+    }
+}
+
+fn item(level: QueryId, source: Source<'_>) -> Item<'_> {
+    Item {
+        level,
+        node: Node::None,
+        name: None,
+        source,
+        columns: Vec::new(),
+        is_open: true,
+        is_hidden: false,
+        seat: Seat::Trunk,
+    }
+}
+
+fn rename<'n>(item: &mut Item<'_>, names: impl Iterator<Item = &'n str>) {
+    for (at, name) in names.enumerate() {
+        match item.columns.get_mut(at) {
+            Some(column) => name.clone_into(&mut column.0),
+            None => item.columns.push((name.to_owned(), None)),
+        }
+    }
+}

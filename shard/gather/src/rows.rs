@@ -1,0 +1,52 @@
+//! The rows of the parts, as the cells have sent them. No value is read.
+
+use std::collections::HashMap;
+
+/// About a thousand small values.
+const FEW_BYTES_MAX: usize = 4 << 10;
+
+/// A column of a part.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct PartColumn {
+    /// The number of the part.
+    pub part: usize,
+    /// Its place there.
+    pub at: usize,
+}
+
+impl PartColumn {
+    /// The name of the setting by which a later stage gets it.
+    #[must_use]
+    pub fn setting(self) -> String {
+        format!("synapse.part_{}_{}", self.part, self.at)
+    }
+}
+
+/// For each column the text of one array, with the elements of all cells.
+#[derive(Debug, Default)]
+pub struct Gathered(HashMap<PartColumn, Vec<u8>>);
+
+impl Gathered {
+    /// Adds a cell's array, which is NULL without rows. All columns of a part must get the cells in one order.
+    pub fn add(&mut self, column: PartColumn, array: Option<&[u8]>) {
+        let Some([b'{', elements @ ..]) = array else { return };
+        let all = self.0.entry(column).or_insert_with(|| b"{".to_vec());
+        all.last_mut()
+            .into_iter()
+            .filter(|it| **it == b'}')
+            .for_each(|it| *it = b',');
+        all.extend_from_slice(elements);
+    }
+
+    /// Whether a nested loop over them could take long.
+    #[must_use]
+    pub fn are_many(&self) -> bool {
+        self.0.values().any(|it| it.len() > FEW_BYTES_MAX)
+    }
+
+    /// The array of a column.
+    #[must_use]
+    pub fn get(&self, column: PartColumn) -> &[u8] {
+        self.0.get(&column).map_or(b"{}", Vec::as_slice)
+    }
+}

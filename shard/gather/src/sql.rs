@@ -1,0 +1,144 @@
+//! Texts with holes for what is known only later, and the edits that make them of the client's text.
+
+use std::cmp::Reverse;
+
+use crate::text::Span;
+
+/// A text with holes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sql(pub(crate) Vec<Bit>);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Bit {
+    Text(String),
+    /// A subquery in brackets with the rows of this part: all columns, or one. [`column`] gives their names.
+    Rows(usize, Option<usize>),
+    /// The type of this part's column.
+    Type(usize, usize),
+    /// Only for a cell that holds rows of shards which it does not serve.
+    Strays(String),
+}
+
+/// Joins texts and holes.
+macro_rules! sql {
+    ($($bit:expr),* $(,)?) => {
+        $crate::sql::Sql::join([$($crate::sql::Sql::from($bit)),*], "")
+    };
+}
+pub(crate) use sql;
+
+impl From<Bit> for Sql {
+    fn from(bit: Bit) -> Self {
+        Sql(vec![bit])
+    }
+}
+
+impl From<String> for Sql {
+    fn from(text: String) -> Self {
+        Bit::Text(text).into()
+    }
+}
+
+impl From<&str> for Sql {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl Sql {
+    pub(crate) fn join(all: impl IntoIterator<Item = Sql>, between: &str) -> Sql {
+        let mut joined = Sql::default();
+        for (at, it) in all.into_iter().enumerate() {
+            joined.push(if at == 0 { "" } else { between });
+            joined.push(it);
+        }
+        joined
+    }
+
+    pub(crate) fn push(&mut self, more: impl Into<Sql>) {
+        for bit in more.into().0 {
+            match (self.0.last_mut(), bit) {
+                (_, Bit::Text(text)) if text.is_empty() => {}
+                (Some(Bit::Text(last)), Bit::Text(text)) => last.push_str(&text),
+                (_, bit) => self.0.push(bit),
+            }
+        }
+    }
+
+    /// The parts whose rows it reads.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = usize> {
+        self.0.iter().filter_map(|bit| match bit {
+            Bit::Rows(part, _) => Some(*part),
+            Bit::Text(_) | Bit::Type(..) | Bit::Strays(_) => None,
+        })
+    }
+}
+
+/// The name of a part's column. No name of the client is likely to mean it.
+pub(crate) fn column(at: usize) -> String {
+    format!("synapse_{at}")
+}
+
+/// It means the same with any `standard_conforming_strings`.
+pub(crate) fn literal(text: &str) -> String {
+    match text.contains('\\') {
+        true => format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
+        false => format!("'{}'", text.replace('\'', "''")),
+    }
+}
+
+/// Changes of a text. They nest as the nodes do that they are for. Of two with one span the later is the outer one.
+#[derive(Debug, Default)]
+pub(crate) struct Edits(pub(crate) Vec<Edit>);
+
+#[derive(Debug)]
+pub(crate) struct Edit {
+    span: Span,
+    before: Sql,
+    /// `None` if the span itself goes.
+    after: Option<Sql>,
+}
+
+impl Edits {
+    pub(crate) fn replace(&mut self, span: Span, by: impl Into<Sql>) {
+        let (before, after) = (sql![" ", by.into(), " "], None);
+        self.0.push(Edit { span, before, after });
+    }
+
+    pub(crate) fn wrap(&mut self, span: Span, before: impl Into<Sql>, after: impl Into<Sql>) {
+        let (before, after) = (before.into(), Some(after.into()));
+        self.0.push(Edit { span, before, after });
+    }
+
+    pub(crate) fn is_replaced(&self, location: i32) -> bool {
+        let at = usize::try_from(location).unwrap_or_default();
+        self.0.iter().any(|it| it.after.is_none() && it.span.contains(&at))
+    }
+
+    /// A piece of the text with the edits within it.
+    pub(crate) fn apply(&self, text: &str, span: Span) -> Sql {
+        let is_within = |it: &&Edit| span.start <= it.span.start && it.span.end <= span.end;
+        let mut within = Vec::from_iter(self.0.iter().rev().filter(is_within));
+        within.sort_by_key(|it| (it.span.start, Reverse(it.span.end)));
+        let (mut out, mut done, mut open) = (Sql::default(), span.start, Vec::<(usize, &Sql)>::new());
+        for edit in within.into_iter().map(Some).chain([None]) {
+            let start = edit.map_or(span.end, |it| it.span.start);
+            if start < done {
+                continue;
+            }
+            while let Some((end, after)) = open.pop_if(|(end, _)| *end <= start) {
+                out.push(sql![&text[done..end.max(done)], after.clone()]);
+                done = end.max(done);
+            }
+            out.push(&text[done..start]);
+            done = start;
+            let Some(edit) = edit else { break };
+            out.push(edit.before.clone());
+            match &edit.after {
+                Some(after) => open.push((edit.span.end, after)),
+                None => done = edit.span.end,
+            }
+        }
+        out
+    }
+}

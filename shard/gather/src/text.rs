@@ -1,0 +1,329 @@
+//! Where a node stands in the text. The grammar says only where some nodes begin.
+//!
+//! So each likely piece is parsed by itself, and counts if it gives the node again: the law **pieces, not prints**.
+
+use std::ops::Range;
+
+use pg_raw_parse::{Node, ParseResult};
+use synapse_shard_cut::{Obstacle, children, tokens};
+
+use crate::refusal::{Refusal, Result};
+
+/// All walks recurse, and so does the comparison of two nodes.
+const DEPTH_MAX: usize = 300;
+/// How many words and brackets without a location may stand before a node's first location, and behind its last.
+const SLACK_MAX: usize = 32;
+const BEFORE_LOCATION: [&str; 9] = [
+    "(", "only", "lateral", "select", "all", "distinct", "on", "values", "from",
+];
+const AFTER_QUERY: [&str; 13] = [
+    ")",
+    "",
+    "union",
+    "intersect",
+    "except",
+    "order",
+    "limit",
+    "offset",
+    "fetch",
+    "for",
+    "on",
+    "returning",
+    "with",
+];
+const CLAUSES: [&str; 13] = [
+    "select",
+    "into",
+    "from",
+    "where",
+    "group",
+    "having",
+    "window",
+    "order",
+    "limit",
+    "offset",
+    "fetch",
+    "for",
+    "returning",
+];
+
+/// In bytes.
+pub(crate) type Span = Range<usize>;
+
+/// The tree of a text that is not too deep.
+pub(crate) fn parse(sql: &str) -> Result<ParseResult> {
+    let tree = pg_raw_parse::parse(sql).map_err(|_| Obstacle::Unparsed)?;
+    let mut open = Vec::from_iter(tree.stmts().map(|it| (inner(it), 0)));
+    while let Some((node, depth)) = open.pop() {
+        if depth == DEPTH_MAX {
+            return Err(Refusal::new(format!(
+                "the statement needs several cells, and nests deeper than {DEPTH_MAX} levels"
+            )));
+        }
+        open.extend(below(node).into_iter().map(|it| (it, depth + 1)));
+    }
+    Ok(tree)
+}
+
+/// The query that a statement runs.
+pub(crate) fn inner(node: Node<'_>) -> Node<'_> {
+    match node {
+        Node::ExplainStmt(it) => inner(it.query()),
+        Node::DeclareCursorStmt(it) => it.query(),
+        Node::CreateTableAsStmt(it) => it.query(),
+        Node::PrepareStmt(it) => it.query(),
+        Node::CopyStmt(it) => it.relation().map_or(it.query(), Node::RangeVar),
+        Node::ExecuteStmt(it) => Node::NodeList(it.params()),
+        Node::SelectStmt(_) | Node::InsertStmt(_) | Node::UpdateStmt(_) | Node::DeleteStmt(_) | Node::MergeStmt(_) => {
+            node
+        }
+        _ => Node::None,
+    }
+}
+
+fn below(node: Node<'_>) -> Vec<Node<'_>> {
+    match node {
+        Node::NodeList(list) => list.iter().collect(),
+        _ => children(node),
+    }
+}
+
+/// A node and all below it. `enters` says of each whether to go on there.
+pub(crate) fn nodes<'a>(root: Node<'a>, enters: impl Fn(Node<'a>) -> bool) -> impl Iterator<Item = Node<'a>> {
+    let mut open = vec![root];
+    std::iter::from_fn(move || {
+        let node = open.pop()?;
+        if enters(node) {
+            open.extend(below(node).into_iter().rev());
+        }
+        Some(node)
+    })
+}
+
+/// The nodes of an expression, without those of its subqueries.
+pub(crate) fn own_nodes(root: Node<'_>) -> impl Iterator<Item = Node<'_>> {
+    nodes(root, |it| !matches!(it, Node::SelectStmt(_)))
+}
+
+/// All that a node says but for its locations, and these. `name` can say what a column's name means, by its location.
+pub(crate) fn shape(node: Node<'_>, name: impl Fn(i32) -> Option<String>) -> (String, Vec<usize>) {
+    let (whole, mut shape, mut locations) = (format!("{node:?}"), String::new(), Vec::new());
+    let (mut is_quoted, mut is_escaped, mut column) = (false, false, None);
+    let mut rest = &*whole;
+    while let Some(next) = rest.chars().next() {
+        rest = &rest[next.len_utf8()..];
+        is_quoted ^= next == '"' && !is_escaped;
+        is_escaped = is_quoted && next == '\\' && !is_escaped;
+        let is_field = |field: &str| next == ':' && !is_quoted && shape.ends_with(field);
+        if is_field("ColumnRef { fields") {
+            column = Some(shape.len());
+        } else if is_field("location") || is_field("list_start") || is_field("list_end") {
+            let (number, after) = rest.split_once(',').unwrap_or((rest, ""));
+            let number = number.trim().parse().unwrap_or(-1);
+            locations.extend(usize::try_from(number).ok().filter(|_| is_field(" location")));
+            rest = after;
+            if let Some((start, meaning)) = column.take().and_then(|start| Some((start, name(number)?))) {
+                shape.replace_range(start.., &meaning);
+            }
+        }
+        shape.push(next);
+    }
+    (shape, locations)
+}
+
+/// A text, and its words and brackets.
+pub(crate) struct Text<'a> {
+    pub(crate) sql: &'a str,
+    tokens: Vec<Span>,
+    /// For each token the one behind it, or behind the bracket that it opens.
+    behind: Vec<usize>,
+}
+
+/// A clause of a statement, outside of all brackets.
+pub(crate) struct Clause {
+    word: &'static str,
+    /// Where the token before its first word ends.
+    pub(crate) before: usize,
+    /// All behind its first word.
+    pub(crate) content: Span,
+}
+
+/// The clauses of a statement, in their order.
+pub(crate) struct Clauses(Vec<Clause>);
+
+impl Clauses {
+    pub(crate) fn get(&self, word: &str) -> Result<&Clause> {
+        self.first_of(&[word]).ok_or_else(Refusal::spelling)
+    }
+
+    pub(crate) fn first_of(&self, words: &[&str]) -> Option<&Clause> {
+        self.0.iter().find(|it| words.contains(&it.word))
+    }
+}
+
+impl<'a> Text<'a> {
+    pub(crate) fn new(sql: &'a str) -> Result<Self> {
+        let tokens = tokens(sql.as_bytes()).ok_or_else(Refusal::spelling)?;
+        let (mut behind, mut open) = (Vec::from_iter(1..=tokens.len()), Vec::new());
+        for (at, token) in tokens.iter().enumerate() {
+            match &sql[token.clone()] {
+                "(" | "[" => open.push(at),
+                ")" | "]" => behind[open.pop().ok_or_else(Refusal::spelling)?] = at + 1,
+                _ => {}
+            }
+        }
+        Ok(Text { sql, tokens, behind })
+    }
+
+    /// Without comments and semicolons at its ends.
+    pub(crate) fn whole(&self) -> Span {
+        self.tokens.first().map_or(0, |it| it.start)..self.tokens.last().map_or(0, |it| it.end)
+    }
+
+    /// Empty behind the last.
+    fn word(&self, at: usize) -> &'a str {
+        self.tokens.get(at).map_or("", |it| &self.sql[it.clone()])
+    }
+
+    fn is(&self, at: usize, words: &[&str]) -> bool {
+        words.iter().any(|it| self.word(at).eq_ignore_ascii_case(it))
+    }
+
+    fn token_at(&self, location: usize) -> usize {
+        self.tokens.partition_point(|it| it.end <= location)
+    }
+
+    /// The first tokens of the pieces from this one to the end of its bracket.
+    fn pieces(&self, first: usize) -> impl Iterator<Item = usize> {
+        let all = std::iter::successors(Some(first), |at| self.behind.get(*at).copied());
+        all.take_while(|at| !self.is(*at, &[")", "]", ""]))
+    }
+
+    /// The spans of the pieces from this location on.
+    pub(crate) fn pieces_at(&self, location: usize) -> impl Iterator<Item = Span> {
+        let span = |at: usize| self.tokens[at].start..self.tokens[self.behind[at] - 1].end;
+        self.pieces(self.token_at(location)).map(span)
+    }
+
+    /// The token that stands so many before a location.
+    pub(crate) fn before(&self, location: usize, count: usize) -> Option<Span> {
+        self.tokens.get(self.token_at(location).checked_sub(count)?).cloned()
+    }
+
+    pub(crate) fn expression(&self, node: Node<'_>) -> Result<Span> {
+        let may_start = |at, first| at == first || self.is(at, &["("]);
+        // `timestamp` is the same type without these words.
+        let may_end = |behind| !self.is(behind, &["without"]);
+        self.find(node, "SELECT ", may_start, may_end, |statement| match statement {
+            Node::SelectStmt(it) if it.target_list().len() == 1 && it.from_clause().is_empty() => it
+                .target_list()
+                .first()
+                .filter(|it| it.name().is_none())
+                .map(|it| it.val()),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn query(&self, node: Node<'_>) -> Result<Span> {
+        let may_start = |at, _| self.is(at, &["(", "select", "values", "with"]);
+        self.find(
+            node,
+            "",
+            may_start,
+            |behind| self.is(behind, &AFTER_QUERY),
+            |it| Some(it),
+        )
+    }
+
+    /// A relation of a `FROM`, with its alias.
+    pub(crate) fn item(&self, node: Node<'_>) -> Result<Span> {
+        let is_table = matches!(
+            node,
+            Node::RangeVar(_) | Node::RangeTableSample(_) | Node::RangeFunction(_)
+        );
+        let may_start = |at, first| is_table && at == first || self.is(at, &["(", "only", "lateral"]);
+        let may_end = |behind| !self.is(behind, &["*"]);
+        self.find(node, "SELECT FROM ", may_start, may_end, |statement| match statement {
+            Node::SelectStmt(it) if it.from_clause().len() == 1 => it.from_clause().first(),
+            _ => None,
+        })
+    }
+
+    /// The statement with which the text ends.
+    pub(crate) fn tail(&self, node: Node<'_>) -> Result<Span> {
+        let (wanted, _) = shape(node, |_| None);
+        let mut spans = self
+            .pieces(0)
+            .take(SLACK_MAX)
+            .map(|at| self.tokens[at].start..self.whole().end);
+        let found = spans.find(|it| is_same(&wanted, &self.sql[it.clone()], |it| Some(it)));
+        found.ok_or_else(Refusal::spelling)
+    }
+
+    fn find(
+        &self,
+        node: Node<'_>,
+        before: &str,
+        may_start: impl Fn(usize, usize) -> bool,
+        may_end: impl Fn(usize) -> bool,
+        pick: fn(Node<'_>) -> Option<Node<'_>>,
+    ) -> Result<Span> {
+        let (wanted, locations) = shape(node, |_| None);
+        let (Some(first), Some(last)) = (locations.iter().min(), locations.iter().max()) else {
+            return Err(Refusal::spelling());
+        };
+        let (first, last) = (self.token_at(*first), self.token_at(*last));
+        let starts = (0..=first)
+            .rev()
+            .take_while(|at| *at == first || self.is(*at, &BEFORE_LOCATION));
+        for start in starts.take(SLACK_MAX).filter(|at| may_start(*at, first)) {
+            let ends = self.pieces(start).map(|at| self.behind[at]).filter(|end| *end > last);
+            for end in ends.take(SLACK_MAX).filter(|end| may_end(*end)) {
+                let span = self.tokens[start].start..self.tokens[end - 1].end;
+                if is_same(&wanted, &[before, &self.sql[span.clone()]].concat(), pick) {
+                    return Ok(span);
+                }
+            }
+        }
+        Err(Refusal::spelling())
+    }
+
+    /// All their first words are reserved. Such a word is a name only behind `AS` or a dot.
+    pub(crate) fn clauses(&self, span: &Span) -> Clauses {
+        let mut all = Vec::<Clause>::new();
+        for at in self.pieces(self.token_at(span.start)) {
+            let (token, previous) = (&self.tokens[at], at.wrapping_sub(1));
+            if token.start >= span.end {
+                break;
+            }
+            let is_number = || {
+                self.word(previous.wrapping_sub(1))
+                    .starts_with(|it: char| it.is_ascii_digit())
+            };
+            let is_name = self.is(previous, &["as"]) || self.is(previous, &["."]) && !is_number();
+            let begins = |word: &&str| match *word {
+                _ if is_name || !self.is(at, &[word]) || all.iter().any(|it| it.word == *word) => false,
+                "from" => !self.is(previous, &["distinct"]),
+                "group" | "order" => self.is(at + 1, &["by"]),
+                "for" => !self.is(previous, &["collation"]),
+                _ => true,
+            };
+            match (CLAUSES.into_iter().find(begins), all.last_mut()) {
+                (Some(word), _) => all.push(Clause {
+                    word,
+                    before: self.tokens.get(previous).map_or(0, |it| it.end),
+                    content: token.end..token.end,
+                }),
+                (None, Some(last)) => last.content.end = self.tokens[self.behind[at] - 1].end,
+                (None, None) => {}
+            }
+        }
+        Clauses(all)
+    }
+}
+
+fn is_same(wanted: &str, sql: &str, pick: fn(Node<'_>) -> Option<Node<'_>>) -> bool {
+    let tree = pg_raw_parse::parse(sql).ok().filter(|it| it.len() == 1);
+    let node = tree.as_ref().and_then(|it| pick(it.stmts().next()?));
+    node.is_some_and(|it| shape(it, |_| None).0 == wanted)
+}
