@@ -9,10 +9,12 @@ mod failures;
 mod ids;
 mod moves;
 mod points;
+mod queries;
 mod routes;
 mod shop;
 mod tenants;
 mod transactions;
+mod vectors;
 
 use std::collections::BTreeSet;
 

@@ -69,7 +69,7 @@ impl Raw {
         }
     }
 
-    /// `Q sql`, `Pname sql`, `Bname`, `Bname binary-parameter`, `Bname NULL`, `DSname`, `DP`, `E`, `CSname`, `d data`, `c`, `H` and `S`, with `|` between them.
+    /// `Q sql`, `Pname sql`, `Bname`, `Bname binary-parameter`, `Bname NULL`, `DSname`, `DP`, `E`, `Erows`, `CSname`, `d data`, `c`, `H` and `S`, with `|` between them.
     pub(crate) async fn send(&mut self, script: &str) {
         let mut out = Vec::new();
         for message in script.split('|') {
@@ -84,7 +84,7 @@ impl Raw {
                     format!("\0{name}\0\0\x01\0\x01\0\x01\0\0\0{length}{rest}\0\0")
                 }
                 "D" | "C" => format!("{name}\0"),
-                "E" => "\0".repeat(5),
+                "E" => format!("\0\0\0\0{}", char::from(name.parse::<u8>().unwrap_or(0))),
                 _ => rest.to_owned(),
             };
             put(&mut out, message.as_bytes()[0], &[&bytes(&body)]);

@@ -125,6 +125,10 @@ pub const ENDPOINT_REROUTED: &str = "synapse_endpoint_rerouted_total";
 pub const ENDPOINT_DISTRIBUTED: &str = "synapse_endpoint_distributed_commits_total";
 /// Deadlocks between cells that the endpoint has ended.
 pub const ENDPOINT_DEADLOCKS: &str = "synapse_endpoint_deadlocks_total";
+/// Statements by their route, in a cluster of several cells.
+pub const ENDPOINT_STATEMENTS: &str = "synapse_endpoint_statements_total";
+/// Snapshots of several cells that did not agree, and were taken again.
+pub const ENDPOINT_SNAPSHOTS_REPEATED: &str = "synapse_endpoint_snapshots_repeated_total";
 /// Logins that were refused.
 pub const ENDPOINT_REFUSED: &str = "synapse_endpoint_refused_total";
 /// Texts that the grammar has read.

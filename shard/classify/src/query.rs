@@ -3,7 +3,9 @@
 use std::collections::HashSet;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{FuncCall, RangeVar};
+use pg_raw_parse::list::NodeList;
+use pg_raw_parse::nodes::{FuncCall, RangeVar, SelectStmt};
+use pg_raw_parse::raw::A_Expr_Kind;
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
 use crate::catalog::SYSTEM_COLUMNS;
@@ -39,6 +41,9 @@ struct Named<'a> {
 impl Judge<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
     pub(crate) fn query(&mut self, root: Node<'_>) -> Effect {
+        if let Some((call, name)) = setting_by_row(root) {
+            return self.set_config(call, Some(name));
+        }
         let (mut effect, mut open) = (Effect::Read, vec![root]);
         let (mut lookup, mut named) = (Lookup::default(), Named::default());
         while let Some(node) = open.pop().filter(|_| self.nodes_left > 0) {
@@ -175,7 +180,7 @@ impl Judge<'_> {
             self.code |= Leaves::of_built_in(name);
         }
         match (name, self.catalog.functions.get(name)) {
-            ("set_config", _) => self.set_config(call),
+            ("set_config", _) => self.set_config(call, setting(call)),
             ("pg_export_snapshot", _) => self.leaves([SessionEffect::SharesSnapshot], Effect::Local),
             ("setseed" | "currval" | "lastval", _) => Effect::Local,
             _ if is_advisory && name.contains("_xact_") => Effect::Local,
@@ -201,8 +206,8 @@ impl Judge<'_> {
             .extend(unnamed.map(SessionEffect::ReadsSetting));
     }
 
-    fn set_config(&mut self, call: &FuncCall) -> Effect {
-        let (argument, name) = (|at| argument(call, at), setting(call));
+    fn set_config(&mut self, call: &FuncCall, name: Option<String>) -> Effect {
+        let argument = |at| argument(call, at);
         self.verdict.literals_matter = true;
         self.changes(name.as_deref());
         self.controls(Some(match argument(0) {
@@ -246,4 +251,35 @@ fn setting(call: &FuncCall) -> Option<String> {
         return None;
     };
     Some(name.val()?.string_value()?.to_lowercase())
+}
+
+/// `SELECT set_config(name, …) FROM pg_settings WHERE name = '…'`. In that way `pg_dump` sets what a server may lack.
+fn setting_by_row(root: Node<'_>) -> Option<(&FuncCall, String)> {
+    let select = <&SelectStmt>::try_from(root).ok()?;
+    let (Node::FuncCall(call), Node::RangeVar(table), Node::A_Expr(test)) = (
+        select.target_list().first()?.val(),
+        select.from_clause().first()?,
+        select.where_clause(),
+    ) else {
+        return None;
+    };
+    let is = |words: &NodeList, word| words.iter().map(Node::as_str).eq([Some(word)]);
+    let is_name = |it| matches!(it, Node::ColumnRef(it) if is(it.fields(), "name"));
+    let others = [select.group_clause(), select.distinct_clause(), select.window_clause()];
+    let tests = [select.having_clause(), select.limit_count(), select.limit_offset()];
+    let fits = select.target_list().len() + select.from_clause().len() == 2
+        && others.iter().all(|it| it.is_empty())
+        && tests.iter().all(|it| matches!(it, Node::None))
+        && select.sort_clause().is_empty()
+        && select.with_clause().is_none()
+        && select.into_clause().is_none()
+        && is(call.funcname(), "set_config")
+        && table.relname() == Some("pg_settings")
+        && is_name(call.args().first()?)
+        && call.args().iter().skip(1).all(|it| matches!(it, Node::A_Const(_)))
+        && test.kind == A_Expr_Kind::AEXPR_OP
+        && is(test.name(), "=")
+        && is_name(test.lexpr());
+    let Node::A_Const(name) = test.rexpr() else { return None };
+    fits.then_some((call, name.val()?.string_value()?.to_lowercase()))
 }

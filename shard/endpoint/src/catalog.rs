@@ -72,6 +72,11 @@ impl CatalogCopy {
         self.version.load(Ordering::Acquire)
     }
 
+    /// With a version that is not newer than it.
+    pub(crate) fn copy(&self) -> (u64, Arc<Catalog>) {
+        (self.version(), Arc::clone(&lock(&self.state).catalog))
+    }
+
     pub(crate) fn freshness(&self) -> Freshness {
         lock(&self.state).freshness()
     }

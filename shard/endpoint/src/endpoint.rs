@@ -25,6 +25,7 @@ use crate::contact::Contact;
 use crate::deadlocks::{self, Spans};
 use crate::metrics::Metrics;
 use crate::node_pools::Access;
+use crate::span::Plans;
 use crate::tls::Tls;
 use crate::user::User;
 use crate::{contact, listen, lock};
@@ -65,6 +66,7 @@ pub struct Endpoint {
     pub(crate) load: [AtomicU64; Shard::COUNT],
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
     pub(crate) catalog: CatalogCopy,
+    pub(crate) plans: Plans,
     pub(crate) memory: Arc<Budget>,
     /// The process ids for which other endpoints have carried out a cancel request.
     pub(crate) cancelled: broadcast::Sender<u32>,
@@ -98,6 +100,7 @@ impl Endpoint {
             load: [const { AtomicU64::new(0) }; Shard::COUNT],
             users: Mutex::default(),
             catalog: CatalogCopy::new(),
+            plans: Plans::default(),
             memory: Budget::new(usize::try_from(config.client_memory.0).unwrap_or(usize::MAX)),
             cancelled: broadcast::Sender::new(CANCELS_MAX),
             tls: Mutex::default(),
@@ -108,6 +111,10 @@ impl Endpoint {
             config,
             cluster,
         })
+    }
+
+    pub(crate) fn gather_limit(&self) -> usize {
+        usize::try_from(self.config.gather_limit.0).unwrap_or(usize::MAX)
     }
 
     /// Serves clients until `shutdown`.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synapse_engine_local::telemetry::{self as names, Counter};
+use synapse_shard_gather::Way;
 
 use crate::clients::Activity;
 use crate::node_pools::Access;
@@ -69,6 +70,10 @@ pub(crate) struct Metrics {
     pub(crate) rerouted: Counter,
     pub(crate) distributed: Counter,
     pub(crate) deadlocks: Counter,
+    // Statements by their route.
+    pub(crate) one_cell: Counter,
+    pub(crate) ways: [Counter; 3],
+    pub(crate) snapshots_repeated: Counter,
     // What became of transactions that lost their server.
     pub(crate) repeated: Counter,
     pub(crate) committed: Counter,
@@ -108,10 +113,26 @@ impl Endpoint {
             )
         };
         let families = self.of_ports().into_iter().chain(self.of_all());
-        families.chain(self.of_cells()).map(text).collect()
+        families
+            .chain(self.of_cells())
+            .chain([self.of_routes()])
+            .map(text)
+            .collect()
     }
 
-    fn of_cells(&self) -> [Family; 3] {
+    fn of_routes(&self) -> Family {
+        let ways = [Way::Spread, Way::Pushed, Way::Gathered].map(|it| (it.name(), &self.metrics.ways[it as usize]));
+        let routes = [("one_cell", &self.metrics.one_cell)].into_iter().chain(ways);
+        let samples = routes.map(|(route, it)| format!("{{route=\"{route}\"}} {}", it.get()));
+        (
+            names::ENDPOINT_STATEMENTS,
+            "counter",
+            "Statements by their route, with several cells",
+            samples.collect(),
+        )
+    }
+
+    fn of_cells(&self) -> [Family; 4] {
         let it = &self.metrics;
         [
             (
@@ -128,6 +149,11 @@ impl Endpoint {
                 names::ENDPOINT_DEADLOCKS,
                 "Deadlocks between cells that it has ended",
                 &it.deadlocks,
+            ),
+            (
+                names::ENDPOINT_SNAPSHOTS_REPEATED,
+                "Snapshots of several cells that were taken again, because a commit or a move was under way",
+                &it.snapshots_repeated,
             ),
         ]
         .map(|(name, help, counter)| (name, "counter", help, vec![format!(" {}", counter.get())]))

@@ -21,7 +21,7 @@ use crate::clients::{Activity, Client};
 use crate::directory::Seat;
 use crate::node_pools::{Access, NodePools};
 use crate::pump::Event;
-use crate::span::{Next, Reserved, Span};
+use crate::span::{Discords, Next, Reserved, Span};
 use crate::startup::Startup;
 use crate::types::NodeTypes;
 use crate::user::User;
@@ -56,6 +56,7 @@ pub(crate) struct Session {
     /// The other connections of a transaction in several cells.
     pub(crate) span: Option<Box<Span>>,
     pub(crate) reserved: Option<Box<Reserved>>,
+    pub(crate) discords: Option<Box<Discords>>,
 }
 
 /// Which server connection a session takes next.
@@ -154,6 +155,7 @@ impl Session {
             types: None,
             span: None,
             reserved: None,
+            discords: None,
         })
     }
 
@@ -161,7 +163,7 @@ impl Session {
         let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         self.client.waker.get_or_init(|| waker);
         while self.transaction().await.is_ok() {}
-        (self.span, self.reserved) = (None, None);
+        (self.span, self.reserved, self.discords) = (None, None, None);
         let said = Box::pin(timeout(GOODBYE_MAX, self.say_goodbye())).await;
         tracing::debug!(address = %self.client.who.address, ?said, "a client's session has ended");
     }
@@ -268,7 +270,7 @@ impl Session {
 
     /// The branches in other cells are closed first, which rolls them back.
     async fn end_turn(&mut self, step: Step, checkout: Checkout) -> Result<(), Over> {
-        (self.span, self.reserved) = (None, None);
+        (self.span, self.reserved, self.discords) = (None, None, None);
         match step {
             Step::Elsewhere => self.leave_cell(checkout).await,
             Step::Unfit => {
@@ -285,7 +287,10 @@ impl Session {
 
     fn ended(&mut self, checkout: &Checkout, took: Duration) {
         let was = std::mem::replace(&mut self.next, Connection::Any);
-        self.reserved = None;
+        (self.reserved, self.discords) = (None, None);
+        if let routed @ 1.. = self.relay.take_routed() {
+            self.endpoint.metrics.one_cell.add(routed);
+        }
         if let Some(shard) = self.relay.take_used_shard() {
             self.endpoint.load[usize::from(shard.0)].fetch_add(1, Ordering::Relaxed);
         }

@@ -1,19 +1,25 @@
 //! The connections of a transaction in several cells. The relay works on one, and the others are parked here.
 
+mod across;
 mod ask;
 mod broadcast;
 mod commit;
 mod copy;
 mod join;
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_relay::{End, Problem, Row, Step, Task};
+use synapse_shard_map::Snapshot;
+use synapse_shard_relay::{End, Isolation, Problem, Row, Step, Task};
 use synapse_shard_socket::now;
 use synapse_shard_span::Backend;
 
 use crate::deadlocks::Watch;
 use crate::session::{Checkout, Session};
+use across::{Branches, Spread};
+pub(crate) use across::{Discords, Plans};
 use ask::{Asker, Failure};
 pub(crate) use join::Reserved;
 
@@ -22,6 +28,10 @@ pub(crate) struct Span {
     pub(crate) watch: Watch,
     /// The digests of the changes of `main` that the other cells have followed.
     batches: Vec<[u8; 32]>,
+    /// Under `REPEATABLE READ`: those of all branches, once they have been found to agree.
+    snapshots: Vec<Snapshot>,
+    /// By the names of the client's portals.
+    spreads: BTreeMap<Box<[u8]>, Spread>,
 }
 
 /// How a turn goes on after a task.
@@ -64,6 +74,8 @@ impl Session {
             Box::new(Span {
                 parked: Vec::new(),
                 batches: Vec::new(),
+                snapshots: Vec::new(),
+                spreads: BTreeMap::new(),
                 watch: Watch::new(&self.endpoint, &self.client),
             })
         });
@@ -80,6 +92,7 @@ impl Session {
                 Next::Leave
             }
             Err(Failure::Refused(problem)) => Next::Step(Step::Lost(Some(Box::new(problem)))),
+            Err(Failure::Left) => Next::Step(Step::End),
             Err(Failure::Lost) => Next::Step(Step::Lost(None)),
         }
     }
@@ -95,6 +108,9 @@ impl Session {
             Task::Copy => self.copy(span, active).await,
             Task::Broadcast => self.broadcast(span, active).await,
             Task::EachCell => self.run_in_each_cell(span, active).await,
+            Task::Across => Box::pin(Branches::new(self, span, active).across()).await,
+            Task::Fetch => Box::pin(Branches::new(self, span, active).fetch()).await,
+            Task::Snapshots => Box::pin(Branches::new(self, span, active).prepare_reads()).await,
             Task::Commit => self.commit(span, active).await,
             Task::RollBack => self.roll_back(span, active, End::RolledBack).await,
         }
@@ -109,16 +125,18 @@ impl Session {
         if !may_join {
             return Ok(());
         }
-        if span.branch(active, cell).is_none() {
-            match self.join(span, active, cell).await {
-                Ok(branch) => span.parked.push(branch),
-                Err(Failure::Refused(problem)) => {
-                    self.binding(active).cannot_switch(problem);
-                    return Ok(());
-                }
-                Err(failure) => return Err(failure),
+        let mut branches = Branches::new(self, span, active);
+        let joined = match branches.session.relay.isolation() {
+            Isolation::RepeatableRead if branches.session.relay.home() != Some(cell) => {
+                Box::pin(branches.join_together(cell)).await
             }
+            Isolation::ReadCommitted | Isolation::RepeatableRead | Isolation::Serializable => branches.join(cell).await,
+        };
+        if let Err(Failure::Refused(problem)) = joined {
+            self.binding(active).cannot_switch(problem);
+            return Ok(());
         }
+        joined?;
         span.activate(active, cell);
         let sql = self.binding(active).catch_up();
         if !sql.is_empty() {
@@ -134,7 +152,7 @@ impl Session {
         self.is(active.activity(), now());
     }
 
-    /// Learns the transaction's settings, if they may have changed. Returns whether it can have several cells.
+    /// Learns the transaction's settings, if they may have changed. Returns false if it should first try to do with one cell.
     async fn read_home(&mut self, span: &mut Span, active: &mut Checkout) -> Result<bool, Failure> {
         let (here, home) = (active.node_pools.cell, self.relay.home().ok_or(Failure::Lost)?);
         span.activate(active, home);

@@ -339,7 +339,7 @@ impl Binding<'_> {
         let exchange = &mut relay.exchange;
         (exchange.outcome, exchange.flow, exchange.owed) =
             (exchange.outcome.after_error(), exchange.flow.min(Flow::Eager), None);
-        (exchange.splitting, exchange.copying) = (None, None);
+        (exchange.splitting, exchange.across, exchange.copying) = (None, None, None);
         relay.transaction.undone = true;
         if let Some(span) = relay.span() {
             span.failed(backend.cell);

@@ -19,6 +19,8 @@ pub(crate) struct Check {
     pub(crate) shards: ShardSet,
     /// Whether it does not run as it is. Its parts have their own checks.
     pub(crate) is_split: bool,
+    /// The same for a statement that the endpoint cuts.
+    pub(crate) is_across: bool,
     pub(crate) broadcast: Broadcast,
 }
 
@@ -28,6 +30,7 @@ impl Check {
             route,
             shards,
             is_split: false,
+            is_across: false,
             broadcast: Broadcast::None,
         }
     }

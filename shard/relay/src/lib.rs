@@ -29,6 +29,7 @@
     reason = "most kinds of messages are passed on unread"
 )]
 
+mod across;
 mod answers;
 mod aside;
 mod backend;
@@ -59,13 +60,14 @@ mod tenants;
 mod types;
 pub mod wire;
 
-pub use aside::{Aside, Row};
+pub use across::{Across, Bound, Outcome, PLAN_FOR_ROWS, Rest, Results};
+pub use aside::{Aside, Keep, Room, Row};
 pub use backend::{Backend, FindPrepared};
 pub use commit::CommitId;
 pub use loss::{Loss, rolled_back};
 pub use relay::{Binding, Need, Pooling, Relay, Step};
 pub use settings::Settings;
-pub use span::{End, Task};
+pub use span::{End, Isolation, Task};
 pub use wire::Problem;
 
 #[cfg(test)]

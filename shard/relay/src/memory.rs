@@ -43,7 +43,7 @@ impl Relay {
 pub(crate) fn out_of_memory(Exhausted { wanted, free }: Exhausted) -> Problem {
     Problem::new(
         "53200",
-        "the endpoint is out of memory for its clients' messages and prepared statements",
+        "the endpoint is out of memory for its clients' messages, rows and prepared statements",
     )
     .detail(&format!(
         "This session needs {} kB, and {} kB are free.",

@@ -80,6 +80,7 @@ pub struct Relay {
     pub(crate) drawn_with: Option<Box<Needs>>,
     /// That of the last transaction, until the endpoint has counted it.
     pub(crate) used_shard: Option<Shard>,
+    pub(crate) routed: u64,
     pub(crate) path: Path,
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
 
+use crate::across::Outcome;
 use crate::backend::{Answer, Expected, Pin};
 use crate::broadcast::Tag;
 use crate::keys::Arguments;
@@ -142,15 +143,20 @@ impl Binding<'_> {
         if begins_statement && !self.relay.exchange.session_effects.is_empty() {
             self.goes_on_after_reset();
         }
-        if self.relay.map.is_some() && self.is_split(message) {
+        if self.relay.map.is_some() {
             let (portal, limit) = text(message.body);
             let limit = limit
                 .first_chunk()
-                .and_then(|it| usize::try_from(i32::from_be_bytes(*it)).ok());
-            let portal = (message.tag == FromClient::Execute).then_some(portal);
-            return self.split(portal, limit.filter(|it| *it > 0).unwrap_or(usize::MAX));
+                .and_then(|it| u32::try_from(i32::from_be_bytes(*it)).ok());
+            let limit = limit.filter(|it| *it > 0);
+            if self.is_spread(message) {
+                return self.fetch(portal, limit.map(u64::from));
+            } else if self.is_split(message) {
+                let portal = (message.tag == FromClient::Execute).then_some(portal);
+                return self.split(portal, limit.map_or(usize::MAX, |it| it as usize));
+            }
         }
-        if let Some(home) = self.relay.home() {
+        if let Some(home) = self.relay.home().filter(|_| self.relay.exchange.across.is_none()) {
             self.find_branch(message, home, cache)?;
         }
         let (first, rest) = text(message.body);
@@ -178,6 +184,20 @@ impl Binding<'_> {
             (tag, _) => self.send(tag, &[message.body], Answer::Passed),
         }
         Ok(())
+    }
+
+    /// Whether this message asks for rows of several cells. In a failed transaction the server refuses it.
+    fn is_spread(&mut self, message: Request<'_>) -> bool {
+        let has_failed = self.relay.exchange.block == Status::Failed;
+        let Some(span) = self.relay.span().filter(|it| !it.spreads.is_empty()) else {
+            return false;
+        };
+        match (message.tag, text(message.body).0) {
+            (FromClient::Execute, name) => return span.spreads.contains(name) && !has_failed,
+            (FromClient::Close, [PORTAL, name @ ..]) | (FromClient::Bind, name) => drop(span.spreads.remove(name)),
+            _ => {}
+        }
+        false
     }
 
     /// Whether this message runs a statement that is split.
@@ -218,6 +238,9 @@ impl Binding<'_> {
     fn query(&mut self, sql: &[u8], cache: &mut Cache) -> Sent {
         self.drain()?;
         self.relay.exchange.query = SimpleQuery::Begun;
+        if let Some(outcome) = self.outcome() {
+            return self.query_across(outcome, cache);
+        }
         let verdict = cache.verdict(sql, self.relay.lexing);
         let body = verdict.route.as_ref().and_then(|it| it.body.clone());
         match body
@@ -237,6 +260,8 @@ impl Binding<'_> {
             self.relay.names.set(b"", None);
             self.relay.exchange.splitting = Some(Splitting::of_query(verdict, sql));
             return self.split(None, usize::MAX);
+        } else if check.as_ref().is_some_and(|it| it.is_across) {
+            self.begin_across(verdict, Arguments::of_query(sql), None)?;
         }
         self.provide_for(verdict)?;
         let is_first = !self.relay.transaction.commit.may_have_happened();
@@ -254,6 +279,7 @@ impl Binding<'_> {
         self.leaves(&verdict.session_effects);
         self.note_controls(verdict);
         self.skim(&verdict.session_effects, sql);
+        self.count_route(check.as_ref());
         self.relay.exchange.rows = Rows::of(&verdict.session_effects);
         self.relay.names.set(b"", None);
         self.backend.has_unnamed = false;
@@ -276,9 +302,26 @@ impl Binding<'_> {
         if self.relay.exchange.parameters.is_some() {
             self.drain()?;
         }
+        let outcome = self.outcome();
+        if let Some(Outcome::Rest(rest)) = outcome {
+            let verdict = self.bind_across(portal, &rest, cache)?;
+            self.bound(portal, Some(verdict));
+            return Ok(());
+        }
         let (name, arguments) = text(rest);
         let (on_server, verdict) = self.ensure(name, following.first() == Some(&FromClient::Describe.into()), cache)?;
-        let check = self.route_bind(name, arguments)?;
+        let check = outcome
+            .as_ref()
+            .map_or_else(|| self.route_bind(name, arguments), |_| Ok(None))?;
+        if check.as_ref().is_some_and(|it| it.is_across)
+            && let Some(named) = self.relay.names.get(name).cloned()
+        {
+            self.begin_across(
+                &named.statement.verdict,
+                Arguments::of_bind(&named, arguments),
+                Some(portal),
+            )?;
+        }
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
         if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.session_effects.is_empty()) {
             self.provide_for(verdict)?;
@@ -305,17 +348,24 @@ impl Binding<'_> {
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
             Answer::Passed,
         );
-        self.note_portal(portal);
+        self.count_route(check.as_ref());
         if let Some(splitting) = splitting {
             self.relay.routing().span.splits.insert(portal.into(), splitting);
+        } else if self.relay.exchange.across.take().is_some() {
+            self.relay.routing().span.spreads.insert(portal.into());
         }
+        self.bound(portal, verdict);
+        Ok(())
+    }
+
+    fn bound(&mut self, portal: &[u8], verdict: Option<Arc<Verdict>>) {
+        self.note_portal(portal);
         let transaction = &mut self.relay.transaction;
         match verdict {
             _ if portal.is_empty() => transaction.unnamed_portal = verdict,
             Some(verdict) => drop(transaction.portals.insert(portal.into(), verdict)),
             None => drop(transaction.portals.remove(portal)),
         }
-        Ok(())
     }
 
     fn execute(&mut self, portal: &[u8], body: &[u8]) -> Sent {

@@ -17,10 +17,15 @@ use crate::keys::Arguments;
 use crate::misrouted::moved;
 use crate::names::Named;
 use crate::requests::{Sent, Stalled};
-use crate::span::{Span, needs_home};
+use crate::span::{Isolation, Span, needs_home};
 use crate::state::Status;
 use crate::wire::{FromClient, FromServer, Request, text};
 use crate::{Binding, Pooling, Problem, Relay, Step};
+
+pub(crate) const EVERYTHING: Needs = Needs {
+    main: true,
+    shards: ShardSet::ALL,
+};
 
 /// What is known of a transaction's cells. All but its span and the shards that it has entered and locked outlasts a repeat.
 #[derive(Debug, Default)]
@@ -32,8 +37,8 @@ pub(crate) struct Routing {
     pub(crate) entered: ShardSet,
     pub(crate) locked: ShardSet,
     pub(crate) span: Span,
-    /// Whether it is known to have one snapshot.
-    pub(crate) is_isolated: bool,
+    /// As far as that is known.
+    pub(crate) isolation: Isolation,
     /// Whether it has begun again in the cell of a statement that changes the session.
     has_moved_home: bool,
     stage: Stage,
@@ -290,12 +295,8 @@ impl Binding<'_> {
         let Some(map) = &self.relay.map else {
             return Ok(None);
         };
-        let everything = Needs {
-            main: true,
-            shards: ShardSet::ALL,
-        };
         let is_usable =
-            |route: &Arc<Route>| !route.is_outdated || map.find(everything) == Found::Cell(self.backend.cell);
+            |route: &Arc<Route>| !route.is_outdated || map.find(EVERYTHING) == Found::Cell(self.backend.cell);
         if let Some(route) = verdict.route.clone().filter(is_usable) {
             return self.route_by(route, arguments, Some(verdict));
         }
@@ -311,6 +312,7 @@ impl Binding<'_> {
         verdict: Option<&Verdict>,
     ) -> Result<Option<Check>, Stalled> {
         self.know_path(&route)?;
+        self.prepare_reads(&route)?;
         let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
         let needs = needs | self.relay.path.needs(&route);
         self.await_broadcast(needs)?;
@@ -319,6 +321,12 @@ impl Binding<'_> {
             Some(Found::Several(..)) if route.split.is_some() => {
                 return Ok(Some(Check {
                     is_split: true,
+                    ..Check::of(route, ShardSet::EMPTY)
+                }));
+            }
+            Some(Found::Several(..)) if route.crossing.is_some() && verdict.is_some() => {
+                return Ok(Some(Check {
+                    is_across: true,
                     ..Check::of(route, ShardSet::EMPTY)
                 }));
             }
@@ -372,15 +380,13 @@ impl Binding<'_> {
         let all = self.relay.routing().needs | needs;
         let together = self.relay.map.as_ref().map_or(found, |map| map.find(all));
         let routing = self.relay.routing();
-        let is_alone = home.is_none() || routing.is_isolated;
+        let is_isolated = routing.isolation != Isolation::ReadCommitted;
+        let is_alone = home.is_none() || is_isolated && routing.span.is_alone();
         routing.wanted = needs;
         let cell = match (found, together) {
             (_, Found::Cell(cell)) if cell == here && home.is_none() => here,
             (_, Found::Cell(cell))
-                if cell != here
-                    && is_alone
-                    && can_start_over
-                    && (routing.stage != Stage::Answered || routing.is_isolated) =>
+                if cell != here && is_alone && can_start_over && (routing.stage != Stage::Answered || is_isolated) =>
             {
                 return self.start_over_for(all);
             }
@@ -457,7 +463,16 @@ fn cannot_leave(wanted: CellName, home: CellName) -> Problem {
 
 fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 2]) -> Problem {
     if let Some(obstacle) = obstacle {
-        let detail = format!("The cells {one} and {other} both serve shards, and a statement runs in one cell.");
+        if !route.is_lone && *obstacle != Obstacle::Unparsed {
+            let problem = Problem::new(
+                "0A000",
+                "the text has several statements, and one of them needs several cells",
+            );
+            return problem
+                .detail(&format!("In it {}.", obstacle.what()))
+                .hint("Send them one by one.");
+        }
+        let detail = format!("The cells {one} and {other} both serve shards, and this text runs in one cell.");
         return Problem::new("0A000", obstacle.what())
             .detail(&detail)
             .hint(&obstacle.hint());

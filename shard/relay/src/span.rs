@@ -24,6 +24,18 @@ pub use tasks::End;
 /// Each further cell gets all open savepoints, and all settings.
 const FOLLOWED_MAX: usize = 10_000;
 
+/// Why no further cell can follow a transaction, and the way out.
+type Obstacle = (&'static str, &'static str);
+const ONE_BY_ONE: &str = "Give each shard key a transaction of its own.";
+const SERIALIZABLE: Obstacle = (
+    "Under SERIALIZABLE no cell would see the conflicts in another.",
+    "Use REPEATABLE READ and row locks, or give each shard key a transaction of its own.",
+);
+const SHARED_SNAPSHOT: Obstacle = (
+    "It has exported or imported a snapshot, which only one server has.",
+    "Read all in one transaction. Run pg_dump without --jobs.",
+);
+
 /// What the endpoint has to do with a transaction's connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Task {
@@ -39,10 +51,38 @@ pub enum Task {
     Broadcast,
     /// They run the next statement, each on a connection of its own: [`Relay::take_for_each_cell`].
     EachCell,
+    /// The next statement needs several cells: [`Relay::across`], then [`Relay::across_ended`] or [`Binding::across_failed`].
+    Across,
+    /// The client wants rows of the portals that such a statement has in the cells: [`Relay::fetching`], then the same.
+    Fetch,
+    /// The transaction will read all cells. If it has one snapshot, they take theirs now, while it can still be repeated.
+    Snapshots,
     /// All commit: [`Binding::vote`], then [`Binding::span_ended`].
     Commit,
     /// All roll back, then [`Binding::span_ended`].
     RollBack,
+}
+
+/// That of a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Isolation {
+    /// Each statement has its own snapshots.
+    #[default]
+    ReadCommitted,
+    /// All cells take theirs together, when it needs its second.
+    RepeatableRead,
+    /// It stays in one cell.
+    Serializable,
+}
+
+/// Whether a transaction has said that it will read all cells.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Reads {
+    #[default]
+    Unknown,
+    Announced,
+    /// The endpoint has had [`Task::Snapshots`].
+    Prepared,
 }
 
 /// What further cells need to know of a transaction.
@@ -64,8 +104,8 @@ pub(crate) struct Span {
     version: u64,
     /// What they were in the home at a version.
     settings: Option<(u64, Settings)>,
-    /// Why no further cell could follow it.
-    obstacle: Option<&'static str>,
+    obstacle: Option<Obstacle>,
+    pub(crate) reads: Reads,
     /// The cells of its portals and cursors.
     portals: BTreeMap<Box<[u8]>, CellName>,
     /// The cursors that no rollback can have closed.
@@ -75,6 +115,8 @@ pub(crate) struct Span {
     pub(crate) broadcasting: Broadcasting,
     /// The portals whose statements are split. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
+    /// The portals that stand for those of several cells. No server runs these either.
+    pub(crate) spreads: BTreeSet<Box<[u8]>>,
 }
 
 #[derive(Debug, Default)]
@@ -110,10 +152,11 @@ impl Span {
                 self.undone();
             }
             Control::ClosesAll => followers.for_each(Follower::close_all),
-            _ => (self.marks, self.portals, self.splits, self.cursors) = Default::default(),
+            _ => (self.marks, self.portals, self.splits, self.spreads, self.cursors) = Default::default(),
         }
         if self.marks.count() > FOLLOWED_MAX && self.home.is_none() {
-            (self.marks, self.obstacle) = (Marks::default(), Some("It has more than 10,000 open savepoints."));
+            self.marks = Marks::default();
+            self.obstacle = Some(("It has more than 10,000 open savepoints.", ONE_BY_ONE));
         }
         Some(control)
     }
@@ -143,6 +186,10 @@ impl Span {
         std::mem::take(&mut self.has_undone).then_some(Step::Span(Task::Undo))
     }
 
+    pub(crate) fn is_alone(&self) -> bool {
+        self.branches.len() <= 1
+    }
+
     /// A parked branch writes.
     pub(crate) fn writes_in(&mut self, cell: CellName) {
         self.branches.entry(cell).or_default().wrote = true;
@@ -155,13 +202,17 @@ impl Span {
             .is_some_and(|it| it.follower == self.marks.follower())
     }
 
-    /// The error of a `DECLARE` whose name is taken in another cell.
+    /// The error of a `DECLARE` whose name is taken in another cell, or of a `FETCH` that would see one cell.
     fn taken_name(&self, verdict: &Verdict, cell: CellName) -> Option<Problem> {
         let is_elsewhere = |name: &String| self.portals.get(name.as_bytes()).is_some_and(|it| *it != cell);
         match verdict.controls.first()? {
             Control::Declares(name) if self.cursors.contains(name) && is_elsewhere(name) => {
                 Some(Problem::new("42P03", format!("cursor \"{name}\" already exists")))
             }
+            Control::Fetches(name) if self.spreads.contains(name.as_bytes()) => Some(
+                Problem::new("0A000", format!("the portal \"{name}\" has rows of several cells"))
+                    .hint("Read it with Execute, or use DECLARE."),
+            ),
             _ => None,
         }
     }
@@ -207,6 +258,25 @@ impl Relay {
         self.transaction.routing.as_mut().map(|it| &mut it.span)
     }
 
+    /// That of its transaction, once the home has been asked.
+    #[must_use]
+    pub fn isolation(&self) -> Isolation {
+        let routing = self.transaction.routing.as_ref();
+        routing.map(|it| it.isolation).unwrap_or_default()
+    }
+
+    /// Why no other cell can take part in its transaction.
+    pub fn obstacle(&mut self) -> Option<Problem> {
+        let is_serializable = self.isolation() == Isolation::Serializable;
+        let (why, hint) = self
+            .routing()
+            .span
+            .obstacle
+            .or(is_serializable.then_some(SERIALIZABLE))?;
+        let what = "the statement needs several cells, and its transaction cannot go on there";
+        Some(Problem::new("0A000", what).detail(why).hint(hint))
+    }
+
     /// The cell in which its transaction has begun, if that has several.
     #[must_use]
     pub fn home(&self) -> Option<CellName> {
@@ -225,7 +295,8 @@ impl Binding<'_> {
             match control {
                 Control::Sets(name) if span.names.len() < FOLLOWED_MAX => drop(span.names.insert(name.clone())),
                 Control::Sets(_) | Control::SetsByParameter(_) | Control::SetsUnknown => {
-                    span.obstacle = Some("It has changed a setting whose name is neither a constant nor a parameter.");
+                    let why = "It has changed a setting whose name is neither a constant nor a parameter.";
+                    span.obstacle = Some((why, ONE_BY_ONE));
                 }
                 Control::SetsByCode(names) => {
                     span.names.extend(names.iter().cloned());
@@ -247,6 +318,9 @@ impl Binding<'_> {
                 Control::Fetches(_) => {}
                 _ => span.sent.push_back(control.clone()),
             }
+        }
+        if verdict.session_effects.contains(&SessionEffect::SharesSnapshot) {
+            span.obstacle = Some(SHARED_SNAPSHOT);
         }
         if verdict.session_effects.contains(&SessionEffect::ResetAll) {
             span.names
@@ -339,7 +413,7 @@ impl Binding<'_> {
     /// Lets a statement go on only in this cell, or says why it cannot run there.
     pub(crate) fn join(&mut self, cell: CellName, verdict: Option<&Verdict>) -> Result<Option<Problem>, Stalled> {
         let (here, routing) = (self.backend.cell, self.relay.routing());
-        let (span, is_isolated) = (&routing.span, routing.is_isolated);
+        let (span, isolation) = (&routing.span, routing.isolation);
         if span.home.is_none() && cell == here {
             return Ok(None);
         } else if let Some(problem) = verdict.and_then(|it| span.taken_name(it, cell)) {
@@ -354,11 +428,8 @@ impl Binding<'_> {
                 "Send BEGIN, COMMIT and ROLLBACK as statements of their own, without AND CHAIN. PREPARE TRANSACTION \
                  works only for rows of cell main.",
             ),
-            Some(why) => (why, "Give each shard key a transaction of its own."),
-            None if is_away && is_isolated => (
-                "Under REPEATABLE READ and SERIALIZABLE a transaction has one snapshot, and each cell would take its own.",
-                "Use READ COMMITTED, or give each shard key a transaction of its own.",
-            ),
+            Some(obstacle) => obstacle,
+            None if is_away && isolation == Isolation::Serializable => SERIALIZABLE,
             None if is_away && !span.names.is_empty() && has(|it| undoes(it) && it.effect != Effect::Local) => (
                 "The cell would lose the transaction's settings in the middle of the text.",
                 "Send ROLLBACK TO as a statement of its own.",

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
 use crate::Problem;
+use crate::across::Stage;
+use crate::aside::Room;
 use crate::broadcast::Framing;
 use crate::checks::Spliced;
 use crate::commit::Commit;
@@ -75,6 +77,10 @@ pub(crate) struct Exchange {
     pub(crate) cancelled_for: Option<Box<Problem>>,
     /// The statement at the cursor, if its rows go to several cells.
     pub(crate) splitting: Option<Box<Splitting>>,
+    /// The same if it needs several cells otherwise.
+    pub(crate) across: Option<Box<Stage>>,
+    /// What the rows of its last such statement take, until the server has them.
+    pub(crate) room: Option<Arc<Room>>,
     pub(crate) copying: Option<Box<Copying>>,
     pub(crate) framing: Framing,
     /// The effect of the last statement that it has executed.

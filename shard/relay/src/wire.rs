@@ -62,7 +62,8 @@ impl<'a> Response<'a> {
     }
 
     /// The number at the end of a command tag.
-    pub(crate) fn count(self) -> u64 {
+    #[must_use]
+    pub fn count(self) -> u64 {
         let last = text(self.body).0.rsplit(|byte| *byte == b' ').next();
         last.and_then(|it| str::from_utf8(it).ok()?.parse().ok())
             .unwrap_or_default()
@@ -74,7 +75,7 @@ impl<'a> Response<'a> {
     }
 
     /// Name, type, and what follows the type, for each column of a `RowDescription`.
-    pub(crate) fn columns(self) -> impl Iterator<Item = (&'a [u8], u32, &'a [u8])> {
+    pub fn columns(self) -> impl Iterator<Item = (&'a [u8], u32, &'a [u8])> {
         let mut rest = self.body.get(2..).unwrap_or_default();
         std::iter::from_fn(move || {
             let (name, after) = text(rest);
@@ -134,7 +135,7 @@ pub(crate) fn numbers(bytes: &[u8]) -> impl Iterator<Item = u32> {
 }
 
 /// A count, and so many values with their lengths.
-pub(crate) fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
+pub fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     let (count, mut rest) = bytes.split_first_chunk().unwrap_or((&[0; 2], &[]));
     (0..u16::from_be_bytes(*count)).map_while(move |_| {
         let (length, after) = rest.split_first_chunk()?;

@@ -12,7 +12,7 @@ const STAGE: &str = "SELECT stage FROM synapse.present_placement";
 
 /// Where a move is held while a writer is killed.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+pub(super) enum Step {
     Begin,
     Copy,
     /// The source takes no writes. It has not given the shards, or has just done so.
@@ -22,8 +22,13 @@ enum Step {
     Delete,
 }
 
-/// Holds a move from `source` to `target`, which are the writers. It goes on when the sessions are dropped.
-async fn hold(cluster: &Cluster, step: Step, [source, target]: [&str; 2], moving: impl AsyncFnOnce()) -> Vec<Client> {
+/// Holds a move from `source` to `target`, which are the writers, and has rows of `table`. It goes on when the sessions are dropped.
+pub(super) async fn hold(
+    cluster: &Cluster,
+    step: Step,
+    [source, target, table]: [&str; 3],
+    moving: impl AsyncFnOnce(),
+) -> Vec<Client> {
     let waits = "SELECT count(*) > 0 FROM pg_stat_activity WHERE application_name = 'synapsed move' AND wait_event = 'relation'";
     let reader = cluster.open(target, READ).await;
     moving().await;
@@ -31,7 +36,7 @@ async fn hold(cluster: &Cluster, step: Step, [source, target]: [&str; 2], moving
     if matches!(step, Step::Begin) {
         return vec![reader];
     }
-    let table = cluster.open(target, "LOCK TABLE customers IN SHARE MODE").await;
+    let table = cluster.open(target, &format!("LOCK TABLE {table} IN SHARE MODE")).await;
     drop(reader);
     cluster.until_value(target, waits, "t").await;
     match step {
@@ -74,7 +79,7 @@ async fn lose_writers(loses_source: bool) {
         let (lost, asked) = (&writers[usize::from(!loses_source)], without(&MAIN, &writers[0])[0]);
         let mut moving = None;
         let begin = async || moving = Some(tokio::spawn(cluster.shard_move(asked, shards, "b")));
-        let holders = hold(&cluster, step, [&writers[0], &writers[1]], begin).await;
+        let holders = hold(&cluster, step, [&writers[0], &writers[1], "customers"], begin).await;
         cluster.kill(lost, What::Both).await;
         drop(holders);
         cluster

@@ -26,6 +26,8 @@ pub struct EndpointSection {
     pub max_clients: NonZeroU32,
     /// The memory for the messages, settings and prepared statements of all clients together.
     pub client_memory: Bytes,
+    /// The most rows that one statement may gather from several cells, as text.
+    pub gather_limit: Bytes,
     /// How long a client waits for a server connection, and for the outcome of a commit.
     #[serde(deserialize_with = "duration")]
     pub wait_timeout: Duration,
@@ -133,6 +135,7 @@ impl Default for EndpointSection {
             pool_size: NonZeroU16::new(20).expect("it is not 0"),
             max_clients: NonZeroU32::new(10_000).expect("it is not 0"),
             client_memory: Bytes(320 << 20),
+            gather_limit: Bytes(64 << 20),
             wait_timeout: Duration::from_secs(30),
             threads: NonZeroU8::MIN,
             writes: Writes::One,
@@ -167,6 +170,10 @@ impl EndpointSection {
         }
         if self.certificate.is_some() != self.key.is_some() || self.require_tls && self.key.is_none() {
             return Err("[endpoint] TLS needs both certificate and key".to_owned());
+        }
+        // A server takes no message of 1 GB.
+        if !(Bytes(64 << 10)..=Bytes(768 << 20)).contains(&self.gather_limit) {
+            return Err("[endpoint] gather-limit: expected \"64kB\" to \"768MB\"".to_owned());
         }
         if self.client_memory < Bytes(32 << 20) {
             return Err("[endpoint] client-memory: expected at least \"32MB\"".to_owned());

@@ -290,6 +290,7 @@ impl Console<'_> {
             row!["max-lag", word(it.max_lag)],
             row!["read-your-writes", it.read_your_writes],
             row!["client-memory", it.client_memory.0],
+            row!["gather-limit", it.gather_limit.0],
             row!["catalogue", word(self.endpoint.catalog.freshness())],
         ];
         ("key value", rows)

@@ -25,6 +25,8 @@ pub(super) enum Failure {
     Refused(Problem),
     /// The transaction has let go of its connections, and will be repeated.
     GivenWay,
+    /// The client has left, or its session is to end.
+    Left,
 }
 
 /// For what an exchange waits, unless the server has ended it.
@@ -33,6 +35,8 @@ pub(super) enum Until {
     Answered,
     Copying,
     Sent,
+    /// Some of its messages have come.
+    Rows,
 }
 
 /// It can ask several branches at once.
@@ -41,6 +45,8 @@ pub(super) struct Asker<'a> {
     watch: &'a Watch,
     /// Why the queries that can be cancelled are.
     interruption: Mutex<Option<Problem>>,
+    /// The same, where another branch has failed.
+    failure: Mutex<Option<Problem>>,
     for_client: Mutex<Vec<u8>>,
 }
 
@@ -51,12 +57,29 @@ impl Checkout {
         loop {
             backend.sent(write(socket, context, backend.output())?);
             let heard = read(socket, context, |bytes| backend.hear_aside(aside, bytes))?;
-            let is_over = !backend.is_busy() || until == Until::Sent || until == Until::Copying && aside.is_copying;
+            let is_over = !backend.is_busy()
+                || match until {
+                    Until::Answered => false,
+                    Until::Copying => aside.is_copying,
+                    Until::Sent => true,
+                    Until::Rows => !aside.messages.is_empty() && aside.error.is_none(),
+                };
             if aside.is_lost || is_over && backend.output().is_empty() {
                 return Poll::Ready(Ok(()));
             } else if heard == 0 {
                 return Poll::Pending;
             }
+        }
+    }
+
+    /// Sends without reading. That suits a few bytes to a server that owes nothing.
+    pub(super) fn poll_sent(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Server { socket, backend, .. } = &mut *self.server;
+        backend.sent(write(socket, context, backend.output())?);
+        if backend.output().is_empty() {
+            Poll::Ready(Ok(()))
+        } else {
+            Poll::Pending
         }
     }
 
@@ -73,6 +96,7 @@ impl<'a> Asker<'a> {
             client,
             watch,
             interruption: Mutex::default(),
+            failure: Mutex::default(),
             for_client: Mutex::default(),
         }
     }
@@ -94,6 +118,21 @@ impl<'a> Asker<'a> {
         Ok(self.exchange(branch, until, true).await?.count)
     }
 
+    /// An error has the queries of the other branches cancelled. They then fail with that error.
+    pub(super) async fn answer_or_stop_others(
+        &self,
+        branch: &mut Checkout,
+        aside: Aside,
+        until: Until,
+    ) -> Result<Aside, Failure> {
+        let answer = self.go_on(branch, aside, until, true).await;
+        if let Err(Failure::Refused(problem)) = &answer {
+            lock(&self.failure).get_or_insert_with(|| problem.clone());
+            self.client.wake();
+        }
+        answer
+    }
+
     /// Ends a branch. After an error its connection is closed, so nothing stays open.
     pub(super) async fn end(&self, branch: &mut Checkout, sql: &str) -> Option<Failure> {
         let failure = self.ask(branch, &[sql]).await.err();
@@ -109,8 +148,19 @@ impl<'a> Asker<'a> {
     }
 
     /// Sends what a branch has to send, and takes its answers.
-    async fn exchange(&self, branch: &mut Checkout, until: Until, mut may_cancel: bool) -> Result<Aside, Failure> {
-        let (mut aside, gone) = (Aside::default(), branch.node_pools.gone.clone());
+    async fn exchange(&self, branch: &mut Checkout, until: Until, may_cancel: bool) -> Result<Aside, Failure> {
+        self.go_on(branch, Aside::default(), until, may_cancel).await
+    }
+
+    /// The same, with what has come before.
+    pub(super) async fn go_on(
+        &self,
+        branch: &mut Checkout,
+        mut aside: Aside,
+        until: Until,
+        mut may_cancel: bool,
+    ) -> Result<Aside, Failure> {
+        let gone = branch.node_pools.gone.clone();
         if may_cancel {
             self.watch.waits(true);
         }
@@ -131,7 +181,7 @@ impl<'a> Asker<'a> {
             branch.close();
             return Err(Failure::Lost);
         }
-        let cause = lock(&self.interruption).clone();
+        let cause = lock(&self.interruption).clone().or_else(|| lock(&self.failure).clone());
         match aside.error.take() {
             Some(problem) => Err(Failure::Refused(
                 cause.filter(|_| problem.code == "57014").unwrap_or(problem),
@@ -146,7 +196,7 @@ impl<'a> Asker<'a> {
         if interruption.is_none() {
             *interruption = self.watch.take_deadlock().or_else(|| interrupted(self.client));
         }
-        if interruption.is_some() {
+        if interruption.is_some() || lock(&self.failure).is_some() {
             Poll::Ready(())
         } else {
             Poll::Pending

@@ -37,7 +37,7 @@ fn refusal(outcome: Result<(), Failure>) -> Result<Option<Problem>, Failure> {
 fn in_cell(cell: CellName, failure: Failure) -> Failure {
     match failure {
         Failure::Refused(problem) => Failure::Refused(problem.in_context(&format!("cell {cell}"))),
-        Failure::Lost | Failure::GivenWay => failure,
+        Failure::Lost | Failure::GivenWay | Failure::Left => failure,
     }
 }
 

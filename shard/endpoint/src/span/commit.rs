@@ -31,6 +31,8 @@ struct Commit<'a> {
     is_quick: bool,
     warning: Mutex<Option<Problem>>,
     has_parts: AtomicBool,
+    /// Whether any branch may have written.
+    has_writer: bool,
     /// See [`Span`].
     batches: &'a [[u8; 32]],
 }
@@ -78,6 +80,9 @@ impl Session {
                 && !self.relay.has_set("synchronous_commit"),
             warning: Mutex::default(),
             has_parts: AtomicBool::new(false),
+            has_writer: std::iter::once(&*active)
+                .chain(&span.parked)
+                .any(|it| self.relay.wrote_in(it.node_pools.cell)),
             batches: &span.batches,
         };
         let all = Vec::from_iter(std::iter::once(&mut *active).chain(&mut span.parked));
@@ -117,7 +122,9 @@ impl Session {
             Outcome::Aborted(failure) => return Err(failure),
             Outcome::Unknown(Failure::Refused(problem)) if !active.is_closed => End::Unknown(problem),
             Outcome::Unknown(failure @ Failure::Refused(_)) => return Err(failure),
-            Outcome::Unknown(Failure::Lost | Failure::GivenWay) => unreachable!("the decider says why it is in doubt"),
+            Outcome::Unknown(Failure::Lost | Failure::GivenWay | Failure::Left) => {
+                unreachable!("the decider says why it is in doubt")
+            }
         };
         self.end_span(span, active, end, warning);
         Ok(())
@@ -218,8 +225,11 @@ impl Branch for Connection<'_> {
         self.checkout.node_pools.cell
     }
 
-    /// A branch that has only read is asked too: its locks must have held until now.
+    /// A branch that has only read is asked too if another has written: its locks must have held until now.
     async fn vote(&mut self, _: Id) -> Result<Vote, Failure> {
+        if !self.commit.has_writer {
+            return Ok(Vote::Nothing);
+        }
         let (node_pools, may_prepare) = (Arc::clone(&self.checkout.node_pools), self.may_prepare);
         let ready = async {
             let asked = may_prepare.then(|| node_pools.contact.ask(NodeRequest::Part(PartRequest::Ready)))?;

@@ -78,6 +78,7 @@ impl Session {
                 match opened.await {
                     Ok(rows) => {
                         span.note_begin((cell, branch.server.pid()), &rows);
+                        span.snapshots.clear();
                         return Ok(branch);
                     }
                     Err(why) => failure = why,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
 
-use super::{Branch, Span};
+use super::{Branch, Isolation, Span};
 use crate::commit::{COMMIT_ID, Commit, WARNED};
 use crate::settings::{from_hex, hex, literal};
 use crate::settle::NOT_KEPT;
@@ -50,9 +50,9 @@ impl Relay {
         branch.is_some_and(|it| it.wrote)
     }
 
-    /// Takes the answer to [`Binding::question`]. Returns whether other cells can join.
+    /// Takes the answer to [`Binding::question`]. Returns false if the transaction should first try to do with one cell.
     pub fn hear_home(&mut self, rows: &[Row]) -> bool {
-        let Some(([.., isolation, read_only], named)) = rows.split_first().map(|(first, rest)| (&first[..], rest))
+        let Some(([began, isolation, read_only], named)) = rows.split_first().map(|(first, rest)| (&first[..], rest))
         else {
             return false;
         };
@@ -74,9 +74,14 @@ impl Relay {
             .span
             .names
             .extend(settings.iter().map(|(name, _)| name.to_owned()));
+        settings.set("synapse.began", began.as_deref().unwrap_or_default().as_bytes());
         routing.span.settings = Some((routing.span.version, settings));
-        routing.is_isolated = !matches!(isolation.as_deref(), Some("read committed" | "read uncommitted"));
-        !routing.is_isolated
+        routing.isolation = match isolation.as_deref() {
+            Some("read committed" | "read uncommitted") => Isolation::ReadCommitted,
+            Some("repeatable read") => Isolation::RepeatableRead,
+            Some(_) | None => Isolation::Serializable,
+        };
+        routing.isolation == Isolation::ReadCommitted
     }
 
     /// An expression for the role that its connections have between two transactions.
@@ -117,11 +122,17 @@ impl Binding<'_> {
             return None;
         }
         let (mut names, is_set_by_code) = (span.names.clone(), span.is_set_by_code);
+        // No check can come between the snapshot of a `COPY` and its rows.
+        let begin = if self.relay.is_lone_copy() {
+            "BEGIN ISOLATION LEVEL REPEATABLE READ"
+        } else {
+            "BEGIN"
+        };
         let (by_code, exchange) = (self.set_by_code(&mut names) || is_set_by_code, &mut self.relay.exchange);
         let mut statements = Vec::new();
         if exchange.block == Status::Idle {
             (exchange.block, exchange.is_implicit) = (Status::InBlock, true);
-            statements.push("BEGIN".to_owned());
+            statements.push(begin.to_owned());
         }
         statements.extend([self.relay.owed(self.backend.cell), TRANSACTION.to_owned()]);
         if by_code || !names.is_empty() {
@@ -136,10 +147,11 @@ impl Binding<'_> {
         let handover = self.hand_over()?;
         self.relay.routing().span.branches.remove(&self.backend.cell);
         self.backend.settings = self.relay.settings.clone();
-        let begin = format!(
-            "BEGIN ISOLATION LEVEL READ COMMITTED; {TRANSACTION}; {}",
-            self.catch_up()
-        );
+        let level = match self.relay.isolation() {
+            Isolation::ReadCommitted | Isolation::Serializable => "READ COMMITTED",
+            Isolation::RepeatableRead => "REPEATABLE READ",
+        };
+        let begin = format!("BEGIN ISOLATION LEVEL {level}; {TRANSACTION}; {}", self.catch_up());
         Some([handover, begin])
     }
 
@@ -201,6 +213,12 @@ impl Binding<'_> {
             self.relay.begin_again();
         }
         can
+    }
+
+    /// Whether it could.
+    #[must_use]
+    pub fn can_give_way(&self) -> bool {
+        self.can_start_over()
     }
 
     /// The statement is about to be cancelled. The client gets this error for it.
