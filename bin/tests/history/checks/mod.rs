@@ -9,6 +9,7 @@ pub(crate) mod lists;
 pub(crate) mod payments;
 pub(crate) mod points;
 pub(crate) mod receipts;
+pub(crate) mod sums;
 
 use std::time::Duration;
 
@@ -68,8 +69,10 @@ pub(crate) enum Kind {
     Orphan,
     /// A row has a value that is not its last one.
     WrongValue,
-    /// A row has had more or fewer updates than clients have made.
+    /// A row has had more or fewer updates than clients have made, or a read has more or fewer rows than there are.
     WrongCount,
+    /// No read of all cells has got an answer.
+    Unanswered,
     /// Nodes differ in rows or schema.
     Differs,
     /// A node has logged a conflict, although there was one writer at a time.

@@ -3,6 +3,7 @@ use crate::checks::Kind;
 use crate::checks::Outcome::{Committed, Failed, Unknown};
 use crate::checks::payments::{self, ACCOUNTS, Books, Entry, History};
 use crate::checks::points::{self, Restored};
+use crate::checks::sums::{self, Answer, Way};
 
 /// The payment 1 has taken 5 from the account 0 to the account 1.
 fn books() -> Books {
@@ -44,6 +45,37 @@ fn half_a_payment_and_an_account_in_no_cell_or_in_two_are_found() {
             (&[Kind::Aborted], |(history, _)| history.payments[0].outcome = Failed),
             (&[Kind::WrongTotal], |(history, _)| history.reads[0].1.clear()),
             (&[Kind::WrongTotal], |(history, _)| history.reads[0].1[0] = 5),
+        ],
+    );
+}
+
+#[test]
+fn a_wrong_sum_over_cells_and_a_shard_that_is_read_twice_or_not_at_all_are_found() {
+    let honest = || {
+        let answer = |way| Answer {
+            way,
+            sum: 0,
+            count: ACCOUNTS,
+        };
+        vec![
+            (call(1, Committed), answer(Way::Pushed)),
+            (call(2, Failed), answer(Way::Keyed)),
+        ]
+    };
+    assert_finds(
+        honest,
+        |answers| sums::check(answers),
+        &[
+            (&[Kind::WrongTotal], |answers| answers[0].1.sum = 5),
+            (&[Kind::WrongTotal], |answers| answers[1].1.sum = -5),
+            // A shard twice: with an account that has nothing, and with one that has 5.
+            (&[Kind::WrongCount], |answers| answers[0].1.count += 1),
+            (&[Kind::WrongTotal, Kind::WrongCount], |answers| {
+                answers[0].1.count += 1;
+                answers[0].1.sum += 5;
+            }),
+            (&[Kind::WrongCount], |answers| answers[0].1.count -= 1),
+            (&[Kind::Unanswered], Vec::clear),
         ],
     );
 }

@@ -65,7 +65,8 @@ impl Families {
         let last = self.standing.borrow().last().copied().unwrap_or_default();
         let (call, rows) = client
             .call(async |session, token| {
-                let (comparison, family) = if self.is_sharded {
+                // Every other read of sharded tables needs only one cell.
+                let (comparison, family) = if self.is_sharded && token % 2 == 0 {
                     ('=', last)
                 } else {
                     ('>', token - RECENT)

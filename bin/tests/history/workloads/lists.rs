@@ -64,9 +64,9 @@ impl Appends {
         format!("INSERT INTO {table} AS l VALUES {rows} ON CONFLICT (key) DO UPDATE SET tokens = l.tokens || $1")
     }
 
-    /// One for each statement. A sharded table is read key by key.
+    /// One for each statement. Every other range of a sharded table is read key by key, and the rest in all cells.
     async fn read(&self, session: &mut Session, first: Key, last: Key) -> Result<Vec<Lists>, Error> {
-        let (condition, ranges) = match self.is_sharded {
+        let (condition, ranges) = match self.is_sharded && first % 2 == 0 {
             true => (
                 "WHERE key = $1 AND key = $2",
                 (first..=last).map(|key| [key, key]).collect(),

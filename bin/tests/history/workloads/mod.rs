@@ -13,6 +13,7 @@ pub(crate) mod load;
 pub(crate) mod payments;
 pub(crate) mod schema;
 pub(crate) mod session;
+mod sums;
 
 use futures_util::future::LocalBoxFuture;
 
@@ -58,6 +59,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
     if has_cells {
         all.push(Box::new(payments::Payments::default()));
         all.push(Box::new(payments::Notices::default()));
+        all.push(Box::new(sums::Sums::default()));
     }
     all
 }
