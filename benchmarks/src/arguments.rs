@@ -42,6 +42,8 @@ pub(crate) enum Command {
     Quorum(Options),
     /// Moves, and work in several cells, against one cell without shards
     Shards(Options),
+    /// Statements that need several cells, against one server and postgres_fdw
+    Queries(Options),
     /// Archiving WAL, against pgBackRest and pg_receivewal
     Archive(Options),
     /// Reading WAL record by record, against pg_waldump

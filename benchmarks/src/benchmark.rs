@@ -7,6 +7,7 @@ mod endpoint;
 mod latency;
 mod members;
 mod overhead;
+mod queries;
 mod quorum;
 mod schema;
 mod shards;
@@ -52,6 +53,8 @@ pub enum Name {
     Quorum,
     /// Moves, and work in several cells.
     Shards,
+    /// Statements that need several cells.
+    Queries,
     /// Archiving WAL.
     Archive,
     /// Reading WAL.
@@ -64,7 +67,7 @@ pub enum Name {
 
 impl Name {
     /// All benchmarks, in the order in which `all` runs them.
-    pub const ALL: [Name; 16] = [
+    pub const ALL: [Name; 17] = [
         Name::Capture,
         Name::Catchup,
         Name::Steady,
@@ -77,6 +80,7 @@ impl Name {
         Name::Endpoint,
         Name::Quorum,
         Name::Shards,
+        Name::Queries,
         Name::Archive,
         Name::Walparse,
         Name::Backup,
@@ -99,6 +103,7 @@ impl Name {
             Name::Endpoint => "endpoint",
             Name::Quorum => "quorum",
             Name::Shards => "shards",
+            Name::Queries => "queries",
             Name::Archive => "archive",
             Name::Walparse => "walparse",
             Name::Backup => "backup",
@@ -119,6 +124,7 @@ impl Name {
             Name::Endpoint => endpoint::measure(session).await,
             Name::Quorum => quorum::measure(session).await,
             Name::Shards => shards::measure(session).await,
+            Name::Queries => queries::measure(session).await,
             Name::Members => members::measure(session).await,
             Name::Archive => archive::measure(session).await,
             Name::Walparse => walparse::measure(session).await,

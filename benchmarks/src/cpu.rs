@@ -1,9 +1,11 @@
 //! Reads processor time from `/proc/PID/stat`.
 //!
 //! The kernel counts in nanoseconds but shows ticks (10 ms on most machines). So measure seconds, not milliseconds.
+//! For those there is `/proc/PID/schedstat`, which shows the nanoseconds of one thread while it lives.
 
+use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -60,6 +62,53 @@ pub(crate) fn of_ended_children() -> anyhow::Result<Spent> {
 /// # Errors
 /// When no process runs in that directory.
 pub(crate) fn of_server(data_dir: &Path) -> anyhow::Result<Duration> {
+    let processes = processes(data_dir)?;
+    Ok(duration(
+        processes.iter().map(|(_, ticks)| ticks.own + ticks.children).sum(),
+    ))
+}
+
+/// As [`of_server`], but only the processes that have ended are rounded to ticks.
+pub(crate) fn of_server_exactly(data_dir: &Path) -> anyhow::Result<Duration> {
+    let time = |(pid, ticks): &(String, Ticks)| {
+        let own = on_processor(&Path::new("/proc").join(pid));
+        own.unwrap_or_else(|| duration(ticks.own)) + duration(ticks.children)
+    };
+    Ok(processes(data_dir)?.iter().map(time).sum())
+}
+
+/// The exact processor time of each thread that a process has at one moment.
+#[derive(Debug)]
+pub(crate) struct Threads(BTreeMap<PathBuf, Duration>);
+
+impl Threads {
+    pub(crate) fn of(pid: i32) -> anyhow::Result<Threads> {
+        let tasks = fs::read_dir(format!("/proc/{pid}/task")).with_context(|| format!("process {pid} has ended"))?;
+        let paths = tasks.filter_map(|task| Some(task.ok()?.path()));
+        let times: BTreeMap<_, _> = paths
+            .filter_map(|task| on_processor(&task).map(|time| (task, time)))
+            .collect();
+        anyhow::ensure!(!times.is_empty(), "the kernel shows no schedstat of process {pid}");
+        Ok(Threads(times))
+    }
+
+    /// A thread that has ended in between does not count.
+    pub(crate) fn since(&self, before: &Threads) -> Duration {
+        let earlier = |task: &Path| before.0.get(task).copied().unwrap_or_default();
+        self.0
+            .iter()
+            .map(|(task, time)| time.saturating_sub(earlier(task)))
+            .sum()
+    }
+}
+
+fn on_processor(task: &Path) -> Option<Duration> {
+    let text = fs::read_to_string(task.join("schedstat")).ok()?;
+    Some(Duration::from_nanos(text.split(' ').next()?.parse().ok()?))
+}
+
+/// The id and the times of each process of a server.
+fn processes(data_dir: &Path) -> anyhow::Result<Vec<(String, Ticks)>> {
     let data_dir = fs::canonicalize(data_dir).with_context(|| format!("no directory {}", data_dir.display()))?;
     let entries = fs::read_dir("/proc").context("cannot list /proc")?;
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
@@ -67,9 +116,9 @@ pub(crate) fn of_server(data_dir: &Path) -> anyhow::Result<Duration> {
     let is_inside = |pid: &str| fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd == data_dir);
     // A process that is ending has no directory, and is not in its parent's sum yet.
     let inside = pids.filter(|pid| is_inside(pid) || parent(pid).is_some_and(|parent| is_inside(&parent)));
-    let times: Vec<Ticks> = inside.filter_map(|pid| read(&pid)).collect();
+    let times: Vec<_> = inside.filter_map(|pid| read(&pid).map(|ticks| (pid, ticks))).collect();
     anyhow::ensure!(!times.is_empty(), "no server runs in {}", data_dir.display());
-    Ok(duration(times.iter().map(|ticks| ticks.own + ticks.children).sum()))
+    Ok(times)
 }
 
 fn parent(pid: &str) -> Option<String> {

@@ -23,6 +23,7 @@ fn main() -> ExitCode {
         Command::Endpoint(options) => measure(&[Name::Endpoint], &options),
         Command::Quorum(options) => measure(&[Name::Quorum], &options),
         Command::Shards(options) => measure(&[Name::Shards], &options),
+        Command::Queries(options) => measure(&[Name::Queries], &options),
         Command::Members(options) => measure(&[Name::Members], &options),
         Command::Archive(options) => measure(&[Name::Archive], &options),
         Command::Walparse(options) => measure(&[Name::Walparse], &options),

@@ -53,6 +53,18 @@ impl Ours {
         nodes: usize,
         endpoint: Option<&str>,
     ) -> anyhow::Result<Ours> {
+        Ours::up_on(session, &session.server.bin, place, cells, nodes, endpoint).await
+    }
+
+    /// As [`Ours::up_in_cells`], with the server whose programs are in `bin`.
+    pub(crate) async fn up_on(
+        session: &Session<'_>,
+        bin: &Path,
+        place: &Path,
+        cells: usize,
+        nodes: usize,
+        endpoint: Option<&str>,
+    ) -> anyhow::Result<Ours> {
         let options = Options {
             nodes,
             cells,
@@ -60,7 +72,7 @@ impl Ours {
             base_port: first_free_base(cells * nodes + 1)?,
             database: sql::DATABASE.to_owned(),
             synapsed: Some(session.options.daemon()),
-            pg_bin: PgBin::All(session.server.bin.clone()),
+            pg_bin: PgBin::All(bin.to_owned()),
             endpoint: endpoint.map(str::to_owned),
             ..Options::new(place.to_owned())
         };

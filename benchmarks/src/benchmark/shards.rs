@@ -87,7 +87,7 @@ async fn server(ours: &Ours, index: usize) -> anyhow::Result<Client> {
     sql::connect(ours.record_of(index)?.postgres_port, sql::DATABASE).await
 }
 
-fn writer_port(ours: &Ours, index: usize) -> anyhow::Result<u16> {
+pub(super) fn writer_port(ours: &Ours, index: usize) -> anyhow::Result<u16> {
     Ok(ours.record_of(index)?.endpoint_ports()[0])
 }
 
@@ -97,7 +97,7 @@ async fn endpoint(ours: &Ours) -> anyhow::Result<Client> {
 }
 
 /// Waits until every daemon has read its server's WAL, so that no backlog falls into the next measurement.
-async fn settle(ours: &Ours) -> anyhow::Result<()> {
+pub(super) async fn settle(ours: &Ours) -> anyhow::Result<()> {
     for index in 0..ours.nodes().len() {
         let client = server(ours, index).await?;
         sql::run(&client, &["CHECKPOINT"]).await?;
