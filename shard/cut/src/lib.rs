@@ -32,7 +32,7 @@ pub use broadcast::Broadcast;
 pub use keys::{Key, Origin, Text, Value};
 pub use names::children;
 pub use obstacle::Obstacle;
-pub use pieces::tokens;
+pub use pieces::{tokens, with_one_clock};
 pub use route::{Crossing, Route, Tenants};
 pub use split::{Rows, Source, Split, quoted};
 pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables};

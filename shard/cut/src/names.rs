@@ -44,7 +44,7 @@ impl Router<'_> {
         let ties = Ties::of(root, self.tables, values);
         let (mut open, mut named, mut locks) = (vec![root], Vec::new(), Vec::new());
         self.route.keys.extend_from_slice(&ties.keys);
-        self.runs("an operator or a cast", self.tables.implicit);
+        self.runs(crate::obstacle::IMPLICIT, self.tables.implicit);
         while let Some(node) = open.pop() {
             match node {
                 Node::RangeVar(relation) if !ties.queries.contains(&ptr::from_ref(relation)) => named.push(relation),

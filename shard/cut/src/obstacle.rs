@@ -1,5 +1,8 @@
 //! Why a text needs all shards, in words for its client.
 
+/// The name of code that a statement runs without naming it.
+pub(crate) const IMPLICIT: &str = "an operator or a cast";
+
 /// Why a text needs all shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
@@ -56,20 +59,23 @@ impl Obstacle {
             Obstacle::Unreadable => "Send a plain value of the key's own type, and a text in UTF8.".to_owned(),
             Obstacle::OwnEquality => "Drop that operator, or give it another name.".to_owned(),
             Obstacle::Ambiguous(_) => "Name its schema.".to_owned(),
-            Obstacle::Code(_) => "Name the tables of a view directly. If a function needs only one shard key, \
+            Obstacle::Code(name) if name == IMPLICIT => "Any statement may use these. Find the one whose function names a sharded \
+                table or has dynamic SQL, and drop it or say in that source: -- synapse: one shard"
+                .to_owned(),
+            Obstacle::Code(_) => "Write its query into the statement. If a function needs only one shard key, \
                 say so in its source: -- synapse: one shard [by ARGUMENT of the key's type]"
                 .to_owned(),
             Obstacle::Copy(_) => {
                 "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."
                     .to_owned()
             }
-            Obstacle::Utility => "Lock rows by their shard key, and let your driver prepare statements. pg_dump reads \
-                one cell at a time, with PGOPTIONS='-c synapse.cell=NAME'."
-                .to_owned(),
+            Obstacle::Utility => {
+                "In the place of LOCK, lock rows or take an advisory lock. Send EXECUTE by itself.".to_owned()
+            }
             Obstacle::KeyedBroadcast => {
                 "Send a statement for each of the two. They can share a transaction.".to_owned()
             }
-            Obstacle::Unparsed => "Check its syntax. It must be shorter than 512 kB.".to_owned(),
+            Obstacle::Unparsed => "Check its syntax. It must be shorter than 512 kB, and have backslashes only with standard_conforming_strings.".to_owned(),
         }
     }
 }

@@ -12,12 +12,13 @@ mod write;
 use std::collections::{BTreeSet, HashMap};
 
 use pg_raw_parse::Node;
+use pg_raw_parse::nodes::FuncCall;
 use pg_raw_parse::raw::{BoolExprType, SQLValueFunctionOp as Op};
 use synapse_shard_cut::{KeyType, quoted};
 
 use crate::facts::function_name;
 use crate::model::{Column, ItemId, Model, QueryId, Role, Source, Trait, subquery_location};
-use crate::place::{Needs, Placer, Site};
+use crate::place::{Needs, Placer, Site, require_no_last_value};
 use crate::plan::{Depth, Part, Way};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::output_name;
@@ -364,6 +365,9 @@ impl<'m, 'a> Cutter<'m, 'a> {
                     query.outer_ctes.is_empty(),
                     "a subquery that has to run once names a WITH query",
                 )?;
+                // The relay knows which cell has drawn last, and runs only the rest.
+                let mut calls = nodes(query.node, |_| true).filter_map(|it| <&FuncCall>::try_from(it).ok());
+                calls.try_for_each(require_no_last_value)?;
                 self.query(id).map(|()| (Site::Rest, Needs::default()))?
             }
         };

@@ -1,10 +1,10 @@
 //! Spells out what stands for a query: `EXECUTE`, `COPY` of a table, `TABLE`, and views.
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt};
+use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt, SelectStmt};
 use synapse_shard_cut::{Obstacle, Tables, quoted};
 
-use crate::facts::{Facts, Kind};
+use crate::facts::{Facts, Kind, function_name};
 use crate::model::{ItemId, QueryId, Source, Use};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
@@ -39,9 +39,7 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
     })?;
     let sql = own.as_deref().unwrap_or(sql);
     let tables = edited(sql, |statement, text, edits| {
-        for select in
-            nodes(inner(statement), |_| true).filter_map(|it| <&pg_raw_parse::nodes::SelectStmt>::try_from(it).ok())
-        {
+        for select in nodes(inner(statement), |_| true).filter_map(|it| <&SelectStmt>::try_from(it).ok()) {
             // The grammar has made up its `*`.
             if let (Some(..0), Some(table)) = (
                 select.target_list().first().map(|it| it.location),
@@ -49,6 +47,12 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
             ) {
                 let word = text.before(text.item(table)?.start, 1).ok_or_else(Refusal::spelling)?;
                 edits.replace(word, "SELECT * FROM");
+            }
+        }
+        // A subquery of a write is answered once for all cells.
+        for node in nodes(inner(statement), |_| true).filter(|_| !matches!(inner(statement), Node::SelectStmt(_))) {
+            if matches!(node, Node::FuncCall(it) if function_name(it) == "statement_timestamp") {
+                edits.wrap(text.expression(node)?, "(SELECT ", ")");
             }
         }
         Ok(())
@@ -87,6 +91,17 @@ fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<Str
         if let Node::ParamRef(it) = node {
             let argument = usize::try_from(it.number - 1).ok().and_then(|at| arguments.get(at));
             edits.replace(text.expression(node)?, &**argument.ok_or(Obstacle::Utility)?);
+        }
+    }
+    // The cast would give such a column the name of its type.
+    for target in <&SelectStmt>::try_from(query)
+        .into_iter()
+        .flat_map(SelectStmt::target_list)
+    {
+        if let (Node::ParamRef(it), None) = (target.val(), target.name())
+            && it.location == target.location
+        {
+            edits.wrap(text.expression(target.val())?, "", " AS \"?column?\"");
         }
     }
     Ok(plain(edits.apply(source, text.tail(query)?)))

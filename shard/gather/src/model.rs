@@ -10,6 +10,9 @@ use synapse_shard_cut::quoted;
 use crate::facts::Relation;
 use crate::text::{own_nodes, shape};
 
+/// Its place among the system columns.
+const TABLEOID: usize = 5;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct QueryId(pub(crate) usize);
 
@@ -300,6 +303,19 @@ impl<'a> Model<'a> {
 
     pub(crate) fn column(&self, node: Node<'_>) -> Option<Column> {
         self.meaning(node)?.exact
+    }
+
+    /// Whether it is `tableoid` of a table that several cells have.
+    pub(crate) fn is_table_number(&self, node: Node<'_>) -> bool {
+        let is_divided = |item: ItemId| matches!(self[item].source, Source::Table(it) if it.is_divided());
+        matches!(self.meaning(node).map(|it| &it.uses[..]), Some(&[Use::System(item, TABLEOID)]) if is_divided(item))
+    }
+
+    /// Whether it is `tableoid::regclass` of such a table.
+    pub(crate) fn is_table_name(&self, node: Node<'_>) -> bool {
+        let Node::TypeCast(cast) = node else { return false };
+        let name = cast.type_name().and_then(|it| it.names().iter().next_back()?.sval());
+        name == Some("regclass") && self.is_table_number(cast.arg())
     }
 
     pub(crate) fn subquery(&self, node: Node<'_>) -> Option<QueryId> {

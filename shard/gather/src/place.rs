@@ -19,7 +19,7 @@ use crate::model::{Column, ItemId, Model, QueryId, Role, Seat, Source, Trait};
 use crate::refusal::{Refusal, Result, require};
 use crate::text::own_nodes;
 use crate::views;
-pub(crate) use expressions::Freedom;
+pub(crate) use expressions::{Freedom, require_no_clock, require_no_last_value};
 pub(crate) use ties::Tied;
 
 /// A proof that needs more steps is given up.

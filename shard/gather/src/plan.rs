@@ -9,14 +9,14 @@ use synapse_shard_cut::{Obstacle, Route, Tables};
 
 use crate::cut::Cutter;
 use crate::expand::{spelled_out, without_views};
-use crate::facts::Facts;
-use crate::model::{QueryId, integer};
+use crate::facts::{Facts, Kind};
+use crate::model::{ItemId, Model, QueryId, Source, integer};
 use crate::place::{Freedom, Placer, Site};
 use crate::print::Form;
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
 use crate::sql::Sql;
-use crate::text::{Text, inner, parse};
+use crate::text::{Text, inner, nodes, parse};
 
 /// How much a cut tries. If the server does not take one, it gets the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,6 +186,7 @@ impl Plan {
         let statement = tree.stmts().next().ok_or(Obstacle::Unparsed)?;
         require_temporary(statement)?;
         let model = resolve(inner(statement), facts, tables)?;
+        require_equal_copies(&model)?;
         let mut cutter = Cutter::new(Placer::new(&model, facts, tables), &text, depth)?;
         let select = model[QueryId(0)].select();
         let spreads = if depth == Depth::Best {
@@ -348,4 +349,40 @@ fn require_temporary(statement: Node<'_>) -> Result<()> {
         .is_some_and(|it| it.relpersistence.to_ne_bytes() != *b"t" && it.schemaname() != Some("pg_temp"));
     require(!lasts, "a new table would get rows of several cells")
         .map_err(|it| it.hint("Create the table, and fill it with INSERT ... SELECT."))
+}
+
+/// Each cell has its own number for a table, and its own locks on the rows of a reference table.
+fn require_equal_copies(model: &Model<'_>) -> Result<()> {
+    let top = &model[QueryId(0)];
+    let count = |is: &dyn Fn(Node<'_>) -> bool| nodes(top.node, |_| true).filter(|it| is(*it)).count();
+    require(
+        count(&|it| model.is_table_number(it)) == count(&|it| model.is_table_name(it)),
+        "the statement needs several cells, and each has its own tableoid",
+    )
+    .map_err(|it| it.hint("Write tableoid::regclass."))?;
+    for clause in top.select().into_iter().flat_map(SelectStmt::locking_clause) {
+        let named = clause.locked_rels();
+        let is_locked = |it: &&ItemId| {
+            named.is_empty()
+                || named
+                    .iter()
+                    .any(|of| matches!(of, Node::RangeVar(of) if of.relname() == model[**it].name))
+        };
+        require(
+            !top.items.iter().filter(is_locked).any(|it| may_have_copies(model, *it)),
+            "the statement locks rows of a reference table, and needs other cells than main",
+        )
+        .map_err(|it| {
+            it.hint("Name the sharded tables after FOR UPDATE OF, and lock the others by a statement of their own.")
+        })?;
+    }
+    Ok(())
+}
+
+fn may_have_copies(model: &Model<'_>, item: ItemId) -> bool {
+    match model[item].source {
+        Source::Table(it) => matches!(it.kind, Kind::Reference | Kind::View { .. }),
+        Source::Query(it) => model[it].items.iter().any(|it| may_have_copies(model, *it)),
+        Source::Cte(_) | Source::Function => false,
+    }
 }

@@ -119,6 +119,12 @@ impl Plan {
             !forms.iter().any(|it| it.is_pseudo),
             "a value of the type record cannot leave its cell",
         )?;
+        // A cell would compare it with its own numbers.
+        require(
+            part.site != Site::Rest || !forms.iter().any(|it| matches!(&*it.name, "oid" | "oid[]")),
+            "an OID of the catalogue would go to other cells, which have their own",
+        )
+        .map_err(|it| it.hint("Cast it to regclass or the like, which travels by its name."))?;
         for (at, demand) in &part.demands {
             let is_met = match demand {
                 Demand::Number => matches!(&*forms[*at].name, "bigint" | "numeric" | "double precision"),

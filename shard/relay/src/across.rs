@@ -473,7 +473,7 @@ impl Binding<'_> {
             self.drain()?;
             let problem = Problem::new(
                 "0A000",
-                "the INSERT has a subquery or a LIMIT, and its rows lie in several cells",
+                "the INSERT has a subquery or a LIMIT, and its rows lie in several cells or have no plain key",
             );
             self.refuse(problem.hint("Send a statement for each shard key, or use INSERT ... SELECT."));
             return self.drain();

@@ -27,6 +27,8 @@ pub struct Aside {
     pub for_client: Vec<u8>,
     /// Whether the connection is of no more use. A commit on it is in doubt.
     pub is_lost: bool,
+    /// Whether a commit has stopped waiting for its quorum.
+    pub has_missed_quorum: bool,
     /// What becomes of rows.
     pub keep: Keep,
     /// With [`Keep::Messages`]: descriptions, rows, and what ends these.
@@ -179,9 +181,8 @@ impl Backend {
                         .error
                         .get_or_insert_with(|| Problem::whole(message).with(Field::Position, position));
                 }
-                (FromServer::Error, _) | (FromServer::Notice, b"quickdie" | b"SyncRepWaitForLSN") => {
-                    aside.is_lost = true
-                }
+                (FromServer::Error, _) | (FromServer::Notice, b"quickdie") => aside.is_lost = true,
+                (FromServer::Notice, b"SyncRepWaitForLSN") => aside.has_missed_quorum = true,
                 (FromServer::Notice | FromServer::Notification, _) => {
                     put(&mut aside.for_client, message.tag, &[message.body])
                 }

@@ -472,7 +472,8 @@ fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: [CellName; 
                 .detail(&format!("In it {}.", obstacle.what()))
                 .hint("Send them one by one.");
         }
-        let detail = format!("The cells {one} and {other} both serve shards, and this text runs in one cell.");
+        let detail =
+            format!("The cells {one} and {other} both serve shards, and the endpoint cannot divide this text.");
         return Problem::new("0A000", obstacle.what())
             .detail(&detail)
             .hint(&obstacle.hint());

@@ -334,7 +334,7 @@ impl Binding<'_> {
                 rows: numbers,
                 returned: Vec::new(),
                 shards,
-                sql,
+                sql: synapse_shard_cut::with_one_clock(sql),
             })
         };
         cells.into_iter().enumerate().map(part).collect()

@@ -7,6 +7,7 @@ CREATE TABLE a (k int PRIMARY KEY, name text COLLATE "de-x-icu", note varchar(10
 CREATE TABLE e (k bigint, id int, n int, PRIMARY KEY (k, id));
 CREATE TABLE o (id serial PRIMARY KEY, k int NOT NULL REFERENCES a ON DELETE CASCADE, total int, twice int GENERATED ALWAYS AS (2 * total) STORED);
 CREATE TABLE drawn (k int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int, day date);
+CREATE TABLE kept (k int PRIMARY KEY, name regclass);
 CREATE TABLE r (g int PRIMARY KEY, label text);
 CREATE TABLE u (id int PRIMARY KEY, owner text);
 CREATE TABLE secret (k int PRIMARY KEY, tenant text, n int);
@@ -29,5 +30,6 @@ INSERT INTO a SELECT k, (ARRAY['Äpfel', 'Zebra', 'apfel', NULL, 'Öl'])[k % 5 +
 INSERT INTO e SELECT id % 7 + 1, id, nullif(id % 5, 0) FROM generate_series(1, 20) AS id;
 INSERT INTO o SELECT 1000 + id, id % 6 + 1, 10 * id FROM generate_series(1, 12) AS id;
 INSERT INTO r SELECT g, 'r' || g FROM generate_series(0, 12, 2) AS g;
+INSERT INTO kept VALUES (1, 'a'), (2, 'a');
 INSERT INTO u VALUES (1, 'ann'), (2, 'bob'), (3, NULL);
 INSERT INTO secret SELECT k, (ARRAY['x', 'y', 'y'])[k % 3 + 1], k FROM generate_series(1, 9) AS k

@@ -180,6 +180,9 @@ impl<'a> Asker<'a> {
         if !is_answered || aside.is_lost {
             branch.close();
             return Err(Failure::Lost);
+        } else if aside.has_missed_quorum {
+            // The answer says as little as none. The connection stays, because it may have the session.
+            return Err(Failure::Lost);
         }
         let cause = lock(&self.interruption).clone().or_else(|| lock(&self.failure).clone());
         match aside.error.take() {

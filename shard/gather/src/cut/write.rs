@@ -4,13 +4,13 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, MergeStmt};
-use pg_raw_parse::raw::{MergeMatchKind, OverridingKind};
+use pg_raw_parse::raw::{CmdType, MergeMatchKind, OverridingKind};
 use synapse_shard_cut::{KeyType, Obstacle, quoted};
 
 use super::{Cutter, is_served, type_name};
 use crate::facts::{Kind, Relation};
 use crate::model::{Column, ItemId, QueryId, Source, Trait};
-use crate::place::{Freedom, Meeting, Needs, Site, is_sorted};
+use crate::place::{Freedom, Meeting, Needs, Site, is_sorted, require_no_clock};
 use crate::plan::{Ending, Part, Way};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, column, literal, sql};
@@ -115,7 +115,7 @@ impl<'a> Cutter<'_, 'a> {
             match (node, model.subquery(node)) {
                 (_, Some(id)) if self.placer.subquery_runs(id, &mut meeting).is_err() => far.push(id),
                 (Node::FuncCall(call), _) => self.placer.call_runs(call, &mut meeting, Freedom::Write)?,
-                _ => {}
+                _ => require_no_clock(node)?,
             }
         }
         self.provide(&meeting.needs)?;
@@ -278,7 +278,10 @@ impl<'a> Cutter<'_, 'a> {
         );
         let Some((_, is_own)) = keyed else {
             return require(
-                !has(MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_TARGET),
+                merge
+                    .merge_when_clauses()
+                    .iter()
+                    .all(|it| it.command_type != CmdType::CMD_INSERT),
                 "the MERGE inserts, and does not compare the shard key",
             )
             .map_err(|it| it.hint("Compare the target's shard key with a column of the source."));

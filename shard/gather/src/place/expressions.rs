@@ -14,7 +14,8 @@ use crate::text::own_nodes;
 /// Each call of these has a value of its own, on one server too.
 const RANDOM: [&str; 5] = ["random", "gen_random_uuid", "uuidv4", "uuidv7", "clock_timestamp"];
 /// Each cell has its own numbers for what the catalogue holds.
-const NUMBERED: [&str; 7] = [
+const NUMBERED: [&str; 8] = [
+    "oid",
     "regclass",
     "regtype",
     "regproc",
@@ -77,10 +78,17 @@ impl<'a> Placer<'_, 'a> {
     }
 
     pub(crate) fn runs(&self, root: Node<'a>, meeting: &mut Meeting, freedom: Freedom) -> Result<()> {
+        let mut named = None;
         for node in own_nodes(root) {
             match node {
+                // It travels by its name.
+                Node::TypeCast(cast) if self.model.is_table_name(node) => {
+                    named = cast.type_name().map(|it| it.location)
+                }
+                Node::TypeName(it) if named == Some(it.location) => {}
                 _ if let Some(subquery) = self.model.subquery(node) => self.subquery_runs(subquery, meeting)?,
                 Node::FuncCall(call) => self.call_runs(call, meeting, freedom)?,
+                Node::A_Const(_) => require_no_clock(node)?,
                 _ if freedom == Freedom::Write => {}
                 Node::TypeName(it)
                     if it
@@ -89,12 +97,6 @@ impl<'a> Placer<'_, 'a> {
                         .any(|it| NUMBERED.contains(&it.sval().unwrap_or_default())) =>
                 {
                     narrow(meeting, Site::Main, "each cell numbers its catalogue in its own way")?;
-                }
-                Node::A_Const(it) if let Some(ConstValue::String(text)) = it.val() => {
-                    require(
-                        !text.trim().eq_ignore_ascii_case("now"),
-                        "'now' differs from cell to cell",
-                    )?;
                 }
                 _ => {}
             }
@@ -108,6 +110,7 @@ impl<'a> Placer<'_, 'a> {
     pub(crate) fn call_runs(&self, call: &FuncCall, meeting: &mut Meeting, freedom: Freedom) -> Result<()> {
         let name = function_name(call);
         let function = self.facts.function(name);
+        require_no_last_value(call)?;
         let is_random = function.is_standard && RANDOM.contains(&name);
         let needed = match function.is_volatile || self.facts.is_of_one_server(name) {
             true if is_random => Freedom::Random,
@@ -152,4 +155,20 @@ impl<'a> Placer<'_, 'a> {
 fn narrow(meeting: &mut Meeting, site: Site, otherwise: &str) -> Result<()> {
     meeting.site = meeting.site.and(site).ok_or_else(|| Refusal::new(otherwise))?;
     Ok(())
+}
+
+/// Only the server knows whether it is a time.
+pub(crate) fn require_no_clock(node: Node<'_>) -> Result<()> {
+    let is_now = matches!(node, Node::A_Const(it) if matches!(it.val(), Some(ConstValue::String(it)) if it.trim().eq_ignore_ascii_case("now")));
+    require(!is_now, "'now' differs from cell to cell")
+        .map_err(|it| it.hint("Write now(), or send a text as a parameter."))
+}
+
+pub(crate) fn require_no_last_value(call: &FuncCall) -> Result<()> {
+    let name = function_name(call);
+    require(
+        !matches!(name, "lastval" | "currval"),
+        &format!("each cell has its own {name}()"),
+    )
+    .map_err(|it| it.hint("Get the value with RETURNING, and send it as a parameter."))
 }
