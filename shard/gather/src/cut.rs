@@ -60,6 +60,17 @@ fn is_served(key: &str, key_type: KeyType) -> String {
     )
 }
 
+/// A further conjunct, which narrows a part to the values of another one's column.
+fn is_among(value: Sql, part: usize, at: usize) -> Sql {
+    sql![
+        " AND ",
+        value,
+        " IN (SELECT * FROM ",
+        Bit::Rows(part, Some(at)),
+        " AS synapse_rows)"
+    ]
+}
+
 fn type_name(key_type: KeyType) -> &'static str {
     match key_type {
         KeyType::Integer => "pg_catalog.int8",

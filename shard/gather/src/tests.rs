@@ -55,7 +55,7 @@ fn plan(sql: &str, depth: Depth) -> Result<Plan, Refusal> {
 }
 
 /// With the route, the number of parts, and the number of stages.
-const ROUTES: [(&str, Way, usize, usize); 33] = [
+const ROUTES: [(&str, Way, usize, usize); 34] = [
     ("SELECT * FROM a", Way::Spread, 0, 0),
     (
         "SELECT random() FROM a JOIN e USING (k) LEFT JOIN r ON g = n LIMIT 5",
@@ -140,6 +140,12 @@ const ROUTES: [(&str, Way, usize, usize); 33] = [
         Way::Gathered,
         2,
         1,
+    ),
+    (
+        "SELECT (SELECT count(*) FROM e WHERE m = n) FROM a WHERE t = 1",
+        Way::Gathered,
+        2,
+        2,
     ),
     ("SELECT * FROM a, (SELECT * FROM r LIMIT 1) x", Way::Gathered, 2, 1),
     (

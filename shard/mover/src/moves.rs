@@ -275,12 +275,10 @@ impl PartKeeper for Moves {
         Box::pin(async move {
             let writing = self.writing()?;
             let answer = async {
-                match request {
-                    PartRequest::Even if self.node.shared.cell().is_main() => {
-                        self.even(&writing).await.map(Answer::Whether)
-                    }
-                    request => writing.parts.answer(request).await,
+                if matches!(request, PartRequest::Even) && self.node.shared.cell().is_main() {
+                    return self.even(&writing).await.map(Answer::Whether);
                 }
+                writing.parts.answer(request).await
             };
             writing.term.tenure.during(answer).await?
         })

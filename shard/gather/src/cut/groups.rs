@@ -5,7 +5,7 @@ use pg_raw_parse::nodes::{FuncCall, SelectStmt};
 use pg_raw_parse::raw::BoolExprType;
 
 use super::spots::{Spot, Spots};
-use super::{Cutter, has_collation, operands};
+use super::{Cutter, has_collation, is_among, operands};
 use crate::facts::function_name;
 use crate::model::{Conjunct, Meaning, QueryId, Term, Trait, equal_sides, is_star};
 use crate::place::{Freedom, Meeting, Site};
@@ -68,7 +68,7 @@ impl<'a> Cutter<'_, 'a> {
             keys.push(partial.group_by(self.term(key)?));
         }
         let mut replaced = Vec::new();
-        for &own in &correlated {
+        for &[own, _] in &correlated {
             let at = partial.group_by(self.expression(own)?);
             partial.demands.push((at, Demand::PlainEquality));
             replaced.push((own, Combined(partial.name(at), None)));
@@ -86,7 +86,7 @@ impl<'a> Cutter<'_, 'a> {
             });
         }
         let stars = self.star_values(id, &spots, &keys, &mut partial)?;
-        let part = self.partial_part(id, &meeting, partial.values, &partial.grouped)?;
+        let part = self.partial_part(id, &meeting, self.narrowing(&correlated)?, &partial)?;
         let part = self.add_part(
             Part {
                 demands: partial.demands,
@@ -111,8 +111,8 @@ impl<'a> Cutter<'_, 'a> {
         self.keep_names(&spots)
     }
 
-    /// Where the part runs, and the columns that the rest compares with those of outer queries.
-    fn grouped_meeting(&self, id: QueryId, spots: &Spots<'a>) -> Result<(Meeting, Vec<Node<'a>>)> {
+    /// Where the part runs, and the columns that the rest compares, each with its value of an outer query.
+    fn grouped_meeting(&self, id: QueryId, spots: &Spots<'a>) -> Result<(Meeting, Vec<[Node<'a>; 2]>)> {
         let (model, placer, query) = (self.model, &self.placer, &self.model[id]);
         require(
             !query.is(Trait::Odd),
@@ -163,8 +163,8 @@ impl<'a> Cutter<'_, 'a> {
         Ok((meeting, correlated))
     }
 
-    /// The column of a conjunct `column = value of an outer query` of `WHERE`. All rows of a group answer it alike.
-    fn correlated(&self, id: QueryId, conjunct: &Conjunct<'a>) -> Option<Node<'a>> {
+    /// The sides of a conjunct `column = value of an outer query` of `WHERE`. All rows of a group answer it alike.
+    fn correlated(&self, id: QueryId, conjunct: &Conjunct<'a>) -> Option<[Node<'a>; 2]> {
         let node = conjunct.node()?;
         let [left, right] = equal_sides(node)?;
         let is_own = |it| self.model.column(it).is_some_and(|it| self.model[it.item].level == id);
@@ -175,7 +175,18 @@ impl<'a> Cutter<'_, 'a> {
             .into_iter()
             .find(|[own, other]| is_own(*own) && is_outer(*other));
         own.filter(|_| is_plain && self.is_in_where(id, node) == Ok(true))
-            .map(|[own, _]| own)
+    }
+
+    /// Only those groups are needed for which the outer query has a row.
+    fn narrowing(&self, correlated: &[[Node<'a>; 2]]) -> Result<Sql> {
+        let mut all = Sql::default();
+        for &[own, outer] in correlated.iter().filter(|_| !self.placer.tables.has_own_equality) {
+            let gathered = self.model.column(outer).and_then(|it| self.done.gathered.get(&it));
+            if let Some(&(part, at, 1..)) = gathered {
+                all.push(is_among(self.expression(own)?, part, at));
+            }
+        }
+        Ok(all)
     }
 
     fn is_in_where(&self, id: QueryId, node: Node<'_>) -> Result<bool> {
@@ -295,15 +306,17 @@ impl<'a> Cutter<'_, 'a> {
     }
 
     /// Takes the conjuncts out of the rest. A cell without rows gives no group, also without `GROUP BY`.
-    fn partial_part(&mut self, id: QueryId, meeting: &Meeting, values: Vec<Sql>, grouped: &[usize]) -> Result<Part> {
+    fn partial_part(&mut self, id: QueryId, meeting: &Meeting, narrowing: Sql, partial: &Partial) -> Result<Part> {
+        let Partial { values, grouped, .. } = partial;
         require(!values.is_empty(), "a grouped query uses no column")?;
         let (count, from) = (values.len(), self.clauses(id)?.get("from")?.content.clone());
         let mut part = sql![
             "SELECT ",
-            Sql::join(values, ", "),
+            Sql::join(values.iter().cloned(), ", "),
             " FROM ",
             self.piece(from),
-            " WHERE true"
+            " WHERE true",
+            narrowing
         ];
         for node in self.model[id].conjuncts.iter().filter_map(Conjunct::node) {
             if self.is_in_where(id, node)? && self.model.uses(node).into_iter().all(|it| self.is_own(id, it)) {

@@ -9,7 +9,7 @@ use pg_raw_parse::raw::BoolExprType;
 use synapse_shard_cut::quoted;
 
 use super::spots::Spot;
-use super::{Cutter, has, operands};
+use super::{Cutter, has, is_among, operands};
 use crate::facts::Kind;
 use crate::model::{Column, Conjunct, ItemId, Meaning, QueryId, Seat, Source, Test, Trait, Use, equal_sides, is_star};
 use crate::place::{Freedom, Meeting, Site};
@@ -319,7 +319,7 @@ impl<'a> Cutter<'_, 'a> {
         let name = |it: Column| model.name_of(it).ok_or_else(Refusal::spelling);
         let mut values = columns.iter().map(|it| name(*it)).collect::<Result<Vec<_>>>()?;
         values.extend(columns.is_empty().then(|| "true".to_owned()));
-        let mut own = sql!["SELECT ", values.join(", "), self.from_where(id, set)?];
+        let mut own = sql!["SELECT ", values.join(", "), self.relations_and_conditions(id, set)?];
         // The server does not run the `FROM` of one group that nothing aggregates, so its errors must not be seen.
         let query = &model[id];
         if query.is(Trait::Grouped)
@@ -343,13 +343,7 @@ impl<'a> Cutter<'_, 'a> {
             ]);
         }
         for (own_column, part, at) in narrowed {
-            own.push(sql![
-                " AND ",
-                name(own_column)?,
-                " IN (SELECT * FROM ",
-                Bit::Rows(part, Some(at)),
-                " AS synapse_rows)"
-            ]);
+            own.push(is_among(name(own_column)?.into(), part, at));
         }
         if let Some(filter) = set.meeting.anchor.map_or(Ok(None), |it| self.key_filter(it))? {
             own.push(Bit::Strays(format!(" AND {filter}")));
@@ -372,7 +366,7 @@ impl<'a> Cutter<'_, 'a> {
     }
 
     /// A `LEFT JOIN` names only members before it, so it may as well come after all inner joins.
-    fn from_where(&mut self, id: QueryId, set: &Set<'a>) -> Result<Sql> {
+    fn relations_and_conditions(&mut self, id: QueryId, set: &Set<'a>) -> Result<Sql> {
         let (model, mut from) = (self.model, Sql::from(" FROM "));
         let is_left = |it: &ItemId| set.members.len() > 1 && model[*it].seat == Seat::Left;
         let (left, trunk): (Vec<ItemId>, Vec<ItemId>) = set.members.iter().partition(|it| is_left(it));

@@ -10,7 +10,7 @@ use synapse_shard_cut::{KeyType, Obstacle, quoted};
 use super::{Cutter, is_served, type_name};
 use crate::facts::{Kind, Relation};
 use crate::model::{Column, ItemId, QueryId, Source, Trait};
-use crate::place::{Freedom, Meeting, Needs, Site, is_sorted, require_no_clock};
+use crate::place::{Freedom, Key, Meeting, Needs, Site, is_sorted, require_no_clock};
 use crate::plan::{Ending, Part, Way};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, column, literal, sql};
@@ -158,21 +158,7 @@ impl<'a> Cutter<'_, 'a> {
             insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
             "the INSERT needs several cells, and overrides its values",
         )?;
-        let together = self.attempt(|it| {
-            let placed = it.placer.unsorted(rows, Freedom::Write)?;
-            let is_key =
-                |(at, it): &(usize, crate::place::Key)| Some(*at) == position && !it.is_weak && it.key_type == key_type;
-            require(
-                placed.site == Site::Split && placed.keys.iter().any(is_key),
-                "the rows do not keep their shard key",
-            )?;
-            require(
-                !query.select().is_some_and(is_sorted) && placed.needs.ctes.is_empty(),
-                "the rows are sorted or limited",
-            )?;
-            it.placer.keeps_distinct(rows, &placed)?;
-            it.provide(&placed.needs)
-        });
+        let together = self.attempt(|it| it.keep_key(rows, position, key_type));
         let Err(why) = together else { return Ok(()) };
         self.reasons.push(why.what);
         require(
@@ -212,6 +198,22 @@ impl<'a> Cutter<'_, 'a> {
             ],
         );
         Ok(())
+    }
+
+    /// Each cell inserts its own rows, if their shard key is the column at this position.
+    fn keep_key(&mut self, rows: QueryId, position: Option<usize>, key_type: KeyType) -> Result<()> {
+        let placed = self.placer.unsorted(rows, Freedom::Write)?;
+        let is_key = |(at, it): &(usize, Key)| Some(*at) == position && !it.is_weak && it.key_type == key_type;
+        require(
+            placed.site == Site::Split && placed.keys.iter().any(is_key),
+            "the rows do not keep their shard key",
+        )?;
+        require(
+            !self.model[rows].select().is_some_and(is_sorted) && placed.needs.ctes.is_empty(),
+            "the rows are sorted or limited",
+        )?;
+        self.placer.keeps_distinct(rows, &placed)?;
+        self.provide(&placed.needs)
     }
 
     /// Adds the shard key to the list of columns.

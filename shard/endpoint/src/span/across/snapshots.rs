@@ -7,8 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
+use synapse_shard_cut::Route;
 use synapse_shard_gate::{NodeRequest, PartRequest};
-use synapse_shard_gather::{Ending, Printed, Site, Strays};
+use synapse_shard_gather::{Ending, Part, Printed, Site, Strays};
 use synapse_shard_map::{Discord, Shard, ShardSet, Snapshot, Version};
 use synapse_shard_relay::{Aside, Bound, Isolation, Keep, Problem, Results};
 use tokio::time::{Instant, sleep, timeout};
@@ -70,6 +71,15 @@ impl Drop for Pause {
 }
 
 impl Places {
+    fn print_answers(&mut self, run: &Run, limit: usize) {
+        for cell in BTreeSet::from_iter(self.of_parts.iter().flatten().copied()) {
+            let is_its = |at: &usize| run.plan.parts[*at].site != Site::Rest && self.of_parts[*at].contains(&cell);
+            let own = Vec::from_iter((0..run.plan.parts.len()).filter(is_its));
+            let answers = run.plan.answers(&own, run.parameters(), self.strays(cell), limit);
+            self.answers.extend((!own.is_empty()).then_some((cell, answers)));
+        }
+    }
+
     pub(super) fn strays(&self, cell: CellName) -> Strays {
         self.believed.get(&cell).map_or(Strays::None, |(_, it)| *it)
     }
@@ -107,7 +117,7 @@ impl Branches<'_> {
 
     fn places(&self, run: &Run, believed: Believed) -> Places {
         let (plan, home) = (&run.plan, self.home());
-        let shards = |route| self.session.relay.shards(route, &run.across.bound);
+        let shards = |route: &Route| self.session.relay.shards(route, &run.across.bound);
         let serving = |shards: ShardSet| {
             Vec::from_iter(
                 believed
@@ -121,17 +131,10 @@ impl Branches<'_> {
         } else {
             shards(&plan.route)
         };
-        let of_part = |it| match it {
-            &synapse_shard_gather::Part {
-                site: Site::Split,
-                ref route,
-                ..
-            } => shards(route),
-            &synapse_shard_gather::Part {
-                site: Site::Shard(shard),
-                ..
-            } => ShardSet::from_iter([Shard(shard)]),
-            _ => ShardSet::EMPTY,
+        let of_part = |it: &Part| match it.site {
+            Site::Split => shards(&it.route),
+            Site::Shard(shard) => ShardSet::from_iter([Shard(shard)]),
+            Site::Anywhere | Site::One | Site::Main | Site::Rest => ShardSet::EMPTY,
         };
         let needed = Vec::from_iter(plan.parts.iter().map(of_part));
         let all = needed.iter().fold(spread, |all, it| all | *it);
@@ -146,7 +149,7 @@ impl Branches<'_> {
                 .filter(|it| !it.is_empty())
                 .unwrap_or_else(|| vec![any])
         };
-        let in_main = |route: &synapse_shard_cut::Route| if route.main.is_some() { CellName::MAIN } else { home };
+        let in_main = |route: &Route| if route.main.is_some() { CellName::MAIN } else { home };
         let of_parts = plan.parts.iter().zip(&needed).map(|(part, shards)| match part.site {
             Site::Main => vec![CellName::MAIN],
             Site::Rest => vec![in_main(&part.route)],
@@ -171,17 +174,7 @@ impl Branches<'_> {
             read: all,
             believed,
         };
-        for cell in BTreeSet::from_iter(places.of_parts.iter().flatten().copied()) {
-            let is_its = |at: &usize| plan.parts[*at].site != Site::Rest && places.of_parts[*at].contains(&cell);
-            let own = Vec::from_iter((0..plan.parts.len()).filter(is_its));
-            let answers = plan.answers(
-                &own,
-                run.parameters(),
-                places.strays(cell),
-                self.session.endpoint.gather_limit(),
-            );
-            places.answers.extend((!own.is_empty()).then_some((cell, answers)));
-        }
+        places.print_answers(run, self.session.endpoint.gather_limit());
         places
     }
 

@@ -177,11 +177,12 @@ impl Branches<'_> {
             binding.execute_aside(&spread.portal, None);
             let answer = self.answer(cell, Keep::Messages(Arc::clone(&spread.waiting.1))).await?;
             for message in Response::all(&answer.messages) {
-                match message.tag {
-                    FromServer::RowDescription => self.session.relay.hear_columns(message),
-                    FromServer::DataRow => spread.waiting.0.push_back(self.session.relay.translated(message)),
-                    FromServer::CommandComplete => verb = String::from_utf8_lossy(text(message.body).0).into_owned(),
-                    _ => {}
+                if message.tag == FromServer::RowDescription {
+                    self.session.relay.hear_columns(message);
+                } else if message.tag == FromServer::DataRow {
+                    spread.waiting.0.push_back(self.session.relay.translated(message));
+                } else if message.tag == FromServer::CommandComplete {
+                    verb = String::from_utf8_lossy(text(message.body).0).into_owned();
                 }
             }
             count += answer.count;

@@ -1,5 +1,6 @@
 //! Gathers the rows of a statement's parts, stage by stage. Each cell has one portal, with a row for each of its stages.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
@@ -81,26 +82,16 @@ impl Branches<'_> {
     /// The last row of each of these cells has the arrays of these parts.
     async fn gather(&mut self, run: &mut Run, asked: Vec<(CellName, Vec<usize>)>) -> Result<(), Failure> {
         let keep = |(cell, _): &(CellName, _)| (*cell, Aside::keeping(Keep::Messages(Arc::clone(&run.room))));
-        let answers = self
-            .answers(asked.iter().map(keep))
-            .await
-            .map_err(|failure| match failure {
-                Failure::Refused(mut problem) if problem.code == Room::FULL && problem.routine().is_empty() => {
-                    let tables = run
-                        .plan
-                        .parts
-                        .iter()
-                        .flat_map(|it| it.tables.split(", "))
-                        .filter(|it| !it.is_empty());
-                    problem.message += &format!(
-                        " of {}",
-                        Vec::from_iter(std::collections::BTreeSet::from_iter(tables)).join(", ")
-                    );
-                    Failure::Refused(problem)
-                }
-                failure => failure,
-            })?;
-        for ((_, parts), answer) in asked.into_iter().zip(answers) {
+        let mut answers = self.answers(asked.iter().map(keep)).await;
+        if let Err(Failure::Refused(problem)) = &mut answers
+            && problem.code == Room::FULL
+            && problem.routine().is_empty()
+        {
+            let tables = run.plan.parts.iter().flat_map(|it| it.tables.split(", "));
+            let tables = BTreeSet::from_iter(tables.filter(|it| !it.is_empty()));
+            problem.message += &format!(" of {}", Vec::from_iter(tables).join(", "));
+        }
+        for ((_, parts), answer) in asked.into_iter().zip(answers?) {
             let row = messages(&answer, FromServer::DataRow).last().ok_or(Failure::Lost)?;
             let columns = parts
                 .into_iter()
