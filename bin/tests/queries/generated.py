@@ -1,17 +1,21 @@
 """Statements of a seeded grammar. Each depends only on the seed and its number, so it can be run alone."""
 
 import random
+import threading
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
 
 import schema
 from compare import Statement, perform
 from grammar import Grammar
 from servers import Servers
-from session import Failed
+from session import Failed, Session
 from tally import Tally
 from writes import write
 
+CLIENTS = 3
+INVALID = "invalid on the plain server"
 WRITES_SHARE = 0.1
 VALID_MIN = 0.9
 PLAIN_TIMEOUT_S = 2
@@ -22,27 +26,41 @@ VACUUM_EVERY = 2000
 def run(servers: Servers, tally: Tally, seed: int, numbers: Sequence[int]) -> None:
     if not servers.holds("generated"):
         load(servers)
-    invalid = 0
-    with servers.plain(timeout_s=PLAIN_TIMEOUT_S) as plain, servers.cluster() as cluster, \
-            servers.moving(seed) if tally.moves else nullcontext():
-        for done, number in enumerate(numbers, 1):
-            statement = generate(seed, number)
-            if (wanted := perform(plain, statement)).sqlstate:
-                invalid += 1
-                tally.notes["invalid on the plain server"] += 1
-                if tally.verbose:
-                    print(f"INVALID {number}: {wanted.message}\n  {statement.text}")
-            else:
-                tally.check(plain, cluster, statement, wanted)
-            if done % VACUUM_EVERY == 0:
-                plain.ask(f"VACUUM {', '.join(schema.TABLES)}")
-                print(f"generated: {done} statements so far", flush=True)
+    # Two writes would wait for each other's rows.
+    writing, is_over, open_numbers = threading.Lock(), threading.Event(), iter(numbers)
+
+    def client() -> None:
+        try:
+            with servers.plain(timeout_s=PLAIN_TIMEOUT_S) as plain, servers.cluster() as cluster:
+                while not is_over.is_set() and (number := next(open_numbers, None)) is not None:
+                    statement = generate(seed, number)
+                    with writing if statement.writes else nullcontext():
+                        compare(plain, cluster, statement, tally)
+                    if (number + 1) % VACUUM_EVERY == 0:
+                        plain.ask(f"VACUUM {', '.join(schema.TABLES)}")
+                        print(f"generated: {number + 1} statements so far", flush=True)
+        finally:
+            is_over.set()
+
+    with servers.moving(seed) if tally.moves else nullcontext(), ThreadPoolExecutor(CLIENTS) as pool:
+        for done in [pool.submit(client) for _ in range(CLIENTS)]:
+            done.result()
+    invalid = tally.notes[INVALID]
     if tally.moves:
         tally.notes["moves"] = servers.moves
         if not servers.moves:
             raise Failed("no shard has moved")
     if len(numbers) >= 100 and invalid > (1 - VALID_MIN) * len(numbers):
         raise Failed(f"{invalid} of {len(numbers)} statements are invalid on the plain server")
+
+
+def compare(plain: Session, cluster: Session, statement: Statement, tally: Tally) -> None:
+    if not (wanted := perform(plain, statement)).sqlstate:
+        tally.check(plain, cluster, statement, wanted)
+        return
+    tally.notes[INVALID] += 1
+    if tally.verbose:
+        print(f"INVALID {statement.name}: {wanted.message}\n  {statement.text}")
 
 
 def generate(seed: int, number: int) -> Statement:

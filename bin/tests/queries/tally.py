@@ -34,6 +34,8 @@ class Tally:
             self.notes["repeated after 40001"] += 1
             got = perform(cluster, statement)
         outcome, why = judge(plain, statement, wanted, got)
+        if outcome is Outcome.REFUSED and "another cell" in why and statement.text.startswith(("UPDATE", "DELETE")):
+            outcome = Outcome.WRONG  # These leave each row where it is, so only a move can be the cause.
         self.outcomes[outcome] += 1
         self.notes["empty on the plain server"] += wanted.tag.endswith(" 0")
         if outcome is Outcome.REFUSED:

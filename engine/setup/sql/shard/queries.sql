@@ -14,17 +14,23 @@ BEGIN
               FROM synapse.present_placement LIMIT 1);
 END $$;
 
--- After it no shard leaves that the cell writes. It does not lock during a switch, which it would hold up.
-CREATE OR REPLACE FUNCTION synapse.lock_served() RETURNS void
+-- Like lock_shard(), for all shards that the cell writes. It returns a snapshot in which only locked shards take writes. It does not
+-- lock during a switch, which it would hold up.
+CREATE OR REPLACE FUNCTION synapse.lock_served() RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    v_locks  boolean := NOT EXISTS (SELECT FROM synapse.placement WHERE stage = 'closed');
+    v_locked bit(256) := coalesce(nullif(current_setting('synapse.writable', true), ''), '0')::bit(256);
+    v_seen   text[];
 BEGIN
-    IF NOT EXISTS (SELECT FROM synapse.placement WHERE stage = 'closed') THEN
-        PERFORM pg_advisory_xact_lock_shared(1400456220, 256);
-    END IF;
-    IF (SELECT version FROM synapse.present_placement LIMIT 1) < pg_sequence_last_value('synapse.drained') THEN
+    PERFORM pg_advisory_xact_lock_shared(1400456220, 256) WHERE v_locks;
+    v_seen := string_to_array(synapse.snapshot(), '|');
+    IF v_seen[1]::bigint < pg_sequence_last_value('synapse.drained') THEN
         RAISE serialization_failure USING MESSAGE = 'shards have moved since this transaction took its snapshot', HINT = 'Retry the transaction.';
     END IF;
+    v_seen[3] := set_config('synapse.writable', CASE WHEN v_locks THEN v_locked | v_seen[3]::bit(256) ELSE v_locked END::text, true);
+    RETURN array_to_string(v_seen, '|');
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.served() RETURNS bit
