@@ -12,6 +12,7 @@ use synapse_shard_oids::may_differ;
 
 use crate::aside::Room;
 use crate::backend::Answer;
+use crate::bound::Bound;
 use crate::checks::Check;
 use crate::handover::NO_CLIENT;
 use crate::keys::Arguments;
@@ -23,7 +24,7 @@ use crate::span::{Reads, needs_home};
 use crate::split::Splitting;
 use crate::state::{Flow, SimpleQuery, Status};
 use crate::types::Rows;
-use crate::wire::{FromClient, FromServer, Request, Response, formats, numbers, put, values};
+use crate::wire::{FromClient, FromServer, Request, Response, numbers, put};
 use crate::{Binding, Problem, Relay, Step, Task};
 
 const OWN: &[u8] = b"synapse_own\0";
@@ -32,27 +33,6 @@ pub const PLAN_FOR_ROWS: [&str; 2] = [
     "SELECT synapse.plan_for_rows(true)",
     "SELECT synapse.plan_for_rows(false)",
 ];
-const INTEGERS: [u32; 3] = [21, 23, 20];
-
-/// A statement with the values of its parameters.
-#[derive(Clone, Debug, Default)]
-pub struct Bound {
-    /// Its text.
-    pub sql: Vec<u8>,
-    /// The types of its first parameters, by the numbers that the client knows.
-    pub types: Vec<u32>,
-    /// The rest of its `Bind`.
-    rest: Vec<u8>,
-}
-
-/// In which formats a statement gives its rows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Results {
-    /// All as text.
-    Text,
-    /// As the client has asked.
-    Clients,
-}
 
 /// What the client has sent.
 #[derive(Clone, Debug)]
@@ -97,82 +77,6 @@ pub struct Rest {
     pub read: Option<(Arc<Verdict>, Option<String>)>,
     /// Whether it is planned between the two calls of [`PLAN_FOR_ROWS`].
     pub has_many_rows: bool,
-}
-
-impl Bound {
-    /// One without parameters of the client.
-    #[must_use]
-    pub fn of(sql: &str, values: &[&[u8]]) -> Self {
-        let rest = NO_ARGUMENTS.to_vec();
-        Bound {
-            rest,
-            ..Bound::default()
-        }
-        .with(sql, values, Results::Text)
-    }
-
-    /// Another text with the same parameters, and these further ones as text.
-    #[must_use]
-    pub fn with(&self, sql: &str, further: &[&[u8]], results: Results) -> Self {
-        let (codes, rest) = formats(&self.rest).unwrap_or_default();
-        let (count, length) = values(rest).fold((0, 2), |(count, at), it| {
-            (count + 1, at + 4 + it.map_or(0, <[u8]>::len))
-        });
-        let all = u16::try_from(count + further.len()).unwrap_or(u16::MAX).to_be_bytes();
-        let mut bytes = Vec::with_capacity(self.rest.len() + further.iter().map(|it| it.len() + 6).sum::<usize>());
-        bytes.extend(all);
-        bytes.extend((0..count).flat_map(|at| *codes.get(at).or(codes.first()).unwrap_or(&[0; 2])));
-        bytes.extend(further.iter().flat_map(|_| [0; 2]).chain(all));
-        bytes.extend(rest.get(2..length).unwrap_or_default());
-        for value in further {
-            bytes.extend(u32::try_from(value.len()).unwrap_or(u32::MAX).to_be_bytes());
-            bytes.extend_from_slice(value);
-        }
-        bytes.extend(
-            rest.get(length..)
-                .filter(|_| results == Results::Clients)
-                .unwrap_or(&[0; 2]),
-        );
-        Bound {
-            sql: sql.into(),
-            types: self.types.clone(),
-            rest: bytes,
-        }
-    }
-
-    /// Whether its `Bind` has a value and a format for each parameter.
-    #[must_use]
-    pub fn is_whole(&self) -> bool {
-        formats(&self.rest).is_some_and(|(codes, rest)| {
-            let said = rest.first_chunk().map(|it| usize::from(u16::from_be_bytes(*it)));
-            let count = self.types.len();
-            said == Some(count) && values(rest).count() == count && (codes.len() <= 1 || codes.len() == count)
-        })
-    }
-
-    /// The number in a parameter, which is `u64::MAX` for NULL. `None` unless it is a plain one.
-    #[must_use]
-    pub fn count(&self, at: usize) -> Option<u64> {
-        let (codes, rest) = formats(&self.rest)?;
-        let number = match (values(rest).nth(at)?, codes.get(at).or(codes.first())) {
-            (None, _) => return Some(u64::MAX),
-            (Some(value), Some([0, 1])) if INTEGERS.contains(self.types.get(at)?) => {
-                let sign = -i64::from(*value.first()? >> 7);
-                value.iter().fold(sign, |all, byte| all << 8 | i64::from(*byte))
-            }
-            (Some(_), Some([0, 1])) => return None,
-            (Some(value), _) => str::from_utf8(value.trim_ascii()).ok()?.parse().ok()?,
-        };
-        u64::try_from(number).ok()
-    }
-
-    fn arguments(&self) -> Arguments<'_> {
-        Arguments {
-            sql: &self.sql,
-            types: self.types.clone(),
-            bound: &self.rest,
-        }
-    }
 }
 
 impl Relay {
