@@ -103,6 +103,19 @@ async fn the_server_admits_what_the_map_admits() {
 }
 
 #[tokio::test]
+async fn a_write_of_all_shards_ends_if_it_has_locked_before_a_switch_and_does_not_begin_in_one() {
+    let cluster = with_table(Server::Own).await;
+    cluster.run("n1", "INSERT INTO t VALUES (1), (2)").await;
+    let (early, late) = (cluster.app("n1").await, cluster.app("n1").await);
+    assert!(succeeds(&early, "BEGIN; SELECT synapse.lock_served()").await);
+    close(&cluster, 1).await;
+    assert!(succeeds(&early, "UPDATE t SET v = 1; COMMIT").await);
+    assert!(succeeds(&late, "BEGIN; SELECT synapse.lock_served()").await);
+    assert_eq!(cluster.number("n1", LOCKS).await, 0);
+    assert!(!succeeds(&late, "UPDATE t SET v = 2").await);
+}
+
+#[tokio::test]
 async fn every_way_to_write_meets_the_guard() {
     let cluster = with_table(Server::Eighteen).await;
     cluster
