@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use synapse_engine_local::error::Error;
 use synapse_shard_classify::Sources;
-use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables};
+use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, UniqueKey};
 use tokio_postgres::{Client, Row};
 
 use crate::reach;
@@ -13,6 +13,7 @@ use crate::reach;
 pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
     SELECT concat(oid, relname, relnamespace::regnamespace) FROM pg_class WHERE oid >= 16384 AND relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't' \
     UNION ALL SELECT concat(k.xmin, a.xmin) FROM synapse.kinds k JOIN pg_attribute a ON attrelid = relation AND attnum > 0 \
+    UNION ALL SELECT x.xmin::text FROM synapse.kinds JOIN pg_index x ON indrelid = relation AND indisunique \
     UNION ALL SELECT c.xmin::text FROM synapse.kinds JOIN pg_constraint c ON conrelid = relation AND contype = 'f') all_rows (version)";
 
 const RELATIONS: &str = "SELECT c.oid, relname::text, nspname::text, c.relkind = 'v', shard_key::text, key_type, \
@@ -25,6 +26,17 @@ const FOREIGN_KEYS: &str = "SELECT conrelid, nspname::text, relname::text, array
     JOIN pg_namespace n ON n.oid = relnamespace, unnest(conkey, confkey) AS pair (own, its), pg_attribute own, pg_attribute its \
     WHERE contype = 'f' AND convalidated AND (own.attrelid, own.attnum, its.attrelid, its.attnum) = (conrelid, pair.own, confrelid, pair.its) \
     GROUP BY f.oid, 1, 2, 3";
+/// The rows that a foreign key to a sharded table joins lie in one cell.
+const KEYS_OF_CELLS: &str = "SELECT indrelid, relname::text, array_agg(attname::text), array_agg((SELECT count(*) FROM pg_attribute b \
+        WHERE b.attrelid = indrelid AND b.attnum BETWEEN 1 AND a.attnum - 1 AND NOT b.attisdropped)) \
+    FROM synapse.kinds k JOIN pg_index ON indrelid = relation AND indisunique JOIN pg_class x ON x.oid = indexrelid \
+    JOIN pg_attribute a ON attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1]) \
+    WHERE NOT per_cell AND key <> ALL (indkey[:indnkeyatts - 1]) AND NOT EXISTS ( \
+        SELECT FROM pg_constraint JOIN synapse.kinds p ON (p.relation, p.kind) = (confrelid, 'sharded') \
+         WHERE conrelid = indrelid AND conkey <@ (indkey[:indnkeyatts - 1])::int2[]) GROUP BY 1, 2";
+const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
+    JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
+    WHERE key IS NOT NULL AND coalesce(tgoldtable, tgnewtable) IS NOT NULL";
 /// For each name: whether it can be written as a column, and what all its functions have declared in the same way.
 const FUNCTIONS: &str = r"
     WITH own AS (
@@ -47,6 +59,9 @@ const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg
 pub(crate) async fn read(session: &Client, code: Vec<Row>) -> Result<Tables, Error> {
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
+    for row in session.query(TRANSITIONS, &[]).await? {
+        sources.transitions.push((row.try_get(0)?, row.try_get(1)?));
+    }
     for row in session.query(FUNCTIONS, &[]).await? {
         let function: String = row.try_get(0)?;
         tables
@@ -96,6 +111,15 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
             columns: own.into_iter().zip(its).collect(),
         });
     }
+    let mut keys_of_cells = HashMap::<u32, Vec<_>>::new();
+    for row in session.query(KEYS_OF_CELLS, &[]).await? {
+        let (names, places): (Vec<String>, Vec<i64>) = (row.try_get(2)?, row.try_get(3)?);
+        let places = places.into_iter().map(|it| usize::try_from(it).unwrap_or_default());
+        keys_of_cells.entry(row.try_get(0)?).or_default().push(UniqueKey {
+            name: row.try_get(1)?,
+            columns: names.into_iter().zip(places).collect(),
+        });
+    }
     for row in session.query(RELATIONS, &[]).await? {
         let kind = match (row.try_get(3)?, row.try_get(4)?, key_type(row.try_get(5)?)) {
             (true, ..) => Kind::View,
@@ -104,6 +128,7 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
                 key_type,
                 position: usize::try_from(row.try_get::<_, i64>(6)?).unwrap_or_default(),
                 foreign_keys: foreign_keys.remove(&row.try_get(0)?).unwrap_or_default(),
+                keys_of_cells: keys_of_cells.remove(&row.try_get(0)?).unwrap_or_default(),
             }),
             (false, ..) if row.try_get(7)? => Kind::Reference,
             (false, ..) if row.try_get(8)? => Kind::Tenant,

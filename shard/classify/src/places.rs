@@ -16,6 +16,8 @@ pub struct Sources {
     pub cascades: Vec<(String, String)>,
     /// The functions that have declared that they use only the shard of the statement that runs them.
     pub declared: HashSet<String>,
+    /// The sharded tables that have a trigger with a transition table, each with that trigger's function.
+    pub transitions: Vec<(String, String)>,
 }
 
 /// What code needs, and the types of the shard keys that it is seen to use.
@@ -65,6 +67,12 @@ impl Sources {
         let is_reference = |relations: &[Relation]| relations.iter().any(|it| it.kind == Kind::Reference);
         let references = tables.relations.iter().filter(|(_, it)| is_reference(it));
         open.extend(references.map(|(name, _)| (Use::Write, name.as_str(), Found::at(Place::BROADCASTS))));
+        let whole = Found::at(Place {
+            has_transition_table: true,
+            ..Place::default()
+        });
+        let undeclared = self.transitions.iter().filter(|(_, it)| !self.declared.contains(it));
+        open.extend(undeclared.map(|(table, _)| (Use::Write, table.as_str(), whole)));
         for (source, target) in &self.cascades {
             users
                 .entry((Use::Write, key(target)))
@@ -75,6 +83,7 @@ impl Sources {
         while let Some((how, name, mut more)) = open.pop() {
             if how == Use::Call && self.declared.contains(name) {
                 more.place.shards = more.place.shards.min(Shards::Own);
+                more.place.has_transition_table = false;
             }
             let before = places.get(&(how, name)).copied().unwrap_or_default();
             if before.and(more) != before {
@@ -133,6 +142,7 @@ fn own_place(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
             true => Broadcast::Code,
             false => Broadcast::None,
         },
+        has_transition_table: false,
     };
     let of_word = |(how, word): &(Use, String)| match how {
         Use::Call => Found::at(Place::of_built_in(word)),

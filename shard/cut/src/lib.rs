@@ -27,6 +27,7 @@ mod scope;
 mod split;
 mod tables;
 mod ties;
+mod upsert;
 
 pub use broadcast::Broadcast;
 pub use keys::{Key, Origin, Text, Value};
@@ -35,4 +36,4 @@ pub use obstacle::Obstacle;
 pub use pieces::{tokens, with_one_clock};
 pub use route::{Crossing, Route, Tenants};
 pub use split::{Rows, Source, Split, quoted};
-pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables};
+pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables, UniqueKey};

@@ -80,7 +80,10 @@ impl Router<'_> {
 
     fn node(&mut self, node: Node<'_>) {
         match node {
-            Node::InsertStmt(it) => self.writes(it.relation()),
+            Node::InsertStmt(it) => {
+                self.writes(it.relation());
+                self.upserts(it);
+            }
             Node::UpdateStmt(it) => self.writes(it.relation()),
             Node::DeleteStmt(it) => self.writes(it.relation()),
             Node::MergeStmt(it) => self.writes(it.relation()),
@@ -177,6 +180,9 @@ impl Router<'_> {
             self.needs_main(name);
         }
         self.route.broadcast = self.route.broadcast.max(place.broadcast);
+        if place.has_transition_table && self.route.indivisible.is_none() {
+            self.route.indivisible = Some(Obstacle::TransitionTable(name.to_owned()));
+        }
         match place.shards {
             Shards::None => {}
             Shards::Own => self.needs_a_key = Some(name.to_owned()),

@@ -20,6 +20,10 @@ pub enum Obstacle {
     Code(String),
     /// It copies this table.
     Copy(String),
+    /// Its `ON CONFLICT` is about this unique key, which lacks this shard key.
+    Upsert(String, String),
+    /// A write of this table fires a trigger that is to see all changed rows at once.
+    TransitionTable(String),
     /// It locks a sharded table, or runs a statement that `PREPARE` has made.
     Utility,
     /// It changes all cells, and has a shard key.
@@ -40,6 +44,14 @@ impl Obstacle {
             Obstacle::Ambiguous(name) => format!("{name} is the name of a sharded table, and of another relation"),
             Obstacle::Code(name) => format!("the code behind {name} may use any shard"),
             Obstacle::Copy(table) => format!("COPY of {table} would use all shards"),
+            Obstacle::Upsert(index, key) => {
+                format!("ON CONFLICT would miss a row of {index} that has another {key}, and lies in another cell")
+            }
+            Obstacle::TransitionTable(table) => {
+                format!(
+                    "a write of {table} fires a trigger whose transition table would have the rows of one cell only"
+                )
+            }
             Obstacle::Utility => "this statement would have to run in every cell".to_owned(),
             Obstacle::KeyedBroadcast => "the text changes all cells, and uses sharded rows too".to_owned(),
             Obstacle::Unparsed => "the endpoint cannot parse this statement".to_owned(),
@@ -69,6 +81,13 @@ impl Obstacle {
                 "Use a lone COPY FROM STDIN that has the shard key, or COPY (SELECT ... WHERE key = value) TO."
                     .to_owned()
             }
+            Obstacle::Upsert(_, key) => format!(
+                "Name a unique key with {key} after ON CONFLICT. If equal values always come with the same {key}, \
+                 say so: shard the table again with --per-cell, or per_cell => true in SQL."
+            ),
+            Obstacle::TransitionTable(_) => "Send a statement for each shard key. If the trigger can take the rows cell by cell, \
+                say so in its function's source: -- synapse: one shard"
+                .to_owned(),
             Obstacle::Utility => {
                 "In the place of LOCK, lock rows or take an advisory lock. Send EXECUTE by itself.".to_owned()
             }

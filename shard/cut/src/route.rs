@@ -25,6 +25,8 @@ pub struct Route {
     pub tenants: Tenants,
     /// Why it needs all shards.
     pub obstacle: Option<Obstacle>,
+    /// Why it is refused if it needs several cells.
+    pub indivisible: Option<Obstacle>,
     /// A name because of which it needs the cell `main`.
     pub main: Option<String>,
     /// How its rows can be divided among the cells.

@@ -93,6 +93,17 @@ pub struct Sharded {
     pub position: usize,
     /// Those to other sharded tables. The rows that one joins have equal shard keys.
     pub foreign_keys: Vec<ForeignKey>,
+    /// The unique keys whose equal values can lie in two cells, unless the table's owner has accepted that.
+    pub keys_of_cells: Vec<UniqueKey>,
+}
+
+/// A unique index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UniqueKey {
+    /// Also that of its constraint.
+    pub name: String,
+    /// Each with its place in an `INSERT` that names no columns, from 0.
+    pub columns: Vec<(String, usize)>,
 }
 
 /// A foreign key that holds for all rows.
@@ -133,6 +144,8 @@ pub struct Place {
     pub shards: Shards,
     /// What it may change in all cells.
     pub broadcast: Broadcast,
+    /// Whether it is a trigger that gets all rows of its statement at once.
+    pub has_transition_table: bool,
 }
 
 /// Which rows of sharded tables code uses.
@@ -153,18 +166,21 @@ impl Place {
         main: true,
         shards: Shards::None,
         broadcast: Broadcast::None,
+        has_transition_table: false,
     };
     /// Code that may write a reference table, or change the schema.
     pub const BROADCASTS: Place = Place {
         main: false,
         shards: Shards::None,
         broadcast: Broadcast::Code,
+        has_transition_table: false,
     };
     /// Code that may do anything.
     pub const EVERYWHERE: Place = Place {
         main: true,
         shards: Shards::All,
         broadcast: Broadcast::Code,
+        has_transition_table: false,
     };
 
     /// What needs both.
@@ -174,6 +190,7 @@ impl Place {
             main: self.main || other.main,
             shards: self.shards.max(other.shards),
             broadcast: self.broadcast.max(other.broadcast),
+            has_transition_table: self.has_transition_table || other.has_transition_table,
         }
     }
 

@@ -291,7 +291,7 @@ pub(crate) fn key_position(insert: &InsertStmt, table: &Sharded) -> Option<usize
 }
 
 /// The expression of one column in each row. `None` where a `*` or a set operation hides it.
-fn column(rows: &SelectStmt, position: usize) -> Vec<Option<Node<'_>>> {
+pub(crate) fn column(rows: &SelectStmt, position: usize) -> Vec<Option<Node<'_>>> {
     fn nth<'a>(row: impl Iterator<Item = Node<'a>>, position: usize) -> Option<Node<'a>> {
         let is_star = |node: &Node<'_>| match node {
             Node::ColumnRef(it) => matches!(it.fields().iter().next_back(), Some(Node::A_Star(_))),

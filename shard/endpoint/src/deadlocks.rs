@@ -52,6 +52,8 @@ struct State {
 pub(crate) struct Watch {
     endpoint: Arc<Endpoint>,
     watched: Arc<Watched>,
+    /// When the `statement_timeout` of a statement in several cells ends. Each server knows only its own share of that time.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl Watch {
@@ -61,7 +63,11 @@ impl Watch {
         lock(&endpoint.spans.open).insert(watched.client.id, Arc::clone(&watched));
         endpoint.spans.opened.notify_one();
         let endpoint = Arc::clone(endpoint);
-        Watch { endpoint, watched }
+        Watch {
+            endpoint,
+            watched,
+            deadline: None,
+        }
     }
 
     /// The first branch gives the transaction its age.

@@ -199,6 +199,14 @@ impl Plan {
             (Node::CopyStmt(_), None) => return Err(Refusal::new("COPY needs several cells, and its query writes")),
             (_, None) => cutter.write()?,
         };
+        // The relay has not seen the text behind an `EXECUTE`.
+        if is_prepared && ending == Ending::Write {
+            let text = synapse_shard_cut::Text {
+                sql: &sql,
+                literals: &[],
+            };
+            Route::of(&tree, text, Some(tables)).indivisible.map_or(Ok(()), Err)?;
+        }
         let mut reasons = std::mem::take(&mut cutter.reasons);
         reasons.dedup();
         Ok(Plan {

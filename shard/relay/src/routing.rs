@@ -318,6 +318,10 @@ impl Binding<'_> {
         self.await_broadcast(needs)?;
         let problem = match self.relay.map.as_ref().map(|map| map.find(needs)) {
             // While one cell has all shards, no key has to be known.
+            Some(Found::Several(..)) if route.indivisible.is_some() => {
+                let why = route.indivisible.as_ref();
+                why.map(|it| Problem::new("0A000", it.what()).hint(&it.hint()))
+            }
             Some(Found::Several(..)) if route.split.is_some() => {
                 return Ok(Some(Check {
                     is_split: true,

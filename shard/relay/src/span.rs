@@ -104,6 +104,7 @@ pub(crate) struct Span {
     version: u64,
     /// What they were in the home at a version.
     settings: Option<(u64, Settings)>,
+    statement_timeout: Option<std::time::Duration>,
     obstacle: Option<Obstacle>,
     pub(crate) reads: Reads,
     /// The cells of its portals and cursors.

@@ -15,7 +15,7 @@ use crate::raw::Raw;
 
 const SCHEMA: &str = include_str!("queries.sql");
 const SHARD: &str =
-    "SELECT synapse.shard_table(name::regclass, 'k') FROM unnest('{a, e, o, drawn, kept, secret}'::text[]) AS name;
+    "SELECT synapse.shard_table(name::regclass, 'k') FROM unnest('{a, e, o, drawn, kept, secret, booked}'::text[]) AS name;
     SELECT synapse.reference_table('r')";
 const ODD: &str = "SELECT string_agg(synapse.shard_of(k)::text, ',') FROM generate_series(1, 9, 2) AS k";
 const TWO_AND_FOUR: &str = "SELECT synapse.shard_of(2) || ',' || synapse.shard_of(4)";

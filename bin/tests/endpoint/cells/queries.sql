@@ -21,6 +21,12 @@ CREATE VIEW own_count WITH (security_invoker) AS SELECT count(*) FROM secret;
 CREATE FUNCTION count_events() RETURNS bigint LANGUAGE sql STABLE RETURN (SELECT count(*) FROM e);
 CREATE FUNCTION double(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
 CREATE FUNCTION owner_of(n int) RETURNS text LANGUAGE sql STABLE RETURN (SELECT owner FROM u WHERE id = n);
+CREATE TABLE booked (k int PRIMARY KEY, n int);
+CREATE FUNCTION balances() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ASSERT (SELECT sum(n) FROM new_rows) = 0; RETURN NULL; END';
+CREATE FUNCTION has_rows() RETURNS trigger LANGUAGE plpgsql AS $$ -- synapse: one shard
+    BEGIN PERFORM FROM new_rows; RETURN NULL; END $$;
+CREATE TRIGGER balances AFTER INSERT ON booked REFERENCING NEW TABLE AS new_rows EXECUTE FUNCTION balances();
+CREATE TRIGGER has_rows AFTER UPDATE ON e REFERENCING NEW TABLE AS new_rows EXECUTE FUNCTION has_rows();
 GRANT SELECT ON secret, all_secrets, secret_count, own_count, totals TO clerk;
 GRANT SELECT (k, n) ON a TO clerk;
 -- The rows.

@@ -20,6 +20,7 @@ fn cache(freshness: Freshness) -> Cache {
             key_type,
             position: 1,
             foreign_keys: Vec::from_iter(refers.then_some(to_a)),
+            keys_of_cells: Vec::new(),
         })
     };
     let (mut tables, mut sources) = (Tables::default(), Sources::default());

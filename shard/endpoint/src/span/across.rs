@@ -19,6 +19,7 @@ use synapse_shard_relay::wire::{FromServer, Response, values};
 use synapse_shard_relay::{
     Across, Aside, Binding, Bound, Isolation, Keep, Outcome, PLAN_FOR_ROWS, Problem, Rest, Results, Room,
 };
+use tokio::time::Instant;
 
 use super::Span;
 use super::ask::{Asker, Failure, Until};
@@ -102,11 +103,18 @@ impl<'a> Branches<'a> {
         if self.active.server.backend.awaits_sync() {
             self.session.ask(self.span, self.active, "").await?;
         }
-        self.session.read_home(self.span, self.active).await.map(drop)
+        self.read_home().await
+    }
+
+    async fn read_home(&mut self) -> Result<(), Failure> {
+        self.session.read_home(self.span, self.active).await?;
+        self.span.watch.deadline = self.session.relay.statement_timeout().map(|it| Instant::now() + it);
+        Ok(())
     }
 
     /// The relay goes on in the home.
     fn end(self, outcome: Result<Option<Outcome>, Failure>) -> Result<(), Failure> {
+        self.span.watch.deadline = None;
         if !matches!(outcome, Ok(_) | Err(Failure::Refused(_))) {
             return outcome.map(drop);
         }
@@ -126,7 +134,7 @@ impl<'a> Branches<'a> {
         if self.active.server.backend.awaits_sync() && self.session.relay.home() != Some(self.active.node_pools.cell) {
             self.session.ask(self.span, self.active, "").await?;
         }
-        self.session.read_home(self.span, self.active).await?;
+        self.read_home().await?;
         self.session
             .relay
             .obstacle()

@@ -170,6 +170,7 @@ impl<'a> Asker<'a> {
                     biased;
                     done = poll_fn(|context| branch.poll_aside(&mut aside, until, context)) => return done.ok(),
                     () = poll_fn(|_| self.poll_interruption()), if may_cancel => {}
+                    () = self.time_out(), if may_cancel => {}
                 }
                 may_cancel = false;
                 branch.cancel().await.then_some(())?;
@@ -191,6 +192,15 @@ impl<'a> Asker<'a> {
             )),
             None => Ok(aside),
         }
+    }
+
+    async fn time_out(&self) {
+        let Some(deadline) = self.watch.deadline else {
+            return std::future::pending().await;
+        };
+        tokio::time::sleep_until(deadline).await;
+        lock(&self.failure)
+            .get_or_insert_with(|| Problem::new("57014", "canceling statement due to statement timeout"));
     }
 
     /// It registers no waker: a cancel request and a deadlock both wake the session's task.

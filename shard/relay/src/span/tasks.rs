@@ -1,6 +1,7 @@
 //! The statements by which the endpoint carries out a [`Task`](super::Task), and what it tells the relay of them.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
@@ -15,7 +16,8 @@ use crate::{Binding, Pooling, Problem, Relay, Row, Settings};
 
 /// The first row of a home's answer.
 const TRANSACTION: &str = "SELECT extract(epoch FROM pg_catalog.transaction_timestamp()), \
-    pg_catalog.current_setting('transaction_isolation'), pg_catalog.current_setting('transaction_read_only')";
+    pg_catalog.current_setting('transaction_isolation'), pg_catalog.current_setting('transaction_read_only'), \
+    extract(epoch FROM pg_catalog.current_setting('statement_timeout')::pg_catalog.interval)";
 const SET_BY_CODE: &str = " UNION SELECT pg_catalog.lower(name COLLATE \"C\") FROM pg_catalog.pg_settings \
     WHERE source OPERATOR(pg_catalog.=) 'session' AND context OPERATOR(pg_catalog.=) 'user' UNION SELECT 'role'";
 
@@ -52,7 +54,8 @@ impl Relay {
 
     /// Takes the answer to [`Binding::question`]. Returns false if the transaction should first try to do with one cell.
     pub fn hear_home(&mut self, rows: &[Row]) -> bool {
-        let Some(([began, isolation, read_only], named)) = rows.split_first().map(|(first, rest)| (&first[..], rest))
+        let Some(([began, isolation, read_only, timeout], named)) =
+            rows.split_first().map(|(first, rest)| (&first[..], rest))
         else {
             return false;
         };
@@ -76,12 +79,22 @@ impl Relay {
             .extend(settings.iter().map(|(name, _)| name.to_owned()));
         settings.set("synapse.began", began.as_deref().unwrap_or_default().as_bytes());
         routing.span.settings = Some((routing.span.version, settings));
+        let timeout = timeout
+            .as_deref()
+            .and_then(|it| Duration::try_from_secs_f64(it.parse().ok()?).ok());
+        routing.span.statement_timeout = timeout.filter(|it| !it.is_zero());
         routing.isolation = match isolation.as_deref() {
             Some("read committed" | "read uncommitted") => Isolation::ReadCommitted,
             Some("repeatable read") => Isolation::RepeatableRead,
             Some(_) | None => Isolation::Serializable,
         };
         routing.isolation == Isolation::ReadCommitted
+    }
+
+    /// The `statement_timeout` of its transaction, once the home has been asked.
+    #[must_use]
+    pub fn statement_timeout(&self) -> Option<Duration> {
+        self.transaction.routing.as_ref()?.span.statement_timeout
     }
 
     /// An expression for the role that its connections have between two transactions.
