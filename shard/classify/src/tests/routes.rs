@@ -38,12 +38,8 @@ fn cache(freshness: Freshness) -> Cache {
         ("public", "u", Kind::Main),
         ("public", "v", Kind::View),
     ] {
-        let schema = schema.to_owned();
-        tables
-            .relations
-            .entry(name.to_owned())
-            .or_default()
-            .push(Relation { schema, kind });
+        let (schema, of_name) = (schema.to_owned(), tables.relations.entry(name.to_owned()));
+        of_name.or_default().push(Relation { schema, kind });
     }
     for (how, name, source) in [
         (Use::Read, "v", "a"),
