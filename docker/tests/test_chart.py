@@ -87,7 +87,7 @@ class Chart(unittest.TestCase):
     def test_what_is_rendered_fits_the_schemas_of_kubernetes(self):
         run("helm", "lint", "--strict", *HELM[3:])
         plain = render()
-        kinds = ["ConfigMap", "PodDisruptionBudget", "Secret", "Service", "Service", "StatefulSet"]
+        kinds = ["ConfigMap", "Job", "Job", "PodDisruptionBudget", "Role", "RoleBinding", "Secret", "Service", "Service", "ServiceAccount", "StatefulSet"]
         self.assertEqual(sorted(part["kind"] for part in plain), kinds)
         full = render(
             nodes=1, database="123", existingSecret="ours", storageClass="fast", serviceAccountName="s3",

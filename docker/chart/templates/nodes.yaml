@@ -16,6 +16,8 @@ spec:
   serviceName: {{ $cell.set }}-nodes
   # At the first start no node is ready before all have met.
   podManagementPolicy: Parallel
+  # With Parallel, a rolling update takes a pod without a look at the lower ones. So restart.yaml replaces the pods.
+  updateStrategy: { type: OnDelete }
   minReadySeconds: 10
   selector:
     matchLabels: {{- $cell.selector | nindent 6 }}
