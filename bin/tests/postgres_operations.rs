@@ -1,5 +1,7 @@
 //! Runs every command of the pages for operators on the servers of `docs/start/own-servers.md`.
 
+mod life;
+
 use std::collections::BTreeSet;
 
 use synapse_wal_testing::Page;

@@ -147,7 +147,8 @@ impl Restore {
     }
 
     /// When the last recovered transaction ended; `None` if none has ended since the backup began.
-    pub(crate) fn last(&self) -> Option<PgTimestamp> {
+    #[must_use]
+    pub fn last(&self) -> Option<PgTimestamp> {
         self.last
     }
 

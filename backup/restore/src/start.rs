@@ -35,6 +35,8 @@ pub struct Starting {
     pub log: PathBuf,
     /// Further options for the server, as `pg_ctl -o` takes them.
     pub options: String,
+    /// The role that asks how far the server is; `None` for psql's default.
+    pub user: Option<String>,
 }
 
 /// Where recovery has stopped, as the server reports it.
@@ -272,6 +274,7 @@ impl Running<'_> {
         let host = if line(4).is_empty() { line(5) } else { line(4) };
         let mut ask = self.command(&self.starting.psql);
         ask.env("PGOPTIONS", "-c timezone=UTC -c datestyle=ISO");
+        ask.envs(self.starting.user.as_ref().map(|user| ("PGUSER", user)));
         ask.args([
             "-XAtqw",
             "-F|",

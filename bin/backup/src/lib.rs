@@ -2,7 +2,6 @@
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::Context;
 use clap::Args;
@@ -112,27 +111,10 @@ pub fn server_programs(named: Option<&Path>, major: u32) -> anyhow::Result<PathB
     if let Some(named) = named {
         return Ok(named.to_owned());
     }
-    let said = Command::new("pg_config").arg("--bindir").output().ok();
-    let said = said.map(|output| PathBuf::from(String::from_utf8_lossy(&output.stdout).trim()));
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let places = [PathBuf::from(format!("/usr/lib/postgresql/{major}/bin"))];
-    let mut places = places.into_iter().chain(said).chain(std::env::split_paths(&path));
-    let found = places.find(|place| version_of(&place.join("postgres")) == Some(major));
+    let found = synapse_backup_restore::programs_of(major, "postgres");
     found.with_context(|| {
         format!("PostgreSQL {major} is not installed on this machine; hint: --pg-bin names the directory of postgres and pg_ctl")
     })
-}
-
-/// The major version of a server's program: `postgres (PostgreSQL) 15.18 (Debian …)`.
-fn version_of(program: &Path) -> Option<u32> {
-    let output = Command::new(program).arg("--version").output().ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let version = text.split(' ').nth(2)?;
-    version
-        .split(|letter: char| !letter.is_ascii_digit())
-        .next()?
-        .parse()
-        .ok()
 }
 
 /// How to start a restored server. Its output goes into its own directory.
@@ -145,5 +127,6 @@ pub fn starting(bin: PathBuf, pgdata: &Path, options: String) -> Starting {
         bin,
         log: pgdata.join("pitr-restore.log"),
         options,
+        user: None,
     }
 }

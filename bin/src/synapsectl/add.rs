@@ -44,7 +44,8 @@ impl AddOptions {
             }
             let node = node.as_deref().unwrap_or("One node");
             format!(
-                "{node} may join until {expires}. Run this on its machine. Its configuration needs neither [tls] nor join.\n\n\
+                "{node} may join until {expires}. Run this on its machine. Its configuration needs neither [tls] nor join.\n\
+                 With --admin-dsn DSN it needs no configuration, and its server may be empty.\n\n\
                  synapsed join --config synapse.toml --token {token}\n"
             )
         })?;

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use synapse_engine_identity::NodeId;
-use synapse_engine_transport::cert::{self, Authority, ClusterName};
+use synapse_engine_transport::cert::{self, Authority, ClusterName, ValidFor};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
@@ -29,6 +29,9 @@ pub(crate) enum Cert {
         /// The cluster's name
         #[arg(long)]
         cluster: ClusterName,
+        /// How long the CA is valid
+        #[arg(long, value_name = "TIME", default_value = "3650d")]
+        valid: ValidFor,
     },
     /// Issue a node's certificate: node.crt and node.key
     Issue {
@@ -44,8 +47,11 @@ pub(crate) enum Cert {
         /// A further DNS name or IP address; may be repeated
         #[arg(long)]
         san: Vec<String>,
+        /// How long the certificate is valid
+        #[arg(long, value_name = "TIME", default_value = "730d")]
+        valid: ValidFor,
     },
-    /// List the cluster's CAs and the certificates of its nodes
+    /// List the cluster's CAs and the certificates of its nodes and endpoints
     List,
     /// Give the nodes the key of their CA, so that they renew their certificates and issue those of new nodes
     Adopt {
@@ -58,12 +64,13 @@ pub(crate) enum Cert {
         /// The node
         node: String,
     },
-    /// Replace the CA without interrupting links. The old CA is trusted until every node has a certificate from the new
-    /// one
+    /// Replace the CA without interrupting links. The old CA is trusted until every node and endpoint has a certificate
+    /// from the new one
     Rotate,
-    /// Revoke a certificate, and close the links that use it. A running node gets a new certificate first
+    /// Revoke a certificate, and close the links that use it. A running node gets a new certificate first. An
+    /// endpoint without a server gets none
     Revoke {
-        /// A node, or the fingerprint of a certificate: 64 hexadecimal digits
+        /// A node, an endpoint without a server, or the fingerprint of a certificate: 64 hexadecimal digits
         #[arg(value_name = "NODE|FINGERPRINT")]
         what: String,
     },
@@ -73,6 +80,9 @@ pub(crate) enum Cert {
 struct Certificates {
     authorities: Vec<AuthorityRow>,
     nodes: Vec<NodeRow>,
+    /// 0.1.0 lists none.
+    #[serde(default)]
+    endpoints: Vec<NodeRow>,
     revoked: Vec<String>,
 }
 
@@ -94,8 +104,8 @@ struct NodeRow {
 impl Cert {
     pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         match self {
-            Cert::Init { dir, cluster } => {
-                cert::init_ca(&dir, &cluster).map_err(|error| failed(&error))?;
+            Cert::Init { dir, cluster, valid } => {
+                cert::init_ca(&dir, &cluster, valid).map_err(|error| failed(&error))?;
                 narrate(&format!(
                     "created the certificate authority of {cluster} in {}",
                     dir.display()
@@ -106,8 +116,9 @@ impl Cert {
                 out_dir,
                 node,
                 san,
+                valid,
             } => {
-                cert::issue(&ca_dir, &out_dir, node, &san).map_err(|error| failed(&error))?;
+                cert::issue(&ca_dir, &out_dir, node, &san, valid).map_err(|error| failed(&error))?;
                 narrate(&format!("issued the certificate of {node} in {}", out_dir.display()));
             }
             Cert::List => {
@@ -149,10 +160,12 @@ impl Certificates {
     fn text(&self) -> String {
         let short = |id: &str| id.get(..DIGITS).unwrap_or(id).to_owned();
         let mut rows = vec![row(["NODE", "CERTIFICATE", "AUTHORITY", "EXPIRES"])];
-        rows.extend(self.nodes.iter().map(|node| {
+        let nodes = self.nodes.iter().map(|node| (node.node.clone(), node));
+        let endpoints = self.endpoints.iter().map(|it| (format!("{} (endpoint)", it.node), it));
+        rows.extend(nodes.chain(endpoints).map(|(name, node)| {
             let id = |id: &Option<String>| id.as_deref().map_or_else(|| "-".to_owned(), short);
             let expires = node.expires.as_deref().unwrap_or("-");
-            row([&node.node, &id(&node.certificate), &id(&node.authority), expires])
+            row([&name, &id(&node.certificate), &id(&node.authority), expires])
         }));
         let mut text = aligned(&rows);
         for authority in &self.authorities {

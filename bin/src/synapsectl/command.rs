@@ -57,7 +57,7 @@ impl Command {
             Command::Wait(command) => command.run(reach, output),
             Command::Verify(command) => command.run(reach, output).await,
             Command::Schema(command) => command.run(reach, output).await,
-            Command::Table(command) => command.run(reach, output),
+            Command::Table(command) => command.run(reach, output).await,
             Command::Shard(command) => command.run(reach, output).await,
             Command::Cell(command) => command.run(reach, output).await,
             Command::Apply(command) => command.run(reach, output),

@@ -39,6 +39,7 @@ struct Status {
 struct Archive {
     store: String,
     lag_bytes: u64,
+    retained_bytes: Option<u64>,
     backup: Option<crate::backup::Status>,
 }
 
@@ -144,17 +145,21 @@ fn text(status: &Status) -> String {
         line(format_args!("displaced  {rows}; hint: SELECT * FROM synapse.displaced"));
     }
     if let Some(archive) = &status.archive {
-        line(format_args!(
-            "archive    {}: {} behind",
-            archive.store,
-            bytes(archive.lag_bytes)
-        ));
+        line(format_args!("archive    {}", archive.text()));
         if let Some(backup) = &archive.backup {
             line(format_args!("backup     {}", backup.newest()));
         }
     }
     text.push('\n');
     text + &peers(status)
+}
+
+impl Archive {
+    fn text(&self) -> String {
+        let retained = self.retained_bytes.map(|it| format!(", WAL retained {}", bytes(it)));
+        let retained = retained.unwrap_or_default();
+        format!("{}: {} behind{retained}", self.store, bytes(self.lag_bytes))
+    }
 }
 
 impl Conflicts {

@@ -1,5 +1,7 @@
 //! `table`: which tables are replicated, and by which rules.
 
+mod restore;
+
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Subcommand};
@@ -14,7 +16,7 @@ use crate::shard::Tables;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, row};
 
-/// List tables, set their conflict policy, and shard them
+/// List tables, set their conflict policy, shard them, and bring old rows back
 #[derive(Subcommand)]
 pub(crate) enum Table {
     /// List every table, and why one is not replicated
@@ -57,6 +59,7 @@ pub(crate) enum Table {
         #[arg(long)]
         by_schema: bool,
     },
+    Restore(Box<restore::Restore>),
 }
 
 #[derive(Deserialize)]
@@ -71,8 +74,9 @@ struct Listed {
 }
 
 impl Table {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         match self {
+            Table::Restore(restore) => restore.run(reach, output).await,
             Table::List => {
                 let (tables, body) = reach.ask::<Vec<Listed>>("/v1/tables", PATIENCE)?;
                 output.pass(&body, || text(&tables))?;

@@ -1,5 +1,6 @@
-//! `upgrade`: goes through the cluster one node at a time. The operator's command installs and restarts.
+//! `upgrade`: goes through the cluster one batch of nodes at a time. The operator's command installs and restarts.
 
+mod order;
 mod plan;
 mod shell;
 
@@ -8,17 +9,19 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::{Value, json};
 use synapse_bin_console::{Output, narrate};
 
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};
-use plan::Plan;
+use order::{Order, Stage, way_back};
+use plan::{Plan, still_writes};
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// Restart or upgrade daemons or servers, one node at a time
+/// Restart or upgrade daemons or servers, one node or one batch at a time
 #[derive(Subcommand)]
 pub(crate) enum Upgrade {
     /// Show the order of the nodes, and any obstacles. Exits with 1 if there are obstacles
@@ -32,6 +35,8 @@ pub(crate) struct Nodes {
     /// Only this node; may be repeated
     #[arg(long = "node", value_name = "NODE")]
     only: Vec<String>,
+    #[command(flatten)]
+    order: Order,
 }
 
 #[derive(Args)]
@@ -47,9 +52,6 @@ pub(crate) struct Run {
     /// The command that undoes the upgrade. After a failure it runs for that node, and then for the earlier ones
     #[arg(long, value_name = "COMMAND")]
     rollback: Option<String>,
-    /// Let the first node serve for this time, and check it again, before the others follow
-    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
-    canary: Option<Duration>,
     /// How long a node may take to be healthy again, and how long --check may take
     #[arg(long, default_value = "5m", value_parser = humantime::parse_duration)]
     timeout: Duration,
@@ -68,7 +70,7 @@ struct Report {
 impl Upgrade {
     pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         let (Upgrade::Plan(nodes) | Upgrade::Run(Run { nodes, .. })) = &self;
-        let plan = Plan::make(reach, &nodes.only)?;
+        let plan = Plan::make(reach, &nodes.only, &nodes.order)?;
         let Upgrade::Run(run) = self else {
             output.print(&plan, || plan.text())?;
             return Ok(if plan.obstacles.is_empty() {
@@ -100,53 +102,80 @@ impl Upgrade {
 
 impl Run {
     async fn all(&self, reach: &Reach, plan: &Plan) -> Report {
-        let mut report = Report::default();
-        for step in &plan.steps {
-            let (node, mut touched) = (&step.node, report.upgraded.clone());
-            let upgraded = async {
-                drain(reach, node)?;
-                touched.push(node.clone());
-                self.change(reach, plan, node, &self.command, self.check.as_deref())
-                    .await?;
-                match self.canary.filter(|_| report.upgraded.is_empty()) {
-                    Some(time) => self.observe(reach, plan, node, time).await,
-                    None => Ok(()),
-                }
+        let (mut report, mut begun) = (Report::default(), Vec::new());
+        for stage in &plan.stages {
+            let done = async {
+                stage.nodes().iter().try_for_each(|node| drain(reach, node))?;
+                begun.push(stage.clone());
+                self.perform(reach, plan, stage).await
             };
-            if let Err(error) = upgraded.await {
-                narrate(&format!("{node} has failed: {error:#}"));
-                report.failures.push(format!("{node}: {error:#}"));
-                if touched.contains(node) {
-                    self.roll_back(reach, plan, touched, &mut report).await;
+            if let Err(error) = done.await {
+                let subject = stage.subject();
+                narrate(&format!("{subject} has failed: {error:#}"));
+                report.failures.push(format!("{subject}: {error:#}"));
+                if begun.last() == Some(stage) {
+                    self.roll_back(reach, plan, &begun, &mut report).await;
                 }
                 break;
             }
-            report.upgraded.push(node.clone());
+            report.upgraded.extend_from_slice(stage.nodes());
         }
         report
     }
 
-    async fn roll_back(&self, reach: &Reach, plan: &Plan, touched: Vec<String>, report: &mut Report) {
-        for node in touched.into_iter().rev() {
-            let undone = async {
-                match drain(reach, &node) {
-                    // The node that has failed may be down.
-                    Err(error) if !report.upgraded.contains(&node) => narrate(&format!("{node}: {error:#}")),
-                    drained => drained?,
-                }
-                let rollback = self.rollback.as_ref().context("there is no --rollback")?;
-                narrate(&format!("{node}: rolling back"));
-                let done = self.change(reach, plan, &node, rollback, None).await;
-                done.context("the rollback has failed")
-            };
-            if let Err(error) = undone.await {
-                return report.failures.push(format!(
-                    "{node} stays drained: {error:#}; when it is well: synapsectl node resume {node}"
-                ));
+    async fn perform(&self, reach: &Reach, plan: &Plan, stage: &Stage) -> anyhow::Result<()> {
+        match stage {
+            Stage::Batch(nodes) => {
+                self.change(reach, plan, nodes, &self.command, self.check.as_deref())
+                    .await
             }
-            report.upgraded.retain(|upgraded| *upgraded != node);
-            report.rolled_back.push(node);
+            Stage::Canary(node) => self.observe(node, || plan.still_holds(reach, &[])).await,
+            Stage::Switchover { to, .. } => {
+                self.move_writer(reach, to).await?;
+                self.until(|| plan.still_holds(reach, &[])).await?;
+                let look = || plan.still_holds(reach, &[]).and_then(|()| still_writes(reach, to));
+                self.observe(to, look).await
+            }
         }
+    }
+
+    async fn roll_back(&self, reach: &Reach, plan: &Plan, begun: &[Stage], report: &mut Report) {
+        for stage in way_back(begun, self.rollback.as_deref()) {
+            let undone = match stage {
+                Stage::Canary(_) => Ok(()),
+                Stage::Switchover { from, .. } => {
+                    let moved = self.move_writer(reach, from).await;
+                    moved.map_err(|error| {
+                        format!("the writer has not moved back: {error:#}; hint: synapsectl writer move --to {from}")
+                    })
+                }
+                Stage::Batch(nodes) => self.undo(reach, plan, nodes, report).await.map_err(|error| {
+                    let stays = |node: &String| {
+                        format!("{node} stays drained: {error:#}; when it is well: synapsectl node resume {node}")
+                    };
+                    Vec::from_iter(nodes.iter().map(stays)).join("; ")
+                }),
+            };
+            if let Err(failure) = undone {
+                return report.failures.push(failure);
+            }
+            report.upgraded.retain(|node| !stage.nodes().contains(node));
+            report.rolled_back.extend_from_slice(stage.nodes());
+        }
+    }
+
+    async fn undo(&self, reach: &Reach, plan: &Plan, nodes: &[String], report: &Report) -> anyhow::Result<()> {
+        for node in nodes {
+            match drain(reach, node) {
+                // The nodes that have failed come first, and may be down.
+                Err(error) if report.rolled_back.is_empty() => narrate(&format!("{node}: {error:#}")),
+                drained => drained?,
+            }
+        }
+        let rollback = self.rollback.as_ref().context("there is no --rollback")?;
+        narrate(&format!("{}: rolling back", nodes.join(", ")));
+        let done = self.change(reach, plan, nodes, rollback, None).await;
+        done.context("the rollback has failed")
     }
 
     /// From drained to serving again.
@@ -154,28 +183,43 @@ impl Run {
         &self,
         reach: &Reach,
         plan: &Plan,
-        node: &str,
+        nodes: &[String],
         command: &str,
         check: Option<&str>,
     ) -> anyhow::Result<()> {
-        shell::run(command, node, std::future::pending()).await?;
-        narrate(&format!("{node}: waiting until it has caught up"));
-        self.until(|| plan.still_holds(reach, Some(node))).await?;
-        if let Some(check) = check {
+        let names = nodes.join(", ");
+        // When one command fails, the others still run to their end: half an installation is worse.
+        let commands = nodes
+            .iter()
+            .map(|node| shell::run(command, node, std::future::pending::<()>()));
+        for (node, ended) in nodes.iter().zip(join_all(commands).await) {
+            ended.with_context(|| format!("for {node}"))?;
+        }
+        narrate(&format!("{names}: waiting until it has caught up"));
+        self.until(|| plan.still_holds(reach, nodes)).await?;
+        for node in nodes {
             self.checks(check, node).await?;
         }
-        self.until(|| {
-            reach
-                .change::<Value>("/v1/node/resume", &json!({ "node": node }))
-                .map(drop)
-        })
-        .await?;
-        self.until(|| plan.still_holds(reach, None)).await?;
-        narrate(&format!("{node}: serves again"));
+        for node in nodes {
+            let wanted = json!({ "node": node });
+            self.until(|| reach.change::<Value>("/v1/node/resume", &wanted).map(drop))
+                .await?;
+        }
+        self.until(|| plan.still_holds(reach, &[])).await?;
+        narrate(&format!("{names}: serves again"));
         Ok(())
     }
 
-    async fn observe(&self, reach: &Reach, plan: &Plan, node: &str, time: Duration) -> anyhow::Result<()> {
+    /// Open transactions are treated as in a drain.
+    async fn move_writer(&self, reach: &Reach, to: &str) -> anyhow::Result<()> {
+        narrate(&format!("{to}: becomes the writer"));
+        let wanted = json!({ "to": to, "force": true });
+        self.until(|| reach.change::<Value>("/v1/writer/move", &wanted).map(drop))
+            .await
+    }
+
+    async fn observe(&self, node: &str, look: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let time = self.nodes.order.canary.unwrap_or_default();
         narrate(&format!(
             "{node}: the canary serves for {}",
             humantime::format_duration(time)
@@ -183,16 +227,15 @@ impl Run {
         let began = Instant::now();
         while began.elapsed() < time {
             tokio::time::sleep(4 * LOOK_EVERY).await;
-            plan.still_holds(reach, None)?;
+            look()?;
         }
-        match &self.check {
-            Some(check) => self.checks(check, node).await,
-            None => Ok(()),
-        }
+        self.checks(self.check.as_deref(), node).await
     }
 
-    async fn checks(&self, check: &str, node: &str) -> anyhow::Result<()> {
-        shell::run(check, node, tokio::time::sleep(self.timeout)).await
+    async fn checks(&self, check: Option<&str>, node: &str) -> anyhow::Result<()> {
+        let Some(check) = check else { return Ok(()) };
+        let ended = shell::run(check, node, tokio::time::sleep(self.timeout)).await;
+        ended.with_context(|| format!("for {node}"))
     }
 
     /// The daemon that is asked may be the one that restarts.

@@ -38,7 +38,7 @@ pub(crate) struct Status {
     node: Option<String>,
     epoch: u64,
     since: String,
-    quorum: Option<usize>,
+    pub(crate) quorum: Option<usize>,
 }
 
 #[derive(Deserialize)]

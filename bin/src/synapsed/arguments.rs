@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
-use synapse_bin_console::logging;
+use synapse_bin_console::{Output, logging};
 use synapse_engine_node::JoinToken;
 
-use crate::check;
 use crate::first::First;
+use crate::guided::{Begin, Restore};
 
 /// Runs beside one PostgreSQL node: captures its changes, ships them to peers, applies theirs.
 ///
-/// Stops cleanly on SIGTERM and SIGINT; reads its certificate again on SIGHUP. Exit codes: 0 stopped or all met, 1
+/// Stops cleanly on SIGTERM and SIGINT; reads its certificates and `[endpoint]` again on SIGHUP. Exit codes: 0 stopped or all met, 1
 /// requirements are not met or the daemon failed, 2 configuration, 3 cannot reach the server.
 #[derive(Debug, Parser)]
 #[command(name = "synapsed", version, args_conflicts_with_subcommands = false)]
@@ -28,15 +28,19 @@ pub(crate) struct Arguments {
     /// The format of the log on stderr
     #[arg(long, value_enum, default_value_t = logging::Format::Text, global = true)]
     pub(crate) log_format: logging::Format,
-    /// With --check: the output format
-    #[arg(long, value_enum, default_value_t = check::Output::Text)]
-    pub(crate) output: check::Output,
+    /// The output format of --check and of plans
+    #[arg(long, value_enum, default_value_t, global = true)]
+    pub(crate) output: Output,
     #[command(subcommand)]
     pub(crate) command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Make an existing database the first node of a cluster, and run it; without --confirm only print the plan
+    Adopt(Box<Begin>),
+    /// Bring a cluster back from its archives as a first node, and run it; without --confirm only print the plan
+    Restore(Box<Restore>),
     #[command(flatten)]
     First(First),
     /// Run only an endpoint, without a PostgreSQL server, for example beside an application

@@ -1,31 +1,26 @@
 use std::process::ExitCode;
 
-use clap::ValueEnum;
-use synapse_engine_node::{Config, Error, check};
+use synapse_bin_console::Output;
+use synapse_engine_node::{Config, Error, check, store_misfit};
 use synapse_engine_setup::{Finding, Level};
 
 /// The longest fix that is printed in full. A longer one is the administrator's script, which has its own flag.
 const LINES_MAX: usize = 40;
 
-/// How findings are printed.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum Output {
-    /// For people.
-    Text,
-    /// One JSON document.
-    Json,
-}
-
 /// Lists the requirements that the server does not meet. Exit codes: 0 all met, 1 unmet, 2 configuration, 3 cannot
 /// reach.
 pub(crate) async fn run(config: &Config, output: Output) -> ExitCode {
-    let checked = match check(config).await {
+    let mut checked = match check(config).await {
         Ok(checked) => checked,
         Err(error) => {
             eprintln!("error: {error}");
             return ExitCode::from(if matches!(error, Error::Refused(_)) { 2 } else { 3 });
         }
     };
+    if let Some(archive) = &config.archive {
+        let misfit = store_misfit(archive, &config.postgres.dsn).await;
+        checked.findings.splice(..0, misfit.map(Finding::unmet));
+    }
     let unmet = checked
         .findings
         .iter()

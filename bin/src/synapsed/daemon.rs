@@ -22,7 +22,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), Error>>>(
     }
 }
 
-/// SIGTERM and SIGINT stop the daemon. SIGHUP makes it read its certificate again.
+/// SIGTERM and SIGINT stop the daemon. SIGHUP makes it read its files again.
 async fn signals(shutdown: CancellationToken, reload: Arc<Notify>) {
     let kinds = (SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup());
     let (Ok(mut term), Ok(mut int), Ok(mut hup)) = (signal(kinds.0), signal(kinds.1), signal(kinds.2)) else {

@@ -8,6 +8,8 @@ use synapse_engine_node::{
     Config, Dsn, Error, ErrorClass, JoinToken, begin_cluster, fetch_identity, issue_identity, run_admin_script,
 };
 
+use crate::guided::Shape;
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum First {
     /// Run the script of --admin-script as a superuser, and exit. It is safe to run again
@@ -31,8 +33,13 @@ pub(crate) enum First {
         /// For nodes that start together and name each other in their configurations: the directory of `synapsectl cert init`
         #[arg(long, value_name = "DIR", conflicts_with = "token")]
         ca_dir: Option<PathBuf>,
+        /// A superuser of an empty server. With it, the server is prepared, the configuration is written, and roles and schema are copied too
+        #[arg(long, value_name = "DSN", conflicts_with = "ca_dir")]
+        admin_dsn: Option<String>,
         #[command(flatten)]
         common: Common,
+        #[command(flatten)]
+        shape: Box<Shape>,
     },
 }
 
@@ -40,7 +47,7 @@ pub(crate) enum First {
 pub(crate) struct Common {
     /// Get the certificate and exit, so that a service manager can start the node
     #[arg(long)]
-    no_start: bool,
+    pub(crate) no_start: bool,
 }
 
 impl First {

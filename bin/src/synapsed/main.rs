@@ -2,17 +2,20 @@
 
 mod arguments;
 mod check;
+mod configure;
 mod daemon;
 mod first;
+mod guided;
 
 use std::io::Write;
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use synapse_bin_console::logging;
-use synapse_engine_node::{Config, Endpoint, Standalone, run, run_endpoint};
+use synapse_engine_node::{Endpoint, Standalone, run, run_endpoint};
 
 use arguments::{Arguments, Command};
+use configure::configure;
 
 fn main() -> ExitCode {
     let arguments: Arguments = synapse_bin_console::parse();
@@ -39,9 +42,13 @@ fn main() -> ExitCode {
             Err(error) => invalid(&error),
         };
     }
-    let config = match Config::load(&file) {
-        Ok(config) => config,
-        Err(error) => return invalid(&error),
+    // These two change nothing, whatever follows them.
+    let command = arguments
+        .command
+        .filter(|_| !arguments.check && !arguments.admin_script);
+    let (config, first) = match runtime.block_on(configure(&file, command, arguments.output)) {
+        Ok(configured) => configured,
+        Err(ended) => return ended,
     };
     if arguments.admin_script {
         let printed = writeln!(std::io::stdout(), "{}", synapse_engine_node::admin_script(&config));
@@ -53,7 +60,7 @@ fn main() -> ExitCode {
         }
         return runtime.block_on(check::run(&config, arguments.output));
     }
-    if let Some(Command::First(first)) = arguments.command
+    if let Some(first) = first
         && let Err(ended) = runtime.block_on(first.run(&config))
     {
         return ended;

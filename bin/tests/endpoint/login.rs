@@ -8,6 +8,7 @@ use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
 
 use crate::cluster::{Cluster, Server, What};
+use crate::raw::Raw;
 use crate::{has, start};
 
 async fn psql(cluster: &Cluster, node: &str, more: &str) -> String {
@@ -69,7 +70,8 @@ async fn a_password_signs_in_on_every_node_and_nothing_else_does() {
         ("password=b", "password authentication failed"),
         ("password=a user=nobody", "password authentication failed"),
         ("password=a sslmode=disable", "requires TLS"),
-        ("password=a dbname=postgres", "The cluster's database is \"app\""),
+        ("password=a dbname=postgres", "in as app"),
+        ("password=a dbname=none", "does not exist"),
         ("password=a user=peer", "pg_hba.conf"),
         (
             "password=a options='-c user=postgres -c synapse.pool=session'",
@@ -214,16 +216,75 @@ async fn the_writer_warns_of_a_role_and_a_quorum_that_another_node_lacks() {
 }
 
 #[tokio::test]
-async fn an_endpoint_without_a_server_tells_when_its_certificate_expires() {
+async fn an_endpoint_without_a_server_tells_its_state_and_when_its_certificate_expires() {
     let cluster = start(&[Server::Own], "").await;
     let metrics = format!("127.0.0.1:{}", cluster.port("n1") + 3);
     let keys = format!("[api]\nmetrics-listen = '{metrics}'");
-    let _endpoint = cluster.standalone(&[cluster.node("n1").link.clone()], &keys).await;
-    let page = ureq::get(format!("http://{metrics}/metrics")).call();
-    let page = page.unwrap().body_mut().read_to_string().unwrap();
+    let (_endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], &keys).await;
+    let get = |path: &str| ureq::get(format!("http://{metrics}{path}")).call();
+    let scrape = || get("/metrics").unwrap().body_mut().read_to_string().unwrap();
+    let page = scrape();
     let name = "synapse_certificate_seconds{certificate=\"node\"} ";
     let left = page.lines().find_map(|line| line.strip_prefix(name)).expect(&page);
     assert_eq!(left.parse::<u64>().unwrap() / (365 * 86_400), 1, "just below two years");
+    has(&page, "\nsynapse_endpoint_paused 0\n");
+    has(&page, "\nsynapse_endpoint_moving_shards 0\n");
+    let says_no = |check: &str| matches!(get(&format!("/check/{check}")), Err(ureq::Error::StatusCode(503)));
+    let serves = async || get("/check/writer-port").ok();
+    cluster.until("the writer port serves", serves).await;
+    assert!(says_no("reader-port") && says_no("writer"));
+
+    let mut console = Raw::connect(port, &[("user", "postgres"), ("database", "pgbouncer")]).await;
+    assert_eq!(console.query("PAUSE").await, "PAUSE ZI");
+    has(&scrape(), "\nsynapse_endpoint_paused 1\n");
+    assert!(says_no("writer-port"));
+}
+
+#[tokio::test]
+async fn an_endpoint_without_a_server_renews_its_certificate_until_it_is_revoked() {
+    let mut cluster = start(&[Server::Own], "").await;
+    let keys = "[cluster]\ncertificate-validity = '20d'\nauthority-validity = '40d'";
+    cluster.reconfigure("n1", |file| file.replace("[cluster]", keys)).await;
+    cluster.by_role::<1>().await;
+    let metrics = format!("127.0.0.1:{}", cluster.port("n1") + 3);
+    let keys = format!("[api]\nmetrics-listen = '{metrics}'");
+    let (_endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], &keys).await;
+    let get = |path: &str| ureq::get(format!("http://{metrics}{path}")).call().ok();
+    let page = get("/metrics").unwrap().body_mut().read_to_string().unwrap();
+    let days = |metric: &str| {
+        let name = format!("{metric}{{certificate=\"node\"}} ");
+        let seconds = page.lines().find_map(|line| line.strip_prefix(&name)).expect(&page);
+        (seconds.parse::<u64>().unwrap() + 3600) / 86_400
+    };
+    assert_eq!(days("synapse_certificate_seconds"), 20);
+    assert_eq!(days("synapse_certificate_warning_seconds"), 5);
+    let list = async || cluster.ctl("n1", &["cert", "list"]).await;
+    let is_listed = async || list().await.contains("e1 (endpoint)").then_some(());
+    cluster.until("the endpoint is listed", is_listed).await;
+
+    let mut open = Raw::connect(port, &[]).await;
+    open.value("BEGIN").await;
+    let backend = open.value("SELECT pg_backend_pid()").await;
+    let all = async || cluster.get("n1", "/v1/certificates").await.unwrap().json();
+    let old = all().await["authorities"][0]["id"].clone();
+    has(&cluster.ctl("n1", &["cert", "rotate"]).await, "exit 0");
+    let is_done = async || Some(all().await).filter(|all| all["authorities"][0]["id"] != old);
+    let now = cluster.until("the old authority is retired", is_done).await;
+    assert_eq!(now["endpoints"][0]["authority"], now["authorities"][0]["id"], "{now}");
+    let left = cluster.metric("n1", "synapse_certificate_seconds", "node").await;
+    assert!(left < 21.0 * 86_400.0, "{left}");
+    // This client needs a new tunnel, and the other one has kept its own.
+    Raw::connect(port, &[]).await.value("INSERT INTO t VALUES (1)").await;
+    assert_eq!(open.value("SELECT pg_backend_pid()").await, backend);
+    assert!(get("/readyz").is_some());
+
+    has(&cluster.ctl("n1", &["cert", "revoke", "e1"]).await, "exit 0");
+    let sessions = format!("SELECT count(*) FROM pg_stat_activity WHERE pid = {backend}");
+    cluster.until_value("n1", &sessions, "0").await;
+    let is_out = async || get("/readyz").is_none().then_some(());
+    cluster.until("the endpoint reaches no node", is_out).await;
+    assert!(!list().await.contains("e1 (endpoint)"));
+    has(&cluster.ctl("n1", &["cert", "revoke", "e9"]).await, "exit 2");
 }
 
 #[tokio::test]

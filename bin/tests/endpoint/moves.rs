@@ -177,6 +177,7 @@ async fn a_survivor_without_a_majority_says_why_nobody_writes() {
         (reasons.contains("0 of 1") && reasons.contains("no node for its clients")).then_some(())
     };
     cluster.until("/readyz names the link and the writer", is_named).await;
+    cluster.until_checks(other, [503; 3]).await;
     cluster.until_warning(other, "if the network is split").await;
 }
 
@@ -185,9 +186,14 @@ async fn a_drained_node_that_is_stopped_is_not_offered_for_removal() {
     let mut cluster = start(&THREE, "").await;
     let [writer, drained, lost] = &cluster.by_role().await;
     has(&cluster.ctl(writer, &["node", "drain", drained]).await, "exit 0");
+    cluster.until_checks(drained, [503; 3]).await;
     cluster.kill(drained, What::Both).await;
     let wanted = format!("{drained} is drained and does not answer");
     cluster.until_warning(writer, &wanted).await;
+    // A dead peer fails `/readyz`, and no check for load balancers.
+    assert_eq!(cluster.get(writer, "/readyz").await.unwrap().status, 503);
+    cluster.until_checks(writer, [200; 3]).await;
+    cluster.until_checks(lost, [200, 200, 503]).await;
     assert!(
         !cluster.status(writer).await["warnings"]
             .to_string()
@@ -199,6 +205,18 @@ async fn a_drained_node_that_is_stopped_is_not_offered_for_removal() {
 }
 
 impl Cluster {
+    /// Waits for these statuses of the checks of the writer port, the reader port and the writer.
+    async fn until_checks(&self, node: &str, wanted: [u16; 3]) {
+        let look = async || {
+            let mut statuses = Vec::new();
+            for path in ["/check/writer-port", "/check/reader-port", "/check/writer"] {
+                statuses.push(self.get(node, path).await.ok()?.status);
+            }
+            (statuses == wanted).then_some(())
+        };
+        self.until(&format!("the checks of {node} say {wanted:?}"), look).await;
+    }
+
     pub(crate) async fn until_warning(&self, node: &str, wanted: &str) {
         let is_there = async || {
             self.status(node).await["warnings"]
@@ -229,6 +247,43 @@ async fn the_last_node_that_can_write_is_drained_only_by_force() {
         &cluster.ctl(writer, &["node", "drain", writer, "--force"]).await,
         "exit 0",
     );
+}
+
+/// The old writer is touched only after the new one has passed its check as the writer.
+async fn blue_green(cluster: &Cluster) {
+    let [old, a, new] = &cluster.by_role().await;
+    let refused = cluster.ctl(a, &["upgrade", "plan", "--batch", "2"]).await;
+    has(&refused, "exit 1");
+    has(&refused, &format!("{a}, {new} at once would leave 1 of 3 members"));
+
+    let (log, config) = (cluster.dir().join("upgraded"), cluster.node(a).config.display());
+    let command = format!("echo $NODE >>{}", log.display());
+    let ctl = env!("CARGO_BIN_EXE_synapsectl");
+    let does_not_write = format!("! {ctl} --config {config} writer show | grep \"^writer: $NODE,\"");
+    let run = [
+        "upgrade",
+        "run",
+        "--confirm",
+        "--strategy",
+        "blue-green",
+        "--canary",
+        "1s",
+        "--command",
+        &command,
+    ];
+    let fails = ["--check", &does_not_write, "--rollback", "true"];
+    let failed = cluster.ctl(a, &[run.as_slice(), fails.as_slice()].concat()).await;
+    has(&failed, &format!("exit 1: FAILED: {new}"));
+    has(&failed, &format!("{old}: becomes the writer"));
+    has(&failed, &format!("rolled back: {new}, {a}\n"));
+    assert_eq!(std::fs::read_to_string(log).unwrap(), format!("{a}\n{new}\n"));
+    assert_eq!(&cluster.by_role::<3>().await[0], old);
+
+    has(
+        &cluster.ctl(a, &run).await,
+        &format!("exit 0: upgraded: {a}, {new}, {old}\n"),
+    );
+    assert_eq!(&cluster.by_role::<3>().await[0], new);
 }
 
 #[tokio::test]
@@ -264,6 +319,7 @@ async fn an_upgrade_restarts_every_node_unseen_and_rolls_back_when_a_check_fails
             &upgrade.await.unwrap(),
             &format!("exit 0: upgraded: {a}, {b}, {writer}\n"),
         );
+        blue_green(cluster).await;
         let run = |more: &[&str]| cluster.ctl(a, &[&["upgrade", "run", "--confirm", "--command"], more].concat());
         let [_, first, second] = &cluster.by_role().await;
         let fails = format!("[ $NODE != {second} ]");

@@ -339,6 +339,10 @@ async fn the_console_pauses_resumes_and_kills() {
             )
             .await;
     }
+    let endpoint = cluster.status("n1").await["endpoint"].take();
+    let port = &endpoint["ports"][0];
+    assert!(endpoint["paused"] == true && port["serves"] == false, "{endpoint}");
+    assert!(port["waiting"] == 2 && port["active"] == 0, "{endpoint}");
     cluster.console("n1", "RESUME").await;
     for client in &mut clients {
         assert_eq!(client.read("Z").await, "INSERT 0 1 ZI");

@@ -35,6 +35,16 @@ async fn until_same(cluster: &Cluster, nodes: &[&str]) {
     }
 }
 
+/// Each of the two commands ends only when the other one has begun.
+fn upgrade_two_at_once(cluster: &Cluster) {
+    let meet = format!(
+        "cd {} && touch $NODE.began && timeout 60 sh -c 'until [ -e n4.began ] && [ -e n5.began ]; do sleep 0.1; done'",
+        cluster.dir().display()
+    );
+    let run = "upgrade run --confirm --batch 2 --node n4 --node n5 --command".split(' ');
+    done(cluster, "n1", &Vec::from_iter(run.chain([meet.as_str()])));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn from_one_node_to_three_to_five_to_three_no_transaction_fails() {
     let mut cluster = Cluster::start(&[Server::Own]).await;
@@ -50,6 +60,10 @@ async fn from_one_node_to_three_to_five_to_three_no_transaction_fails() {
         cluster.pgbench_goes_on(&FIVE[..count]).await;
     }
     until_members(&cluster, "n1", &FIVE).await;
+    load.drain(3..).for_each(Pgbench::stop);
+    upgrade_two_at_once(&cluster);
+    load.extend(Pgbench::on(&cluster, &FIVE[3..]));
+    cluster.pgbench_goes_on(&FIVE).await;
 
     // One that runs leaves: its application has gone before.
     load.remove(3).stop();

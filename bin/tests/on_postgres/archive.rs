@@ -7,14 +7,17 @@ use std::process::Command;
 use serde_json::json;
 use synapse_wal_types::Lsn;
 
-use crate::cluster::{Cluster, Server};
+use crate::cluster::{Cluster, Server, What};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_daemon_archives_its_servers_wal_and_says_how_far() {
     let mut cluster = Cluster::start(&[Server::Own; 2]).await;
-    let store = tempfile::tempdir_in("/tmp").unwrap();
-    std::fs::set_permissions(store.path(), std::fs::Permissions::from_mode(0o777)).unwrap();
-    let section = format!("[archive]\nstore = \"{}\"\n", store.path().display());
+    let home = tempfile::tempdir_in("/tmp").unwrap();
+    let store = home.path().join("store");
+    std::fs::create_dir(&store).unwrap();
+    std::fs::set_permissions(home.path(), std::fs::Permissions::from_mode(0o755)).unwrap();
+    std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o777)).unwrap();
+    let section = format!("[archive]\nstore = \"{}\"\n", store.display());
     cluster.reconfigure("n1", |config| format!("{config}\n{section}")).await;
     cluster.until_ready().await;
     cluster
@@ -28,10 +31,49 @@ async fn a_daemon_archives_its_servers_wal_and_says_how_far() {
         (durable >= end).then_some(())
     };
     cluster.until("n1 has archived its WAL", archived).await;
-    assert!(store.path().join("archive.json").exists());
+    assert!(store.join("archive.json").exists());
     assert_eq!(cluster.status("n2").await["archive"], serde_json::Value::Null);
     let metrics = cluster.get("n1", "/metrics").await.unwrap().text;
     assert!(metrics.contains("synapse_archive_gaps 0"), "{metrics}");
+    the_lag_grows_while_the_store_is_down(&mut cluster, &store).await;
+}
+
+async fn the_lag_grows_while_the_store_is_down(cluster: &mut Cluster, store: &Path) {
+    std::fs::rename(store, store.with_extension("away")).unwrap();
+    std::fs::write(store, "no directory").unwrap();
+    cluster.sql("n1", "INSERT INTO a VALUES (2)").await;
+    cluster.until_status("n1", "problems", "cannot archive WAL").await;
+    let position = "SELECT pg_current_wal_flush_lsn() - '0/0'";
+    let before = cluster.number("n1", position).await;
+    for _ in 0..2 {
+        let switch = "SELECT pg_create_restore_point('some WAL'); SELECT pg_switch_wal()";
+        cluster.sql("n1", switch).await;
+    }
+    let written = cluster.number("n1", position).await - before;
+    assert!(written >= 1 << 20, "{written}");
+    until_lag(cluster, written as f64).await;
+    let status = cluster.synapsectl("n1", &["status"]);
+    assert!(
+        String::from_utf8_lossy(&status.stdout).contains("MB behind, WAL retained"),
+        "{status:?}"
+    );
+
+    // This daemon has never heard from the store how far it is.
+    cluster.stop("n1", What::Engine).await;
+    cluster.start_again("n1", What::Engine).await;
+    until_lag(cluster, written as f64).await;
+}
+
+/// Waits until the archive lags by so many bytes at least, and its slot retains them.
+async fn until_lag(cluster: &Cluster, least: f64) {
+    let is_shown = async || {
+        let lag = cluster.metric("n1", "synapse_archive_lag_bytes", "").await;
+        let retained = cluster.metric("n1", "synapse_archive_slot_retained_bytes", "").await;
+        (least..=retained).contains(&lag).then_some(())
+    };
+    cluster
+        .until("the metrics show the WAL that is not archived", is_shown)
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

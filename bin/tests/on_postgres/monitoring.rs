@@ -5,11 +5,22 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::cluster::{Cluster, Server, What};
 
+const MONITORING: [&str; 8] = [
+    "GET /",
+    "GET /check/reader-port",
+    "GET /check/writer",
+    "GET /check/writer-port",
+    "GET /healthz",
+    "GET /metrics",
+    "GET /readyz",
+    "GET /v1/status",
+];
+
 fn ask(address: SocketAddr, request: &str, token: &str) -> String {
     let mut socket = TcpStream::connect(address).unwrap();
     write!(
         socket,
-        "{request} HTTP/1.1\r\nHost: n1\r\nAuthorization: Bearer {token}\r\n\r\n"
+        "{request} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\nAuthorization: Bearer {token}\r\n\r\n"
     )
     .unwrap();
     let mut answer = String::new();
@@ -31,6 +42,16 @@ async fn the_second_address_serves_monitoring_only_and_shows_no_row() {
         std::fs::read_to_string(&cluster.node("n1").token_file).unwrap(),
     );
 
+    // The name that the second address accepts below is a foreign one for the API, even with the token.
+    let api: SocketAddr = cluster.node("n1").api.replace("http://", "").parse().unwrap();
+    for request in ["GET /v1/conflicts", "POST /v1/apply/retry", "GET /v1/none"] {
+        let refused = ask(api, request, token.trim());
+        assert!(
+            refused.starts_with("HTTP/1.1 403") && refused.contains("use localhost"),
+            "{refused}"
+        );
+    }
+
     // More silent clients than it serves at a time do not keep others out for good.
     let _silent: Vec<_> = (0..150).map(|_| TcpStream::connect(address).unwrap()).collect();
     let document = cluster.get("n1", "/v1/openapi.json").await.unwrap().json();
@@ -44,10 +65,8 @@ async fn the_second_address_serves_monitoring_only_and_shows_no_row() {
         }
     }
     served.sort();
-    assert_eq!(
-        served,
-        ["GET /", "GET /healthz", "GET /metrics", "GET /readyz", "GET /v1/status"]
-    );
+    assert_eq!(served, MONITORING);
+    assert!(ask(address, "GET /check/writer-port", "").starts_with("HTTP/1.1 503"));
 
     // The server quotes the value that it refuses.
     cluster.sql_alone("n1", "CREATE TYPE mood AS ENUM ()").await;

@@ -55,6 +55,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-shard-tables", 6),
     ("synapse-shard-mover", 9),
     ("synapse-engine-node", 10),
+    ("synapse-engine-provision", 11),
     ("synapse-engine-sandbox", 11),
     ("synapse-bin-console", 0),
     ("synapse-bin-backup", 12),

@@ -58,7 +58,10 @@ prefix=$2
 shift 2
 echo "micromamba $*" >>"$CALLS"
 mkdir -p "$prefix"
-case $4 in postgresql=*) version=${4#*=} && make-server "${version%%.*}" "$prefix/bin" ;; esac"#,
+case $4 in
+    postgresql=*) version=${4#*=} && make-server "${version%%.*}" "$prefix/bin" ;;
+    seaweedfs=*) mkdir "$prefix/bin" && : >"$prefix/bin/weed" ;;
+esac"#,
 );
 
 struct Machine {

@@ -2,10 +2,14 @@
 //!
 //! First some nodes stop something, and name their last transaction. Then all nodes apply these transactions. After that
 //! nothing of what was stopped is on its way. No clock takes part, so a lease that runs out does no harm.
+//!
+//! A majority can give the turn too. Each node notes whose claims it has been asked about, and two majorities share a node.
 
 use std::collections::BTreeSet;
 
 use synapse_engine_identity::{NodeId, TxnId, VersionVector};
+
+use crate::succession::majority;
 
 /// What nodes are asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +17,8 @@ pub enum Stage {
     /// To confirm that no other transaction of theirs has claimed the turn. The asker has claimed it before, so of two
     /// askers at least one sees the other.
     Idle,
+    /// To confirm that each turn of this absent node that they have noted is over, and to name its last transaction then.
+    Vouch(NodeId),
     /// To fence tables.
     Fence,
     /// To apply [`Round::positions`].
@@ -23,6 +29,8 @@ pub enum Stage {
 #[derive(Clone, Debug)]
 pub struct Round {
     nodes: BTreeSet<NodeId>,
+    /// Those that are left out, and have not been vouched for yet.
+    absent: BTreeSet<NodeId>,
     stage: Stage,
     awaited: BTreeSet<NodeId>,
     positions: VersionVector,
@@ -35,9 +43,20 @@ impl Round {
         Round {
             awaited: nodes.clone(),
             nodes,
+            absent: BTreeSet::new(),
             stage: Stage::Idle,
             positions: VersionVector::new(),
         }
+    }
+
+    /// The same for all nodes but these. `None` if the rest is no majority.
+    #[must_use]
+    pub fn opening_without(nodes: &BTreeSet<NodeId>, absent: &BTreeSet<NodeId>) -> Option<Self> {
+        let round = Round {
+            absent: nodes & absent,
+            ..Round::opening(nodes - absent)
+        };
+        (round.nodes.len() >= majority(nodes.len())).then_some(round)
     }
 
     /// Fences tables on the peers of `me`: all nodes have all their rows then.
@@ -72,7 +91,8 @@ impl Round {
             self.positions.advance(last.origin, last.lsn);
         }
         if self.awaited.is_empty() && self.stage != Stage::CatchUp {
-            (self.stage, self.awaited) = (Stage::CatchUp, self.nodes.clone());
+            let next = self.absent.pop_first().map_or(Stage::CatchUp, Stage::Vouch);
+            (self.stage, self.awaited) = (next, self.nodes.clone());
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The state that the commands lead to.
 
+mod endpoints;
 mod members;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use synapse_wal_types::Lsn;
 
 use crate::terms::Terms;
 use crate::{Command, Lease, LeaseName, Profile, Refusal, Token, TokenDigest, Trust};
+pub use endpoints::{EndpointCertificate, Endpoints};
 
 /// What the nodes of a cluster agree on. It is a function of the commands alone.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]

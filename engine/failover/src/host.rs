@@ -41,6 +41,8 @@ pub struct Settings {
     pub awaits_applied: bool,
     /// After this time without a quorum, commits stop waiting.
     pub degrade_after: Option<Duration>,
+    /// Of the nodes that are fit, one with the highest becomes the writer.
+    pub priority: u16,
 }
 
 impl Settings {

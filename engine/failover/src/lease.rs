@@ -80,11 +80,12 @@ async fn take(host: &impl Host, seen: Option<&Lease>) {
     }
 }
 
-/// The leader of the metadata log comes last: if it fails as the writer, a failover has to wait for an election.
+/// Among equals the leader of the metadata log comes last: if it fails as the writer, a failover has to wait for an election.
 pub(crate) fn best(host: &impl Host, nodes: &BTreeMap<NodeId, Candidate>) -> Option<NodeId> {
     let leader = host.leader();
     let fit = nodes.iter().filter(|(_, it)| it.unfit.is_none() && !it.writes);
-    fit.map(|(node, _)| *node).min_by_key(|node| Some(*node) == leader)
+    let best = fit.min_by_key(|(node, it)| (std::cmp::Reverse(it.priority), Some(**node) == leader));
+    best.map(|(node, _)| *node)
 }
 
 pub(crate) async fn give(host: &impl Host, seen: Option<&Lease>, to: Origin) -> Result<(), Error> {

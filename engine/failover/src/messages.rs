@@ -69,6 +69,8 @@ pub struct Candidate {
     pub unfit: Option<String>,
     /// Whether it has heard nothing of the writer for too long.
     pub misses_writer: bool,
+    /// The highest goes first.
+    pub priority: u16,
 }
 
 /// What a member tells a successor.

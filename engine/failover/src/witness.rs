@@ -56,6 +56,7 @@ pub fn candidate(host: &impl Host) -> Candidate {
         writes,
         unfit: host.fitness().why().or_else(lag).or(delayed),
         misses_writer: misses_writer(host),
+        priority: host.settings().priority,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The initial copy of the tables, on the node that receives it.
 
+mod dump;
+mod schema;
 mod table;
 mod tables;
 
@@ -18,6 +20,8 @@ use synapse_engine_local::state::{Copies, Join};
 use synapse_engine_session::{CopyTarget, SynchronousCommit};
 use synapse_wal_types::Lsn;
 
+pub(crate) use schema::Schema;
+
 /// How many sessions read a snapshot, and so how many tables are copied at once.
 pub const WORKERS: usize = 2;
 /// Copies from `from` every table that has not been copied yet. After that this node's own stream begins, and the
@@ -25,7 +29,10 @@ pub const WORKERS: usize = 2;
 pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error> {
     let mut client = sql::connect(shared, "join").await?;
     synapse_engine_setup::drop_slot(&client, &shared.server.slot).await?;
-    tables::wait_for_all(shared, from, &mut client).await?;
+    let schema = Schema::of(&client).await?;
+    if !schema.is_brought() {
+        tables::wait_for_all(shared, from, &mut client).await?;
+    }
     let members = u32::try_from(shared.members().count()).unwrap_or(u32::MAX);
     let mut open = ask(
         shared,
@@ -44,6 +51,8 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
         return Err(Error::TryAgain(format!("{from} sent an answer of the wrong kind")));
     };
     let begins = follow_from(shared, &opened)?;
+    // Not earlier: the quorum may need this node, which follows the stream from here on.
+    schema.before_rows(shared, from, &client).await?;
     if let Some(why) = tables::missing(shared, &opened.tables, &mut client).await? {
         return Err(Error::TryAgain(why));
     }
@@ -70,6 +79,7 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
     synapse_engine_setup::pass_sequences(&mut client, &drawn).await?;
     synapse_shard_tables::import(&client, kinds.as_deref()).await?;
     drop(open);
+    schema.after_rows(shared, from, &client).await?;
     stream(shared, &mut client, &begins).await
 }
 

@@ -22,10 +22,11 @@ use synapse_engine_local::tables;
 use synapse_engine_membership::Membership;
 use synapse_wal_types::ErrorClass;
 
-use crate::copy;
+use crate::copy::{self, Schema};
 use decide::{Decision, decide};
 pub use empty::count_rows;
-pub(crate) use empty::{exclusions, is_empty};
+pub(crate) use empty::exclusions;
+use empty::{Rows, rows};
 pub use finish_join::finish_join;
 pub use replace::{allow_writes, clear, refuse_writes, replace};
 
@@ -55,6 +56,9 @@ pub fn join<'a>(shared: &'a Arc<Shared>, membership: &'a Membership) -> BoxFutur
                     return Ok(());
                 }
                 Ok(Step::Again) => {
+                    shared
+                        .joining
+                        .change(|progress| (progress.failures, progress.failure) = (0, None));
                     pause = PAUSE.0;
                     Duration::ZERO
                 }
@@ -119,9 +123,10 @@ fn failed(shared: &Shared, error: &Error) {
         if matches!(shared.server.phase(), Phase::Stopped(_)) {
             shared.server.enter(Phase::Starting);
         }
-        shared
-            .joining
-            .change(|progress| progress.waits = Some(error.to_string()));
+        shared.joining.change(|progress| {
+            (progress.waits, progress.failure) = (Some(error.to_string()), Some(error.to_string()));
+            progress.failures += 1;
+        });
     } else {
         tracing::error!(%error, "this node cannot join until an operator fixes the cause");
         shared.server.enter(Phase::Stopped(error.to_string()));
@@ -158,6 +163,12 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
         others.push((node, status));
     }
     let members = shared.members().count();
+    let donor = others.iter().find(|(_, it)| matches!(it, MemberStatus::Joined { .. }));
+    if let Some(from) = donor.map(|(node, _)| *node).filter(|_| wanted.is_none())
+        && needs_copy(shared).await?
+    {
+        return fence(shared, from).await.map(|()| Step::Again);
+    }
     match decide(shared.me.node, empty, members, &others, wanted) {
         Decision::Wait { why } => Ok(Step::Waits(why)),
         Decision::Begin { whole } => {
@@ -174,6 +185,12 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
         }
         Decision::Refuse { other } => Err(both_hold(shared.me.node, other)),
     }
+}
+
+/// No journal has what this database lacks, or has too much of.
+async fn needs_copy(shared: &Shared) -> Result<bool, Error> {
+    let client = sql::connect(shared, "join").await?;
+    Ok(Schema::of(&client).await?.is_brought() || rows(shared, &client).await? == Rows::OfExtensions)
 }
 
 fn both_hold(me: NodeId, other: NodeId) -> Error {
@@ -227,7 +244,7 @@ async fn look(shared: &Arc<Shared>) -> Result<bool, Error> {
     } else {
         let mut client = sql::connect(shared, "join").await?;
         tables::refresh(shared, &mut client).await?;
-        let empty = is_empty(shared, &client).await?;
+        let empty = rows(shared, &client).await? == Rows::None;
         if empty {
             shared.change_state(|state| {
                 if let Join::New { born_empty, .. } = &mut state.join {
@@ -247,7 +264,7 @@ async fn fence(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error> {
     synapse_engine_setup::raise_fence(&mut client, &exclusions(shared)).await?;
     tables::refresh(shared, &mut client).await?;
     // Rows written since the stream began would remain beside the copied ones.
-    if !is_empty(shared, &client).await? {
+    if rows(shared, &client).await? == Rows::Own {
         synapse_engine_setup::lower_fence(&mut client).await?;
         return Err(both_hold(shared.me.node, from));
     }

@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_transport::{Applicant, Hello, PROTOCOLS, Receiver, Sender};
+use synapse_engine_transport::{Applicant, Hello, Holder, PROTOCOLS, Receiver, Sender};
 use tokio::sync::{Semaphore, oneshot};
 
 /// The protocol version from which on acknowledgements carry messages.
@@ -33,8 +33,8 @@ pub trait Addressee: Send + Sync {
     /// Answers a question of another node.
     fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
 
-    /// Answers a node that has no certificate yet. Anybody may have sent this.
-    fn answer_applicant(self: Arc<Self>, application: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
+    /// Answers somebody who asks for a certificate. Without `holder`, anybody may have sent this.
+    fn answer_applicant(self: Arc<Self>, holder: Option<Holder>, application: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
 
     /// Takes a notice of another node. It needs no answer.
     fn hear(&self, from: Origin, notice: &[u8]);
@@ -130,12 +130,13 @@ impl Post {
         })
     }
 
-    /// Answers a node that has no certificate yet.
+    /// Answers somebody who asks for a certificate.
     pub(crate) async fn answer_applicant(self: Arc<Self>, applicant: Applicant) {
         let (Ok(_one_of_a_few), Some(addressee)) = (self.applicants.try_acquire(), self.addressee.upgrade()) else {
             return;
         };
-        let answer = addressee.answer_applicant(applicant.application.to_vec()).await;
+        let (holder, application) = (applicant.holder.clone(), applicant.application.to_vec());
+        let answer = addressee.answer_applicant(holder, application).await;
         applicant.answer(answer.into()).await;
     }
 

@@ -52,7 +52,9 @@ pub fn run(
                     }
                 }
                 Ok(Some(Accepted::Applicant(applicant))) => {
-                    tracing::info!(address = %applicant.address, "a node asks for a certificate");
+                    if applicant.holder.is_none() {
+                        tracing::info!(address = %applicant.address, "a node asks for a certificate");
+                    }
                     links.spawn(Arc::clone(&post).answer_applicant(*applicant));
                 }
                 Ok(Some(Accepted::Tunnel(tunnel))) => tunnels(*tunnel),

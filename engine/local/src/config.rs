@@ -1,8 +1,10 @@
 //! The configuration file.
 
+pub mod access;
 mod archive;
 mod conflicts;
 pub mod endpoint;
+pub mod reload;
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,6 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_transport::ClusterName;
+use synapse_engine_transport::cert::ValidFor;
 use synapse_wal_client::Dsn;
 
 pub use archive::ArchiveSection;
@@ -49,6 +52,9 @@ pub struct Config {
     /// `[tls]`. Without it, the cluster issues this node's certificate.
     #[serde(default)]
     pub tls: Option<TlsSection>,
+    /// The file as it was read.
+    #[serde(skip)]
+    pub file: Option<reload::File>,
 }
 
 /// `[node]`: this node.
@@ -88,6 +94,20 @@ pub struct ClusterSection {
     /// The link addresses of all peers, `host:port`.
     #[serde(default)]
     pub join: Vec<String>,
+    /// For how long the certificates are valid that this node issues: its own, and those of new nodes and endpoints.
+    #[serde(default = "certificate_validity", deserialize_with = "parsed")]
+    pub certificate_validity: ValidFor,
+    /// For how long a certificate authority is valid that this node makes.
+    #[serde(default = "authority_validity", deserialize_with = "parsed")]
+    pub authority_validity: ValidFor,
+}
+
+const fn certificate_validity() -> ValidFor {
+    ValidFor::NODE
+}
+
+const fn authority_validity() -> ValidFor {
+    ValidFor::AUTHORITY
 }
 
 /// `[api]`: the HTTP interface for operators and monitoring.
@@ -193,12 +213,13 @@ pub enum ConfigError {
     },
 }
 
-fn load<T>(path: &Path, parse: fn(&str) -> Result<T, String>) -> Result<T, ConfigError> {
+fn load<T>(path: &Path, parse: fn(&str) -> Result<T, String>) -> Result<(T, reload::File), ConfigError> {
     let text = std::fs::read_to_string(path).map_err(|source| ConfigError::Read {
         path: path.to_owned(),
         source,
     })?;
-    parse(&text).map_err(|what| ConfigError::Invalid {
+    let parsed = parse(&text).and_then(|config| Ok((config, reload::File::of(path, &text)?)));
+    parsed.map_err(|what| ConfigError::Invalid {
         path: path.to_owned(),
         what,
     })
@@ -210,7 +231,9 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the place in the file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        load(path, Self::parse)
+        let (config, file) = load(path, Self::parse)?;
+        let file = Some(file);
+        Ok(Config { file, ..config })
     }
 
     /// Checks a configuration's text.
@@ -237,6 +260,9 @@ impl Config {
                 config.replication.max_nodes,
                 config.cluster.join.len() + 1
             ));
+        }
+        if config.cluster.authority_validity < config.cluster.certificate_validity {
+            return Err("[cluster] authority-validity: expected at least certificate-validity".to_owned());
         }
         config.conflicts.check()?;
         config

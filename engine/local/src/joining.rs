@@ -118,6 +118,11 @@ impl Joining {
 pub struct Progress {
     /// What the node waits for, or why the last attempt failed.
     pub waits: Option<String>,
+    /// How many attempts have failed since a table was last copied.
+    pub failures: u32,
+    /// Why the last one has. It may quote a row.
+    #[serde(skip)]
+    pub failure: Option<String>,
     /// Tables that must be created here before the node can go on, `schema.table`.
     pub missing_tables: Vec<String>,
     /// The node that it is copied from.
@@ -135,6 +140,18 @@ pub struct Progress {
 }
 
 impl Progress {
+    /// So many attempts take longer than a restart of the source.
+    const FAILURES_MAX: u32 = 5;
+
+    /// Why the copy does not end by itself, if it seems so.
+    pub fn problem(&self) -> Option<String> {
+        let missing = self.missing_tables.first().and(self.waits.clone());
+        let failure = self.failure.clone().filter(|_| self.failures >= Self::FAILURES_MAX);
+        failure
+            .or(missing)
+            .map(|why| format!("the copy to this node cannot end: {why}"))
+    }
+
     /// The progress in one line. `None` if there is nothing to say.
     pub fn line(&self) -> Option<String> {
         let copying = self.from.map(|from| {

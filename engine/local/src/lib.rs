@@ -20,6 +20,7 @@ pub mod config;
 pub mod state;
 
 pub mod clock;
+pub mod endpoint_status;
 pub mod growth;
 mod lock_order;
 pub mod sql;
@@ -38,6 +39,7 @@ pub mod peer;
 
 pub mod damage;
 pub mod logs;
+pub mod outline;
 pub mod parts;
 pub mod provisional;
 pub mod schema;

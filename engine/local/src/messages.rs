@@ -147,6 +147,10 @@ pub enum Request {
     InDoubt,
     /// The answer is [`Answer::RowTexts`]. Version 0.1.0 does not know this request.
     RowBefore(RowBefore),
+    /// [`Answer::Roles`], and then a dump of the schema as [`Answer::CopyRows`]. Version 0.1.0 does not know this request.
+    CopySchema,
+    /// The materialized views that have rows. Version 0.1.0 does not know this request.
+    FilledViews,
 }
 
 /// Some columns of a row as a write has found them, if the node still has these values.
@@ -364,6 +368,10 @@ pub enum Answer {
     InDoubt(bool),
     /// What `synapse.declared` has, as JSON. It comes before [`Answer::CopyOpened`] if there are any.
     TableKinds(String),
+    /// What `synapse.all_roles` returns.
+    Roles(String),
+    /// Their names, as SQL.
+    Views(Vec<String>),
 }
 
 /// One thing that a node's catalogue says.

@@ -260,6 +260,8 @@ pub enum Question {
     Over(Turn),
     /// Whether it can have sharded tables. Version 0.1.0 does not know this question.
     Shards,
+    /// Whether each turn of this node that it has noted is over, and applied there. Version 0.1.0 does not know this question.
+    Vouch(Origin),
 }
 
 /// The reply to a [`Question`].

@@ -45,6 +45,8 @@ pub const LAG_SECONDS: &str = "synapse_lag_seconds";
 pub const MEMBER_ALIVE: &str = "synapse_member_alive";
 /// How long a certificate for the links is still valid.
 pub const CERTIFICATE_SECONDS: &str = "synapse_certificate_seconds";
+/// Below how many seconds such a certificate should have been renewed.
+pub const CERTIFICATE_WARNING_SECONDS: &str = "synapse_certificate_warning_seconds";
 /// Whether a majority of the members can decide about the cluster.
 pub const MAJORITY: &str = "synapse_majority";
 /// How far this node's clock is ahead of a peer's.
@@ -57,6 +59,8 @@ pub const JOURNAL_BYTES: &str = "synapse_journal_bytes";
 pub const JOURNAL_REPAIRED_BLOCKS: &str = "synapse_journal_repaired_blocks_total";
 /// WAL of the server that the archive does not hold durably.
 pub const ARCHIVE_LAG_BYTES: &str = "synapse_archive_lag_bytes";
+/// WAL that the server keeps for the archive's slot.
+pub const ARCHIVE_SLOT_RETAINED_BYTES: &str = "synapse_archive_slot_retained_bytes";
 /// WAL that was received for the archive.
 pub const ARCHIVE_RECEIVED_BYTES: &str = "synapse_archive_received_bytes_total";
 /// Places where the archive lacks WAL.
@@ -91,6 +95,8 @@ pub const CELL_UP: &str = "synapse_cell_up";
 pub const CELL_SHARDS: &str = "synapse_cell_shards";
 /// The shards that a cell sends or gets.
 pub const CELL_MOVING_SHARDS: &str = "synapse_cell_moving_shards";
+/// What a cell has sent in its present or last move.
+pub const CELL_MOVE_SENT_BYTES: &str = "synapse_cell_move_sent_bytes";
 /// Whether the last attempt to even the cells has failed.
 pub const REBALANCING_FAILED: &str = "synapse_rebalancing_failed";
 /// Whether the last restore point of all cells has failed.
@@ -115,6 +121,10 @@ pub const ENDPOINT_TRANSACTION: &str = "synapse_endpoint_transaction_seconds";
 pub const ENDPOINT_WAIT: &str = "synapse_endpoint_wait_seconds";
 /// Whether a transaction finds a node.
 pub const ENDPOINT_READY: &str = "synapse_endpoint_ready";
+/// Whether the console has paused the endpoint.
+pub const ENDPOINT_PAUSED: &str = "synapse_endpoint_paused";
+/// The shards that move between cells, as the endpoint has heard.
+pub const ENDPOINT_MOVING_SHARDS: &str = "synapse_endpoint_moving_shards";
 /// Transactions that lost their server, by outcome.
 pub const ENDPOINT_INTERRUPTED: &str = "synapse_endpoint_interrupted_total";
 /// Clients that waited in vain.

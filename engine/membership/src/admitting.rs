@@ -7,6 +7,8 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::{Command, Refusal, Token};
 use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_local::outline::Outline;
+use synapse_engine_local::sql;
 use synapse_engine_transport::cert::{Authority, Issued, Request};
 use synapse_engine_transport::{PeerName, Trust, apply};
 use tokio::time::{Instant, timeout};
@@ -19,7 +21,7 @@ use crate::removing::NotChanged;
 use crate::token::{JoinToken, digest};
 
 /// How long a member may take to answer an application. It asks the others first.
-const ANSWER_MAX: Duration = Duration::from_secs(15);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(15);
 /// The pause before all addresses are tried again.
 const AGAIN: Duration = Duration::from_millis(500);
 
@@ -28,7 +30,8 @@ const AGAIN: Duration = Duration::from_millis(500);
 struct Application {
     secret: [u8; 16],
     node: Origin,
-    /// How many nodes the cluster can ever have, by its configuration.
+    /// How many nodes the cluster can ever have, by its configuration. With 0 it only asks for [`Admission::Outline`], which
+    /// version 0.1.0 refuses without using the token up.
     places: u16,
     /// For the certificate.
     request: Vec<u8>,
@@ -48,6 +51,8 @@ enum Admission {
         /// Whether the same may be accepted later, or by another member.
         for_now: bool,
     },
+    /// An [`Outline`], and the name that the token is for.
+    Outline(String, Option<NodeId>),
 }
 
 /// A new node.
@@ -129,7 +134,9 @@ pub async fn fetch_certificate(
                 }
                 Ok(Some(Admission::Refused { why, for_now: false })) => return Err(NotAdmitted::Refused(why)),
                 Ok(Some(Admission::Refused { why, for_now: true })) => format!("{address}: {why}"),
-                Ok(None) => format!("{address} gave an answer that this version does not know"),
+                Ok(None | Some(Admission::Outline(..))) => {
+                    format!("{address} gave an answer that this version does not know")
+                }
                 Err(error) => format!("{address}: {error}"),
             };
         }
@@ -138,6 +145,43 @@ pub async fn fetch_certificate(
         }
         tokio::time::sleep(AGAIN).await;
     }
+}
+
+/// What the cluster's nodes look like, and the name that the token is for. `None` from members of version 0.1.0.
+///
+/// # Errors
+/// [`NotAdmitted`].
+pub async fn fetch_outline(
+    token: &JoinToken,
+    patience: Duration,
+) -> Result<Option<(Outline, Option<NodeId>)>, NotAdmitted> {
+    let application = encode(&Application {
+        secret: token.secret(),
+        node: "anyone:0".parse().expect("a name and an incarnation"),
+        places: 0,
+        request: Vec::new(),
+    });
+    let (began, mut why) = (Instant::now(), "the token names no address".to_owned());
+    while began.elapsed() < patience {
+        for address in &token.addresses {
+            let (cluster, application) = (token.cluster.clone(), application.clone().into());
+            let answer = apply(address, cluster, token.authorities(), application, ANSWER_MAX).await;
+            why = match answer.map(|answer| decode::<Admission>(&answer)) {
+                Ok(Some(Admission::Outline(text, name))) => {
+                    let outline =
+                        serde_json::from_str(&text).map_err(|error| NotAdmitted::Refused(error.to_string()))?;
+                    return Ok(Some((outline, name)));
+                }
+                Ok(Some(Admission::Refused { why, .. })) if why.contains("max-nodes is 0") => return Ok(None),
+                Ok(Some(Admission::Refused { why, for_now: false })) => return Err(NotAdmitted::Refused(why)),
+                Ok(Some(Admission::Refused { why, for_now: true })) => format!("{address}: {why}"),
+                Ok(None | Some(Admission::Admitted { .. })) => return Ok(None),
+                Err(error) => format!("{address}: {error}"),
+            };
+        }
+        tokio::time::sleep(AGAIN).await;
+    }
+    Err(NotAdmitted::NoAnswer { patience, why })
 }
 
 impl Membership {
@@ -251,8 +295,18 @@ impl Membership {
         let ours = self.shared.config.replication.max_nodes;
         let digest = digest(secret);
         // Anybody can ask, so nothing is proposed for those who have no token.
-        if !state.tokens().any(|(known, _)| *known == digest) {
+        let token = state.tokens().find(|(known, _)| **known == digest);
+        let is_valid = |(_, token): &(_, &Token)| places > 0 || token.expires_at > seconds(SystemTime::now());
+        let Some((_, token)) = token.filter(is_valid) else {
             return Err(NotChanged::Refused(Refusal::NoToken.to_string()));
+        };
+        if places == 0 {
+            let outline = async { Outline::of(&self.shared.config, &sql::connect(&self.shared, "join").await?).await };
+            let outline = outline.await.map_err(|error| NotChanged::NotNow(error.to_string()))?;
+            return Ok(Admission::Outline(
+                serde_json::to_string(&outline).expect("plain data"),
+                token.node,
+            ));
         }
         if places != ours {
             return Err(NotChanged::Refused(format!(
@@ -275,7 +329,7 @@ impl Membership {
             cluster: self.shared.config.cluster.name.clone(),
             node: node.node,
         };
-        let certificate = authority.certify(&name, &request);
+        let certificate = authority.certify(&name, &request, self.shared.config.cluster.certificate_validity);
         tracing::info!(%node, "a new node has got its certificate");
         Ok(Admission::Admitted {
             certificate: certificate.map_err(|error| NotChanged::Refused(error.to_string()))?,

@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_cluster::{Authority as Agreed, Command, Record, Reply, Secret, State, Trust};
+use synapse_engine_cluster::{Authority as Agreed, Command, EndpointCertificate, Record, Reply, Secret, State, Trust};
 use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_transport::TlsMaterial;
-use synapse_engine_transport::cert::{self, Authority, NODE_VALIDITY};
+use synapse_engine_transport::cert::{self, Authority, ValidFor};
 use tokio::time::timeout;
 
 use crate::certificates::seconds;
@@ -30,6 +30,8 @@ pub struct CertificatesView {
     pub authorities: Vec<AuthorityView>,
     /// The certificates of the members.
     pub nodes: Vec<CertificateView>,
+    /// The certificates of endpoints without a server.
+    pub endpoints: Vec<CertificateView>,
     /// Revoked certificates that have not expired yet.
     pub revoked: Vec<Fingerprint>,
 }
@@ -41,14 +43,14 @@ pub struct AuthorityView {
     pub id: Fingerprint,
     /// When it expires.
     pub expires: String,
-    /// The members that it waits for, before the authorities end that it replaces.
+    /// The members and endpoints that it waits for, before the authorities end that it replaces.
     pub waits_for: Vec<NodeId>,
 }
 
-/// The certificate of a member.
+/// The certificate of a member or an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct CertificateView {
-    /// The member.
+    /// Its name.
     pub node: NodeId,
     /// The fingerprint of its certificate. `None` if it has not told the others yet.
     pub certificate: Option<Fingerprint>,
@@ -61,7 +63,8 @@ pub struct CertificateView {
 /// What is revoked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Revoked {
-    /// The certificate of a node, and the one before it. The node issues itself another one.
+    /// The certificate of a node, and the one before it. The node issues itself another one. For an endpoint without a
+    /// server, all of its certificates. It gets no other.
     Node(NodeId),
     /// A certificate that is known from elsewhere.
     Certificate(Fingerprint),
@@ -79,11 +82,12 @@ impl Membership {
         let (trust, names) = (state.trust(), state.names());
         let authority = |authority: &Agreed| AuthorityView {
             id: authority.id,
-            expires: cert::describe(&authority.certificate).map_or_else(|e| e.to_string(), |(_, at)| date(seconds(at))),
+            expires: cert::describe(&authority.certificate)
+                .map_or_else(|e| e.to_string(), |(_, it)| date(seconds(it.expires))),
             waits_for: if authority.replaces.is_subset(trust.retired()) {
                 Vec::new()
             } else {
-                waits_for(trust, authority.id, &names)
+                waits_for(&state, authority.id)
             },
         };
         let node = |node: &NodeId| {
@@ -95,9 +99,17 @@ impl Membership {
                 expires: now.map(|now| date(now.expires_at)),
             }
         };
+        let endpoint = |it: EndpointCertificate| CertificateView {
+            node: it.endpoint,
+            certificate: Some(it.certificate),
+            authority: Some(it.authority),
+            expires: Some(date(it.expires_at)),
+        };
+        let endpoints = state.endpoints().in_use();
         Some(CertificatesView {
             authorities: trust.authorities().iter().map(authority).collect(),
             nodes: names.iter().map(node).collect(),
+            endpoints: endpoints.into_iter().map(endpoint).collect(),
             revoked: trust.revoked().keys().copied().collect(),
         })
     }
@@ -128,8 +140,8 @@ impl Membership {
         })
     }
 
-    /// Begins to replace all authorities by a new one. No link ends. It is done when each member has a certificate of the
-    /// new one.
+    /// Begins to replace all authorities by a new one. No link ends. It is done when each member and each endpoint has a
+    /// certificate of the new one.
     ///
     /// # Errors
     /// [`NotChanged`], also while the authority is being replaced already.
@@ -142,16 +154,17 @@ impl Membership {
                 .last()
                 .filter(|last| !last.replaces.is_subset(trust.retired()))
             {
-                let names: Vec<String> = waits_for(trust, last.id, &state.names())
-                    .iter()
-                    .map(NodeId::to_string)
-                    .collect();
+                let names: Vec<String> = waits_for(&state, last.id).iter().map(NodeId::to_string).collect();
                 return Err(NotChanged::Refused(format!(
-                    "the authority is being replaced already, and waits for {}; hint: start these nodes, or remove them",
+                    "the authority is being replaced already, and waits for {}; hint: start them; if one is gone for good, remove that node, or revoke that endpoint",
                     names.join(" and ")
                 )));
             }
-            let command = new_authority(trust, &self.keys.current());
+            let command = new_authority(
+                trust,
+                &self.keys.current(),
+                self.shared.config.cluster.authority_validity,
+            );
             self.decide(command.map_err(|error| NotChanged::NotNow(error.to_string()))?)
                 .await
         })
@@ -197,27 +210,25 @@ impl Membership {
         Box::pin(async move {
             let state = self.trusting().await?;
             let trust = state.trust();
+            // Nobody knows with which setting such a certificate was issued.
+            let longest = seconds(SystemTime::now() + ValidFor::MAX.duration());
             let revoked: Vec<(Fingerprint, u64)> = match what {
-                Revoked::Certificate(certificate) => {
-                    let longest = seconds(SystemTime::now() + NODE_VALIDITY);
-                    vec![(certificate, longest)]
-                }
+                Revoked::Certificate(certificate) => vec![(certificate, longest)],
+                Revoked::Node(node) if state.cell_of(node).is_none() => return self.revoke_endpoint(node).await,
                 Revoked::Node(node) => {
                     let Record { now, before, .. } = trust.nodes().get(&node).ok_or(NotChanged::Unknown(node))?;
-                    let is_member = state.cell_of(node).is_some();
-                    if is_member && trust.issuing(&state.names()).is_none() {
+                    if trust.issuing(&state.names()).is_none() {
                         return Err(NotChanged::Refused(format!(
                             "{node} could not get another certificate: {NO_KEY}"
                         )));
                     }
-                    if is_member
-                        && (node == self.shared.me.node || self.is_alive(node))
+                    if (node == self.shared.me.node || self.is_alive(node))
                         && let Err(error) = Arc::clone(&self).renew(node).await
                     {
                         tracing::warn!(%node, %error, "revoking the certificate of a node that has no other yet");
                     }
-                    let all = [Some(now.certificate), *before].into_iter().flatten();
-                    all.map(|certificate| (certificate, now.expires_at)).collect()
+                    let before = before.map(|certificate| (certificate, longest));
+                    [(now.certificate, now.expires_at)].into_iter().chain(before).collect()
                 }
             };
             for (certificate, expires_at) in revoked {
@@ -249,8 +260,13 @@ impl Membership {
 
     /// Proposes a command, and says why it was refused.
     pub(crate) async fn decide(&self, command: Command) -> Result<(), NotChanged> {
+        self.decide_all(vec![command]).await
+    }
+
+    /// Proposes commands that take effect together, and says why the first was refused.
+    pub(crate) async fn decide_all(&self, commands: Vec<Command>) -> Result<(), NotChanged> {
         let log = self.open_log().ok_or_else(stopping)?;
-        let proposed = log.propose(vec![command], PATIENCE).await;
+        let proposed = log.propose(commands, PATIENCE).await;
         let replies = proposed.map_err(|error| NotChanged::NotNow(error.to_string()))?;
         match replies.into_iter().next() {
             Some(Reply::Refused(refusal)) => Err(NotChanged::Refused(refusal.to_string())),
@@ -263,9 +279,10 @@ fn stopping() -> NotChanged {
     NotChanged::NotNow("the daemon stops".to_owned())
 }
 
-/// The members that a new authority waits for: those that do not trust it yet, and after them those that have no
-/// certificate of it.
-fn waits_for(trust: &Trust, authority: Fingerprint, names: &BTreeSet<NodeId>) -> Vec<NodeId> {
+/// Whom a new authority waits for: the members that do not trust it yet, after them the endpoints that have no
+/// certificate of it, and then the members that have none.
+fn waits_for(state: &State, authority: Fingerprint) -> Vec<NodeId> {
+    let (trust, names) = (state.trust(), state.names());
     let trusts = |node: &&NodeId| {
         let record = trust.nodes().get(*node);
         record.is_some_and(|record| record.now.trusts == Some(authority))
@@ -273,6 +290,10 @@ fn waits_for(trust: &Trust, authority: Fingerprint, names: &BTreeSet<NodeId>) ->
     let lacking: Vec<NodeId> = names.iter().filter(|node| !trusts(node)).copied().collect();
     if !lacking.is_empty() {
         return lacking;
+    }
+    let endpoints = state.endpoints().lacking(authority, seconds(SystemTime::now()));
+    if !endpoints.is_empty() {
+        return endpoints.into_iter().collect();
     }
     let has_it = |node: &&NodeId| {
         let record = trust.nodes().get(*node);
@@ -282,8 +303,12 @@ fn waits_for(trust: &Trust, authority: Fingerprint, names: &BTreeSet<NodeId>) ->
 }
 
 /// The command that makes a new authority in place of all that are trusted now.
-pub(crate) fn new_authority(trust: &Trust, shown: &TlsMaterial) -> Result<Command, synapse_engine_transport::Error> {
-    let authority = Authority::new(&shown.name().cluster)?;
+pub(crate) fn new_authority(
+    trust: &Trust,
+    shown: &TlsMaterial,
+    valid: ValidFor,
+) -> Result<Command, synapse_engine_transport::Error> {
+    let authority = Authority::new(&shown.name().cluster, valid)?;
     let (id, _) = authority.identify()?;
     Ok(Command::AddAuthority {
         authority: agreed(id, &authority, shown.authorities().collect()),

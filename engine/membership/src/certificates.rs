@@ -5,12 +5,12 @@
 //! others, also for a cluster that was switched off for years.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use synapse_engine_cluster::{Certified, Command, State, Trust as Agreed};
 use synapse_engine_identity::{Fingerprint, NodeId};
 use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_transport::cert::{Authority, CA_VALIDITY, NODE_VALIDITY};
+use synapse_engine_transport::cert::Authority;
 use synapse_engine_transport::{Credentials, TlsMaterial, Trust};
 
 use crate::authorities::{agreed, new_authority};
@@ -23,15 +23,10 @@ pub(crate) fn seconds(time: SystemTime) -> u64 {
         .as_secs()
 }
 
-/// Whether it is time to replace what expires then: a third of its life is left.
-fn is_old(expires: SystemTime, validity: Duration, now: SystemTime) -> bool {
-    now + validity / 3 >= expires
-}
-
 impl Membership {
     /// Trusts the authorities that the members trust, and accepts no certificate that they have revoked.
     pub(crate) fn follow_trust(&self, state: &State) {
-        if let Err(error) = self.keys.follow(agreed_trust(state.trust())) {
+        if let Err(error) = self.keys.follow(agreed_trust(state)) {
             let what = "cannot follow the cluster's certificate changes; retrying";
             self.complain(what, &error.to_string());
         }
@@ -39,19 +34,20 @@ impl Membership {
 
     /// Issues this node another certificate, if it needs one and can.
     pub(crate) fn renew_certificate(&self, state: &State) {
-        let (trust, shown) = (state.trust(), self.keys.current());
-        let Some(issuing) = trust.issuing(&state.names()) else {
+        let shown = self.keys.current();
+        let Some(issuing) = state.trust().issuing(&state.names()) else {
             return;
         };
         let is_called_revoked = *self.keys.called_revoked().borrow() == Some(shown.shown().certificate);
         let is_trusted = shown.authorities().any(|trusted| trusted == issuing.id);
-        let why = why_renew(trust, self.shared.me.node, issuing.id, &shown, is_called_revoked);
+        let why = why_renew(state, self.shared.me.node, issuing.id, &shown, is_called_revoked);
         let Some(why) = why.filter(|_| is_trusted) else { return };
         let authority = Authority {
             certificate: issuing.certificate.clone(),
             key: issuing.key.0.clone(),
         };
-        let renewed = self.keys.issued().renew(shown.name(), &authority);
+        let valid = self.shared.config.cluster.certificate_validity;
+        let renewed = self.keys.issued().renew(shown.name(), &authority, valid);
         match renewed.and_then(|()| self.keys.reload()) {
             Ok(()) => tracing::info!(%why, "this node has issued itself a new certificate"),
             Err(error) => self.complain("cannot issue this node a new certificate; retrying", &error.to_string()),
@@ -86,14 +82,13 @@ impl Membership {
         if let Ok(Some(authority)) = self.keys.issued().authority() {
             due.extend(self.hand_over(trust, &authority));
         }
-        let is_old = |(_, expires): (_, SystemTime)| is_old(expires, CA_VALIDITY, now);
         let last = trust
             .authorities()
             .last()
             .filter(|last| last.replaces.is_subset(trust.retired()));
         let last = last.and_then(|last| synapse_engine_transport::cert::describe(&last.certificate).ok());
-        if leads && last.is_some_and(is_old) {
-            match new_authority(trust, &shown) {
+        if leads && last.is_some_and(|(_, lifetime)| lifetime.is_old(now)) {
+            match new_authority(trust, &shown, self.shared.config.cluster.authority_validity) {
                 Ok(command) => due.push(command),
                 Err(error) => tracing::error!(%error, "cannot create the next certificate authority"),
             }
@@ -118,9 +113,14 @@ impl Membership {
     }
 }
 
-fn agreed_trust(trust: &Agreed) -> Trust {
+pub(crate) fn agreed_trust(state: &State) -> Trust {
+    let (trust, endpoints) = (state.trust(), state.endpoints());
+    let of_endpoints = endpoints.in_use().into_iter().map(|it| it.certificate);
     let records = trust.nodes().values();
-    let known = records.flat_map(|record| [Some(record.now.certificate), record.before]);
+    let known = records
+        .clone()
+        .flat_map(|record| [Some(record.now.certificate), record.before]);
+    let renewed = records.filter_map(|record| Some((record.before?, record.now.certificate)));
     Trust {
         authorities: trust
             .authorities()
@@ -129,27 +129,30 @@ fn agreed_trust(trust: &Agreed) -> Trust {
             .collect(),
         retired: trust.retired().clone(),
         revoked: trust.revoked().keys().copied().collect(),
-        known: known.flatten().collect(),
+        known: known.flatten().chain(of_endpoints).collect(),
+        renewed: renewed.chain(endpoints.renewed()).collect(),
     }
 }
 
 /// Why a node needs another certificate, if it does.
 fn why_renew(
-    trust: &Agreed,
+    state: &State,
     me: NodeId,
     issuing: Fingerprint,
     shown: &TlsMaterial,
     is_called_revoked: bool,
 ) -> Option<&'static str> {
     let Credentials { certificate, authority } = shown.shown();
+    let (trust, now) = (state.trust(), SystemTime::now());
     let record = trust.nodes().get(&me);
     if is_called_revoked || trust.revoked().contains_key(&certificate) {
         Some("the one before was revoked")
     } else if record.is_some_and(|record| record.renew && record.now.certificate == certificate) {
         Some("an operator requested it")
-    } else if is_old(shown.expiry().node, NODE_VALIDITY, SystemTime::now()) {
+    } else if shown.expiry().node.is_old(now) {
         Some("the one before expires")
-    } else if authority != Some(issuing) {
+    } else if authority != Some(issuing) && state.endpoints().lacking(issuing, seconds(now)).is_empty() {
+        // Endpoints go first: the old authority ends with the last member's certificate, and they could not ask after that.
         Some("another authority takes over")
     } else {
         None
@@ -164,23 +167,7 @@ fn certified(trust: &Agreed, shown: &TlsMaterial) -> Option<Certified> {
     Some(Certified {
         certificate,
         authority: authority?,
-        expires_at: seconds(shown.expiry().node),
+        expires_at: seconds(shown.expiry().node.expires),
         trusts: agreed.into_iter().find(|id| trusted.contains(id)),
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_certificate_is_replaced_when_a_third_of_its_life_is_left() {
-        let (day, now) = (Duration::from_secs(24 * 3600), SystemTime::now());
-        assert!(!is_old(now + 244 * day, NODE_VALIDITY, now));
-        assert!(is_old(now + 243 * day, NODE_VALIDITY, now));
-        assert!(
-            is_old(now - day, NODE_VALIDITY, now),
-            "the cluster was switched off for years"
-        );
-    }
 }

@@ -4,7 +4,7 @@
 //! part in it. `entering` makes a node a member before it takes its copy, `removing` removes one,
 //! and `removed` keeps it out. `duties` says to the others what they wait for.
 //! `admitting` gives new nodes a certificate for a one-time token, `certificates` keeps that of this node valid, and
-//! `authorities` does what operators ask for.
+//! `authorities` does what operators ask for. `renewing` runs in an endpoint without a server, and `endpoints` answers it.
 //! [`presence`] says which nodes are alive, and `giving_up` what becomes of those that are away for too long.
 //!
 //! *The picture.* Floor 7, above the links, which carry its messages. The parts of the daemon read the members from
@@ -23,6 +23,7 @@ mod admitting;
 mod authorities;
 mod certificates;
 mod duties;
+mod endpoints;
 mod entering;
 mod founding;
 mod giving_up;
@@ -32,18 +33,20 @@ mod messages;
 pub mod presence;
 mod removed;
 mod removing;
+mod renewing;
 mod respondents;
 mod settings;
 mod token;
 mod view;
 mod writer;
 
-pub use admitting::{Newcomer, NotAdmitted, fetch_certificate};
+pub use admitting::{Newcomer, NotAdmitted, fetch_certificate, fetch_outline};
 pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked};
 pub use leases::Held;
 pub use membership::{Membership, own_address};
 pub use messages::Removal;
 pub use removing::NotChanged;
+pub use renewing::keep_certificate;
 pub use respondents::Respondent;
 pub use token::{InvalidToken, JoinToken};
 pub use view::{LogView, MemberView, View};

@@ -19,7 +19,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::state::Join;
 use synapse_engine_metadata::{Carrier, Metadata, Timing};
-use synapse_engine_transport::Keys;
+use synapse_engine_transport::{Holder, Keys};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -464,8 +464,13 @@ impl Addressee for Membership {
         })
     }
 
-    fn answer_applicant(self: Arc<Self>, application: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
-        Box::pin(async move { self.admit_applicant(&application).await })
+    fn answer_applicant(self: Arc<Self>, holder: Option<Holder>, application: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
+        Box::pin(async move {
+            match holder {
+                Some(holder) => self.answer_endpoint(&holder, &application).await,
+                None => self.admit_applicant(&application).await,
+            }
+        })
     }
 
     fn hear(&self, from: Origin, notice: &[u8]) {

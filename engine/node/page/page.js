@@ -173,6 +173,37 @@ function nodeCard(member, status) {
   return tag(`li.${tone}`, tag("p.pair", tag("b", member.node), tag(`b.${tone}`, state)), tag("small", notes.filter(Boolean).join(" · ")));
 }
 
+const factsCard = (name, state, tone, ...facts) =>
+  tag(`li.${tone}`, tag("p.pair", tag("b", name), tag(`b.${tone}`, state)), tag("dl", facts));
+
+function writerCard({ node, since, epoch }) {
+  return factsCard("Writer", node ?? "none", node ? "good" : "bad",
+    node && fact("Known here since", new Date(since).toLocaleString()),
+    fact("Epoch", number(epoch)));
+}
+
+function quorumCard({ quorum, degraded }, members) {
+  const there = members.filter((member) => ["alive", "suspect"].includes(member.state)).length;
+  const [state, tone] = quorum === null ? ["not set up here", "plain"] : degraded ? ["commits go on without it", "bad"]
+    : there < quorum ? ["too few nodes", "bad"] : ["enough nodes", "good"];
+  return factsCard("Quorum", state, tone,
+    quorum !== null && fact("A quorum commit needs", counted(quorum, "node")),
+    fact("Nodes that answer", `${there} of ${members.length}`));
+}
+
+function portCard(port, paused) {
+  const [state, tone] = paused ? ["paused", "warn"] : port.serves ? ["serves", "good"] : ["does not serve", "bad"];
+  return factsCard(`Pools of the ${port.port} port`, state, tone,
+    fact("Clients", `${number(port.clients)}, ${number(port.active)} active`),
+    fact("Waiting", port.waiting ? `${number(port.waiting)}, up to ${time(port.longest_wait_seconds)}` : "0", port.waiting && "warn"),
+    fact("Server connections", number(port.servers)));
+}
+
+function servingCards({ writer, endpoint, membership }) {
+  if (!writer) return [];
+  return [writerCard(writer), quorumCard(writer, membership.members), ...endpoint?.ports.map((port) => portCard(port, endpoint.paused)) ?? []];
+}
+
 /** The numbers in a text like 0-15,32. */
 function shardsOf(text) {
   return (text?.match(/\d+(-\d+)?/g) ?? []).flatMap((range) => {
@@ -204,6 +235,16 @@ function shardMap(cells) {
     element.title = `shard ${shard}: ${cells[index]?.name ?? "no cell answers for it"}`;
     return element;
   });
+}
+
+/** What the map shows, for those who do not see it. */
+function shardMapText(cells) {
+  const served = new Set(cells.flatMap((cell) => shardsOf(cell.shards)));
+  const has = cells.map(({ name, shards, error }) => `Cell ${name} ${error ? "does not answer" : shardsOf(shards).length ? `has shards ${shards}` : "has no shards"}.`);
+  // Both cells of a move name it.
+  const moves = new Set(cells.filter((cell) => cell.moving).map(({ moving }) => `Shards ${moving.shards} move from ${moving.source} to ${moving.target}.`));
+  const lost = served.size < SHARDS && `No cell answers for ${counted(SHARDS - served.size, "shard")}.`;
+  return ["Map of shards.", ...has, ...moves, lost].filter(Boolean).join(" ");
 }
 
 function linkCard(link) {
@@ -241,7 +282,9 @@ function archiveFacts(archive) {
     fact("Last backup", newest, (age === null || age > BACKUP_MAX_SECONDS) && "warn"),
     running && fact("Running backup", running.total_bytes ? `${bytes(running.read_bytes)} of ${bytes(running.total_bytes)}` : "checkpoint"),
     fact("WAL archived up to", archive.durable_lsn),
-    archive.error ? fact("Archiving", "stopped", "bad") : fact("Not archived yet", bytes(archive.lag_bytes)),
+    archive.error && fact("Archiving", "stopped", "bad"),
+    fact("Not archived yet", bytes(archive.lag_bytes)),
+    fact("WAL kept for its slot", archive.retained_bytes === null ? "unknown" : bytes(archive.retained_bytes)),
     fact("Gaps", number(archive.gaps), archive.gaps && "bad"),
     fact("Store", archive.store),
   ];
@@ -271,10 +314,14 @@ function showStatus(status) {
   show("whose", [new Text(`cluster ${status.cluster}, seen from ${status.node}`)]);
   show("updated", [new Text(`as of ${new Date().toLocaleTimeString()}`)]);
   show("nodes", status.membership.members.map((member) => nodeCard(member, status)));
+  document.getElementById("endpoints").hidden = !status.writer;
+  show("serving", servingCards(status));
   const cells = status.sharding?.cells ?? [];
   document.getElementById("sharding").hidden = !cells.length;
   show("cells", cells.map(cellCard));
   show("shards", cells.length ? shardMap(cells) : []);
+  document.getElementById("shards").setAttribute("aria-label", shardMapText(cells));
+  document.getElementById("unseen").hidden = !links(status).some((link) => link.state === "out of sight");
   show("links", status.peers.length ? links(status).map(linkCard) : [tag("li", prose("No peers yet: `synapsectl node add NAME`"))]);
   show("conflicts", conflictFacts(status));
   show("archive", archiveFacts(status.archive));

@@ -7,6 +7,7 @@ mod blocks;
 mod copies;
 mod drops;
 mod hold;
+mod schema;
 mod texts;
 
 use futures_util::future::BoxFuture;
@@ -56,6 +57,8 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::CopyRivals { copy, schema, table } => {
             return copies::aside(daemon, copy, (&schema, &table), DisplacedTable::Rivals, parts).await;
         }
+        Request::CopySchema => return schema::dump(shared, parts).await,
+        Request::FilledViews => Answer::Views(schema::filled_views(shared).await?),
         Request::Tables => Answer::Tables(shapes(&catalog(shared).await?)),
         Request::Digest { part, buckets } => return verify::read::digests(shared, &part, buckets, parts).await,
         Request::Keys { part, buckets, wanted } => {

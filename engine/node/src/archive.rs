@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_backup_archive::{Compression, Progress, Receiving, Slot, receive};
+use synapse_backup_archive::{Archive, Compression, Progress, Receiving, Slot, receive};
 use synapse_backup_store::{KeyFile, Options, Store};
 use synapse_engine_local::config::ArchiveSection;
 use synapse_engine_local::error::Error;
@@ -13,6 +13,7 @@ use synapse_wal_types::Lsn;
 
 use crate::backups::BackupStatus;
 use crate::daemon::Daemon;
+use crate::status::ToArchive;
 
 /// The pause after an error that only an operator can remove.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -24,8 +25,10 @@ pub(crate) struct Archived {
     pub(crate) slot: String,
     /// The end of what the store holds durably.
     pub(crate) durable_lsn: String,
-    /// WAL of the server beyond that position, as far as the daemon knows.
+    /// WAL of the server that the store does not hold yet.
     pub(crate) lag_bytes: u64,
+    /// WAL that the server keeps for the slot; null if there is no slot yet, or the server cannot be asked.
+    pub(crate) retained_bytes: Option<u64>,
     /// WAL received since the daemon's start.
     pub(crate) received_bytes: u64,
     /// The last whole segment; null until one was stored since the start.
@@ -68,6 +71,35 @@ pub(crate) async fn store(section: &ArchiveSection) -> Result<Store, String> {
         .map_err(|error| error.to_string())
 }
 
+/// Why the server that `dsn` names cannot archive into this store, if it cannot. The store has the same objects afterwards.
+pub async fn store_misfit(section: &ArchiveSection, dsn: &synapse_wal_client::Dsn) -> Option<String> {
+    let look = async {
+        let store = store(section).await?;
+        store.check().await.map_err(|error| error.to_string())?;
+        let theirs = match Archive::open(store).await {
+            Ok(archive) => archive.identity().system.0,
+            Err(synapse_backup_archive::Error::NoArchive { .. }) => return Ok(()),
+            Err(error) => return Err(error.with_causes()),
+        };
+        let ours = async {
+            let sql = "SELECT system_identifier FROM pg_control_system()";
+            Ok::<i64, Error>(
+                synapse_engine_local::sql::open(dsn, "check")
+                    .await?
+                    .query_one(sql, &[])
+                    .await?
+                    .try_get(0)?,
+            )
+        };
+        match ours.await.map_err(|error| error.to_string())?.cast_unsigned() == theirs {
+            true => Ok(()),
+            false => Err("it is the archive of another server; hint: give this one a new folder".to_owned()),
+        }
+    };
+    let why: String = look.await.err()?;
+    Some(format!("[archive] store {} cannot be used: {why}", section.store))
+}
+
 async fn archive(daemon: &Daemon, section: &ArchiveSection) -> Result<(), String> {
     let shared = &daemon.shared;
     let store = store(section).await?;
@@ -86,12 +118,17 @@ async fn archive(daemon: &Daemon, section: &ArchiveSection) -> Result<(), String
 pub(crate) fn archived(daemon: &Daemon) -> Option<Archived> {
     let section = daemon.shared.config.archive.as_ref()?;
     let now: Progress = daemon.archived.borrow().clone();
-    let server = now.server.map_or(Lsn::ZERO, |(end, _)| end);
+    let ToArchive { flushed, slot } = daemon.slot.archive();
+    let end = flushed.max(now.server.map(|(end, _)| end));
+    // A daemon that has not reached the store since its start knows only what the slot remembers.
+    let durable = Some(now.durable).filter(|durable| *durable != Lsn::ZERO);
+    let durable = durable.or(slot.as_ref().and_then(|slot| slot.restart_lsn));
     Some(Archived {
         store: section.store.to_string(),
         slot: section.slot.to_string(),
         durable_lsn: now.durable.to_string(),
-        lag_bytes: server.bytes_since(now.durable),
+        lag_bytes: end.zip(durable).map_or(0, |(end, durable)| end.bytes_since(durable)),
+        retained_bytes: slot.and_then(|slot| slot.retained_bytes),
         received_bytes: now.bytes,
         last_sealed: now.sealed.map(|segment| segment.to_string()),
         gaps: daemon.backups.gaps().unwrap_or(now.gaps),

@@ -53,6 +53,7 @@ impl Daemon {
             keys: Arc::clone(&keys),
             addresses: shared.config.cluster.join.clone(),
             own: Some(Arc::clone(&writer) as _),
+            file: shared.config.file.clone(),
         };
         let listens = shared
             .config

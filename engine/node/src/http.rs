@@ -5,6 +5,7 @@ mod certificates;
 mod check;
 mod conflicts;
 mod failure;
+mod host;
 mod join;
 mod links;
 mod members;
@@ -14,6 +15,7 @@ mod moves;
 mod page;
 mod policies;
 mod queries;
+mod readiness;
 mod routes;
 mod shards;
 mod stops;
@@ -24,7 +26,7 @@ mod writer;
 use std::future::IntoFuture;
 use std::sync::Arc;
 
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::{Json, Router};
 use futures_util::future::OptionFuture;
 use synapse_engine_local::error::Error;
@@ -84,6 +86,7 @@ fn router(api: Arc<Api>) -> Router {
         .merge(changes.layer(from_fn_with_state(Arc::clone(&api), token::require)))
         .route("/v1/openapi.json", axum::routing::get(async || Json(document)))
         .fallback(failure::nothing_here)
+        .layer(from_fn(host::require))
         .with_state(api)
 }
 
@@ -108,8 +111,19 @@ fn about_the_node() -> Vec<Route> {
         get(
             "/readyz",
             "Whether the node has caught up with its own WAL and all links are up",
-            queries::readyz,
+            readiness::readyz,
         ),
+        get(
+            "/check/writer-port",
+            "Whether the endpoint's writer port serves now",
+            readiness::writer_port,
+        ),
+        get(
+            "/check/reader-port",
+            "Whether the endpoint's reader port serves now",
+            readiness::reader_port,
+        ),
+        get("/check/writer", "Whether this node is the writer", readiness::writer),
         get("/metrics", "Metrics for Prometheus", metrics::metrics),
         get("/v1/status", "All that `synapsectl status` shows", queries::status),
         get("/v1/members", "The members, and who of them is alive", members::members),

@@ -5,11 +5,13 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_local::config::Config;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::outline::{Database, Outline};
+use synapse_engine_local::sql;
 use synapse_engine_local::state::State;
-use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, own_address};
+use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, fetch_outline, own_address};
 use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
 
@@ -64,7 +66,8 @@ pub fn begin_cluster(config: &Config) -> Result<(), Error> {
             "[cluster] join names {peer}, and a new cluster has no other members; hint: leave it out, and add the others with `synapsectl node add`"
         )));
     }
-    Ok(issued(config).begin(&name(config), &Authority::new(&config.cluster.name)?)?)
+    let authority = Authority::new(&config.cluster.name, config.cluster.authority_validity)?;
+    Ok(issued(config).begin(&name(config), &authority, config.cluster.certificate_validity)?)
 }
 
 /// Issues this node's certificate by the authority in `ca_dir`. The members keep that authority, and renew their
@@ -82,7 +85,7 @@ pub fn issue_identity(config: &Config, ca_dir: &Path) -> Result<(), Error> {
         )));
     }
     refuse_known(config)?;
-    Ok(issued(config).begin(&name(config), &authority)?)
+    Ok(issued(config).begin(&name(config), &authority, config.cluster.certificate_validity)?)
 }
 
 /// Fetches the certificate of a new node from a member of the cluster. It may be repeated after an interruption.
@@ -105,6 +108,7 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
         }
     }
     refuse_known(config)?;
+    refuse_collation(config, token).await?;
     let state = State::load_or_begin(config)?;
     let newcomer = Newcomer {
         node: Origin {
@@ -115,6 +119,37 @@ pub async fn fetch_identity(config: &Config, token: &JoinToken) -> Result<(), Er
     };
     let fetched = fetch_certificate(token, newcomer, &issued(config), PATIENCE).await;
     fetched.map_err(|error| Error::Refused(error.to_string()))
+}
+
+/// What a member says of the cluster's nodes, and the name that the token is for. `None` from one of version 0.1.0.
+///
+/// # Errors
+/// [`Error::Refused`] if no member takes the token.
+pub async fn outline(token: &JoinToken) -> Result<Option<(Outline, Option<NodeId>)>, Error> {
+    let fetched = fetch_outline(token, PATIENCE).await;
+    fetched.map_err(|error| Error::Refused(error.to_string()))
+}
+
+async fn refuse_collation(config: &Config, token: &JoinToken) -> Result<(), Error> {
+    let (dsn, Some((outline, _))) = (&config.postgres.dsn, outline(token).await?) else {
+        return Ok(());
+    };
+    // A service manager may start the server later.
+    match async { Database::read(&sql::open(dsn, "join").await?, dsn.database()).await }.await {
+        Ok(own) => own
+            .and_then(|it| it.misfit(&outline.database))
+            .map_or(Ok(()), |why| Err(Error::Refused(why))),
+        Err(error) => {
+            tracing::warn!(%error, "cannot compare the collation of the database with that of the cluster");
+            Ok(())
+        }
+    }
+}
+
+/// Whether the cluster has given this node its certificate.
+#[must_use]
+pub fn has_identity(config: &Config) -> bool {
+    issued(config).exists()
 }
 
 /// A node that has a certificate belongs to a cluster.

@@ -43,6 +43,7 @@ use crate::http;
 use crate::identity;
 use crate::members_table;
 use crate::prepare::prepare;
+use crate::reload::reload_files;
 use crate::removed;
 use crate::status::MAKE_ROOM;
 
@@ -54,7 +55,7 @@ const JOURNAL_PATIENCE: Duration = Duration::from_secs(5);
 /// How long a stop waits for clients to leave. Docker kills after ten seconds.
 const LEAVE_MAX: Duration = Duration::from_secs(8);
 
-/// Runs a node until `shutdown`. Each notification of `reload` reads the certificate, the key and the authority again
+/// Runs a node until `shutdown`. Each notification of `reload` reads the certificates and `[endpoint]` again
 /// from their files; existing links go on. The API's token is read at each use and needs no notification.
 ///
 /// # Errors
@@ -131,7 +132,12 @@ async fn run_once(mut config: Config, stop: &CancellationToken, reload: Arc<Noti
     tracing::info!(node = %me, cluster = %shared.config.cluster.name, "started");
     let tasks = TaskTracker::new();
     tasks.spawn(http::run(Arc::clone(&daemon), api, monitoring));
-    tasks.spawn(reload_keys(Arc::clone(&keys), reload, shutdown.clone()));
+    tasks.spawn(reload_files(
+        Arc::clone(&keys),
+        daemon.endpoint.clone(),
+        reload,
+        shutdown.clone(),
+    ));
     let (failed, mut failure) = tokio::sync::mpsc::channel::<Error>(4);
     if let Some(endpoint) = &daemon.endpoint {
         report_failure(
@@ -189,18 +195,6 @@ async fn open_journal(dir: &Path, options: Options) -> Result<Journal, Error> {
     }
 }
 
-pub(crate) async fn reload_keys(keys: Arc<Keys>, reload: Arc<Notify>, shutdown: CancellationToken) {
-    loop {
-        tokio::select! {
-            () = shutdown.cancelled() => return,
-            () = reload.notified() => match keys.reload() {
-                Ok(()) => tracing::info!("loaded the new certificate, key and authority"),
-                Err(error) => tracing::error!(%error, "cannot load the new certificate, key and authority; keeping those in use"),
-            },
-        }
-    }
-}
-
 /// Everything that needs the server.
 async fn live(
     daemon: &Arc<Daemon>,
@@ -238,6 +232,7 @@ async fn live(
         tokio::spawn(left_behind::run(Arc::clone(applying))),
         tokio::spawn(sequences::run(Arc::clone(sequences))),
         tokio::spawn(archive::run(Arc::clone(daemon))),
+        tokio::spawn(crate::nameplate::run(Arc::clone(daemon))),
         tokio::spawn(Arc::clone(membership).run()),
         tokio::spawn(Arc::clone(&daemon.schema).run()),
         tokio::spawn(Arc::clone(&daemon.moves).run()),

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_identity::{Incarnation, Origin};
 use synapse_engine_local::config::endpoint::Standalone;
 use synapse_engine_local::error::Error;
-use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate};
+use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, keep_certificate};
 use synapse_engine_transport::cert::Issued;
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};
 use synapse_shard_endpoint::{Cluster, Endpoint};
@@ -15,7 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::http::monitoring::serve_endpoint;
 use crate::identity::PATIENCE;
-use crate::run::{bind, reload_keys};
+use crate::reload::reload_files;
+use crate::run::bind;
 
 /// Runs an endpoint until `stop`. With a token it first fetches a certificate, unless it has one.
 ///
@@ -32,15 +33,23 @@ pub fn run_endpoint(
             return Ok(());
         };
         let shutdown = CancellationToken::new();
-        tokio::spawn(reload_keys(Arc::clone(&keys), reload, shutdown.clone()));
+        let renewing = keep_certificate(Arc::clone(&keys), config.cluster.join.clone());
+        tokio::spawn(shutdown.clone().run_until_cancelled_owned(renewing));
         let endpoint = Endpoint::new(
             config.endpoint,
             Cluster {
                 keys: Arc::clone(&keys),
                 addresses: config.cluster.join,
                 own: None,
+                file: config.file,
             },
         );
+        tokio::spawn(reload_files(
+            Arc::clone(&keys),
+            Some(Arc::clone(&endpoint)),
+            reload,
+            shutdown.clone(),
+        ));
         if let Some(api) = config.api {
             tokio::spawn(serve_endpoint(
                 Arc::clone(&endpoint),

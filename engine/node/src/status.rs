@@ -16,6 +16,7 @@ use serde::Serialize;
 use synapse_engine_apply::conflicts::Counts;
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::damage;
+use synapse_engine_local::endpoint_status::EndpointStatus;
 use synapse_engine_local::joining::Progress;
 use synapse_engine_local::server::Phase;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
@@ -29,7 +30,7 @@ pub(crate) use certificates::{Certificates, seconds_left};
 pub(crate) use peers::{PeerState, PeerStatus};
 pub(crate) use problems::{MAKE_ROOM, not_ready, unusable};
 pub(crate) use reports::{Reports, report};
-pub(crate) use slot::SlotWatch;
+pub(crate) use slot::{SlotWatch, ToArchive};
 
 /// The answer to `GET /v1/status`. Fields are added, never renamed.
 #[derive(Debug, Serialize, JsonSchema)]
@@ -55,6 +56,8 @@ pub(crate) struct Status {
     pub(crate) schema_changes: Option<synapse_engine_local::schema::Mode>,
     /// Who gets the writes of endpoints; null in a cluster without any.
     pub(crate) writer: Option<synapse_engine_writer::WriterStatus>,
+    /// The ports and pools of this node's endpoint; null if it has none.
+    pub(crate) endpoint: Option<EndpointStatus>,
     /// The cells with their shards and moves; null in a cluster that has never had a second one.
     pub(crate) sharding: Option<synapse_shard_mover::Overview>,
     /// Rows of `synapse.displaced`.
@@ -196,6 +199,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
     let phase = shared.server.phase();
     let orphans = orphans(&applying.orphans);
     let warnings = warnings(daemon, slot, &peers, &orphans, expires);
+    let endpoint = daemon.endpoint.as_ref().map(|endpoint| endpoint.status());
     Status {
         node: shared.me.node,
         cluster: shared.config.cluster.name.to_string(),
@@ -222,6 +226,7 @@ pub(crate) fn status(daemon: &Daemon) -> Status {
         },
         schema_changes: *shared.schema.mode.borrow(),
         writer: daemon.writer.status(),
+        endpoint,
         sharding: daemon.moves.overview(),
         displaced: displaced as u64,
         archive: archive::archived(daemon),

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use synapse_engine_identity::NodeId;
-use synapse_engine_transport::cert::{self, ClusterName};
+use synapse_engine_transport::cert::{self, ClusterName, ValidFor};
 
 use crate::error::{Error, Result};
 use crate::owner::Owner;
@@ -33,7 +33,7 @@ pub(crate) fn make_authority(ca_dir: &Path, cluster: &str, owner: &Owner) -> Res
         return Ok(());
     }
     let cluster: ClusterName = cluster.parse().map_err(boxed)?;
-    cert::init_ca(ca_dir, &cluster).map_err(boxed)?;
+    cert::init_ca(ca_dir, &cluster, ValidFor::AUTHORITY).map_err(boxed)?;
     owner.give_all(ca_dir)
 }
 
@@ -44,7 +44,7 @@ pub(crate) fn make_certificate(ca_dir: &Path, node_dir: &Path, node: &str, owner
     }
     let node: NodeId = node.parse().map_err(boxed)?;
     let names = ["127.0.0.1".to_owned(), "localhost".to_owned()];
-    cert::issue(ca_dir, node_dir, node, &names).map_err(boxed)?;
+    cert::issue(ca_dir, node_dir, node, &names, ValidFor::NODE).map_err(boxed)?;
     owner.give_all(node_dir)
 }
 

@@ -40,6 +40,7 @@ impl Changes {
                 | Question::CatchUp(_)
                 | Question::Drain(_)
                 | Question::Over(_)
+                | Question::Vouch(_)
                     if !self.is_member() =>
                 {
                     Ok(Reply::Joining)
@@ -48,6 +49,7 @@ impl Changes {
                 Question::Fence(turn, tables) => self.fence(turn, &tables).await,
                 Question::CatchUp(wanted) => self.catch_up(&wanted, self.await_jobs()).await,
                 Question::Drain(wanted) => self.catch_up(&wanted, async { Ok(()) }).await,
+                Question::Vouch(origin) => self.vouch(origin).await,
                 Question::Over(turn) => self.over(turn).await,
             }
         })
@@ -113,6 +115,9 @@ impl Changes {
             // A server that is down is the better reason.
             self.session().await?;
             return Ok(Reply::Later(obstacle::behind(me.node)));
+        }
+        if let Some(turn) = asker.filter(|turn| turn.holder != me) {
+            self.note_claim(turn).await?;
         }
         let own = asker.filter(|turn| turn.holder == me).map(|turn| turn.xid);
         let sql = "SELECT FROM synapse.ddl_state WHERE claim IS DISTINCT FROM $1 AND synapse.is_open(claim)";

@@ -1,14 +1,17 @@
 //! The tasks for schema changes, and what they report.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::schema::Mode;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Client;
 
@@ -25,6 +28,8 @@ pub struct Changes {
     pub(crate) shared: Arc<Shared>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) fences: Fences,
+    /// A peer has asked about its claim.
+    pub(crate) claimed: Notify,
     notes: Mutex<Notes>,
     /// The session for short statements.
     session: Mutex<Option<Arc<Client>>>,
@@ -37,6 +42,8 @@ pub(crate) struct Notes {
     pub(crate) mode: Option<String>,
     /// The local transaction that has the turn.
     pub(crate) turn: Option<(Instant, i64)>,
+    /// Since when each peer has not answered a turn of this node.
+    pub(crate) away: BTreeMap<NodeId, Instant>,
     /// The index that is being built.
     pub(crate) job: Option<(Instant, String)>,
     /// The view that is being refreshed.
@@ -61,6 +68,7 @@ impl Changes {
             shared,
             membership,
             fences: Fences::default(),
+            claimed: Notify::new(),
             notes: Mutex::default(),
             session: Mutex::default(),
         }
@@ -74,6 +82,7 @@ impl Changes {
                 () = again("follow the mode", || self.follow_mode()) => {}
                 () = again("leave the key", || self.leave_key()) => {}
                 () = again("serve requests", || self.serve()) => {}
+                () = again("settle the turns of peers", || self.settle_turns()) => {}
                 () = again("lower fences", || self.lower_fences()) => {}
                 () = again("check the event triggers", || self.watch_triggers()) => {}
                 () = again("run jobs", || self.run_jobs()) => {}

@@ -22,6 +22,7 @@ mod triggers;
 mod turn;
 
 mod answer;
+mod majority;
 
 mod fences;
 

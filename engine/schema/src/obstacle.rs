@@ -16,10 +16,12 @@ fn new(code: &str, why: String, hint: impl Into<String>) -> Obstacle {
 }
 
 pub(crate) fn down(node: NodeId, why: &str) -> Obstacle {
-    let hint = format!(
-        "A schema change needs all nodes. Bring {node} back, or remove it with `synapsectl node remove {node}`."
-    );
+    let hint = format!("Bring {node} back, or remove it with `synapsectl node remove {node}`.");
     new(UNFIT, format!("{node} does not answer ({why})"), hint)
+}
+
+pub(crate) fn unsettled(node: NodeId) -> Obstacle {
+    down(node, "it may be joining, or have a schema change that the others lack")
 }
 
 pub(crate) fn unfit(node: NodeId, why: &str) -> Obstacle {

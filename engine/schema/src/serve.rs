@@ -139,7 +139,8 @@ impl Changes {
                 .shared
                 .nodes()
                 .into_iter()
-                .filter(|node| *node != self.shared.me.node);
+                // A turn may leave nodes out. Fences keep applications waiting, so they do not wait long for a node.
+                .filter(|node| *node != self.shared.me.node && !wanted.first && !self.notes().away.contains_key(node));
             match others.find(|node| self.shared.peers().get(node).is_none_or(|peer| peer.link.is_none())) {
                 _ if blocking >= BLOCKING_MAX => return Ok(obstacle::in_its_own_way()),
                 Some(node) if linked.elapsed() > UNLINKED_MAX => {

@@ -1,5 +1,6 @@
 //! Gets a local transaction the turn and its fences from the other nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -23,7 +24,7 @@ const FENCE_MAX: Duration = Duration::from_secs(10);
 /// A node answers within this time, if only with "later".
 const ANSWER_MAX: Duration = Duration::from_secs(8);
 /// How long a node may be down or unfit. That covers a restart.
-const UNFIT_MAX: Duration = Duration::from_secs(5);
+pub(crate) const UNFIT_MAX: Duration = Duration::from_secs(5);
 
 /// How much longer a request waits.
 struct Patience {
@@ -37,7 +38,11 @@ impl Patience {
         let waited = self.since.elapsed();
         match reply {
             Reply::Never(obstacle) => return Err(obstacle),
-            Reply::Later(obstacle) if waited > self.limit || waited > UNFIT_MAX && obstacle.code == obstacle::UNFIT => {
+            // The pause is for a node that is about to count as absent.
+            Reply::Later(obstacle)
+                if waited > self.limit
+                    || waited > UNFIT_MAX + crate::changes::PAUSE && obstacle.code == obstacle::UNFIT =>
+            {
                 return Err(obstacle);
             }
             Reply::Joining if waited > self.limit => return Err(obstacle::unfit(node, "it is joining the cluster")),
@@ -70,12 +75,13 @@ impl Changes {
         if wanted.first {
             self.open(wanted, &mut patience).await?;
         }
-        let peers = self
-            .shared
-            .nodes()
+        let (me, present) = (self.shared.me.node, self.present(wanted.turn).await);
+        let present = present.map_err(|error| obstacle::unfit(me, &error.to_string()))?;
+        for node in present
+            .clone()
             .into_iter()
-            .filter(|node| *node != self.shared.me.node);
-        for node in peers.filter(|_| !wanted.roles.is_empty()) {
+            .filter(|node| *node != me && !wanted.roles.is_empty())
+        {
             loop {
                 let reply = self.ask(node, Question::Roles(wanted.roles.clone())).await;
                 if matches!(reply, Reply::Done(_)) {
@@ -88,7 +94,7 @@ impl Changes {
             self.require_shards(node).await?;
         }
         if !wanted.tables.is_empty() {
-            let mut round = Round::fencing(self.shared.me.node, self.shared.nodes());
+            let mut round = Round::fencing(me, present);
             while let Some((node, reply)) = self.advance(&mut round, wanted).await {
                 patience.bear(node, reply).await?;
             }
@@ -124,6 +130,7 @@ impl Changes {
     /// Claims the turn, and keeps the claim if no other node has one.
     async fn open(&self, wanted: &Wanted, patience: &mut Patience) -> Result<(), Obstacle> {
         let failed = |error: Error| obstacle::unfit(self.shared.me.node, &error.to_string());
+        let mut absent = BTreeSet::new();
         'claim: loop {
             if !self.claim(wanted.turn).await.map_err(failed)? {
                 let me = self.shared.me.node;
@@ -131,16 +138,25 @@ impl Changes {
                 continue;
             }
             // The members are read after the claim: a node that joins later waits for this turn.
-            let mut round = Round::opening(self.shared.nodes());
+            let Some(mut round) = Round::opening_without(&self.shared.nodes(), &absent) else {
+                let node = absent.first().copied().unwrap_or(self.shared.me.node);
+                return Err(obstacle::down(node, "and the other nodes are no majority"));
+            };
             while let Some((node, reply)) = self.advance(&mut round, wanted).await {
                 if matches!(round.awaited(), Some((Stage::Idle, _))) {
                     self.give_up_claim(wanted.turn).await.map_err(failed)?;
-                    patience.bear(node, reply).await?;
+                    let is_unfit = matches!(&reply, Reply::Later(it) if it.code == obstacle::UNFIT);
+                    if is_unfit && self.is_away(node, patience.since).await {
+                        absent.insert(node);
+                    } else {
+                        patience.bear(node, reply).await?;
+                    }
                     continue 'claim;
                 }
                 patience.bear(node, reply).await?;
             }
-            return Ok(());
+            self.notes().away.retain(|node, _| absent.contains(node));
+            return self.leave_out(wanted.turn, &absent).await.map_err(failed);
         }
     }
 
@@ -162,6 +178,10 @@ impl Changes {
             let (stage, nodes) = round.awaited()?;
             let question = match stage {
                 Stage::Idle => Question::Idle(Some(wanted.turn)),
+                Stage::Vouch(node) => match self.shared.members().origins().find(|it| it.node == node) {
+                    Some(origin) => Question::Vouch(origin),
+                    None => return Some((node, Reply::Never(obstacle::unsettled(node)))),
+                },
                 Stage::Fence => Question::Fence(wanted.turn, wanted.tables.clone()),
                 Stage::CatchUp if wanted.first => Question::CatchUp(round.positions().clone()),
                 Stage::CatchUp => Question::Drain(round.positions().clone()),

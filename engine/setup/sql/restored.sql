@@ -1,4 +1,4 @@
--- Runs on a server that was restored to a restore point of all cells, before it is detached. It ends the cell's move, and saves what
+-- Runs on a server that was restored, before it is detached. It ends the cell's move, and saves what
 -- the new cluster needs in a schema of its own. synapse.take_restored() takes that back.
 DO $$
 DECLARE
@@ -46,6 +46,10 @@ BEGIN
     SELECT current_setting('synapse.point') AS point, n.cell, max_nodes, p.version, serves, v_drawn AS drawn,
            NULL::jsonb AS all_drawn, NULL::text[] AS cells, (SELECT settings FROM synapse.balance) AS balance,
            (TABLE synapse.declared) AS kinds,
+           jsonb_build_object('policies', (SELECT jsonb_agg(it) FROM synapse.policies it), 'displaced', (SELECT jsonb_agg(it) FROM synapse.displaced it),
+                              'rivals', (SELECT jsonb_agg(it) FROM synapse.rivals it), 'skipped', (SELECT jsonb_agg(it) FROM synapse.skipped it),
+                              'voided', (SELECT jsonb_agg(it) FROM synapse.voided it),
+                              'orphans', (SELECT jsonb_agg(it ORDER BY id) FROM synapse.orphans it)) AS kept,
            (SELECT coalesce(jsonb_agg(v), '[]') FROM synapse.schema_versions v) AS versions
       FROM synapse.node n, synapse.present_placement p;
     ALTER TABLE synapse_restored.state ADD PRIMARY KEY (cell);

@@ -14,7 +14,7 @@ BEGIN
         END IF;
     END IF;
     -- These belong to the database, so a role from pg_dumpall --globals-only lacks them.
-    EXECUTE format('GRANT CREATE ON DATABASE %I TO %I', current_database(), v_role);
+    EXECUTE format('GRANT CONNECT, CREATE ON DATABASE %I TO %I', current_database(), v_role);
     EXECUTE (SELECT format('GRANT EXECUTE ON FUNCTION %s TO %I', string_agg(oid::regprocedure::text, ', '), v_role)
                FROM pg_proc WHERE pronamespace = 'pg_catalog'::regnamespace AND proname ~ '^pg_.*replication_origin');
 END $$;

@@ -12,6 +12,8 @@ use crate::{Error, Result, drop_origin, drop_slot, origins};
 const LINGER_MAX: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
+const WIDEN: &str = "DO $$ BEGIN IF to_regproc('synapse.widen_publications') IS NOT NULL THEN PERFORM synapse.widen_publications(); END IF; END $$";
+
 /// What [`detach`] removes.
 #[derive(Debug, Clone)]
 pub struct Detach {
@@ -79,7 +81,7 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
     run(
         client,
         "drop schema synapse",
-        &["DROP SCHEMA IF EXISTS synapse CASCADE"],
+        &[WIDEN, "DROP SCHEMA IF EXISTS synapse CASCADE"],
     )
     .await?;
     tracing::info!(
@@ -93,7 +95,7 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
 /// Refuses if a daemon works on the database. The configuration may name the server of another node by mistake.
 async fn refuse_living(client: &Client) -> Result<()> {
     let sql = "SELECT n.node::text, a.pid FROM synapse.node n, pg_stat_activity a WHERE a.datname = current_database() \
-                 AND a.application_name LIKE 'synapsed %' AND a.application_name <> 'synapsed detach' LIMIT 1";
+                 AND a.application_name LIKE 'synapsed %' AND a.application_name NOT IN ('synapsed detach', 'synapsed prepare') LIMIT 1";
     let began = Instant::now();
     loop {
         let found = client.query_opt(sql, &[]).await;

@@ -38,7 +38,9 @@ pub enum RestartNeeded {
 }
 
 impl Finding {
-    pub(crate) fn unmet(what: impl Into<String>) -> Self {
+    /// A requirement that is not met.
+    #[must_use]
+    pub fn unmet(what: impl Into<String>) -> Self {
         Finding {
             level: Level::Unmet,
             what: what.into(),
@@ -47,7 +49,9 @@ impl Finding {
         }
     }
 
-    pub(crate) fn warning(what: impl Into<String>) -> Self {
+    /// A limit.
+    #[must_use]
+    pub fn warning(what: impl Into<String>) -> Self {
         Finding {
             level: Level::Warning,
             ..Finding::unmet(what)

@@ -13,18 +13,14 @@ const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp; SET synapse.ddl =
     SET default_transaction_read_only = off; SET statement_timeout = 0";
 const KIND: &str = "SELECT (SELECT rolsuper FROM pg_roles WHERE rolname = current_user), \
     to_regclass('synapse_restored.state') IS NOT NULL, to_regproc('synapse.mark_point') IS NOT NULL, pg_is_in_recovery()";
-const SAVED: &str =
-    "SELECT cell, serves::text, point, max_nodes, '{}'::text[], false, false FROM synapse_restored.state";
+const SAVED: &str = "SELECT cell, serves::text, point, max_nodes, false FROM synapse_restored.state";
 /// The history of a promoted server says where its recovery has ended.
 const FOUND: &str = r"SELECT n.cell, serves::text, (
     SELECT it[1] FROM regexp_match(current_setting('synapse.restored_to', true), '^(.*) at ([0-9A-F/]+)$') AS it WHERE it[2]::pg_lsn = CASE
         WHEN NOT pg_is_in_recovery() THEN substring(
             pg_read_file('pg_wal/' || left(pg_walfile_name(pg_current_wal_lsn()), 8) || '.history', 0, 1048576, true) FROM 'after LSN (\S+)\s*$')
         WHEN pg_get_wal_replay_pause_state() = 'paused' AND pg_last_wal_replay_lsn() > it[2]::pg_lsn
-        THEN current_setting('recovery_target_lsn') END::pg_lsn), max_nodes,
-    ARRAY(SELECT DISTINCT ON (schema_name, table_name) format('%I.%I %s', schema_name, table_name, policy)
-            FROM synapse.policies ORDER BY schema_name, table_name, epoch DESC),
-    synapse.has_slot(), EXISTS (SELECT FROM synapse.displaced UNION ALL SELECT FROM synapse.skipped)
+        THEN current_setting('recovery_target_lsn') END::pg_lsn), max_nodes, synapse.has_slot()
     FROM synapse.node n, synapse.present_placement";
 const PROMOTE: &str = "SELECT pg_promote(true, 3600) WHERE pg_is_in_recovery()";
 const SHARE: &str = "UPDATE synapse_restored.state SET cells = $1, \
@@ -62,12 +58,10 @@ pub struct RestoredCell {
     pub cell: String,
     /// How many shards it serves.
     pub shards: usize,
-    /// The name of its restore point in the WAL.
+    /// The name of its restore point in the WAL. A cell that has all shards needs none.
     pub point: String,
     /// What the new cluster needs as `max-nodes`.
     pub max_nodes: i32,
-    /// The conflict policies, which have to be set again.
-    pub policies: Vec<String>,
     #[serde(skip)]
     serves: String,
     #[serde(skip)]
@@ -75,7 +69,8 @@ pub struct RestoredCell {
 }
 
 /// Checks that the servers are all cells of one restore point. With `confirm` it promotes them, rolls back what was not decided,
-/// ends their move, and detaches them. The first daemon on each gets its cell's shards, and the kinds of the tables.
+/// ends their move, and detaches them. The first daemon on each gets its cell's shards, the kinds of the tables,
+/// the conflict policies, and the rows that were set aside.
 ///
 /// # Errors
 /// PostgreSQL's own, and those of [`detach`].
@@ -96,7 +91,11 @@ pub async fn restore_cells(servers: &mut [Client], promoted: Promoted, confirm: 
     save(servers, &plan.cells).await.map_err(doing())?;
     let request = Detach {
         slot: None,
-        discard: Discard::default(),
+        // They are saved.
+        discard: Discard {
+            skipped: true,
+            displaced: true,
+        },
     };
     for server in servers {
         detach(server, &request).await?;
@@ -171,19 +170,16 @@ async fn look(servers: &[Client], promoted: Promoted) -> std::result::Result<Res
 
 fn cell(row: &Row, is_saved: bool) -> std::result::Result<RestoredCell, &'static str> {
     let (serves, point): (String, Option<String>) = (row.get(1), row.get(2));
-    match (point.filter(|it| it.starts_with(POINT)), row.get(5), row.get(6)) {
-        (_, true, _) => Err("it is a node, and no restored copy; hint: check its address"),
-        (None, ..) => Err(
+    let point = point.filter(|it| it.starts_with(POINT));
+    match (point.or_else(|| (!serves.contains('0')).then(String::new)), row.get(4)) {
+        (_, true) => Err("it is a node, and no restored copy; hint: check its address"),
+        (None, false) => Err(
             "its recovery has not stopped at a restore point of all cells; hint: wait for it, or restore with --target-point",
         ),
-        (_, _, true) => Err(
-            "it has rows in synapse.displaced or synapse.skipped; hint: run pg_promote(), save them, delete them, and add --promoted",
-        ),
-        (Some(point), false, false) => Ok(RestoredCell {
+        (Some(point), false) => Ok(RestoredCell {
             cell: row.get(0),
             shards: serves.matches('1').count(),
             max_nodes: row.get(3),
-            policies: row.get(4),
             point,
             serves,
             is_saved,

@@ -8,6 +8,8 @@ pub(crate) const ROLE: &str = include_str!("../sql/role.sql");
 pub(crate) const BACKUP: &str = include_str!("../sql/backup.sql");
 /// Schema and tables.
 pub(crate) const SCHEMA: &str = include_str!("../sql/schema.sql");
+/// What keeps this schema out of the publications of others.
+const SUBSCRIBERS: &str = include_str!("../sql/subscribers.sql");
 /// How views are defined.
 const VIEW: &str = include_str!("../sql/view.sql");
 /// Functions that give tables a replica identity.
@@ -91,11 +93,12 @@ const FACTS: &str = include_str!("../sql/facts.sql");
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 17] = [
+const DDL: [&str; 19] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
     include_str!("../sql/ddl/names.sql"),
+    include_str!("../sql/ddl/majority.sql"),
     include_str!("../sql/ddl/turn.sql"),
     include_str!("../sql/ddl/portable.sql"),
     include_str!("../sql/ddl/proof.sql"),
@@ -109,6 +112,7 @@ const DDL: [&str; 17] = [
     include_str!("../sql/ddl/versions.sql"),
     include_str!("../sql/ddl/roles.sql"),
     include_str!("../sql/ddl/role_replay.sql"),
+    include_str!("../sql/join.sql"),
 ];
 /// Their event triggers, and what everybody may call.
 const DDL_TRIGGERS: &str = include_str!("../sql/ddl/triggers.sql");
@@ -122,7 +126,8 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
     synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
-    synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id";
+    synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
+    synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {
@@ -139,6 +144,7 @@ pub(crate) fn objects() -> String {
     // EVENT takes the functions before it from PUBLIC.
     let all = [
         SCHEMA,
+        SUBSCRIBERS,
         VIEW,
         IDENTITY,
         WINDOWS,

@@ -2,7 +2,8 @@
 //!
 //! The lease is the metadata log's [`State`](synapse_engine_cluster::State), and the questions are the daemon's
 //! [`Round`](synapse_engine_cluster::Round). A table is only the count of its changes, and a row the count that it was written
-//! under. Daemons and servers crash, clocks leap, and messages are lost or come late.
+//! under. Daemons and servers crash, clocks leap, and messages are lost or come late. A turn may leave out any minority,
+//! also one that is well.
 //!
 //! The laws: *one order* (all nodes make the same changes in the same order), *rows fit* (no row meets another definition than
 //! its own), and *no fence stays* (once faults end, every table takes writes again).
@@ -28,6 +29,10 @@ pub enum Omission {
     OneTurnsFences,
     /// Only a replay lowers fences.
     LowerAfterRollback,
+    /// Nobody is asked about the turns of a node that is left out.
+    Vouch,
+    /// A turn that leaves a node out changes the form of rows.
+    OnlyAdds,
 }
 
 /// Runs one seed. Returns how many schema changes have committed.

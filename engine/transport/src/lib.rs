@@ -37,8 +37,8 @@ pub use error::{Error, Result};
 pub use hello::{Hello, PROTOCOLS, Protocols, Refusal};
 pub use link::{
     ANSWER_WINDOW, Accepted, Acceptor, Applicant, BLOCK_MAX, Endpoint, FromReceiver, FromSender, HANDSHAKES_MAX,
-    Incoming, IncomingLink, MESSAGE_MAX, Options, OutgoingLink, REQUESTS_MAX, Receiver, Responder, ResponseStream,
-    Sender, Tunnel, WINDOW, apply,
+    Holder, Incoming, IncomingLink, MESSAGE_MAX, Options, OutgoingLink, REQUESTS_MAX, Receiver, Responder,
+    ResponseStream, Sender, Tunnel, WINDOW, apply, apply_again,
 };
 pub use synapse_wal_types::ErrorClass;
 pub use tls::{Credentials, Expiry, Keys, TlsFiles, TlsMaterial, Trust};

@@ -33,7 +33,7 @@ const RECAPTURE_MAX: Duration = Duration::from_secs(15);
 const PREPARED_MAX: usize = 256;
 pub(crate) const FROZEN: &str =
     "its server does not answer; hint: see whether its processes are stopped, or its machine is overloaded";
-pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits cannot wait for it; hint: set synchronous_commit = local and synchronous_standby_names = '\"synapsed capture\"' on its server; with further names it must wait for all of them, like FIRST 2 (\"synapsed capture\", archive)";
+pub(crate) const NOT_SYNCHRONOUS: &str = "[endpoint] quorum is on, and commits cannot wait for it; hint: set synchronous_commit = local and synchronous_standby_names = '\"synapsed capture\"' on its server; with further names it must wait for all of them, like FIRST 2 (\"synapsed capture\", archive). A server of two clusters names both daemons: FIRST 2 (\"synapsed capture\", \"synapsed capture\")";
 
 pub(crate) const LACKS_STANDBY: &str = "its commits wait for a standby that is not connected; hint: compare pg_stat_replication with synchronous_standby_names on its server, and start that standby or remove its name";
 /// A standby that restarts is back within this time.
@@ -198,6 +198,7 @@ impl Writer {
             .map(|(node, _)| *node);
         leaving
             .then(|| "it is drained".to_owned())
+            .or_else(|| (self.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
             .or_else(|| self.is_silent().then(|| "its server does not answer".to_owned()))
             .or_else(|| (self.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
             .or_else(|| self.cannot_rewind())

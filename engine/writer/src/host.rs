@@ -40,6 +40,7 @@ impl Host for Writer {
             quorum_size: self.config.quorum_size.map_or(0, |size| size.get().into()),
             awaits_applied: self.config.quorum == Quorum::Applied,
             degrade_after: self.config.quorum_degrade_after,
+            priority: self.config.priority,
         }
     }
 

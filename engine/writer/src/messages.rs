@@ -11,6 +11,7 @@ use synapse_engine_cluster::terms::Certain;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
 use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
+use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_shard_gate::Appended;
 use synapse_wal_types::Lsn;
@@ -73,6 +74,9 @@ pub struct NodeStatus {
     pub version: String,
     /// The version of its server.
     pub pg_version: String,
+    /// Its `[endpoint] priority`; null for version 0.1.0.
+    #[schemars(with = "Option<u16>")]
+    pub priority: Appended<Option<u16>>,
 }
 
 impl Writer {
@@ -100,6 +104,7 @@ impl Writer {
                     writes: it.writes,
                     unfit: it.unfit,
                     misses_writer: it.misses_writer,
+                    priority: it.priority.0.unwrap_or(EndpointSection::PRIORITY),
                 })
             }
             Request::Seal(_) => {

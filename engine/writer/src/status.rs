@@ -71,6 +71,12 @@ impl Writer {
         })
     }
 
+    /// Whether this node takes the writes of endpoints. One that has the lease and still catches up does not.
+    #[must_use]
+    pub fn is_writer(&self) -> bool {
+        self.write_gate().is_some()
+    }
+
     /// Logs once when a failover does not come.
     pub(crate) async fn watch_vacancy(&self) {
         let mut looks = 0;

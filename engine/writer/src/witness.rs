@@ -96,6 +96,7 @@ impl Writer {
             writes: candidate.writes,
             unfit: candidate.unfit,
             misses_writer: candidate.misses_writer,
+            priority: Appended(Some(candidate.priority)),
             connections: self.gates().iter().map(|gate| *gate.connections().borrow()).sum(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pg_version: self.shared.server.version.lock().expect(UNPOISONED).clone(),

@@ -27,15 +27,14 @@ pub(crate) const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How many holders of a full pool an error names.
 const HOLDERS_MAX: usize = 3;
 /// What helps when a server has too many connections.
-pub(crate) const FULL: &str =
-    "end other sessions there, raise max_connections or the role's limit, or lower [endpoint] pool-size";
+pub(crate) const FULL: &str = "end other sessions there, raise max_connections or the role's limit, or lower [endpoint] pool-size or max-connections";
 
 type Route = (Arc<NodePools>, Arc<Pool>);
 
 impl Session {
     /// The usual case, without a timer: the way is known, and a connection is idle.
     pub(crate) fn borrow_at_once(&mut self) -> Option<Checkout> {
-        let cell = self.next_cell().filter(|_| !self.endpoint.config.split)?;
+        let cell = self.next_cell().filter(|_| !self.endpoint.config().split)?;
         let (node_pools, pool) = self.route.as_ref().filter(|(it, _)| it.cell == cell)?;
         let permit = pool.free_permit()?;
         let server = self.idle_server(&permit, &self.opening)?;
@@ -51,7 +50,7 @@ impl Session {
 
     /// `None` if the client has cancelled its statement meanwhile.
     pub(crate) async fn borrow(&mut self, asked: Instant) -> Result<Option<Checkout>, Over> {
-        let (plan, config) = (self.plan(), &self.endpoint.config);
+        let (plan, config) = (self.plan(), self.endpoint.config());
         let (client, deadline, mut failure) = (Arc::clone(&self.client), asked + config.wait_timeout, None);
         let borrowed = {
             let mut borrowing = pin!(timeout_at(deadline, self.wait(None, plan, asked, &mut failure)));
@@ -127,7 +126,7 @@ impl Session {
                         .flat_map(Settings::iter);
                     let opening = own.chain(opening.iter()).collect();
                     permit.make_room();
-                    Box::pin(self.open(&node_pools, access, opening, asked)).await?
+                    Box::pin(self.open(&node_pools, access, opening, (asked, &mut *failure))).await?
                 }
             };
             match server {
@@ -144,7 +143,10 @@ impl Session {
         let route = |node_pools: &Arc<NodePools>| {
             (
                 Arc::clone(node_pools),
-                node_pools.pool((access, Arc::clone(&who.role)), endpoint.config.pool_size.get().into()),
+                node_pools.pool(
+                    (access, Arc::clone(&who.role)),
+                    endpoint.config().pool_size_of(&who.role),
+                ),
             )
         };
         if plan == Plan::Write {
@@ -163,7 +165,7 @@ impl Session {
         if plan == Plan::ReadOnWriter {
             return Ok(endpoint.until(cell, of_writer).await);
         }
-        let floor = if endpoint.config.read_your_writes {
+        let floor = if endpoint.config().read_your_writes {
             endpoint.floor(cell, asked).await
         } else {
             Arc::default()
@@ -177,7 +179,7 @@ impl Session {
         let (chosen, is_current) = endpoint.until(cell, reader).await;
         let asked = async {
             timeout(
-                endpoint.config.failover_after,
+                endpoint.config().failover_after,
                 chosen.0.contact.ask(NodeRequest::Applied((*floor).clone())),
             )
             .await
@@ -201,7 +203,7 @@ impl Session {
                 }
             }
         };
-        let limit = endpoint.config.wait_timeout;
+        let limit = endpoint.config().wait_timeout;
         if timeout(limit, node_pools.gone.run_until_cancelled(is_current))
             .await
             .is_ok()
@@ -219,7 +221,7 @@ impl Session {
     }
 
     pub(crate) fn timed_out(&self, failure: Option<String>) -> Problem {
-        let (config, role) = (&self.endpoint.config, &self.client.who.role);
+        let (config, role) = (self.endpoint.config(), &self.client.who.role);
         let (activity, waited) = (lock(&self.client.activity).0, config.wait_timeout);
         self.endpoint.metrics.timeouts.add(1);
         let Activity::Waiting(Some(full)) = activity else {
@@ -246,10 +248,7 @@ impl Session {
                 })
             });
         let holders: Vec<String> = holders.collect();
-        if let Some(why) = failure
-            .as_ref()
-            .filter(|_| holders.len() < config.pool_size.get().into())
-        {
+        if let Some(why) = failure.as_ref().filter(|_| holders.len() < config.pool_size_of(role)) {
             let what = format!("the pool of \"{role}\" could open no connection within {waited:?}: {why}");
             return Problem::new("53300", what).hint(&format!("If the server is full, {FULL}."));
         }
@@ -262,7 +261,8 @@ impl Session {
             "53300",
             format!(
                 "no connection of the pool of \"{role}\" on {} (size {}) was free within {waited:?}",
-                full.0, config.pool_size
+                full.0,
+                config.pool_size_of(role)
             ),
         )
         .detail(&detail.join(" "))

@@ -39,6 +39,13 @@ impl Cells {
         self.directories.entry(cell).or_insert_with(new)
     }
 
+    pub(crate) fn reconfigure(&mut self, config: &EndpointSection) {
+        self.config.clone_from(config);
+        self.directories
+            .values_mut()
+            .for_each(|it| it.config.clone_from(config));
+    }
+
     /// Roles and the catalogue are those of this cell.
     pub(crate) fn main(&mut self) -> &mut Directory {
         self.of(CellName::MAIN)

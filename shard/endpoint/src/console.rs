@@ -16,7 +16,7 @@ use crate::clients::Activity;
 
 /// Scripts that were written for PgBouncer use the second.
 pub(crate) const NAMES: [&str; 2] = ["synapse_console", "pgbouncer"];
-const HELP: &str = "SHOW POOLS|CLIENTS|SERVERS|STATS|STATS_TOTALS|DATABASES|LISTS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RECONNECT, KILL, KILL_CLIENT id";
+const HELP: &str = "SHOW POOLS|CLIENTS|SERVERS|STATS|STATS_TOTALS|DATABASES|LISTS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RELOAD, RECONNECT, KILL, KILL_CLIENT id";
 const PARAMETERS: [&str; 5] = [
     "server_version\x0014.0 (SynapseDB console)",
     "client_encoding\0UTF8",
@@ -135,7 +135,7 @@ fn set(words: &[&str]) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::new("0A000", "the console cannot change settings")
-        .hint("Change [endpoint] in the configuration file, and restart synapsed."))
+        .hint("Change [endpoint] in the configuration file, and run RELOAD."))
 }
 
 fn unknown() -> Problem {
@@ -151,6 +151,7 @@ impl Console<'_> {
         match words {
             ["PAUSE"] => return self.pause().await,
             ["RESUME"] => self.endpoint.update(|cells| cells.paused = false),
+            ["RELOAD"] => return self.reload(),
             ["RECONNECT"] => self.endpoint.update(|cells| cells.close_pools(|_| true)),
             ["KILL"] => {
                 self.hold();
@@ -163,6 +164,22 @@ impl Console<'_> {
             _ => return Err(unknown()),
         }
         Ok(())
+    }
+
+    fn reload(&self) -> Result<(), Problem> {
+        match self.endpoint.reload() {
+            Ok(pending) if pending.is_empty() => Ok(()),
+            Ok(pending) => {
+                let what = format!("the configuration was reloaded, except for {}", pending.join(", "));
+                Err(Problem::new("55P02", what).hint("Restart synapsed for these."))
+            }
+            // The reason may quote a line with a password.
+            Err(why) => {
+                tracing::error!(why, "the endpoint keeps the configuration that it has");
+                let problem = Problem::new("F0000", "the configuration is wrong, and was not reloaded");
+                Err(problem.hint("The log of synapsed says why, and so does synapsed --check."))
+            }
+        }
     }
 
     fn hold(&self) {
@@ -191,7 +208,7 @@ impl Console<'_> {
                     return Err(Problem::new("55000", "the endpoint was resumed meanwhile"));
                 }
                 0 => return Ok(()),
-                left if began.elapsed() > self.endpoint.config.wait_timeout / 2 => {
+                left if began.elapsed() > self.endpoint.config().wait_timeout / 2 => {
                     self.endpoint.update(|cells| cells.paused = false);
                     let problem = Problem::new(
                         "55006",

@@ -124,7 +124,7 @@ impl Contact {
         endpoint: &Endpoint,
         mut questions: mpsc::Receiver<(u64, NodeRequest)>,
     ) -> io::Result<std::convert::Infallible> {
-        let silence = endpoint.config.failover_after * GIVE_UP;
+        let silence = endpoint.config().failover_after * GIVE_UP;
         let (mut from, mut to) = split(match &self.way {
             Way::Own(node) => Arc::clone(node).control(),
             Way::Tunnel(keys, address) => {

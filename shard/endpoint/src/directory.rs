@@ -55,7 +55,7 @@ impl Known {
 }
 
 pub(crate) struct Directory {
-    config: EndpointSection,
+    pub(crate) config: EndpointSection,
     pub(crate) nodes: BTreeMap<NodeId, Known>,
     /// They outlast a contact: sessions that return to the node have not moved.
     types: BTreeMap<NodeId, (Origin, Arc<NodeTypes>)>,

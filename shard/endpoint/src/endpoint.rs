@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_engine_local::config::reload::File;
 use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
@@ -25,6 +26,7 @@ use crate::contact::Contact;
 use crate::deadlocks::{self, Spans};
 use crate::metrics::Metrics;
 use crate::node_pools::Access;
+use crate::reload::Configured;
 use crate::span::Plans;
 use crate::tls::Tls;
 use crate::user::User;
@@ -49,11 +51,13 @@ pub struct Cluster {
     pub addresses: Vec<String>,
     /// The node in this process.
     pub own: Option<Arc<dyn Node>>,
+    /// What it reads again when it is told to.
+    pub file: Option<File>,
 }
 
 /// An address for applications.
 pub struct Endpoint {
-    pub(crate) config: EndpointSection,
+    pub(crate) configured: Mutex<Configured>,
     pub(crate) cluster: Cluster,
     pub(crate) cells: Mutex<Cells>,
     /// Changes with their map; 0 without one.
@@ -82,7 +86,7 @@ pub struct Endpoint {
 impl std::fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Endpoint")
-            .field("config", &self.config)
+            .field("config", &self.config())
             .finish_non_exhaustive()
     }
 }
@@ -108,13 +112,13 @@ impl Endpoint {
             refusal: Mutex::default(),
             metrics: Metrics::default(),
             seed: rand::random(),
-            config,
+            configured: Mutex::new(Configured::new(config)),
             cluster,
         })
     }
 
     pub(crate) fn gather_limit(&self) -> usize {
-        usize::try_from(self.config.gather_limit.0).unwrap_or(usize::MAX)
+        usize::try_from(self.config().gather_limit.0).unwrap_or(usize::MAX)
     }
 
     /// Serves clients until `shutdown`.
@@ -129,7 +133,7 @@ impl Endpoint {
                 if let Err(error) = synapse_shard_socket::ask_for_short_slices() {
                     tracing::info!(%error, "the endpoint keeps the usual time slice");
                 }
-                let threads = usize::from(self.config.threads.get());
+                let threads = usize::from(self.config().threads.get());
                 let mut runtime = if threads == 1 {
                     Builder::new_current_thread()
                 } else {
@@ -147,7 +151,7 @@ impl Endpoint {
                         .unwrap_or(Ok(()))
                 });
                 // Connections that stay would keep the node's state alive, and with it the lock on its journal.
-                *lock(&self.cells) = Cells::new(self.config.clone());
+                *lock(&self.cells) = Cells::new(EndpointSection::clone(&self.config()));
                 drop(self);
                 done.send(served).is_ok()
             };
@@ -163,7 +167,11 @@ impl Endpoint {
     }
 
     async fn serve(self: &Arc<Self>) -> Result<(), Error> {
-        *lock(&self.tls) = Tls::load(&self.config).map_err(Error::Refused)?;
+        *lock(&self.tls) = Tls::load(&self.config()).map_err(Error::Refused)?;
+        // A node that is resynced starts again with the configuration of its first start.
+        if let Err(why) = self.reload() {
+            tracing::warn!(why, "the endpoint keeps the configuration that it has");
+        }
         synapse_shard_socket::hold_rounds();
         listen::start(self)?;
         tokio::spawn(contact::keep_all(Arc::clone(self)));
@@ -181,7 +189,7 @@ impl Endpoint {
             // The files are read without the lock, which `status` takes.
             let mut tls = lock(&self.tls).clone();
             tls.iter_mut()
-                .for_each(|tls| tls.reload(&self.config, SystemTime::now()));
+                .for_each(|tls| tls.reload(&self.config(), SystemTime::now()));
             *lock(&self.tls) = tls;
         }
     }
@@ -253,6 +261,7 @@ impl Endpoint {
         let refusal = lock(&self.refusal).clone().filter(|(at, _)| at.elapsed() < TOLD_FOR);
         paused
             .into_iter()
+            .chain(self.reload_warning())
             .chain(refusal.map(|(at, what)| format!("{} s ago {what}", at.elapsed().as_secs())))
             .chain(lock(&self.tls).iter().flat_map(|tls| tls.warnings(SystemTime::now())))
             .collect()
@@ -277,7 +286,7 @@ impl Endpoint {
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let mut cells = lock(&self.cells);
-        let port = if self.config.listen.is_some() {
+        let port = if self.config().listen.is_some() {
             Access::Write
         } else {
             Access::Read

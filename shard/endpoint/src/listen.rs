@@ -25,7 +25,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(200);
 
 pub(crate) fn start(endpoint: &Arc<Endpoint>) -> Result<(), Error> {
-    let (config, max) = (&endpoint.config, clients_max(endpoint.config.max_clients.get()));
+    let (config, max) = (endpoint.config(), clients_max(endpoint.config().max_clients.get()));
     let room = Arc::new(Semaphore::new(max + SPARE));
     for (key, address, port) in [
         ("listen", config.listen, Access::Write),

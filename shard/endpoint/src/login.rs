@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
+use synapse_engine_local::config::access::Login as Proof;
 use synapse_engine_local::config::endpoint::Auth;
 use synapse_shard_gate::{Answer, NodeRequest, Report, Role};
 use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
@@ -17,13 +18,13 @@ use synapse_wal_client::Duplex;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::clients::Who;
+use crate::clients::{Client, Who};
 use crate::node_pools::Access;
 use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
 use crate::tls::Tls;
 use crate::user::User;
-use crate::{Endpoint, console, lock};
+use crate::{Endpoint, console, lock, other_database, proxy};
 
 /// How long a client may take for each half of its login.
 const LOGIN_MAX: Duration = Duration::from_secs(15);
@@ -35,46 +36,51 @@ struct Login<'a> {
     endpoint: &'a Arc<Endpoint>,
     socket: Box<dyn Duplex>,
     tls: Option<Tls>,
+    certified: Option<String>,
     address: SocketAddr,
 }
 
-/// Returns the session of a client that has signed in, unless it has used the console.
+/// Where a client goes that has proven who it is.
+enum Admitted {
+    /// It has used the console, and left.
+    Console,
+    Cluster(Arc<User>),
+    OtherDatabase(Option<Key>),
+}
+
+/// Returns the session of a client that has signed in to the cluster's database.
 pub(crate) async fn admit(
     endpoint: Arc<Endpoint>,
-    socket: TcpStream,
-    address: SocketAddr,
+    mut socket: TcpStream,
+    mut address: SocketAddr,
     port: Access,
     max: usize,
 ) -> io::Result<Option<Box<Session>>> {
-    let Some(Arrival { socket, tls, startup }) = timeout(LOGIN_MAX, arrive(&endpoint, socket)).await?? else {
+    if endpoint.config().proxy_from.iter().any(|it| it.contains(address.ip())) {
+        let client = timeout(LOGIN_MAX, proxy::client_of(&mut socket)).await?.inspect_err(|error| {
+            if error.kind() == io::ErrorKind::InvalidData {
+                endpoint.note_refusal(format!("the endpoint has refused {address}: {error}; hint: turn that on in the load balancer, or see [endpoint] proxy-from"));
+            }
+        });
+        address = client?.unwrap_or(address);
+    }
+    let Some(arrival) = timeout(LOGIN_MAX, arrive(&endpoint, socket)).await?? else {
         return Ok(None);
     };
+    let Arrival {
+        socket,
+        tls,
+        certified,
+        startup,
+    } = arrival;
     let mut login = Login {
         endpoint: &endpoint,
         socket,
         tls,
+        certified,
         address,
     };
-    let admitted = async {
-        let startup = startup?;
-        let Some(user) = login.check(&startup, port).await? else {
-            return Ok(None);
-        };
-        let application =
-            String::from_utf8_lossy(startup.settings.get("application_name").unwrap_or_default()).into_owned();
-        let who = Who {
-            role: startup.role.as_str().into(),
-            application,
-            address,
-            port,
-        };
-        let full = || {
-            Problem::new("53300", format!("the endpoint has {max} clients already"))
-                .hint("Raise [endpoint] max-clients.")
-        };
-        Ok(Some((endpoint.clients.add(who, max).ok_or_else(full)?, user, startup)))
-    };
-    match admitted.await {
+    match login.enter(startup, port, max).await {
         Ok(None) => Ok(None),
         Ok(Some((client, user, startup))) => {
             let mut key = Vec::new();
@@ -105,15 +111,70 @@ impl Login<'_> {
         write_all(&mut self.socket, &message).await
     }
 
-    async fn check(&mut self, startup: &Startup, port: Access) -> Result<Option<Arc<User>>, Error> {
-        let (endpoint, name) = (self.endpoint, &startup.role);
-        let (config, is_console) = (&endpoint.config, console::NAMES.contains(&startup.database.as_str()));
-        write_all(&mut self.socket, &startup.negotiation).await?;
-        if config.require_tls && self.tls.is_none() {
-            return Err(Problem::new("28000", "the endpoint requires TLS")
-                .hint("Connect with sslmode=verify-full.")
-                .into());
+    async fn enter(
+        &mut self,
+        startup: Result<Startup, Problem>,
+        port: Access,
+        max: usize,
+    ) -> Result<Option<(Arc<Client>, Arc<User>, Startup)>, Error> {
+        let (endpoint, startup) = (self.endpoint, startup?);
+        let application = startup.settings.get("application_name").unwrap_or_default();
+        let who = Who {
+            role: startup.role.as_str().into(),
+            application: String::from_utf8_lossy(application).into_owned(),
+            address: self.address,
+            port,
+        };
+        let add = || {
+            let full = Problem::new("53300", format!("the endpoint has {max} clients already"));
+            endpoint
+                .clients
+                .add(who, max)
+                .ok_or_else(|| full.hint("Raise [endpoint] max-clients."))
+        };
+        match self.check(&startup, port).await? {
+            Admitted::Console => Ok(None),
+            Admitted::Cluster(user) => Ok(Some((add()?, user, startup))),
+            Admitted::OtherDatabase(key) => {
+                let client = add()?;
+                let ended = Box::pin(other_database::run(endpoint, &mut self.socket, &client, (startup, key))).await;
+                endpoint.clients.remove(&client);
+                ended.map(|()| None)
+            }
         }
+    }
+
+    /// What the rules ask of this client, once it has shown all but a password.
+    fn rule(&self, startup: &Startup) -> Result<Proof, Problem> {
+        let (config, Startup { role, database, .. }) = (self.endpoint.config(), startup);
+        if config.require_tls && self.tls.is_none() {
+            return Err(Problem::new("28000", "the endpoint requires TLS").hint("Connect with sslmode=verify-full."));
+        }
+        let (address, hint) = (
+            self.address.ip().to_canonical(),
+            "See [[endpoint.rules]] in the configuration of this endpoint.",
+        );
+        match Proof::of(&config.rules, address, role, database) {
+            Proof::Reject => {
+                let what = format!(
+                    "no rule of the endpoint admits host \"{address}\", user \"{role}\", database \"{database}\""
+                );
+                Err(Problem::new("28000", what).hint(hint))
+            }
+            Proof::Certificate | Proof::Both if self.certified.as_ref() != Some(role) => {
+                let what = format!("certificate authentication failed for user \"{role}\"");
+                Err(Problem::new("28000", what)
+                    .hint("Connect with sslcert and sslkey of a certificate whose common name is the role."))
+            }
+            proof @ (Proof::Password | Proof::Certificate | Proof::Both) => Ok(proof),
+        }
+    }
+
+    async fn check(&mut self, startup: &Startup, port: Access) -> Result<Admitted, Error> {
+        let (endpoint, name) = (self.endpoint, &startup.role);
+        let (config, is_console) = (endpoint.config(), console::NAMES.contains(&startup.database.as_str()));
+        write_all(&mut self.socket, &startup.negotiation).await?;
+        let proof = self.rule(startup)?;
         // With this SQLSTATE, before the password, libpq goes on to its next host.
         let not_now = |why: &str| {
             Problem::new("57P03", why)
@@ -135,12 +196,19 @@ impl Login<'_> {
         let database = &report.database;
         let key = match config.auth {
             Auth::Trust => None,
+            Auth::Scram if proof == Proof::Certificate => None,
             Auth::Scram => Some(
                 timeout(LOGIN_MAX, self.verify(name, role.as_ref()))
                     .await
                     .map_err(io::Error::from)??,
             ),
         };
+        // The server knows who may use its other databases.
+        let is_other = !is_console && startup.database != *database;
+        let role = role.map(|it| Role {
+            may_connect: it.may_connect || is_other,
+            ..it
+        });
         let role = permitted(name, role, database)?;
         if role.superuser && !config.superusers && !self.address.ip().to_canonical().is_loopback() {
             return Err(
@@ -153,18 +221,12 @@ impl Login<'_> {
         if is_console {
             return console::run(endpoint, &mut self.socket, name, &role, database)
                 .await
-                .map(|()| None);
+                .map(|()| Admitted::Console);
         }
-        if startup.database != *database {
-            let problem = Problem::new(
-                "3D000",
-                format!("database \"{}\" is not behind this endpoint", startup.database),
-            );
-            return Err(problem
-                .hint(&format!("The cluster's database is \"{database}\"."))
-                .into());
-        }
-        Ok(Some(endpoint.signed_in(name, role, report.origin, key)))
+        Ok(match is_other {
+            true => Admitted::OtherDatabase(key),
+            false => Admitted::Cluster(endpoint.signed_in(name, role, report.origin, key)),
+        })
     }
 
     async fn verify(&mut self, name: &str, role: Option<&Role>) -> Result<Key, Error> {
@@ -238,7 +300,7 @@ async fn look_up(endpoint: &Endpoint, cell: CellName, name: &str, port: Option<A
         };
         if let Some((contact, report)) = informant
             && let Ok(Ok(Answer::Role(role))) = timeout(
-                endpoint.config.failover_after * 2,
+                endpoint.config().failover_after * 2,
                 contact.ask(NodeRequest::Role(name.to_owned())),
             )
             .await

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use synapse_engine_local::telemetry::{self as names, Counter};
 use synapse_shard_gather::Way;
+use synapse_shard_map::ShardSet;
 
 use crate::clients::Activity;
 use crate::node_pools::Access;
@@ -114,10 +115,32 @@ impl Endpoint {
         };
         let families = self.of_ports().into_iter().chain(self.of_all());
         families
+            .chain(self.of_state())
             .chain(self.of_cells())
             .chain([self.of_routes()])
             .map(text)
             .collect()
+    }
+
+    fn of_state(&self) -> [Family; 2] {
+        let cells = lock(&self.cells);
+        let placements = cells.map.iter().flat_map(|map| map.placements());
+        // Both cells of a move name its shards.
+        let moves = placements.filter_map(|it| it.moving);
+        let moving = moves.fold(ShardSet::EMPTY, |all, (it, _)| all | it.shards);
+        [
+            (
+                names::ENDPOINT_PAUSED,
+                "Whether the console has paused it",
+                usize::from(cells.paused),
+            ),
+            (
+                names::ENDPOINT_MOVING_SHARDS,
+                "Shards that move between cells",
+                moving.count(),
+            ),
+        ]
+        .map(|(name, help, value)| (name, "gauge", help, vec![format!(" {value}")]))
     }
 
     fn of_routes(&self) -> Family {
@@ -160,7 +183,7 @@ impl Endpoint {
     }
 
     fn of_ports(&self) -> [Family; 6] {
-        let (clients, all_pools) = (self.clients.all(), lock(&self.cells).all_pools());
+        let clients = self.clients.all();
         let each = |samples: &dyn Fn(Access, &Port, &str) -> Vec<String>| {
             [Access::Write, Access::Read]
                 .map(|port| samples(port, self.metrics.port(port), &format!("port=\"{}\"", port.name())))
@@ -177,18 +200,7 @@ impl Endpoint {
                 .map(|state| format!("{{{label},state=\"{state}\"}} {}", count(state)))
                 .into()
         });
-        let servers = each(&|port, _, label| {
-            let pools = all_pools
-                .iter()
-                .flat_map(|node_pools| node_pools.pools())
-                .filter(|(name, _)| name.0 == port);
-            vec![format!(
-                "{{{label}}} {}",
-                pools
-                    .map(|(_, pool)| pool.active() + pool.idle_pids().len())
-                    .sum::<usize>()
-            )]
-        });
+        let servers = each(&|port, _, label| vec![format!("{{{label}}} {}", self.server_count(port))]);
         let bytes = each(&|_, it, label| {
             [("received", &it.received), ("sent", &it.sent)]
                 .map(|(way, count)| format!("{{{label},direction=\"{way}\"}} {}", count.get()))

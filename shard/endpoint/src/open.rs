@@ -21,15 +21,18 @@ const PASSWORD_MAX: Duration = Duration::from_secs(3);
 const EVICTION_TIMEOUT: Duration = Duration::from_millis(300);
 
 impl Session {
-    /// The inner error is worth another attempt.
+    /// The inner error is worth another attempt. `failure` says what it waits for.
     pub(crate) async fn open(
         &mut self,
         node_pools: &NodePools,
         access: Access,
         opening: Settings,
-        asked: Instant,
+        (asked, failure): (Instant, &mut Option<String>),
     ) -> Result<Result<Box<Server>, String>, Problem> {
         let (key, node) = (lock(&self.user.key).clone(), node_pools.origin.node);
+        let before = failure.replace(format!("all of [endpoint] max-connections to {node} are in use"));
+        let slot = self.endpoint.slot(node).await;
+        *failure = before;
         let mut startup = opening.clone();
         if access == Access::Write && node_pools.reserves.load(Ordering::Relaxed) {
             // For `synapse.refuse_own_window`.
@@ -44,7 +47,7 @@ impl Session {
         let of_node = |problem: &Problem| problem.code.starts_with("57") || problem.code.starts_with("53");
         let why = match opened {
             Ok(mut server) => {
-                server.startup = opening;
+                (server.startup, server.slot) = (opening, slot);
                 server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node_pools));
                 server.backend.cell = node_pools.cell;
                 if access == Access::Read {

@@ -27,7 +27,8 @@ impl Plan {
 
 impl Session {
     pub(crate) fn plan(&mut self) -> Plan {
-        let may_split = self.endpoint.config.split && self.pooling != Pooling::Session && !self.relay.reads_on_writer();
+        let may_split =
+            self.endpoint.config().split && self.pooling != Pooling::Session && !self.relay.reads_on_writer();
         match self.client.who.port {
             Access::Write if may_split && self.endpoint.with_cache(|cache| self.relay.split(cache)) => Plan::Read,
             Access::Write => Plan::Write,

@@ -25,8 +25,8 @@ thread_local! {
 pub(crate) enum Event {
     Step(Step),
     Cancel,
-    /// The statement is the victim of a deadlock between cells.
-    Deadlock(Box<Problem>),
+    /// The statement is the victim of a deadlock between cells, or has run for too long.
+    Interrupt(Box<Problem>),
     /// A transaction is about to begin on a reader that the session has kept.
     Read,
 }
@@ -104,6 +104,7 @@ impl Session {
             && let received @ 1.. = read(&mut self.socket, context, |bytes| self.relay.receive(bytes))?
         {
             self.metrics().received.add(received as u64);
+            self.timer.iter_mut().for_each(|timer| timer.restart());
             return Ok(true);
         }
         Ok(self.relay.has_room() && !had_room)
@@ -171,7 +172,7 @@ impl Session {
                 if self.client.wants_cancel() {
                     self.client.cancel_done();
                 }
-                return Poll::Pending;
+                return self.poll_silence(context).map(Err);
             }
         }
     }
@@ -181,7 +182,9 @@ impl Session {
             span.watch.waits(checkout.server.backend.is_busy());
             span.watch.take_deadlock()
         });
-        deadlock.map_or(Poll::Pending, |problem| Poll::Ready(Event::Deadlock(Box::new(problem))))
+        deadlock.map_or(Poll::Pending, |problem| {
+            Poll::Ready(Event::Interrupt(Box::new(problem)))
+        })
     }
 
     /// Relays until something happens to the turn. `began` follows the start of the transaction.
@@ -241,7 +244,7 @@ impl Session {
                 Err(_) => return step(Step::End),
                 Ok(true) if is_kept => {
                     *began = Instant::now();
-                    if checkout.access == Access::Read && self.endpoint.config.read_your_writes {
+                    if checkout.access == Access::Read && self.endpoint.config().read_your_writes {
                         return Poll::Ready(Event::Read);
                     }
                 }
@@ -252,7 +255,10 @@ impl Session {
                 Ok(_) if self.client.is_doubted.load(Ordering::Relaxed) && self.has_gone(checkout, context) => {
                     return step(Step::End);
                 }
-                Ok(_) => return self.poll_deadlock(checkout),
+                Ok(_) => match self.poll_deadlock(checkout) {
+                    Poll::Pending => return self.poll_timeouts(checkout, context),
+                    event @ Poll::Ready(_) => return event,
+                },
             }
         }
     }

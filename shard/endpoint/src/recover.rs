@@ -169,7 +169,7 @@ impl Endpoint {
             after: Lsn(lsn),
             term: provisional.then_some(node_pools.epoch),
         };
-        let (patience, node) = (self.config.wait_timeout, node_pools.origin.node);
+        let (patience, node) = (self.config().wait_timeout, node_pools.origin.node);
         match timeout(patience, self.resolve(doubt, node_pools)).await {
             Ok(Resolved::Aborted) => Ok(None),
             Ok(Resolved::Committed) => {

@@ -79,7 +79,7 @@ impl Session {
     }
 
     pub(crate) async fn await_catalog(&mut self) -> Result<(), Over> {
-        let (endpoint, limit) = (Arc::clone(&self.endpoint), self.endpoint.config.wait_timeout);
+        let (endpoint, limit) = (Arc::clone(&self.endpoint), self.endpoint.config().wait_timeout);
         let is_current = endpoint.watch(|_| (endpoint.catalog.freshness() == Freshness::Current).then_some(()));
         timeout(limit, is_current).await.map_err(|_| {
             let what = format!("the endpoint has not learnt of a schema change within {limit:?}, so it cannot route");

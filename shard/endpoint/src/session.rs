@@ -23,6 +23,7 @@ use crate::node_pools::{Access, NodePools};
 use crate::pump::Event;
 use crate::span::{Discords, Next, Reserved, Span};
 use crate::startup::Startup;
+use crate::timeouts::Timer;
 use crate::types::NodeTypes;
 use crate::user::User;
 use crate::{Endpoint, lock};
@@ -57,6 +58,8 @@ pub(crate) struct Session {
     pub(crate) span: Option<Box<Span>>,
     pub(crate) reserved: Option<Box<Reserved>>,
     pub(crate) discords: Option<Box<Discords>>,
+    /// `None` if there was no timeout when it signed in.
+    pub(crate) timer: Option<Box<Timer>>,
 }
 
 /// Which server connection a session takes next.
@@ -98,11 +101,13 @@ impl Session {
         user: Arc<User>,
         startup: Startup,
     ) -> Box<Self> {
-        let pooling = startup.pooling.unwrap_or(match endpoint.config.pool {
-            PoolMode::Session => Pooling::Session,
-            PoolMode::Transaction => Pooling::Transaction,
-            PoolMode::Statement => Pooling::Statement,
-        });
+        let pooling = startup
+            .pooling
+            .unwrap_or(match endpoint.config().pool_of(&startup.role) {
+                PoolMode::Session => Pooling::Session,
+                PoolMode::Transaction => Pooling::Transaction,
+                PoolMode::Statement => Pooling::Statement,
+            });
         let (mut opening, mut settings) = (startup.at_start, startup.settings);
         if pooling == Pooling::Session {
             opening = opening.iter().chain(std::mem::take(&mut settings).iter()).collect();
@@ -110,7 +115,7 @@ impl Session {
         // These come last, so that no option of the client takes their place.
         opening.set("user", startup.role.as_bytes());
         opening.set("database", startup.database.as_bytes());
-        match endpoint.config.quorum {
+        match endpoint.config().quorum {
             _ if opening.get("synchronous_commit").is_some() => {}
             // A role's own level counts if it is the stronger one.
             _ if user.has(|role| role.awaits_apply.0) => opening.set("synchronous_commit", b"remote_apply"),
@@ -139,6 +144,7 @@ impl Session {
             .is_none()
             .then_some(settings);
         Box::new(Session {
+            timer: Timer::of(&endpoint.config()),
             endpoint,
             socket,
             client,
@@ -227,7 +233,7 @@ impl Session {
                     self.is(checkout.activity(), now);
                     continue;
                 }
-                event @ (Event::Step(_) | Event::Cancel | Event::Deadlock(_) | Event::Read) => {
+                event @ (Event::Step(_) | Event::Cancel | Event::Interrupt(_) | Event::Read) => {
                     match Box::pin(self.attend_to(event, &mut checkout)).await? {
                         Next::Relay => continue,
                         Next::Leave => break,
@@ -251,7 +257,7 @@ impl Session {
     async fn attend_to(&mut self, event: Event, checkout: &mut Checkout) -> Result<Next, Over> {
         match event {
             Event::Cancel => self.cancel(checkout).await,
-            Event::Deadlock(problem) => {
+            Event::Interrupt(problem) => {
                 self.binding(checkout).is_cancelled_for(*problem);
                 self.cancel(checkout).await;
             }

@@ -3,6 +3,7 @@
 use std::io;
 
 use synapse_engine_identity::CellName;
+use synapse_engine_transport::cert::common_name;
 use synapse_shard_pool::{CANCEL_REQUEST, write_all};
 use synapse_shard_relay::wire::{FromServer, put, text};
 use synapse_shard_relay::{Pooling, Problem, Settings};
@@ -38,6 +39,8 @@ pub(crate) struct Arrival {
     pub(crate) socket: Box<dyn Duplex>,
     /// `None` in clear text.
     pub(crate) tls: Option<Tls>,
+    /// The common name of its certificate.
+    pub(crate) certified: Option<String>,
     pub(crate) startup: Result<Startup, Problem>,
 }
 
@@ -59,12 +62,18 @@ pub(crate) struct Startup {
 pub(crate) async fn arrive(endpoint: &Endpoint, socket: TcpStream) -> io::Result<Option<Arrival>> {
     let (mut offered, mut tls, mut first) = (lock(&endpoint.tls).clone(), None, [0]);
     socket.peek(&mut first).await?;
+    let mut certified = None;
     let (mut socket, mut shakes_hands): (Box<dyn Duplex>, _) =
         (Box::new(Socket::of_tcp(socket)?), first == [HANDSHAKE]);
     loop {
         if let Some(offered) = offered.take_if(|_| shakes_hands) {
-            socket = Box::new(offered.acceptor.accept(socket).await?);
-            tls = Some(offered);
+            let stream = offered.acceptor.accept(socket).await?;
+            certified = stream
+                .get_ref()
+                .1
+                .peer_certificates()
+                .and_then(|chain| common_name(chain.first()?));
+            (socket, tls) = (Box::new(stream) as _, Some(offered));
         }
         let length = Some(socket.read_u32().await?).filter(|length| (8..=PACKET_BYTES_MAX).contains(length));
         let mut body =
@@ -84,6 +93,7 @@ pub(crate) async fn arrive(endpoint: &Endpoint, socket: TcpStream) -> io::Result
                 return Ok(Some(Arrival {
                     socket,
                     tls,
+                    certified,
                     startup: Startup::parse(code, &body),
                 }));
             }

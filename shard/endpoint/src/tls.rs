@@ -4,8 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{InconsistentKeys, ServerConfig};
+use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use synapse_engine_local::config::endpoint::EndpointSection;
@@ -43,9 +45,17 @@ impl Tls {
             server_end_point(own),
             expires(own).map_err(|why| unusable(certificate, why))?,
         );
+        let clients = match &config.client_ca {
+            Some(path) => verifier(path).map_err(|why| unusable(path, why))?,
+            None => WebPkiClientVerifier::no_client_auth(),
+        };
         let mut server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
             .with_safe_default_protocol_versions()
-            .and_then(|builder| Ok(builder.with_no_client_auth().with_cert_resolver(resolver(chain, &key)?)))
+            .and_then(|builder| {
+                Ok(builder
+                    .with_client_cert_verifier(clients)
+                    .with_cert_resolver(resolver(chain, &key)?))
+            })
             .map_err(|error| {
                 let hint = "it needs its own key: RSA of 2048 bits or more, ECDSA with P-256 or P-384, or Ed25519";
                 unusable(certificate, format!("{error}; hint: {hint}"))
@@ -101,4 +111,19 @@ fn resolver(
         return Err(InconsistentKeys::KeyMismatch.into());
     }
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
+}
+
+/// The rules say who needs a certificate. One that is shown must be valid.
+fn verifier(path: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
+    let mut roots = RootCertStore::empty();
+    for authority in CertificateDer::pem_file_iter(path).map_err(|error| error.to_string())? {
+        let authority = authority.map_err(|error| error.to_string())?;
+        roots.add(authority).map_err(|error| error.to_string())?;
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    verifier
+        .allow_unauthenticated()
+        .build()
+        .map_err(|error| error.to_string())
 }

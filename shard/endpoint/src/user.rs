@@ -61,7 +61,11 @@ impl Endpoint {
             lock(&user.greetings).clear();
             self.update(|cells| cells.close_pools(|(_, role)| **role == *name));
         }
-        (*lock(&user.key), *lock(&user.found)) = (key, Some((role, node)));
+        // A login by a certificate has none.
+        if key.is_some() {
+            *lock(&user.key) = key;
+        }
+        *lock(&user.found) = Some((role, node));
         Arc::clone(user)
     }
 }
@@ -72,7 +76,7 @@ impl Session {
         let (endpoint, name) = (&self.endpoint, &*self.client.who.role);
         let (contact, report) = lock(&endpoint.cells).main().informant()?;
         let asked = contact.ask(NodeRequest::Role(name.to_owned()));
-        let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config.failover_after, asked).await else {
+        let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config().failover_after, asked).await else {
             return None;
         };
         let secret = match permitted(name, role, &report.database) {

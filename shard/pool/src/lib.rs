@@ -11,9 +11,11 @@
 //!
 //! *Where to start.* [`Pool`].
 
+mod cap;
 mod pool;
 pub mod scram;
 mod server;
 
+pub use cap::{Cap, Slot};
 pub use pool::{Permit, Pool};
 pub use server::{CANCEL_REQUEST, Error, Server, read_message, write_all};

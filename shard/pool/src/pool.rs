@@ -7,7 +7,7 @@ use synapse_shard_relay::Settings;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::Server;
+use crate::{Server, Slot};
 
 /// A connection that nobody has used for so long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(600);
@@ -153,7 +153,8 @@ impl Permit {
     /// Leaves a connection for the next client.
     pub fn give_back(self, server: Box<Server>, now: Instant) {
         let mut idle = self.pool.idle();
-        if !self.pool.is_closed() && !self.is_for_login() && !server.backend.is_busy() && now < server.retires {
+        let may_stay = now < server.retires && !server.slot.as_ref().is_some_and(Slot::is_wanted);
+        if !self.pool.is_closed() && !self.is_for_login() && !server.backend.is_busy() && may_stay {
             idle.push((now, server));
         }
     }

@@ -45,6 +45,8 @@ pub struct Server {
     pub backend: Backend,
     /// The parameters of its startup message. `RESET` goes back to them.
     pub startup: Settings,
+    /// `None` without a [`Cap`](crate::Cap).
+    pub slot: Option<crate::Slot>,
     pub(crate) retires: Instant,
     /// The body of `BackendKeyData`.
     key: Vec<u8>,
@@ -61,6 +63,7 @@ impl Server {
             socket,
             backend: Backend::opened(),
             startup,
+            slot: None,
             retires: Instant::now() + LIFE_MAX,
             key: Vec::new(),
             pid: 0,

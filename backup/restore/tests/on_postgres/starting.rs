@@ -9,6 +9,7 @@ use crate::source::Source;
 
 pub(crate) fn starting(server: &Server) -> Starting {
     Starting {
+        user: None,
         psql: server_bin("own").join("psql"),
         bin: server_bin("15"),
         log: server.path().join("log"),

@@ -1,7 +1,5 @@
 //! `cell restore`.
 
-use std::collections::BTreeSet;
-
 use clap::Args;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, counted, row};
@@ -55,23 +53,11 @@ fn text(restored: &Restored) -> String {
     let line = |it: &RestoredCell| row([&it.cell, &it.shards.to_string(), &it.point]);
     let mut rows = vec![row(["CELL", "SHARDS", "RESTORE POINT"])];
     rows.extend(restored.cells.iter().map(line));
-    let policies = BTreeSet::from_iter(restored.cells.iter().flat_map(|it| &it.policies));
-    let policies = String::from_iter(
-        policies
-            .iter()
-            .map(|it| format!("conflict policy to set again: {it}\n")),
-    );
     let next = restored.cells.first().filter(|_| restored.done).map(|it| {
         format!(
             "Now run `synapsed prepare` for each server, and start its daemon with an empty data-dir and max-nodes = {}. Begin with main.\n",
             it.max_nodes
         )
     });
-    [
-        aligned(&rows),
-        policies,
-        obstacles(&restored.obstacles),
-        next.unwrap_or_default(),
-    ]
-    .concat()
+    [aligned(&rows), obstacles(&restored.obstacles), next.unwrap_or_default()].concat()
 }

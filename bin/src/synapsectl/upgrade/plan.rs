@@ -1,26 +1,31 @@
-//! The order of an upgrade, and what "healthy" means during it.
+//! The plan of an upgrade, and what "healthy" means during it.
 
 use anyhow::ensure;
 use serde::Serialize;
 use serde_json::Value;
 use synapse_bin_console::columns::{aligned, row};
 
+use super::order::{Limits, Order, Role, Stage};
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
 use crate::writer::Overview;
 
 #[derive(Serialize)]
 pub(super) struct Plan {
-    pub(super) steps: Vec<Step>,
+    steps: Vec<Step>,
     pub(super) obstacles: Vec<String>,
+    #[serde(skip)]
+    pub(super) stages: Vec<Stage>,
     /// The nodes that could be the writer.
     #[serde(skip)]
     fit: Vec<String>,
 }
 
 #[derive(Serialize)]
-pub(super) struct Step {
-    pub(super) node: String,
+struct Step {
+    /// Nodes with the same number go together.
+    batch: usize,
+    node: String,
     version: String,
     pg_version: String,
     writer: bool,
@@ -29,30 +34,32 @@ pub(super) struct Step {
 }
 
 impl Plan {
-    /// The writer comes last, so that it moves once.
-    pub(super) fn make(reach: &Reach, only: &[String]) -> anyhow::Result<Plan> {
-        let (overview, obstacles) = look(reach, None)?;
+    pub(super) fn make(reach: &Reach, only: &[String], order: &Order) -> anyhow::Result<Plan> {
+        let (overview, mut obstacles) = look(reach, &[])?;
         if let Some(node) = only.iter().find(|node| !overview.nodes.contains_key(*node)) {
             return Err(Failure::new(Exit::Usage, format!("{node} is no member")).into());
         }
-        let mut plan = Plan {
-            steps: Vec::new(),
-            obstacles,
-            fit: Vec::new(),
-        };
-        for (node, it) in overview.nodes.into_iter().filter_map(|(node, it)| Some((node, it?))) {
-            plan.fit.extend(it.unfit.is_none().then(|| node.clone()));
-            if only.is_empty() || only.contains(&node) {
-                plan.steps.push(Step {
-                    node,
-                    version: it.version,
-                    pg_version: it.pg_version,
-                    writer: it.writes,
-                    unfit: it.unfit,
-                });
+        let (mut fit, mut chosen) = (Vec::new(), Vec::new());
+        for (node, it) in &overview.nodes {
+            let Some(it) = it else { continue };
+            fit.extend(it.unfit.is_none().then(|| node.clone()));
+            let role = match it.unfit {
+                _ if it.writes => Role::Writes,
+                None => Role::CanWrite,
+                Some(_) => Role::CannotWrite,
+            };
+            if only.is_empty() || only.contains(node) {
+                chosen.push((node.clone(), role));
             }
         }
-        plan.steps.sort_by_key(|step| step.writer);
+        let stages = order.stages(&chosen);
+        obstacles.extend(order.obstacle(&stages, &limits(reach, &overview)?));
+        let mut plan = Plan {
+            steps: steps(&stages, &overview),
+            obstacles,
+            stages,
+            fit,
+        };
         if plan.fit.len() < 2 && plan.steps.iter().any(|step| step.writer) {
             plan.obstacles.push(
                 "no other node can take over from the writer; hint: `synapsectl writer show` says why".to_owned(),
@@ -61,8 +68,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Fails unless the cluster is as well as it was at the start, but for one node that is drained.
-    pub(super) fn still_holds(&self, reach: &Reach, drained: Option<&str>) -> anyhow::Result<()> {
+    /// Fails unless the cluster is as well as it was at the start, but for the nodes that are drained.
+    pub(super) fn still_holds(&self, reach: &Reach, drained: &[String]) -> anyhow::Result<()> {
         let (overview, mut obstacles) = look(reach, drained)?;
         let unfit = |node: &String| {
             Some(format!(
@@ -70,27 +77,24 @@ impl Plan {
                 overview.nodes.get(node)?.as_ref()?.unfit.as_ref()?
             ))
         };
-        obstacles.extend(
-            self.fit
-                .iter()
-                .filter(|node| Some(node.as_str()) != drained)
-                .filter_map(unfit),
-        );
+        obstacles.extend(self.fit.iter().filter(|node| !drained.contains(node)).filter_map(unfit));
         ensure!(obstacles.is_empty(), obstacles.join("; "));
         Ok(())
     }
 
     pub(super) fn text(&self) -> String {
         let mut rows = vec![row(["STEP", "NODE", "SYNAPSED", "POSTGRESQL", "NOTE"])];
-        for (number, it) in (1..).zip(&self.steps) {
+        for it in &self.steps {
+            let takes_over = |stage: &Stage| matches!(stage, Stage::Switchover { to, .. } if *to == it.node);
             rows.push(row([
-                &format!("{number}"),
+                &it.batch.to_string(),
                 &it.node,
                 &it.version,
                 &it.pg_version,
                 &match &it.unfit {
                     _ if it.writer => "the writer; it hands over first".to_owned(),
                     Some(why) => format!("cannot write: {why}"),
+                    None if self.stages.iter().any(takes_over) => "the next writer, and the canary".to_owned(),
                     None => "-".to_owned(),
                 },
             ]));
@@ -101,8 +105,47 @@ impl Plan {
     }
 }
 
+fn steps(stages: &[Stage], overview: &Overview) -> Vec<Step> {
+    let batches = stages.iter().map(Stage::nodes).filter(|nodes| !nodes.is_empty());
+    let mut steps = Vec::new();
+    for (batch, nodes) in (1..).zip(batches) {
+        steps.extend(nodes.iter().filter_map(|node| {
+            let it = overview.nodes.get(node)?.as_ref()?;
+            Some(Step {
+                batch,
+                node: node.clone(),
+                version: it.version.clone(),
+                pg_version: it.pg_version.clone(),
+                writer: it.writes,
+                unfit: it.unfit.clone(),
+            })
+        }));
+    }
+    steps
+}
+
+fn limits(reach: &Reach, overview: &Overview) -> anyhow::Result<Limits> {
+    let (log, _) = reach.ask::<Value>("/v1/raft", PATIENCE)?;
+    let voters = log["voters"].as_array().into_iter().flatten();
+    // The incarnation follows a voter's name.
+    let names = voters.filter_map(|voter| voter.as_str()?.split(':').next());
+    Ok(Limits {
+        members: overview.nodes.len(),
+        quorum: overview.writer.as_ref().and_then(|writer| writer.quorum),
+        voters: names.map(str::to_owned).collect(),
+    })
+}
+
+/// Fails unless this node is the writer.
+pub(super) fn still_writes(reach: &Reach, node: &str) -> anyhow::Result<()> {
+    let (overview, _) = reach.ask::<Overview>("/v1/writer", PATIENCE)?;
+    let standing = overview.nodes.get(node).and_then(Option::as_ref);
+    ensure!(standing.is_some_and(|it| it.writes), "it is not the writer any more");
+    Ok(())
+}
+
 /// Healthy: every member answers, replication flows between all of them, none is drained, and one writes.
-fn look(reach: &Reach, drained: Option<&str>) -> anyhow::Result<(Overview, Vec<String>)> {
+fn look(reach: &Reach, drained: &[String]) -> anyhow::Result<(Overview, Vec<String>)> {
     let (overview, _) = reach.ask::<Overview>("/v1/writer", PATIENCE)?;
     let silent = overview.nodes.iter().filter(|(_, standing)| standing.is_none());
     let mut obstacles: Vec<String> = silent.map(|(node, _)| format!("{node} does not answer")).collect();
@@ -117,7 +160,7 @@ fn look(reach: &Reach, drained: Option<&str>) -> anyhow::Result<(Overview, Vec<S
     let others = members
         .filter(|it| it["drained"] == true)
         .filter_map(|it| it["node"].as_str())
-        .filter(|node| Some(*node) != drained);
+        .filter(|node| drained.iter().all(|it| it != node));
     obstacles.extend(others.map(|node| format!("{node} is drained; hint: synapsectl node resume {node}")));
     obstacles.extend((overview.writer.is_some() && !overview.has_writer()).then(|| "no node is the writer".to_owned()));
     Ok((overview, obstacles))

@@ -42,6 +42,8 @@ async fn a_new_cell_gets_its_share_through_a_pause_and_a_crash_and_then_follows_
     let is_shown =
         async || (cluster.metric("b1", "synapse_cell_moving_shards", "cell=\"b\"").await > 0.0).then_some(());
     cluster.until("the metrics show the move", is_shown).await;
+    let is_heard = async || (cluster.metric("n1", "synapse_endpoint_moving_shards", "").await > 0.0).then_some(());
+    cluster.until("the endpoint's metrics show the move", is_heard).await;
     cluster.says("status", "from main to b: receiving").await;
     let paused = tokio::spawn(cluster.ctl("b1", &["shard", "pause"]));
     cluster.until_cells("n1", "discarding").await;

@@ -3,6 +3,7 @@ use super::*;
 const SETTINGS: Settings = Settings {
     failover_after: Duration::from_secs(1),
     quorum_size: 0,
+    priority: 100,
     awaits_applied: false,
     degrade_after: Some(Duration::from_micros(100)),
 };

@@ -57,6 +57,7 @@ pub(super) async fn fill(
     shared.joining.change(|progress| {
         progress.coming.remove(&name);
         progress.tables_done += 1;
+        (progress.failures, progress.failure) = (0, None);
     });
     tracing::info!(table = name, rows, "copied");
     Ok(())

@@ -3,19 +3,38 @@
 use futures_util::future::BoxFuture;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
-use synapse_engine_setup::Pattern;
+use synapse_engine_setup::{Pattern, SCHEMA};
 use tokio_postgres::Client;
 
-/// Whether all replicated tables are empty. The tables are those of the catalog that was read last.
-pub(crate) async fn is_empty(shared: &Shared, client: &Client) -> Result<bool, Error> {
+/// What the replicated tables hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rows {
+    None,
+    /// Only tables of extensions have some, like `spatial_ref_sys`. A copy may replace these.
+    OfExtensions,
+    Own,
+}
+
+/// The tables are those of the catalog that was read last.
+pub(crate) async fn rows(shared: &Shared, client: &Client) -> Result<Rows, Error> {
+    let (mut found, of_extension) = (
+        Rows::None,
+        "SELECT FROM pg_depend WHERE (classid, objid, deptype) = ('pg_class'::regclass, to_regclass($1), 'e')",
+    );
     for table in &shared.directory().catalog.tables {
-        let sql = format!("SELECT EXISTS (SELECT FROM ONLY {})", name(&table.schema, &table.name));
-        let holds: bool = client.query_one(&sql, &[]).await?.try_get(0)?;
-        if holds {
-            return Ok(false);
+        let name = name(&table.schema, &table.name);
+        if client
+            .query_opt(&format!("SELECT FROM ONLY {name} LIMIT 1"), &[])
+            .await?
+            .is_none()
+        {
+            continue;
+        } else if table.schema == SCHEMA || client.query_opt(of_extension, &[&name]).await?.is_none() {
+            return Ok(Rows::Own);
         }
+        found = Rows::OfExtensions;
     }
-    Ok(true)
+    Ok(found)
 }
 
 /// How many replicated tables hold rows, and how many rows.

@@ -20,7 +20,7 @@ fn origin(name: &str) -> Origin {
 
 fn endpoint(ca: &std::path::Path, name: &str, shutdown: &CancellationToken) -> Endpoint {
     let own = ca.join(name);
-    cert::issue(ca, &own, name.parse().unwrap(), &[]).unwrap();
+    cert::issue(ca, &own, name.parse().unwrap(), &[], cert::ValidFor::NODE).unwrap();
     let files = TlsFiles {
         ca: ca.join(cert::CA_CERTIFICATE),
         certificate: own.join(cert::NODE_CERTIFICATE),
@@ -50,7 +50,7 @@ impl Addressee for Echo {
         Box::pin(async move { format!("{} {:?}", question.len(), question.first()).into_bytes() })
     }
 
-    fn answer_applicant(self: Arc<Self>, application: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
+    fn answer_applicant(self: Arc<Self>, _: Option<Holder>, application: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         Box::pin(async move { application })
     }
 
@@ -67,7 +67,7 @@ impl Addressee for Silent {
         Box::pin(std::future::pending())
     }
 
-    fn answer_applicant(self: Arc<Self>, _application: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
+    fn answer_applicant(self: Arc<Self>, _: Option<Holder>, _application: Vec<u8>) -> BoxFuture<'static, Vec<u8>> {
         Box::pin(std::future::pending())
     }
 
@@ -101,7 +101,7 @@ async fn acceptor(post: Arc<Post>, mut link: IncomingLink) {
 /// Two nodes with one link: n2 has dialled n1.
 async fn pair(addressee: Weak<dyn Addressee>) -> Pair {
     let ca = tempfile::tempdir().unwrap();
-    cert::init_ca(ca.path(), &"c".parse().unwrap()).unwrap();
+    cert::init_ca(ca.path(), &"c".parse().unwrap(), cert::ValidFor::AUTHORITY).unwrap();
     let shutdown = CancellationToken::new();
     let anywhere = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let mut listening = Acceptor::bind(anywhere, endpoint(ca.path(), "n1", &shutdown))

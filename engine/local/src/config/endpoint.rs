@@ -1,5 +1,6 @@
 //! `[endpoint]`, and the file of an endpoint that runs without a server.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::{NonZeroU8, NonZeroU16, NonZeroU32};
 use std::path::{Path, PathBuf};
@@ -8,6 +9,8 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 use synapse_engine_transport::ClusterName;
 
+use super::access::{Network, Rule};
+use super::reload::File;
 use super::{Bytes, ConfigError, NodeSection, ReplicationSection, TlsSection, duration, parsed};
 
 /// `[endpoint]`: the address for applications.
@@ -22,6 +25,10 @@ pub struct EndpointSection {
     pub pool: Pool,
     /// Server connections for each role, node and port.
     pub pool_size: NonZeroU16,
+    /// What differs for some roles.
+    pub roles: BTreeMap<String, RoleSection>,
+    /// Server connections to each node, of all roles and ports together.
+    pub max_connections: Option<NonZeroU16>,
     /// Clients of both ports together.
     pub max_clients: NonZeroU32,
     /// The memory for the messages, settings and prepared statements of all clients together.
@@ -31,10 +38,21 @@ pub struct EndpointSection {
     /// How long a client waits for a server connection, and for the outcome of a commit.
     #[serde(deserialize_with = "duration")]
     pub wait_timeout: Duration,
+    /// For how long a client may be silent between two transactions.
+    #[serde(deserialize_with = "some_duration")]
+    pub idle_timeout: Option<Duration>,
+    /// The same within one.
+    #[serde(deserialize_with = "some_duration")]
+    pub idle_in_transaction_timeout: Option<Duration>,
+    /// For how long a statement may run, whatever its session has set.
+    #[serde(deserialize_with = "some_duration")]
+    pub query_timeout: Option<Duration>,
     /// Threads that serve clients.
     pub threads: NonZeroU8,
     /// Which node gets writes.
     pub writes: Writes,
+    /// Of the nodes that are fit, one with the highest becomes the writer. One with 0 never does.
+    pub priority: u16,
     /// What commits wait for.
     pub quorum: Quorum,
     /// How many nodes make a quorum, if more than a majority.
@@ -58,6 +76,10 @@ pub struct EndpointSection {
     pub read_your_writes: bool,
     /// How clients sign in.
     pub auth: Auth,
+    /// Who may sign in from where.
+    pub rules: Vec<Rule>,
+    /// Connections from here begin with a header of the PROXY protocol.
+    pub proxy_from: Vec<Network>,
     /// Whether superusers may sign in from other machines.
     pub superusers: bool,
     /// Whether this node takes the passwords of ordinary roles from the writer.
@@ -68,6 +90,17 @@ pub struct EndpointSection {
     pub key: Option<PathBuf>,
     /// Whether clients without TLS are refused.
     pub require_tls: bool,
+    /// The authorities of clients' certificates.
+    pub client_ca: Option<PathBuf>,
+}
+
+/// `[endpoint.roles.NAME]`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+#[expect(missing_docs, reason = "they stand for those of the section")]
+pub struct RoleSection {
+    pub pool: Option<Pool>,
+    pub pool_size: Option<NonZeroU16>,
 }
 
 /// `pool`
@@ -137,6 +170,15 @@ impl Default for EndpointSection {
             client_memory: Bytes(320 << 20),
             gather_limit: Bytes(64 << 20),
             wait_timeout: Duration::from_secs(30),
+            roles: BTreeMap::new(),
+            max_connections: None,
+            idle_timeout: None,
+            idle_in_transaction_timeout: None,
+            query_timeout: None,
+            priority: Self::PRIORITY,
+            rules: Vec::new(),
+            proxy_from: Vec::new(),
+            client_ca: None,
             threads: NonZeroU8::MIN,
             writes: Writes::One,
             quorum: Quorum::Off,
@@ -159,6 +201,20 @@ impl Default for EndpointSection {
 }
 
 impl EndpointSection {
+    /// That of a node which does not say.
+    pub const PRIORITY: u16 = 100;
+
+    /// For how long a client of this role has a server connection.
+    pub fn pool_of(&self, role: &str) -> Pool {
+        self.roles.get(role).and_then(|it| it.pool).unwrap_or(self.pool)
+    }
+
+    /// The size of its pools.
+    pub fn pool_size_of(&self, role: &str) -> usize {
+        let own = self.roles.get(role).and_then(|it| it.pool_size);
+        own.unwrap_or(self.pool_size).get().into()
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
         let on_network = self
             .listen
@@ -170,6 +226,17 @@ impl EndpointSection {
         }
         if self.certificate.is_some() != self.key.is_some() || self.require_tls && self.key.is_none() {
             return Err("[endpoint] TLS needs both certificate and key".to_owned());
+        }
+        if self.client_ca.is_some() && self.key.is_none() {
+            return Err("[endpoint] client-ca needs certificate and key".to_owned());
+        }
+        if self.client_ca.is_none() && self.rules.iter().any(|rule| rule.login.needs_certificate()) {
+            return Err("[[endpoint.rules]] ask for a certificate; hint: name its authority in client-ca".to_owned());
+        }
+        let timeouts = [self.idle_timeout, self.idle_in_transaction_timeout, self.query_timeout];
+        let allowed = Duration::from_millis(100)..=Duration::from_secs(30 * 24 * 3600);
+        if timeouts.iter().flatten().any(|it| !allowed.contains(it)) {
+            return Err("[endpoint] idle-timeout, idle-in-transaction-timeout and query-timeout: expected \"100ms\" to \"30d\"; hint: leave one out to turn it off".to_owned());
         }
         // A server takes no message of 1 GB.
         if !(Bytes(64 << 10)..=Bytes(768 << 20)).contains(&self.gather_limit) {
@@ -212,6 +279,9 @@ pub struct Standalone {
     pub replication: ReplicationSection,
     /// `[tls]`. Without it, the cluster issues the certificate.
     pub tls: Option<TlsSection>,
+    /// The file as it was read.
+    #[serde(skip)]
+    pub file: Option<File>,
 }
 
 /// `[cluster]` of `synapsed endpoint`.
@@ -239,7 +309,7 @@ impl Standalone {
     /// # Errors
     /// [`ConfigError`], which names the place in the file.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        super::load(path, |text| {
+        let (config, file) = super::load(path, |text| {
             let config: Standalone = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
             if config.cluster.join.is_empty() || config.cluster.join.iter().any(|node| !node.contains(':')) {
                 return Err("[cluster] join: expected one or more addresses as \"host:port\"".to_owned());
@@ -248,6 +318,8 @@ impl Standalone {
                 return Err("[endpoint]: expected listen or read-listen".to_owned());
             }
             config.endpoint.check().map(|()| config)
-        })
+        })?;
+        let file = Some(file);
+        Ok(Standalone { file, ..config })
     }
 }

@@ -73,6 +73,8 @@ fn the_shipped_example_is_a_configuration_and_shows_the_defaults() {
     assert_eq!(config.node.name.as_str(), "n1");
     let defaults = Config::parse(EXAMPLE.split("[replication]").next().unwrap()).unwrap();
     assert_eq!(config.conflicts, defaults.conflicts);
+    assert_eq!(config.cluster.certificate_validity, super::certificate_validity());
+    assert_eq!(config.cluster.authority_validity, super::authority_validity());
     let defaults = defaults.replication;
     let shown = config.replication;
     assert_eq!(shown.exclude, defaults.exclude);
@@ -120,6 +122,8 @@ fn a_wrong_configuration_is_refused_with_its_place_and_what_was_expected() {
             "[archive]\nstore = \"/a\"\nkeep-window = \"1m\"",
             "ambiguous",
         ),
+        ("\"730d\"", "\"6m\"", "from \"1h\" to \"100years\""),
+        ("\"3650d\"", "\"1year\"", "at least certificate-validity"),
         ("max-nodes = 16", "max-nodes = 2", "3 nodes already"),
         ("exclude = []", "exclude = [\"nodot\"]", "schema.table"),
         ("10.0.0.2:7401", "10.0.0.2", "host:port"),
@@ -196,10 +200,10 @@ fn the_example_shows_the_defaults_of_an_endpoint_and_unsafe_ones_are_refused() {
         .filter(|line| line.contains(" = "))
         .map(|line| &line[2..])
         .collect();
-    let examples = keys
-        .iter()
-        .copied()
-        .filter(|line| ["listen", "quorum-", "/etc"].iter().any(|part| line.contains(part)));
+    let has_no_default = |line: &&str| {
+        documented("endpoint").any(|(key, default)| line.starts_with(&format!("{key} = ")) && !default.starts_with('`'))
+    };
+    let examples = keys.iter().copied().filter(has_no_default);
     assert_eq!(
         parse(&keys.join("\n")).unwrap(),
         parse(&examples.collect::<Vec<_>>().join("\n")).unwrap()

@@ -40,6 +40,11 @@ impl Failure {
         Failure::new(StatusCode::UNAUTHORIZED, error)
     }
 
+    /// 403: the request is for a foreign name.
+    pub(crate) fn forbidden(error: impl ToString) -> Self {
+        Failure::new(StatusCode::FORBIDDEN, error)
+    }
+
     /// 404: what was named does not exist.
     pub(crate) fn unknown(error: impl ToString) -> Self {
         Failure::new(StatusCode::NOT_FOUND, error)

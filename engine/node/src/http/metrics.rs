@@ -187,6 +187,15 @@ impl Page {
         for (certificate, left) in certificates.seconds_left.into_iter().chain(of_clients) {
             self.sample(name, &[("certificate", certificate)], left);
         }
+        let name = telemetry::CERTIFICATE_WARNING_SECONDS;
+        self.family(
+            name,
+            "gauge",
+            "With less time left, a certificate should have been renewed",
+        );
+        for (certificate, seconds) in certificates.warning_seconds {
+            self.sample(name, &[("certificate", certificate)], seconds);
+        }
     }
 
     fn writer(&mut self, status: &Status) {
@@ -253,6 +262,12 @@ impl Page {
         for (cell, (_, moving)) in known() {
             self.sample(telemetry::CELL_MOVING_SHARDS, &[("cell", cell.as_str())], moving);
         }
+        let help = "What a cell has sent in its present or last move";
+        self.family(telemetry::CELL_MOVE_SENT_BYTES, "gauge", help);
+        for cell in cells.iter().filter(|it| it.error.is_none()) {
+            let labels = [("cell", cell.name.as_str())];
+            self.sample(telemetry::CELL_MOVE_SENT_BYTES, &labels, cell.progress.bytes);
+        }
         let has_failed = rebalancing.as_ref().is_some_and(|it| it.failure.is_some());
         self.family(
             telemetry::REBALANCING_FAILED,
@@ -282,6 +297,11 @@ impl Page {
             self.family(name, kind, help);
             self.sample(name, &[], value);
         }
+        self.gauge(
+            telemetry::ARCHIVE_SLOT_RETAINED_BYTES,
+            "WAL that the server keeps for the archive's slot",
+            archive.retained_bytes.unwrap_or(0),
+        );
         let backup = &archive.backup;
         self.gauge(
             telemetry::BACKUP_FAILED,

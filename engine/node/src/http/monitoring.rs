@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use super::failure::Failure;
-use super::{Api, metrics, page, queries};
+use super::{Api, metrics, page, queries, readiness};
 use crate::status::Status;
 
 /// Further connections wait in the kernel's queue. Strangers cannot use up the daemon's file descriptors.
@@ -34,7 +34,10 @@ pub(super) async fn serve(api: Arc<Api>, listener: TcpListener) {
     let router = Router::new()
         .route("/", get(page::page))
         .route("/healthz", get(queries::healthz))
-        .route("/readyz", get(queries::readyz))
+        .route("/readyz", get(readiness::readyz))
+        .route("/check/writer-port", get(readiness::writer_port))
+        .route("/check/reader-port", get(readiness::reader_port))
+        .route("/check/writer", get(readiness::writer))
         .route("/metrics", get(metrics::metrics))
         .route("/v1/status", get(status))
         .fallback(async || {
@@ -54,9 +57,15 @@ pub(crate) async fn serve_endpoint(endpoint: Arc<Endpoint>, keys: Arc<Keys>, lis
         let page = metrics::of_standalone(&endpoint, &keys);
         std::future::ready(([(CONTENT_TYPE, metrics::FORMAT)], page))
     };
+    let writer_port = async |State(endpoint): State<Arc<Endpoint>>| readiness::unless(endpoint.why_no_writes());
+    let reader_port = async |State(endpoint): State<Arc<Endpoint>>| readiness::unless(endpoint.why_no_reads());
+    let writer = async || readiness::unless(["this endpoint has no server".to_owned()]);
     let router = Router::new()
         .route("/healthz", get("ok\n"))
         .route("/readyz", get(ready))
+        .route("/check/writer-port", get(writer_port))
+        .route("/check/reader-port", get(reader_port))
+        .route("/check/writer", get(writer))
         .route("/metrics", get(metrics));
     serve_routes(router.with_state(endpoint), listener).await;
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
-use axum::http::StatusCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_compare::wait;
@@ -27,23 +26,6 @@ const WAIT_MAX_MS: u64 = 24 * 3_600_000;
 
 pub(crate) async fn healthz(_: State<Arc<Api>>) -> &'static str {
     "alive\n"
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct Ready {
-    ready: bool,
-    reasons: Vec<String>,
-}
-
-pub(crate) async fn readyz(State(api): State<Arc<Api>>) -> (StatusCode, Json<Ready>) {
-    let reasons = status::not_ready(&api.daemon);
-    let ready = reasons.is_empty();
-    let code = if ready {
-        StatusCode::OK
-    } else {
-        StatusCode::SERVICE_UNAVAILABLE
-    };
-    (code, Json(Ready { ready, reasons }))
 }
 
 pub(crate) async fn status(State(api): State<Arc<Api>>) -> Json<Status> {

@@ -6,8 +6,6 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use synapse_engine_transport::Expiry;
 
-/// How long before a certificate expires there is a warning. Two people on holiday do not miss it.
-const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
 const DAY: u64 = 24 * 3600;
 
 /// Certificates, by when they expire.
@@ -19,18 +17,20 @@ pub(crate) struct Certificates {
     pub(crate) authority_expires: String,
     #[serde(skip)]
     pub(crate) seconds_left: [(&'static str, i64); 2],
+    /// Below how many seconds there is a warning.
+    #[serde(skip)]
+    pub(crate) warning_seconds: [(&'static str, u64); 2],
 }
 
 impl Certificates {
     pub(crate) fn of(expiry: Expiry, now: SystemTime) -> Self {
         let date = |time| humantime::format_rfc3339_seconds(time).to_string();
+        let both = [("node", expiry.node), ("authority", expiry.authority)];
         Certificates {
-            node_expires: date(expiry.node),
-            authority_expires: date(expiry.authority),
-            seconds_left: [
-                ("node", seconds_left(expiry.node, now)),
-                ("authority", seconds_left(expiry.authority, now)),
-            ],
+            node_expires: date(expiry.node.expires),
+            authority_expires: date(expiry.authority.expires),
+            seconds_left: both.map(|(whose, it)| (whose, seconds_left(it.expires, now))),
+            warning_seconds: both.map(|(whose, it)| (whose, it.warning().as_secs())),
         }
     }
 }
@@ -57,15 +57,19 @@ pub(super) fn trouble(expiry: Expiry, now: SystemTime) -> (Option<String>, Optio
         ),
     ];
     let (mut problem, mut warning) = (None, None);
-    for (end, what, hint) in whose {
-        let days = seconds_left(end, now).unsigned_abs() / DAY;
+    for (lifetime, what, hint) in whose {
+        let end = lifetime.expires;
+        let left = match seconds_left(end, now).unsigned_abs() / DAY {
+            0 => "less than a day".to_owned(),
+            days => format!("{days} days"),
+        };
         let date = humantime::format_rfc3339_seconds(end);
         if end <= now {
             problem = problem.or(Some(format!(
                 "{what} expired on {date}: no node links to this one any more; hint: {by_hand}"
             )));
-        } else if end <= now + SOON {
-            warning = warning.or(Some(format!("{what} expires in {days} days, on {date}; hint: {hint}")));
+        } else if end <= now + lifetime.warning() {
+            warning = warning.or(Some(format!("{what} expires in {left}, on {date}; hint: {hint}")));
         }
     }
     (problem, warning)

@@ -73,6 +73,9 @@ pub(super) fn problems(
 pub(super) fn of_rows(daemon: &Daemon) -> Vec<(String, String)> {
     let mut problems = Vec::new();
     let mut add = |whole: String, what: &str| problems.push((whole, format!("{what}; {ASK_THE_NODE}")));
+    if let Some(problem) = daemon.shared.joining.progress().problem() {
+        add(problem, "the copy to this node cannot end");
+    }
     for whole in &daemon.applying.orphans.counts.borrow().problems {
         add(whole.clone(), "rows refer to a missing row, which cannot be restored");
     }

@@ -1,4 +1,4 @@
-//! The slot's state on the server. It is read in the background as long as somebody asks for it.
+//! The state of the daemon's slots on the server. It is read in the background as long as somebody asks for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_engine_setup::{SlotState, slot_state};
+use synapse_wal_types::Lsn;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_postgres::Client;
@@ -20,21 +21,37 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// A server that takes longer for a reading hangs.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// The last reading of the slot.
+/// The last reading of the slots.
 #[derive(Debug, Default)]
 pub(crate) struct SlotWatch {
     seen: watch::Sender<Seen>,
     asked: Notify,
 }
 
-/// One reading and its time. There is no slot in it if the server could not be asked.
+/// One reading and its time.
 #[derive(Debug, Default)]
 struct Seen {
     at: Option<Instant>,
     /// When the next reading began, while it is on its way.
     asking_since: Option<Instant>,
+    reading: Reading,
+}
+
+/// What the server has said. It is empty if the server could not be asked.
+#[derive(Debug, Default)]
+struct Reading {
     slot: Option<SlotState>,
+    archive: ToArchive,
     advice: Vec<&'static str>,
+}
+
+/// The server's side of archiving. A receiver that cannot store hears nothing of it.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ToArchive {
+    /// The end of the WAL that the server would send.
+    pub(crate) flushed: Option<Lsn>,
+    /// The archive's slot, once it exists.
+    pub(crate) slot: Option<SlotState>,
 }
 
 impl Seen {
@@ -54,7 +71,12 @@ impl SlotWatch {
 
     /// The slot as it was read last; `None` while the server cannot be asked.
     pub(crate) fn seen(&self) -> Option<SlotState> {
-        self.seen.borrow().slot.clone()
+        self.seen.borrow().reading.slot.clone()
+    }
+
+    /// The same for the archive.
+    pub(crate) fn archive(&self) -> ToArchive {
+        self.seen.borrow().reading.archive.clone()
     }
 
     /// The problem of a server that hangs. Its connections stay open, so nothing else notices.
@@ -68,7 +90,7 @@ impl SlotWatch {
 
     /// What an operator should know of the database.
     pub(crate) fn advice(&self) -> Vec<&'static str> {
-        self.seen.borrow().advice.clone()
+        self.seen.borrow().reading.advice.clone()
     }
 
     /// Reads the slot when asked, until the daemon stops.
@@ -79,15 +101,14 @@ impl SlotWatch {
             let Some(looked) = shared.shutdown.run_until_cancelled(look(shared, &mut client)).await else {
                 return;
             };
-            let (slot, advice) = looked.unwrap_or_else(|error| {
+            let reading = looked.unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot read the state of the replication slot");
-                (None, Vec::new())
+                Reading::default()
             });
             self.seen.send_replace(Seen {
                 at: Some(Instant::now()),
                 asking_since: None,
-                slot,
-                advice,
+                reading,
             });
             tokio::select! {
                 () = shared.shutdown.cancelled() => return,
@@ -101,13 +122,28 @@ impl SlotWatch {
     }
 }
 
-async fn look(shared: &Shared, client: &mut Option<Client>) -> Result<(Option<SlotState>, Vec<&'static str>), Error> {
+async fn look(shared: &Shared, client: &mut Option<Client>) -> Result<Reading, Error> {
     let connected = match client.take() {
         Some(connected) => connected,
         None => sql::connect(shared, "status").await?,
     };
-    let seen = slot_state(&connected, &shared.server.slot).await?;
+    let slot = slot_state(&connected, &shared.server.slot).await?;
+    let archive = match &shared.config.archive {
+        Some(section) => ToArchive {
+            flushed: flushed(&connected).await?,
+            slot: slot_state(&connected, &section.slot).await?,
+        },
+        None => ToArchive::default(),
+    };
     let advice = synapse_engine_setup::advice(&connected).await?;
     *client = Some(connected);
-    Ok((seen, advice))
+    Ok(Reading { slot, archive, advice })
+}
+
+/// `None` on a standby.
+async fn flushed(client: &Client) -> Result<Option<Lsn>, Error> {
+    let sql =
+        "SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_flush_lsn()::text END";
+    let text: Option<String> = client.query_one(sql, &[]).await?.try_get(0)?;
+    Ok(text.and_then(|text| text.parse().ok()))
 }

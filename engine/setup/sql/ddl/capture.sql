@@ -89,7 +89,7 @@ BEGIN
     PERFORM synapse.refuse_scans();
     -- The statement may need roles that this transaction has changed.
     PERFORM synapse.follow_roles(true) FROM synapse.roles_before WHERE pid = pg_backend_pid() AND started = synapse.session_start();
-    PERFORM synapse.note('dropped', NULL), synapse.note('seen', changes::text) FROM synapse.ddl_count;
+    PERFORM synapse.note('dropped', NULL), synapse.note('idle', synapse.idle_table(tg_tag, s)), synapse.note('seen', changes::text) FROM synapse.ddl_count;
     IF tg_tag = 'CREATE INDEX' AND s.shape ~ '^create[a-z ]* if not exists ' THEN
         PERFORM synapse.refuse_invalid(ARRAY(
             SELECT indexrelid FROM synapse.named(s) n JOIN pg_index ON indrelid = n.relation JOIN pg_class c ON c.oid = indexrelid
@@ -99,12 +99,14 @@ BEGIN
     IF synapse.is_concurrent(s) THEN
         PERFORM synapse.require_each_cell() WHERE NOT synapse.seems_local(tg_tag, s);
         PERFORM synapse.ask('{}', '{}', synapse.roles_of(s)) WHERE tg_tag <> 'DROP INDEX' AND NOT synapse.seems_local(tg_tag, s);
-    ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s) THEN
+    ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s) AND synapse.noted('idle', NULL) IS NULL THEN
         -- Names have their meaning once the earlier changes of peers are here.
         PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', synapse.roles_of(s));
         v_behind := synapse.shared_tables(ARRAY(SELECT synapse.tables_behind(tg_tag, s)));
+        PERFORM synapse.note('adds', synapse.only_adds(tg_tag, s)::text) WHERE synapse.misses_nodes();
         PERFORM synapse.ask(synapse.shared_tables(array_agg(oid)) || v_behind, synapse.shared_tables(array_agg(oid) FILTER (WHERE readers)), '{}')
            FROM synapse.tables_ahead(tg_tag, s);
+        PERFORM synapse.note('adds', NULL);
         -- A local writer must not commit rows of the old form behind this statement.
         FOREACH v_table IN ARRAY v_behind LOOP
             EXECUTE format('LOCK TABLE ONLY %s IN SHARE MODE', v_table);
@@ -167,6 +169,12 @@ BEGIN
     IF p_tag IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO') THEN
         PERFORM synapse.note('made', (synapse.noted('made', '{}')::oid[] || p_objects)::text);
     END IF;
+    IF synapse.misses_nodes() THEN
+        PERFORM synapse.note('adds', synapse.only_adds(p_tag, s)::text);
+        -- The lock that an earlier statement has taken on a table would hide this one's.
+        PERFORM synapse.require_all_nodes(synapse.shared_tables(ARRAY(SELECT (unnest(v_seen) / 2)::oid)))
+          WHERE p_tag ~ '^(ALTER (?!SEQUENCE)|DROP |CREATE (INDEX|TRIGGER|POLICY|RULE))';
+    END IF;
     SELECT array_agg(item) INTO v_new FROM (
         SELECT relation::bigint * 2 + (mode = 'AccessExclusiveLock')::integer FROM pg_locks
          WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
@@ -175,6 +183,7 @@ BEGIN
             synapse.ask(synapse.shared_tables(array_agg((item / 2)::oid)),
                         synapse.shared_tables(array_agg((item / 2)::oid) FILTER (WHERE item % 2 = 1)) || v_dropped, '{}')
        FROM unnest(v_new) AS item;
+    PERFORM synapse.note('adds', NULL);
 END $$;
 
 -- For logs. It ends before the first literal, which may be a password.
@@ -197,6 +206,9 @@ DECLARE
     v_table   oid := (SELECT objid FROM pg_event_trigger_ddl_commands() WHERE object_type ~ 'table$|^index$|view$' LIMIT 1);
     v_text    text;
 BEGIN
+    IF synapse.noted('idle', NULL) IS NOT NULL AND synapse.noted('idle', NULL) = synapse.idle_table(p_tag, s) THEN
+        RETURN false;
+    END IF;
     SELECT coalesce(array_agg(class), '{}') AS classes, coalesce(array_agg(object), '{}') AS objects, bool_and(local) AS all_local,
            bool_or(local OR pg_my_temp_schema() <> 0 AND synapse.uses_temporary(class, object)) AS some_local
       INTO o FROM synapse.objects_of(p_tag, s);

@@ -95,12 +95,12 @@ LANGUAGE sql IMMUTABLE
 AS $$ SELECT pg_catalog.regexp_replace(p_text, '{new keyword}', E'\\1', 'g') $$;
 
 -- Where this node differs from a peer's fingerprint. Major versions print expressions in their own ways, and ship other versions of
--- extensions: between two of them a definition counts up to there.
+-- extensions: between two of them a definition counts up to there. Partitions have the identity of their parent from 17 on.
 CREATE OR REPLACE FUNCTION synapse.mismatches(p_print jsonb) RETURNS SETOF text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    c_varying constant text := '(DEFAULT|AS|CHECK|WHERE|WHEN|USING|VERSION|PARTITION BY|ON) .*';
+    c_varying constant text := ' GENERATED .*|(DEFAULT|AS|CHECK|WHERE|WHEN|USING|VERSION|PARTITION BY|ON) .*';
     v_same    boolean := (p_print -> 'major')::integer = current_setting('server_version_num')::integer / 10000;
     v_objects oid[] := ARRAY(SELECT synapse.find(type, identity, object_names, object_args)
                                FROM jsonb_to_recordset(p_print -> 'objects') AS o(type text, identity text, object_names text[], object_args text[]));

@@ -116,6 +116,7 @@ BEGIN
        OR 'synapse.kinds'::regclass = ANY (p_writers) THEN
         PERFORM synapse.refuse_during_move();
     END IF;
+    PERFORM synapse.require_all_nodes(p_writers || p_readers);
     IF v_had AND v_items = '{}' THEN
         RETURN;
     ELSIF NOT v_had THEN
@@ -131,7 +132,7 @@ BEGIN
         -- The rollback has released the locks.
     END;
     IF NOT v_had THEN
-        PERFORM synapse.count_change();
+        PERFORM synapse.count_change(), synapse.require_all_nodes(p_writers || p_readers);
     END IF;
 END $$;
 

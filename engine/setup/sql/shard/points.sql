@@ -27,6 +27,7 @@ SET client_min_messages = warning
 AS $$
 DECLARE
     s record;
+    k record;
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_namespace JOIN pg_roles r ON r.oid = nspowner WHERE nspname = 'synapse_restored' AND rolsuper) THEN
         RETURN;
@@ -39,7 +40,13 @@ BEGIN
             'this database was restored for another node; hint: set [node] cell = "%s" and max-nodes = %s, empty its data-dir, and run synapsectl cell restore and synapsed prepare again', s.cell, s.max_nodes);
     END IF;
     INSERT INTO synapse.placement (cell, version, serves, moving) SELECT s.cell, s.version, s.serves, 0::bit(256) WHERE s.version > 0;
-    INSERT INTO synapse.cells (others) VALUES (CASE s.cell WHEN 'main' THEN array_remove(s.cells, 'main') ELSE '{main}' END);
+    INSERT INTO synapse.cells (others) SELECT CASE s.cell WHEN 'main' THEN array_remove(s.cells, 'main') ELSE '{main}' END WHERE cardinality(s.cells) > 1;
+    FOR k IN SELECT key, value, string_agg(quote_ident(attname), ', ') AS columns FROM jsonb_each(s.kept)
+               JOIN pg_attribute ON attrelid = to_regclass('synapse.' || key) AND attnum > 0 AND attidentity = '' AND NOT attisdropped
+              WHERE value <> 'null' GROUP BY 1, 2
+    LOOP
+        EXECUTE format('INSERT INTO synapse.%1$I (%2$s) SELECT %2$s FROM jsonb_populate_recordset(NULL::synapse.%1$I, $1)', k.key, k.columns) USING k.value;
+    END LOOP;
     INSERT INTO synapse.balance (settings) SELECT s.balance WHERE s.balance IS NOT NULL;
     INSERT INTO synapse.schema_versions SELECT * FROM jsonb_populate_recordset(NULL::synapse.schema_versions, s.versions);
     PERFORM synapse.note_drawn(ARRAY[name], ARRAY[place], ARRAY[upto], false)

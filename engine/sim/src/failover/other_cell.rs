@@ -82,6 +82,7 @@ pub(super) fn agree_to(request: &Request) -> Answer {
             writes: false,
             unfit: Some("it is of another cell".to_owned()),
             misses_writer: true,
+            priority: 1,
         }),
         Request::Seal(_) => Reply::Sealed(Sealed {
             seal: Witness::new(0, Monotonic(0)).seal(VersionVector::new(), Monotonic(0)),

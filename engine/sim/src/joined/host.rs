@@ -44,6 +44,7 @@ impl Host for Daemon {
 
     fn settings(&self) -> Settings {
         Settings {
+            priority: 1,
             failover_after: FAILOVER_AFTER,
             quorum_size: 0,
             awaits_applied: false,

@@ -104,7 +104,7 @@ async fn ask(cluster: &Cluster, turn: Turn, mut round: Round, to: Migrated) -> O
                 origin,
                 lsn: cluster.captured(at, LOCK_TIMEOUT).await?,
             }),
-            Stage::CatchUp => None,
+            Stage::CatchUp | Stage::Vouch(_) => None,
         };
         round.answered(origin.node, stage, last);
     }
@@ -136,6 +136,7 @@ impl World {
                 (n.terms.fenced_for, n.server.fenced_until) = (Some(turn), to);
                 !n.server.is_in_use(Table::Grown)
             }
+            Stage::Vouch(_) => unreachable!("all nodes take part in a change of rows"),
             Stage::CatchUp => self.has_settled(node, positions),
         }
     }

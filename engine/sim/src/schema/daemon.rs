@@ -35,6 +35,9 @@ pub(super) enum Message {
     Taken {
         round: u64,
     },
+    /// With the count of the note that is to be settled.
+    IsIdle(u64),
+    Idle(u64, TxnId),
     IsOver(Turn),
     Over(Turn, TxnId),
 }
@@ -49,14 +52,28 @@ impl World {
         let Some(open) = &mut database.open else { return };
         if daemon.round.is_none() && open.after.is_none() && has_lease {
             database.claim = Some(open.turn).filter(|_| self.omission != Some(Omission::Claim));
-            daemon.round = Some((self.rng.next(), open.turn, Round::opening(names)));
+            let others = names.iter().copied().filter(|it| *it != database.origin.node);
+            let absent = others.filter(|_| self.rng.one_in(6)).collect();
+            let round = Round::opening_without(&names, &absent);
+            open.absent = if round.is_some() { absent } else { Default::default() };
+            daemon.round = Some((
+                self.rng.next(),
+                open.turn,
+                round.unwrap_or_else(|| Round::opening(names)),
+            ));
         } else if daemon.round.is_none() && open.wants.is_some() {
-            daemon.round = Some((self.rng.next(), open.turn, Round::fencing(database.origin.node, names)));
+            daemon.round = Some((
+                self.rng.next(),
+                open.turn,
+                Round::fencing(database.origin.node, &names - &open.absent),
+            ));
         }
         let Some((id, turn, round)) = &daemon.round else { return };
         let Some((stage, nodes)) = round.awaited() else {
             open.after.get_or_insert(database.changes);
-            open.altered.extend(open.wants.take());
+            // Otherwise the fenced table is only referred to, or gets a partition.
+            let may_alter = open.absent.is_empty() || self.omission == Some(Omission::OnlyAdds);
+            open.altered.extend(open.wants.take().filter(|_| may_alter));
             daemon.round = None;
             return;
         };
@@ -114,7 +131,49 @@ impl World {
         }
     }
 
-    pub(super) fn receive(&mut self, me: usize, message: Message) -> Option<Message> {
+    /// One step towards settling the note of a peer's turns.
+    pub(super) fn settle(&mut self, me: usize, peer: usize) {
+        let node = self.databases[peer].origin.node;
+        let note = self.databases[me].notes.get(&node).copied().unwrap_or_default();
+        if peer != me && note.last().is_none() {
+            self.send(me, peer, Message::IsIdle(note.asked));
+        }
+    }
+
+    /// Does what a stage asks. Returns the transaction that the answer names.
+    fn does(
+        &mut self,
+        me: usize,
+        stage: Stage,
+        (turn, table): (Turn, Option<usize>),
+        positions: &VersionVector,
+    ) -> Option<TxnId> {
+        let holder = self.databases[turn.0].origin.node;
+        let database = &mut self.databases[me];
+        let done = match stage {
+            Stage::Idle => {
+                database.notes.entry(holder).or_default().asked += 1;
+                database
+                    .claim
+                    .is_none_or(|claim| claim == turn || !database.is_open(claim))
+            }
+            Stage::Vouch(_) if self.omission == Some(Omission::Vouch) => true,
+            Stage::Vouch(absent) => return database.notes.get(&absent)?.last(),
+            Stage::Fence => {
+                let (owner, tables) = database.fences.get_or_insert((turn, Default::default()));
+                if self.omission == Some(Omission::OneTurnsFences) {
+                    *owner = turn;
+                }
+                tables.extend(table.filter(|_| *owner == turn));
+                *owner == turn
+            }
+            Stage::CatchUp => database.applied.covers_all(positions) || self.omission == Some(Omission::CatchUp),
+        };
+        done.then(|| database.last())
+    }
+
+    pub(super) fn receive(&mut self, me: usize, from: usize, message: Message) -> Option<Message> {
+        let sender = self.databases[from].origin.node;
         let (database, daemon) = (&mut self.databases[me], &mut self.daemons[me]);
         match message {
             Message::Ask {
@@ -124,36 +183,24 @@ impl World {
                 table,
                 positions,
             } => {
-                let done = match stage {
-                    Stage::Idle
-                        if database
-                            .claim
-                            .is_some_and(|claim| claim != turn && database.is_open(claim)) =>
-                    {
-                        return Some(Message::Taken { round });
-                    }
-                    Stage::Idle => true,
-                    Stage::Fence => {
-                        let (owner, tables) = database.fences.get_or_insert((turn, Default::default()));
-                        if self.omission == Some(Omission::OneTurnsFences) {
-                            *owner = turn;
-                        }
-                        tables.extend(table.filter(|_| *owner == turn));
-                        *owner == turn
-                    }
-                    Stage::CatchUp => {
-                        database.applied.covers_all(&positions) || self.omission == Some(Omission::CatchUp)
-                    }
+                return match (self.does(me, stage, (turn, table), &positions), stage) {
+                    (Some(last), _) => Some(Message::Done { round, stage, last }),
+                    (None, Stage::Idle | Stage::Vouch(_)) => Some(Message::Taken { round }),
+                    (None, Stage::Fence | Stage::CatchUp) => None,
                 };
-                return done.then(|| Message::Done {
-                    round,
-                    stage,
-                    last: database.last(),
-                });
             }
             Message::Done { round, stage, last } => {
                 let (.., round) = daemon.round.as_mut().filter(|(id, ..)| *id == round)?;
-                round.answered(last.origin.node, stage, Some(last).filter(|_| stage != Stage::CatchUp));
+                round.answered(sender, stage, Some(last).filter(|_| stage != Stage::CatchUp));
+            }
+            Message::IsIdle(asked) => {
+                let is_idle = database.claim.is_none_or(|claim| !database.is_open(claim));
+                return is_idle.then(|| Message::Idle(asked, database.last()));
+            }
+            Message::Idle(asked, last) => {
+                if database.applied.covers(last) {
+                    database.notes.entry(sender).or_default().settled = Some((asked, last));
+                }
             }
             Message::Taken { round } => {
                 daemon.round.take_if(|(id, ..)| *id == round)?;

@@ -1,8 +1,8 @@
 //! What a node's server holds. All of it but the open transaction outlives a crash.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use synapse_engine_identity::{Origin, TxnId, VersionVector};
+use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
 use synapse_wal_types::Lsn;
 
 pub(super) const TABLES: usize = 3;
@@ -24,6 +24,24 @@ pub(super) struct Open {
     pub(super) after: Option<u64>,
     pub(super) wants: Option<usize>,
     pub(super) altered: BTreeSet<usize>,
+    /// The nodes that its turn leaves out.
+    pub(super) absent: BTreeSet<NodeId>,
+}
+
+/// A row of `synapse.ddl_turns`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Note {
+    pub(super) asked: u64,
+    /// For which count the peer had no claim, and its last transaction then.
+    pub(super) settled: Option<(u64, TxnId)>,
+}
+
+impl Note {
+    pub(super) fn last(self) -> Option<TxnId> {
+        self.settled
+            .filter(|(asked, _)| *asked == self.asked)
+            .map(|(_, last)| last)
+    }
 }
 
 #[derive(Debug)]
@@ -34,6 +52,7 @@ pub(super) struct Database {
     pub(super) changes: u64,
     pub(super) definitions: [u64; TABLES],
     pub(super) claim: Option<Turn>,
+    pub(super) notes: BTreeMap<NodeId, Note>,
     pub(super) fences: Option<(Turn, BTreeSet<usize>)>,
     pub(super) open: Option<Open>,
 }
@@ -47,6 +66,7 @@ impl Database {
             changes: 0,
             definitions: [0; TABLES],
             claim: None,
+            notes: BTreeMap::new(),
             fences: None,
             open: None,
         }

@@ -20,6 +20,8 @@ fn each_rule_of_schema_changes_is_needed() {
         (Omission::AwaitOutcome, "rows fit"),
         (Omission::OneTurnsFences, "rows fit"),
         (Omission::LowerAfterRollback, "no fence stays"),
+        (Omission::Vouch, "one order"),
+        (Omission::OnlyAdds, "rows fit"),
     ] {
         assert!(
             (0..SEEDS).any(|seed| run(seed, Some(omission)) == Err(law)),

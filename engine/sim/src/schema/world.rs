@@ -72,7 +72,9 @@ impl World {
             self.clocks[me].0 += 1_000;
             match self.rng.below(20) {
                 0..=4 if !self.is_cut(me) => self.serve(me),
-                5 | 6 => self.lower_fences(me),
+                5 => self.lower_fences(me),
+                6 if self.rng.percent(50) => self.lower_fences(me),
+                6 => self.settle(me, other),
                 7..=16 if !self.is_cut(me) && !self.is_cut(other) => self.replicate(other, me)?,
                 17 if now < STEPS => self.databases[me].write(self.rng.index(TABLES))?,
                 18 => self.migrate(me)?,
@@ -81,7 +83,7 @@ impl World {
             }
             while let Some(at) = self.messages.iter().position(|(due, ..)| *due <= now) {
                 let (_, from, to, message) = self.messages.swap_remove(at);
-                if let Some(answer) = self.receive(to, message) {
+                if let Some(answer) = self.receive(to, from, message) {
                     self.send(to, from, answer);
                 }
             }
@@ -137,6 +139,7 @@ impl World {
                 after: None,
                 wants: None,
                 altered: Default::default(),
+                absent: Default::default(),
             });
             return Ok(());
         };

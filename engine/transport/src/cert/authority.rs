@@ -9,8 +9,8 @@ use rustls_pki_types::pem::PemObject;
 use synapse_engine_identity::Fingerprint;
 
 use super::{
-    CA_CERTIFICATE, CA_KEY, CA_VALIDITY, ClusterName, Leaf, NODE_VALIDITY, PeerName, Validity, both_sides, files,
-    fingerprint, leaf_parameters, name, parameters, unusable, uri,
+    CA_CERTIFICATE, CA_KEY, ClusterName, Leaf, PeerName, ValidFor, Validity, both_sides, files, fingerprint,
+    leaf_parameters, name, parameters, unusable, uri,
 };
 use crate::Result;
 
@@ -34,10 +34,10 @@ impl Authority {
     ///
     /// # Errors
     /// [`Error::Certificate`](crate::Error::Certificate) when no key can be generated.
-    pub fn new(cluster: &ClusterName) -> Result<Self> {
+    pub fn new(cluster: &ClusterName, valid: ValidFor) -> Result<Self> {
         let mut params = parameters(
             &format!("{}{cluster}", name::AUTHORITY_OF),
-            Validity::starting_now(CA_VALIDITY),
+            Validity::starting_now(valid),
         );
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -85,13 +85,13 @@ impl Authority {
     ///
     /// # Errors
     /// [`Error::Certificate`](crate::Error::Certificate) when the request is malformed, or not signed with its key.
-    pub fn certify(&self, name: &PeerName, request: &[u8]) -> Result<String> {
+    pub fn certify(&self, name: &PeerName, request: &[u8], valid: ValidFor) -> Result<String> {
         let wrong = |e: rcgen::Error| unusable(&format!("the request of {name}"), e);
         let request = CertificateSigningRequestParams::from_der(&request.into()).map_err(wrong)?;
         let leaf = Leaf {
             name: name.clone(),
             sans: Vec::new(),
-            validity: Validity::starting_now(NODE_VALIDITY),
+            validity: Validity::starting_now(valid),
             usages: both_sides(),
         };
         let certificate = leaf_parameters(&leaf)?.signed_by(&request.public_key, &self.issuer()?);

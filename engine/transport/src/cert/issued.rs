@@ -4,7 +4,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::files::{self, Secrecy};
-use super::{Authority, PeerName, Request, create_directory, fingerprint, pem, unusable};
+use super::{Authority, PeerName, Request, ValidFor, create_directory, fingerprint, pem, unusable};
 use crate::{Result, Trust};
 
 /// The certificate that the cluster has issued to a node, in a directory of the node's data: `node.pem`, with the key, and
@@ -109,7 +109,7 @@ impl Issued {
     ///
     /// # Errors
     /// Those of [`renew`](Issued::renew).
-    pub fn begin(&self, name: &PeerName, authority: &Authority) -> Result<()> {
+    pub fn begin(&self, name: &PeerName, authority: &Authority, valid: ValidFor) -> Result<()> {
         create_directory(&self.directory)?;
         let text = format!("{}\n{}", authority.key.trim_end(), authority.certificate);
         files::replace(&self.directory, AUTHORITY, &text, Secrecy::Private)?;
@@ -117,7 +117,7 @@ impl Issued {
             authorities: vec![authority.certificate.clone()],
             ..Trust::default()
         })?;
-        self.renew(name, authority)
+        self.renew(name, authority, valid)
     }
 
     /// The authority that [`begin`](Issued::begin) was given, until it is handed over.
@@ -149,9 +149,9 @@ impl Issued {
     ///
     /// # Errors
     /// Those of [`Authority::certify`] and [`store`](Issued::store).
-    pub fn renew(&self, name: &PeerName, authority: &Authority) -> Result<()> {
+    pub fn renew(&self, name: &PeerName, authority: &Authority, valid: ValidFor) -> Result<()> {
         let request = Request::new()?;
-        let certificate = authority.certify(name, &request.der)?;
+        let certificate = authority.certify(name, &request.der, valid)?;
         self.store(&request, &certificate)
     }
 }

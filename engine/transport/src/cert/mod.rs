@@ -1,11 +1,12 @@
 //! A cluster's own certificate authority and the certificates of its nodes.
 //!
-//! The authority is valid for ten years, a node's certificate for two. Both begin an hour in the past, because clocks
-//! differ. A node's certificate contains `synapse://cluster/node`, and serves for both client and server.
+//! All certificates begin an hour in the past, because clocks differ. A node's certificate contains
+//! `synapse://cluster/node`, and serves for both client and server.
 
 mod authority;
 mod files;
 mod issued;
+mod lifetime;
 mod name;
 
 use std::net::IpAddr;
@@ -21,12 +22,9 @@ use crate::{Error, Result};
 pub use authority::{Authority, Request};
 use files::Secrecy;
 pub use issued::Issued;
-pub use name::{ClusterName, InvalidClusterName, PeerName, expires};
+pub use lifetime::{InvalidValidity, Lifetime, ValidFor};
+pub use name::{ClusterName, InvalidClusterName, PeerName, common_name, expires};
 
-/// How long a cluster's authority is valid: ten years.
-pub const CA_VALIDITY: Duration = Duration::from_secs(3650 * 24 * 3600);
-/// How long a node's certificate is valid: two years.
-pub const NODE_VALIDITY: Duration = Duration::from_secs(730 * 24 * 3600);
 /// File name of the authority's certificate, which every node needs.
 pub const CA_CERTIFICATE: &str = "ca.crt";
 /// File name of the authority's key, which is needed only for issuing certificates.
@@ -46,11 +44,11 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    fn starting_now(length: Duration) -> Self {
+    fn starting_now(valid: ValidFor) -> Self {
         let now = SystemTime::now();
         Validity {
             from: now - CLOCK_SLACK,
-            to: now + length,
+            to: now + valid.duration(),
         }
     }
 }
@@ -59,10 +57,10 @@ impl Validity {
 ///
 /// # Errors
 /// [`Error::Exists`] when one of the two files exists: nothing is overwritten. [`Error::File`] when writing fails.
-pub fn init_ca(directory: &Path, cluster: &ClusterName) -> Result<()> {
+pub fn init_ca(directory: &Path, cluster: &ClusterName, valid: ValidFor) -> Result<()> {
     create_directory(directory)?;
     files::refuse_existing(directory, &[CA_CERTIFICATE, CA_KEY])?;
-    let made = Authority::new(cluster)?;
+    let made = Authority::new(cluster, valid)?;
     files::write_new(directory, CA_KEY, &made.key, Secrecy::Private)?;
     files::write_new(directory, CA_CERTIFICATE, &made.certificate, Secrecy::Public)
 }
@@ -74,12 +72,12 @@ pub fn init_ca(directory: &Path, cluster: &ClusterName) -> Result<()> {
 /// # Errors
 /// [`Error::Exists`] when one of the two files exists. [`Error::File`] when reading or writing fails.
 /// [`Error::Certificate`] when the authority was not created by [`init_ca`], or when a name in `sans` is invalid.
-pub fn issue(ca_directory: &Path, directory: &Path, node: NodeId, sans: &[String]) -> Result<()> {
+pub fn issue(ca_directory: &Path, directory: &Path, node: NodeId, sans: &[String], valid: ValidFor) -> Result<()> {
     let path = ca_directory.join(CA_CERTIFICATE);
     let pem = files::read(&path)?;
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|e| unusable(&path.display().to_string(), e))?;
     let cluster = name::cluster_of_ca(&der).map_err(|e| unusable(&path.display().to_string(), e))?;
-    let validity = Validity::starting_now(NODE_VALIDITY);
+    let validity = Validity::starting_now(valid);
     let leaf = Leaf {
         name: PeerName { cluster, node },
         sans: sans.to_vec(),
@@ -159,14 +157,14 @@ pub(crate) fn pem(certificates: &[CertificateDer<'_>]) -> String {
     pem::encode_many_config(&blocks.collect::<Vec<_>>(), config)
 }
 
-/// The fingerprint of an authority's certificate, and when it expires.
+/// The fingerprint of a certificate, and its lifetime.
 ///
 /// # Errors
 /// [`Error::Certificate`] when the text is no certificate.
-pub fn describe(certificate: &str) -> Result<(Fingerprint, SystemTime)> {
+pub fn describe(certificate: &str) -> Result<(Fingerprint, Lifetime)> {
     let wrong = |reason: String| unusable("a certificate", reason);
     let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|e| wrong(e.to_string()))?;
-    Ok((fingerprint(&der), expires(&der).map_err(wrong)?))
+    Ok((fingerprint(&der), Lifetime::of(&der).map_err(wrong)?))
 }
 
 fn create_directory(directory: &Path) -> Result<()> {

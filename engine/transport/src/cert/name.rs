@@ -1,11 +1,13 @@
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use rustls_pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::NodeId;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+use super::Lifetime;
 
 const SCHEME: &str = "synapse://";
 
@@ -99,9 +101,17 @@ impl PeerName {
 /// # Errors
 /// When it is no X.509 certificate.
 pub fn expires(der: &CertificateDer<'_>) -> Result<SystemTime, String> {
-    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| format!("no X.509 certificate: {e}"))?;
-    let end = certificate.validity().not_after.timestamp();
-    Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(u64::try_from(end).unwrap_or(0)))
+    Ok(Lifetime::of(der)?.expires)
+}
+
+/// The common name of a certificate's subject, if it has exactly one.
+#[must_use]
+pub fn common_name(der: &CertificateDer<'_>) -> Option<String> {
+    let (_, certificate) = X509Certificate::from_der(der).ok()?;
+    match Vec::from_iter(certificate.subject().iter_common_name())[..] {
+        [name] => name.as_str().ok().map(str::to_owned),
+        _ => None,
+    }
 }
 
 /// Whether a certificate is for this key.

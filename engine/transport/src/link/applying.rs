@@ -1,10 +1,12 @@
 //! How a node that has no certificate yet asks a member for one: one message and one answer, over TLS in which only the
-//! member shows a certificate.
+//! member shows a certificate. An endpoint that wants its next certificate does the same, and shows the one that it has.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use synapse_engine_identity::Fingerprint;
 use tokio::net::{TcpStream, ToSocketAddrs};
@@ -13,9 +15,9 @@ use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::shared::check_size;
 use super::wire::Wire;
-use crate::cert::ClusterName;
+use crate::cert::{ClusterName, Lifetime, PeerName};
 use crate::frame::{Flags, Frame, Kind};
-use crate::tls::applying_client;
+use crate::tls::{Credentials, TlsMaterial, applying_client};
 use crate::{Error, Result};
 
 /// The only stream of such a connection.
@@ -23,12 +25,36 @@ const STREAM: u32 = 1;
 /// Longest application, in bytes. Anybody can send one.
 const APPLICATION_MAX: usize = 16 << 10;
 
-/// A node without a certificate that has asked for one. Nothing is known of it but what it says.
+/// The certificate that an applicant has shown. TLS has checked it.
+#[derive(Clone, Debug)]
+pub struct Holder {
+    /// The name in it.
+    pub name: PeerName,
+    /// Its fingerprint and its authority.
+    pub shown: Credentials,
+    /// When it expires.
+    pub lifetime: Lifetime,
+}
+
+impl Holder {
+    fn of(wire: &Wire, keys: &TlsMaterial) -> Option<Self> {
+        let lifetime = Lifetime::of(wire.shown().first()?).ok()?;
+        Some(Holder {
+            name: wire.certificate().ok()?,
+            shown: keys.credentials(wire.shown()),
+            lifetime,
+        })
+    }
+}
+
+/// Somebody who has asked for a certificate.
 pub struct Applicant {
     /// The address that it came from.
     pub address: SocketAddr,
     /// What it says.
     pub application: Bytes,
+    /// The certificate that it has. Without one, nothing is known of it but what it says.
+    pub holder: Option<Holder>,
     wire: Wire,
     limit: Duration,
 }
@@ -42,7 +68,7 @@ impl std::fmt::Debug for Applicant {
 }
 
 impl Applicant {
-    pub(super) async fn read(mut wire: Wire, address: SocketAddr, limit: Duration) -> Result<Self> {
+    pub(super) async fn read(mut wire: Wire, address: SocketAddr, keys: &TlsMaterial, limit: Duration) -> Result<Self> {
         let frame = wire.next().await?;
         if frame.kind != Kind::Request || frame.payload.len() > APPLICATION_MAX {
             return Err(Error::Violation("no application for a certificate"));
@@ -50,6 +76,7 @@ impl Applicant {
         Ok(Applicant {
             address,
             application: frame.payload,
+            holder: Holder::of(&wire, keys),
             wire,
             limit,
         })
@@ -86,6 +113,23 @@ pub async fn apply(
     application: Bytes,
     limit: Duration,
 ) -> Result<Bytes> {
+    ask(address, applying_client(cluster, authorities), application, limit).await
+}
+
+/// The same for one that has a certificate. Both sides check each other as on a link.
+///
+/// # Errors
+/// Those of [`apply`]. [`Error::Tls`] also when the certificate has expired or is revoked.
+pub async fn apply_again(address: &str, keys: &TlsMaterial, application: Bytes, limit: Duration) -> Result<Bytes> {
+    ask(address, Arc::clone(&keys.renewing_client), application, limit).await
+}
+
+async fn ask(
+    address: impl ToSocketAddrs,
+    tls: Arc<ClientConfig>,
+    application: Bytes,
+    limit: Duration,
+) -> Result<Bytes> {
     check_size("application", application.len(), APPLICATION_MAX)?;
     let exchange = async {
         let tcp = TcpStream::connect(address).await.map_err(|source| Error::Io {
@@ -94,7 +138,7 @@ pub async fn apply(
         })?;
         // This name is neither sent nor compared.
         let name = ServerName::try_from("synapse").expect("a word is a host name");
-        let connector = TlsConnector::from(applying_client(cluster, authorities));
+        let connector = TlsConnector::from(tls);
         let tls = connector.connect(name, tcp).await;
         let tls = tls.map_err(|e| Error::from_stream("within TLS", e))?;
         let mut wire = Wire::new(TlsStream::from(tls));

@@ -18,7 +18,7 @@ use super::wire::Wire;
 use super::{credentials, handshake};
 use crate::cert::PeerName;
 use crate::hello::Hello;
-use crate::tls::{APPLYING, Credentials, Keys, TUNNEL};
+use crate::tls::{APPLYING, Credentials, Keys, RENEWING, TUNNEL};
 use crate::{Error, Result};
 
 /// What both dialing and accepting need: this node's identity, its keys, and the shutdown signal.
@@ -100,7 +100,13 @@ impl Endpoint {
             let start = start.await.map_err(within_tls)?;
             let hello = start.client_hello();
             let speaks = |protocol| hello.alpn().is_some_and(|mut spoken| spoken.any(|one| one == protocol));
-            let applies = speaks(APPLYING);
+            let (applies, config) = if speaks(APPLYING) {
+                (true, &keys.for_applicants)
+            } else if speaks(RENEWING) {
+                (true, &keys.renewing_server)
+            } else {
+                (false, &keys.server)
+            };
             if speaks(TUNNEL) {
                 let tls = start
                     .into_stream(Arc::clone(&keys.tunnel_server))
@@ -108,11 +114,10 @@ impl Endpoint {
                     .map_err(within_tls)?;
                 return Ok(Accepted::Tunnel(Box::new(Tunnel::new(tls.into(), &self.keys))));
             }
-            let config = if applies { &keys.for_applicants } else { &keys.server };
             let tls = start.into_stream(Arc::clone(config)).await.map_err(within_tls)?;
             let wire = Wire::new(TlsStream::from(tls));
             if applies {
-                let applicant = Applicant::read(wire, address, self.options.goodbye_timeout).await?;
+                let applicant = Applicant::read(wire, address, &keys, self.options.goodbye_timeout).await?;
                 return Ok(Accepted::Applicant(Box::new(applicant)));
             }
             let shown = keys.credentials(wire.shown());
@@ -132,7 +137,7 @@ impl Endpoint {
 pub enum Accepted {
     /// A peer has linked.
     Link(Box<IncomingLink>),
-    /// A node without a certificate asks for one.
+    /// A new node or an endpoint asks for a certificate.
     Applicant(Box<Applicant>),
     /// An endpoint has connected.
     Tunnel(Box<Tunnel>),

@@ -21,7 +21,7 @@ mod tunnel;
 mod wire;
 mod writing;
 
-pub use applying::{Applicant, apply};
+pub use applying::{Applicant, Holder, apply, apply_again};
 pub use calls::ResponseStream;
 pub use endpoint::{Accepted, Acceptor, Endpoint};
 pub use incoming::{FromReceiver, IncomingLink, Sender};

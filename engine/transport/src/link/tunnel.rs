@@ -54,7 +54,6 @@ impl Tunnel {
 
     /// Ends when the other side's certificate is no longer accepted.
     pub fn revoked(&self) -> impl Future<Output = ()> + use<> {
-        let (mut keys, shown) = (self.keys.watch(), self.shown);
-        async move { drop(keys.wait_for(|keys| keys.rejects(&shown)).await) }
+        self.keys.until_rejected(self.shown)
     }
 }

@@ -1,11 +1,11 @@
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use synapse_engine_identity::Fingerprint;
 use tokio::sync::watch;
 
-use super::material::{TlsMaterial, unusable};
+use super::material::{Credentials, TlsMaterial, unusable};
 use crate::cert::{Issued, PeerName};
 use crate::{Error, Result};
 
@@ -32,6 +32,8 @@ pub struct Trust {
     /// The certificates that members show, or have shown before. Links that were made with them go on when their authority
     /// is retired.
     pub known: BTreeSet<Fingerprint>,
+    /// The certificates that were renewed lately, each with the one that has taken its place.
+    pub renewed: BTreeMap<Fingerprint, Fingerprint>,
 }
 
 /// A node's keys, which can change while it runs. New links use the new ones. Existing links go on, unless the certificate
@@ -129,6 +131,19 @@ impl Keys {
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Arc<TlsMaterial>> {
         self.current.subscribe()
+    }
+
+    /// Ends when a connection that was made with these credentials has to end. A connection can outlast many renewals,
+    /// and the members remember only the last ones. So it remembers them itself, and shares their fate.
+    pub(crate) fn until_rejected(&self, shown: Credentials) -> impl Future<Output = ()> + use<> {
+        let (mut keys, mut lineage) = (self.watch(), BTreeSet::from([shown.certificate]));
+        async move {
+            let is_rejected = |keys: &Arc<TlsMaterial>| {
+                keys.add_renewals(&mut lineage);
+                keys.rejects(shown.authority, &lineage)
+            };
+            drop(keys.wait_for(is_rejected).await);
+        }
     }
 
     /// The certificate of this node that a peer has called revoked.

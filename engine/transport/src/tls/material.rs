@@ -1,3 +1,4 @@
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -13,13 +14,15 @@ use synapse_engine_identity::Fingerprint;
 
 use super::keys::{TlsFiles, Trust};
 use super::verify::{ClientVerifier, PinnedVerifier, ServerVerifier};
-use crate::cert::{ClusterName, Issued, PeerName, expires, fingerprint, pem};
+use crate::cert::{ClusterName, Issued, Lifetime, PeerName, expires, fingerprint, pem};
 use crate::{Error, Result};
 
 /// The protocol name in ALPN. TLS refuses connections made for any other protocol.
 const ALPN: &[u8] = b"synapse-link";
 /// The protocol in which a node without a certificate asks for one.
 pub(crate) const APPLYING: &[u8] = b"synapse-apply";
+/// The same exchange for one that shows the certificate which it has.
+pub(crate) const RENEWING: &[u8] = b"synapse-renew-1";
 /// The protocol of a [`Tunnel`](crate::Tunnel).
 pub(crate) const TUNNEL: &[u8] = b"synapse-tunnel-1";
 
@@ -30,6 +33,8 @@ pub struct TlsMaterial {
     pub(crate) client: Arc<ClientConfig>,
     /// For nodes that have no certificate yet.
     pub(crate) for_applicants: Arc<ServerConfig>,
+    pub(crate) renewing_server: Arc<ServerConfig>,
+    pub(crate) renewing_client: Arc<ClientConfig>,
     pub(crate) tunnel_server: Arc<ServerConfig>,
     pub(crate) tunnel_client: Arc<ClientConfig>,
     roots: Vec<CertificateDer<'static>>,
@@ -44,9 +49,9 @@ pub struct TlsMaterial {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
     /// That of the node itself.
-    pub node: SystemTime,
+    pub node: Lifetime,
     /// That of the authority. Of several, the last one counts.
-    pub authority: SystemTime,
+    pub authority: Lifetime,
 }
 
 /// The certificate with which a node shows who it is.
@@ -86,14 +91,9 @@ impl TlsMaterial {
         let chain = read_certificates(&certificate)?;
         let own = chain.first().expect("a list read from a file is never empty");
         let name = PeerName::from_certificate(own).map_err(|e| unusable(&certificate, e))?;
-        let ends: std::result::Result<Vec<SystemTime>, String> = roots.iter().map(expires).collect();
         let expiry = Expiry {
-            node: expires(own).map_err(|e| unusable(&certificate, e))?,
-            authority: ends
-                .map_err(|e| unusable(ca, e))?
-                .into_iter()
-                .max()
-                .unwrap_or(SystemTime::UNIX_EPOCH),
+            node: Lifetime::of(own).map_err(|e| unusable(&certificate, e))?,
+            authority: last_to_expire(&roots).map_err(|e| unusable(ca, e))?,
         };
         let shown = credentials(&roots, &chain);
         let private = PrivateKeyDer::from_pem_slice(&read(&key)?).map_err(|e| unusable(&key, e))?;
@@ -123,6 +123,8 @@ impl TlsMaterial {
             .with_client_auth_cert(chain, private)
             .map_err(wrong_key)?;
         Ok(TlsMaterial {
+            renewing_server: speaking(server.clone(), RENEWING),
+            renewing_client: dialling(client.clone(), RENEWING),
             tunnel_server: speaking(server.clone(), TUNNEL),
             tunnel_client: dialling(client.clone(), TUNNEL),
             server: speaking(server, ALPN),
@@ -177,12 +179,21 @@ impl TlsMaterial {
         credentials(&self.roots, chain)
     }
 
-    /// Whether a link that was made with these credentials has to end.
-    pub(crate) fn rejects(&self, shown: &Credentials) -> bool {
-        let retired = shown
-            .authority
-            .is_some_and(|authority| self.trust.retired.contains(&authority));
-        self.trust.revoked.contains(&shown.certificate) || (retired && !self.trust.known.contains(&shown.certificate))
+    /// Adds the certificates that have taken the place of these.
+    pub(super) fn add_renewals(&self, lineage: &mut BTreeSet<Fingerprint>) {
+        let next = |lineage: &BTreeSet<Fingerprint>| {
+            let mut renewals = self.trust.renewed.iter();
+            renewals.find_map(|(old, new)| (lineage.contains(old) && !lineage.contains(new)).then_some(*new))
+        };
+        while let Some(new) = next(lineage) {
+            lineage.insert(new);
+        }
+    }
+
+    /// Whether a connection has to end that was made under this authority, by the holder of these certificates.
+    pub(super) fn rejects(&self, authority: Option<Fingerprint>, lineage: &BTreeSet<Fingerprint>) -> bool {
+        let retired = authority.is_some_and(|authority| self.trust.retired.contains(&authority));
+        !self.trust.revoked.is_disjoint(lineage) || (retired && self.trust.known.is_disjoint(lineage))
     }
 }
 
@@ -190,6 +201,12 @@ fn store(roots: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, rustls
     let mut store = RootCertStore::empty();
     roots.iter().try_for_each(|root| store.add(root.clone()))?;
     Ok(Arc::new(store))
+}
+
+fn last_to_expire(roots: &[CertificateDer<'static>]) -> Result<Lifetime, String> {
+    let all = roots.iter().map(Lifetime::of).collect::<Result<Vec<_>, String>>()?;
+    let last = all.into_iter().max_by_key(|lifetime| lifetime.expires);
+    last.ok_or_else(|| "no authority in it is trusted any more".to_owned())
 }
 
 fn credentials(roots: &[CertificateDer<'static>], chain: &[CertificateDer<'_>]) -> Credentials {

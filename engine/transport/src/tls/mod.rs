@@ -7,5 +7,5 @@ mod material;
 mod verify;
 
 pub use keys::{Keys, TlsFiles, Trust};
-pub(crate) use material::{APPLYING, TUNNEL, applying_client};
+pub(crate) use material::{APPLYING, RENEWING, TUNNEL, applying_client};
 pub use material::{Credentials, Expiry, TlsMaterial};

@@ -101,7 +101,7 @@ impl Console<'_> {
     }
 
     fn pools(&self) -> Table {
-        let mode = word(self.endpoint.config.pool);
+        let config = self.endpoint.config();
         let rows = self.uses().into_iter().map(|((port, role), it)| {
             row![
                 self.database,
@@ -114,7 +114,7 @@ impl Console<'_> {
                 it.idle,
                 it.longest_wait.as_secs(),
                 it.longest_wait.subsec_micros(),
-                mode
+                word(config.pool_of(&role))
             ]
         });
         (
@@ -207,7 +207,7 @@ impl Console<'_> {
     }
 
     fn databases(&self) -> Table {
-        let (config, paused) = (&self.endpoint.config, lock(&self.endpoint.cells).paused);
+        let (config, paused) = (self.endpoint.config(), lock(&self.endpoint.cells).paused);
         let connections: usize = self.uses().values().map(|it| it.active + it.idle).sum();
         (
             "name host #port database force_user #pool_size #reserve_pool pool_mode #max_connections #current_connections #paused #disabled",
@@ -220,7 +220,7 @@ impl Console<'_> {
                 config.pool_size,
                 0,
                 word(config.pool),
-                0,
+                config.max_connections.map_or(0, |it| it.get()),
                 connections,
                 u8::from(paused),
                 0
@@ -275,11 +275,12 @@ impl Console<'_> {
     }
 
     fn config(&self) -> Table {
-        let it = &self.endpoint.config;
+        let it = self.endpoint.config();
         let rows = vec![
             row!["paused", lock(&self.endpoint.cells).paused],
             row!["pool", word(it.pool)],
             row!["pool-size", it.pool_size],
+            row!["max-connections", it.max_connections.map_or(0, |it| it.get())],
             row!["max-clients", it.max_clients],
             row!["wait-timeout", word(it.wait_timeout)],
             row!["writes", word(it.writes)],

@@ -108,7 +108,12 @@ impl<'a> Branches<'a> {
 
     async fn read_home(&mut self) -> Result<(), Failure> {
         self.session.read_home(self.span, self.active).await?;
-        self.span.watch.deadline = self.session.relay.statement_timeout().map(|it| Instant::now() + it);
+        let of_endpoint = self.session.timer.as_ref().and_then(|it| it.of_queries());
+        let limit = of_endpoint
+            .into_iter()
+            .chain(self.session.relay.statement_timeout())
+            .min();
+        self.span.watch.deadline = limit.map(|it| Instant::now() + it);
         Ok(())
     }
 

@@ -178,7 +178,7 @@ impl Connection<'_> {
     async fn until_stored(&mut self, stream: u64, id: Id) -> Result<(), Failure> {
         let (node_pools, limit) = (
             Arc::clone(&self.checkout.node_pools),
-            self.commit.endpoint.config.wait_timeout,
+            self.commit.endpoint.config().wait_timeout,
         );
         let stored = async {
             loop {
@@ -214,7 +214,7 @@ impl Connection<'_> {
                 sleep(RETRY_DELAY).await;
             }
         };
-        timeout(endpoint.config.wait_timeout, settled).await.is_ok()
+        timeout(endpoint.config().wait_timeout, settled).await.is_ok()
     }
 }
 

@@ -154,7 +154,7 @@ impl Session {
         };
         let (client, deadline, mut failure) = (
             Arc::clone(&self.client),
-            asked + self.endpoint.config.wait_timeout,
+            asked + self.endpoint.config().wait_timeout,
             None,
         );
         let borrowed = tokio::select! {

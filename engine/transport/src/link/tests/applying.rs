@@ -26,11 +26,14 @@ async fn a_node_without_a_certificate_gets_one_and_links_with_it() {
     let asking = apply(address, cluster, vec![pin], request.der.clone().into(), LIMIT);
     let answering = async {
         let applicant = applicant(&mut acceptor).await;
+        assert!(applicant.holder.is_none());
         let name = PeerName {
             cluster: "c".parse().unwrap(),
             node: "n9".parse().unwrap(),
         };
-        let certificate = authority.certify(&name, &applicant.application).unwrap();
+        let certificate = authority
+            .certify(&name, &applicant.application, ValidFor::NODE)
+            .unwrap();
         applicant.answer(certificate.into()).await;
     };
     let (answer, ()) = tokio::join!(asking, answering);
@@ -70,6 +73,34 @@ async fn an_applicant_tells_its_secret_to_no_stranger() {
         assert!(matches!(asked, Err(Error::Tls(_))), "{asked:?}");
         assert!(matches!(heard, Ok(Some(Accepted::Refused { .. }))), "{heard:?}");
     }
+}
+
+#[tokio::test]
+async fn an_endpoint_applies_under_its_certificate_until_that_is_revoked() {
+    let world = World::new("c");
+    let (own, held) = (keys(world.files("n1")), world.material("e1"));
+    let shutdown = CancellationToken::new();
+    let endpoint = Endpoint::new(world.hello("n1"), Arc::clone(&own), Options::default(), shutdown);
+    let mut acceptor = Acceptor::bind(ANYWHERE, endpoint.unwrap()).await.unwrap();
+    let address = acceptor.address().unwrap().to_string();
+    let answering = async {
+        let applicant = applicant(&mut acceptor).await;
+        let holder = applicant.holder.clone().unwrap();
+        applicant.answer(bytes(3)).await;
+        holder
+    };
+    let (answer, holder) = tokio::join!(apply_again(&address, &held, bytes(9), LIMIT), answering);
+    assert_eq!(answer.unwrap().len(), 3);
+    assert_eq!((&holder.name, holder.shown), (held.name(), held.shown()));
+
+    let trust = Trust {
+        revoked: [held.shown().certificate].into(),
+        ..Trust::default()
+    };
+    own.follow(trust).unwrap();
+    let (asked, heard) = tokio::join!(apply_again(&address, &held, bytes(9), LIMIT), acceptor.accept());
+    assert!(asked.is_err());
+    assert!(matches!(heard, Ok(Some(Accepted::Refused { .. }))), "{heard:?}");
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::wire::Wire;
 use super::*;
-use crate::cert::{self, Issued, Leaf, PeerName, Validity};
+use crate::cert::{self, Issued, Leaf, PeerName, ValidFor, Validity};
 use crate::{Error, Hello, Keys, TlsFiles, TlsMaterial};
 
 const ANYWHERE: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -38,7 +38,7 @@ struct World {
 impl World {
     fn new(cluster: &'static str) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        cert::init_ca(directory.path(), &cluster.parse().unwrap()).unwrap();
+        cert::init_ca(directory.path(), &cluster.parse().unwrap(), ValidFor::AUTHORITY).unwrap();
         World { directory, cluster }
     }
 

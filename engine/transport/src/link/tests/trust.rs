@@ -1,5 +1,7 @@
 //! Certificates and authorities that are not accepted any more.
 
+use synapse_engine_identity::Fingerprint;
+
 use super::*;
 use crate::Trust;
 use crate::cert::Authority;
@@ -73,7 +75,7 @@ async fn a_revoked_certificate_ends_its_links_until_the_node_has_another() {
 
     let name = keys.1.current().name().clone();
     let authority = Authority::read(world.ca()).unwrap();
-    keys.1.issued().renew(&name, &authority).unwrap();
+    keys.1.issued().renew(&name, &authority, ValidFor::NODE).unwrap();
     keys.1.reload().unwrap();
     let (again, accepted) = tokio::join!(dialer.dial(address), accepted(&mut acceptor));
     assert!(again.is_ok() && accepted.is_ok());
@@ -90,12 +92,12 @@ async fn links_of_known_nodes_outlive_their_authority() {
             ..
         } = linked().await;
         let shown = keys.1.current().shown();
-        let next = Authority::new(&"c".parse().unwrap()).unwrap();
+        let next = Authority::new(&"c".parse().unwrap(), ValidFor::AUTHORITY).unwrap();
         let trust = Trust {
             authorities: vec![next.certificate.clone()],
             retired: shown.authority.into_iter().collect(),
             known: [shown.certificate].into_iter().filter(|_| is_known).collect(),
-            revoked: Default::default(),
+            ..Trust::default()
         };
         keys.0.follow(trust).unwrap();
         if is_known {
@@ -109,9 +111,32 @@ async fn links_of_known_nodes_outlive_their_authority() {
     }
 }
 
+#[tokio::test]
+async fn a_connection_shares_the_fate_of_the_certificates_that_have_replaced_its_own() {
+    let world = World::new("c");
+    let (own, shown) = (keys(world.files("n1")), world.material("n2").shown());
+    let (second, third) = (Fingerprint([2; 32]), Fingerprint([3; 32]));
+    let mut rejected = std::pin::pin!(own.until_rejected(shown));
+    for (old, new, is_revoked) in [
+        (shown.certificate, second, false),
+        (second, third, false),
+        (second, third, true),
+    ] {
+        let trust = Trust {
+            renewed: [(old, new)].into(),
+            revoked: [new].into_iter().filter(|_| is_revoked).collect(),
+            ..Trust::default()
+        };
+        own.follow(trust).unwrap();
+        let ended = tokio::time::timeout(Duration::ZERO, rejected.as_mut()).await;
+        assert_eq!(ended.is_ok(), is_revoked);
+    }
+}
+
 #[test]
 fn an_authority_with_the_key_of_another_is_refused() {
-    let [one, other] = ["c", "c"].map(|cluster| Authority::new(&cluster.parse().unwrap()).unwrap());
+    let [one, other] =
+        ["c", "c"].map(|cluster| Authority::new(&cluster.parse().unwrap(), ValidFor::AUTHORITY).unwrap());
     let mixed = Authority {
         key: other.key,
         ..one.clone()

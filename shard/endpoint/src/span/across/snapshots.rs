@@ -351,9 +351,9 @@ impl Branches<'_> {
             })
         };
         let discords = self.session.discords.get_or_insert_with(new);
-        if now - discords.since > endpoint.config.wait_timeout {
+        if now - discords.since > endpoint.config().wait_timeout {
             self.session.discords = None;
-            return Err(Failure::Refused(timed_out(discord, endpoint.config.wait_timeout)));
+            return Err(Failure::Refused(timed_out(discord, endpoint.config().wait_timeout)));
         }
         match (discord, discords.pause.take()) {
             (Discord::Shards | Discord::Unasked(_), _) => sleep(RETRY_DELAYS[1]).await,

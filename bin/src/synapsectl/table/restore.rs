@@ -1,0 +1,120 @@
+//! `table restore`.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::Args;
+use synapse_bin_console::{Output, explain};
+use synapse_engine_node::{Dsn, folder_of};
+use synapse_engine_provision::{Archives, Moment, Rows, Source, StoreUrl};
+
+use crate::api::Reach;
+use crate::exit::{Exit, Failure};
+
+/// Put rows back as they were at a moment, in the running cluster; without --confirm only print the plan
+///
+/// It restores a server from the archives into a scratch directory, reads the old rows there, and removes it. Rows that were
+/// inserted since stay. Triggers fire, and constraints hold, as for any write.
+#[derive(Args)]
+pub(crate) struct Restore {
+    /// The table, with or without its schema
+    table: String,
+    /// The moment, like '2026-12-17 15:18:00+01'
+    #[arg(long, value_name = "TIME", required_unless_present = "from")]
+    at: Option<Moment>,
+    /// A condition in SQL on the rows as they were then; `true` for all
+    #[arg(long = "where", value_name = "CONDITION")]
+    condition: String,
+    /// The connection string of a role that may read and write the table, best through an endpoint
+    #[arg(long, env = "SYNAPSE_DSN", hide_env_values = true)]
+    dsn: String,
+    /// Set only these columns, and bring no deleted row back
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    columns: Vec<String>,
+    /// Leave rows alone that were written after this time
+    #[arg(long, value_name = "TIME")]
+    changed_until: Option<Moment>,
+    /// Read the old rows from this server, which you have restored yourself
+    #[arg(long, value_name = "DSN", conflicts_with_all = ["at", "store", "folder"])]
+    from: Option<String>,
+    /// The archives [default: those of --config]
+    #[arg(long, value_name = "URL")]
+    store: Option<StoreUrl>,
+    /// The file with the key that they are encrypted with [default: that of --config]
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Use the archive in this folder of the store [default: that of the writer at that time]
+    #[arg(long, value_name = "NAME")]
+    folder: Option<String>,
+    /// A directory with room for the whole server
+    #[arg(long, value_name = "DIR", default_value = "/var/tmp")]
+    scratch: PathBuf,
+    /// The directory of postgres and pg_ctl [default: where Debian, Red Hat, pg_config or $PATH have the archive's version]
+    #[arg(long, value_name = "DIR")]
+    pg_bin: Option<PathBuf>,
+    /// Write the rows
+    #[arg(long)]
+    confirm: bool,
+}
+
+impl Restore {
+    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+        let (live, source) = (parsed("--dsn", &self.dsn)?, self.source(reach)?);
+        let rows = Rows {
+            table: self.table,
+            condition: self.condition,
+            columns: self.columns,
+            changed_until: self.changed_until,
+        };
+        // The scratch server is removed after ^C, too.
+        let plan = tokio::select! {
+            plan = rows.restore(&live, &source, self.confirm) => plan.map_err(|error| Failure::new(Exit::No, explain(&error)))?,
+            _ = tokio::signal::ctrl_c() => return Ok(Exit::INTERRUPTED.into()),
+        };
+        output.print(&plan, || plan.to_string())?;
+        match plan.done || plan.updated + plan.inserted == 0 {
+            true => Ok(Exit::Done.into()),
+            false => Err(Failure::new(Exit::Refused, "no row was written")
+                .hint("add --confirm")
+                .into()),
+        }
+    }
+
+    fn source(&self, reach: &Reach) -> anyhow::Result<Source> {
+        let Some(at) = self.at else {
+            return Ok(Source::Server(
+                parsed("--from", self.from.as_deref().unwrap_or_default())?.into(),
+            ));
+        };
+        let own = reach.config()?.and_then(|it| Some((it.archive?, it.node.name)));
+        let store = match (&self.store, &own) {
+            (Some(store), _) => store.clone(),
+            (None, Some((archive, node))) => {
+                let own = archive.store.to_string();
+                folder_of(&own, node.as_str()).map_or(own, |it| it.0).parse()?
+            }
+            (None, None) => {
+                return Err(Failure::new(Exit::Usage, "no archive was named")
+                    .hint("give --store, or --config of a node that archives")
+                    .into());
+            }
+        };
+        let archives = Archives {
+            key_file: self.key_file.clone().or(own.and_then(|it| it.0.key_file)),
+            folder: self.folder.clone(),
+            programs: self.pg_bin.clone(),
+            store,
+        };
+        Ok(Source::Archives {
+            archives: archives.into(),
+            at,
+            scratch: self.scratch.clone(),
+        })
+    }
+}
+
+/// The error of clap would repeat a password.
+fn parsed(option: &str, text: &str) -> Result<Dsn, Failure> {
+    text.parse()
+        .map_err(|error| Failure::new(Exit::Usage, format!("{option}: {error}")))
+}

@@ -1,0 +1,72 @@
+//! Cuts the text of `pg_dump` into steps that need no session of their own.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+
+/// The settings that differ between the statements of one dump.
+const KEPT: [&str; 2] = ["default_tablespace", "default_table_access_method"];
+
+/// A row of `synapse.join_steps`.
+#[derive(Debug, Serialize)]
+pub(super) struct Step {
+    role: Option<String>,
+    settings: BTreeMap<&'static str, String>,
+    statement: String,
+}
+
+pub(super) fn steps(dump: &str) -> Result<Vec<Step>, String> {
+    // Only psql knows these two lines. Their key is random.
+    let restricts = dump.lines().find(|line| !line.is_empty() && !line.starts_with("--"));
+    let dump = match restricts.and_then(|line| line.strip_prefix("\\restrict ")) {
+        Some(key) => dump
+            .replace(&format!("\\restrict {key}"), "")
+            .replace(&format!("\\unrestrict {key}"), ""),
+        None => dump.to_owned(),
+    };
+    let tree = pg_raw_parse::parse(&dump).map_err(|error| error.to_string())?;
+    let tree: &pg_raw_parse::StmtList = &tree;
+    let (mut role, mut settings, mut steps) = (None, BTreeMap::from([("search_path", String::new())]), Vec::new());
+    for statement in tree {
+        let [start, length] = [statement.stmt_location, statement.stmt_len].map(|it| usize::try_from(it).unwrap_or(0));
+        let text = dump
+            .get(start..start + length)
+            .ok_or("a statement lies outside of the text")?;
+        let text = without_comments(text);
+        if let Some(name) = text.strip_prefix("SET SESSION AUTHORIZATION ") {
+            role = Some(unquoted(name));
+        } else if text == "RESET SESSION AUTHORIZATION" {
+            role = None;
+        } else if let Some((name, value)) = text.strip_prefix("SET ").and_then(|it| it.split_once(" = ")) {
+            settings.extend(KEPT.into_iter().find(|it| *it == name).map(|it| (it, unquoted(value))));
+        } else if !text.starts_with("SELECT pg_catalog.set_config(") {
+            steps.push(Step {
+                role: role.clone(),
+                settings: settings.clone(),
+                statement: text.to_owned(),
+            });
+        }
+    }
+    Ok(steps)
+}
+
+fn without_comments(mut text: &str) -> &str {
+    while let Some(comment) = text.trim_start().strip_prefix("--") {
+        text = comment.split_once('\n').unwrap_or_default().1;
+    }
+    text.trim()
+}
+
+fn unquoted(word: &str) -> String {
+    let inner = |quote: &str| {
+        Some(
+            word.strip_prefix(quote)?
+                .strip_suffix(quote)?
+                .replace(&quote.repeat(2), quote),
+        )
+    };
+    inner("\"").or_else(|| inner("'")).unwrap_or_else(|| word.to_owned())
+}
+
+#[cfg(test)]
+mod tests;

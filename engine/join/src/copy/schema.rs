@@ -1,0 +1,133 @@
+//! What a copy does before its rows and after them. `engine/setup/sql/join.sql` is the server's side.
+
+use std::sync::Arc;
+
+use synapse_engine_identity::NodeId;
+use synapse_engine_links::peer_rpc::{ask, ask_one};
+use synapse_engine_local::error::{AskError, Error};
+use synapse_engine_local::messages::{Answer, Request, UNKNOWN_REQUEST};
+use synapse_engine_local::schema::Refresh;
+use synapse_engine_local::shared::Shared;
+use tokio_postgres::Client;
+
+use super::dump;
+
+/// A dump of 100,000 tables has about a third of this.
+const DUMP_BYTES_MAX: usize = 200 << 20;
+
+/// How far the schema of this database is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Schema {
+    /// Version 0.1.0 has set it up, so only rows can be copied.
+    Outdated,
+    /// An administrator has asked for that of the cluster.
+    Wanted,
+    /// Some of its statements are left.
+    Planned,
+    /// It is made, or left to an operator.
+    Present,
+}
+
+impl Schema {
+    pub(crate) async fn of(client: &Client) -> Result<Schema, Error> {
+        let is_current = "SELECT WHERE to_regclass('synapse.join_steps') IS NOT NULL";
+        if client.query_opt(is_current, &[]).await?.is_none() {
+            return Ok(Schema::Outdated);
+        }
+        let stage = "SELECT max(stage) FROM synapse.join_steps WHERE stage <> 'late'";
+        Ok(match client.query_one(stage, &[]).await?.try_get(0)? {
+            Some("wanted") => Schema::Wanted,
+            Some(_) => Schema::Planned,
+            None => Schema::Present,
+        })
+    }
+
+    /// Whether the copy brings it.
+    pub(crate) const fn is_brought(self) -> bool {
+        matches!(self, Schema::Wanted | Schema::Planned)
+    }
+
+    /// The copy is open, so no schema change is under way, and none begins.
+    pub(super) async fn before_rows(self, shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(), Error> {
+        if self == Schema::Wanted {
+            tell(shared, format!("reads the schema of {from}"));
+            plan(shared, from, client).await?;
+        }
+        if self != Schema::Outdated {
+            take_steps(shared, client, "schema").await?;
+            client.batch_execute("SELECT synapse.defer_constraints()").await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn after_rows(self, shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(), Error> {
+        if self == Schema::Outdated {
+            return Ok(());
+        }
+        tell(shared, "refreshes the materialized views".to_owned());
+        let views = match ask_one(shared, from, Request::FilledViews).await {
+            Ok(Answer::Views(views)) => Some(views),
+            Ok(_) => return Err(AskError::unexpected_answer(from).into()),
+            Err(AskError::Failed { why, .. }) if why.contains(UNKNOWN_REQUEST) => None,
+            Err(error) => return Err(error.into()),
+        };
+        // A node of version 0.1.0 does not say which are empty on purpose.
+        let all =
+            "ARRAY(SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class WHERE relkind = 'm')";
+        let fill = format!("SELECT synapse.fill_views(coalesce($1, {all}))");
+        client.execute(&fill, &[&views]).await?;
+        // That has its warnings read.
+        shared.schema.work.send_modify(|work| work.refresh = Refresh::Overtaken);
+        client.batch_execute("SELECT synapse.plan_statistics()").await?;
+        take_steps(shared, client, "late").await
+    }
+}
+
+fn tell(shared: &Shared, what: String) {
+    shared.joining.change(|progress| progress.waits = Some(what));
+}
+
+async fn plan(shared: &Arc<Shared>, from: NodeId, client: &Client) -> Result<(), Error> {
+    let (mut asked, mut text) = (ask(shared, from, Request::CopySchema).await?, Vec::new());
+    let Some(Answer::Roles(roles)) = asked.next().await? else {
+        return Err(AskError::unexpected_answer(from).into());
+    };
+    let unread = |why: String| {
+        Error::Refused(format!(
+            "cannot read the schema of {from}: {why}; hint: load it with pg_dump"
+        ))
+    };
+    while let Some(answer) = asked.next().await? {
+        let Answer::CopyRows(piece) = answer else {
+            return Err(AskError::unexpected_answer(from).into());
+        };
+        text.extend(piece);
+        if text.len() > DUMP_BYTES_MAX {
+            return Err(unread("it has more than 200 MB".to_owned()));
+        }
+    }
+    let steps = str::from_utf8(&text)
+        .map_err(|error| error.to_string())
+        .and_then(dump::steps);
+    let steps = serde_json::to_string(&steps.map_err(unread)?).expect("plain data");
+    let sql = "SELECT synapse.plan_schema($1, $2::text::jsonb, $3::text::jsonb)";
+    for row in client.query(sql, &[&&shared.schema.key[..], &roles, &steps]).await? {
+        let why: &str = row.try_get(0)?;
+        tracing::warn!(why, "a part of the roles was left out; hint: synapsectl schema diff");
+    }
+    Ok(())
+}
+
+async fn take_steps(shared: &Shared, client: &Client, stage: &str) -> Result<(), Error> {
+    loop {
+        let row = client.query_one("SELECT synapse.take_steps($1)", &[&stage]).await?;
+        match row.try_get::<_, i64>(0)? {
+            0 => return Ok(()),
+            left if stage == "schema" => tell(shared, format!("creates the schema: {left} statements are left")),
+            left => tell(
+                shared,
+                format!("adds constraints and statistics: {left} statements are left"),
+            ),
+        }
+    }
+}

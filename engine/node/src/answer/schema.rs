@@ -1,0 +1,70 @@
+//! Serves a node that joins with an empty database: the roles, and what `pg_dump` prints.
+
+use std::process::Stdio;
+
+use bytes::Bytes;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::Answer;
+use synapse_engine_local::shared::Shared;
+use synapse_engine_local::sql;
+use tokio::process::Command;
+use tokio::sync::mpsc;
+
+const PIECE_BYTES: usize = 256 << 10;
+/// A later version may have more key words.
+const OPTIONS: [&str; 8] = [
+    "--schema-only",
+    "--no-publications",
+    "--no-subscriptions",
+    "--exclude-schema=synapse",
+    "--quote-all-identifiers",
+    "--encoding=UTF8",
+    "--lock-wait-timeout=10s",
+    "--no-password",
+];
+const FILLED: &str =
+    "SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class WHERE relkind = 'm' AND relispopulated";
+
+pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
+    let (client, dsn) = (sql::connect(shared, "copy").await?, &shared.config.postgres.dsn);
+    let row = client
+        .query_one(
+            "SELECT synapse.all_roles(), current_setting('server_version_num')::oid",
+            &[],
+        )
+        .await?;
+    let major = row.try_get::<_, u32>(1)? / 10_000;
+    let program = synapse_backup_restore::programs_of(major, "pg_dump").ok_or_else(|| {
+        Error::Refused(format!(
+            "it finds no pg_dump of PostgreSQL {major}; hint: install it, or put it into the daemon's PATH"
+        ))
+    })?;
+    let program = program.join("pg_dump");
+    let mut command = Command::new(&program);
+    command.args(OPTIONS).arg("--dbname").arg(dsn.to_string());
+    command.envs(dsn.password()?.map(|it| ("PGPASSWORD", it.expose().to_owned())));
+    command.env("PGOPTIONS", "-c standard_conforming_strings=on");
+    let done = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
+    let done = done.map_err(|source| Error::File {
+        action: "run",
+        path: program,
+        source,
+    })?;
+    if !done.status.success() {
+        return Err(Error::TryAgain(String::from_utf8_lossy(&done.stderr).trim().to_owned()));
+    }
+    let text = done
+        .stdout
+        .chunks(PIECE_BYTES)
+        .map(|it| Answer::CopyRows(Bytes::copy_from_slice(it)));
+    for part in [Answer::Roles(row.try_get(0)?)].into_iter().chain(text) {
+        let sent = parts.send(part).await;
+        sent.map_err(|_| Error::TryAgain("the new node no longer waits for the schema".to_owned()))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn filled_views(shared: &Shared) -> Result<Vec<String>, Error> {
+    let rows = sql::connect(shared, "copy").await?.query(FILLED, &[]).await?;
+    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}

@@ -1,0 +1,134 @@
+//! What a node leaves beside its archive, so that a cluster comes back from the archives alone (decision 35).
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+use synapse_backup_store::{Error as StoreError, Store};
+use synapse_engine_local::config::ArchiveSection;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::outline::Outline;
+use synapse_engine_local::sql;
+use tokio::time::sleep;
+
+use crate::daemon::Daemon;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Older terms are forgotten.
+const TERMS_MAX: usize = 10_000;
+
+/// The object `nodes/FOLDER.json`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Nameplate {
+    /// Where the archive is, below the store that has this object. Empty for that store itself.
+    pub folder: String,
+    /// The node's cell.
+    pub cell: String,
+    /// Its settings.
+    pub outline: Outline,
+    /// When it has begun to archive, in microseconds since 1970.
+    pub began: i64,
+    /// The same for each time that it has become the writer.
+    pub terms: Vec<i64>,
+}
+
+/// The store that the nodes share, and a node's folder in it, which is its name, a dash and a number.
+#[must_use]
+pub fn folder_of(store: &str, node: &str) -> Option<(String, String)> {
+    let (path, query) = store.split_at(store.find('?').unwrap_or(store.len()));
+    let (shared, folder) = path.trim_end_matches('/').rsplit_once('/')?;
+    let number = folder.strip_prefix(node)?.strip_prefix('-')?;
+    number.parse::<u64>().ok()?;
+    Some((format!("{shared}{query}"), folder.to_owned()))
+}
+
+impl Nameplate {
+    const FOLDER: &str = "nodes/";
+
+    /// All that a store has.
+    ///
+    /// # Errors
+    /// If it fails, or one is damaged.
+    pub async fn all(store: &Store) -> Result<Vec<Nameplate>, String> {
+        let mut all = Vec::new();
+        for entry in store.list(Self::FOLDER).await.map_err(|error| error.to_string())? {
+            all.extend(Self::read(store, &entry.path).await?);
+        }
+        Ok(all)
+    }
+
+    async fn read(store: &Store, path: &str) -> Result<Option<Nameplate>, String> {
+        match store.get(path).await {
+            Ok(text) => serde_json::from_slice(&text).map_err(|error| format!("{path} is damaged: {error}")),
+            Err(StoreError::NotFound { .. }) => Ok(None),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+fn now() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_micros()).unwrap_or(i64::MAX)
+}
+
+/// Writes it at each start, and whenever this node has become the writer.
+pub(crate) async fn run(daemon: Arc<Daemon>) -> Result<(), Error> {
+    let Some(section) = &daemon.shared.config.archive else {
+        return Ok(());
+    };
+    let keep = async {
+        let (mut was_writer, mut terms, mut is_due) = (false, Vec::new(), true);
+        loop {
+            let is_writer = daemon.writer.is_writer();
+            terms.extend((is_writer && !was_writer).then(now));
+            was_writer = is_writer;
+            // A store that is not this server's takes no WAL either.
+            let archives = daemon.archived.borrow().bytes > 0;
+            if archives && (is_due || !terms.is_empty()) {
+                match write(&daemon, section, &terms).await {
+                    Ok(()) => (terms, is_due) = (Vec::new(), false),
+                    Err(why) => {
+                        tracing::warn!(why, "cannot note this node beside its archive; retrying");
+                        sleep(RETRY_DELAY).await;
+                    }
+                }
+            }
+            sleep(LOOK_EVERY).await;
+        }
+    };
+    daemon.shared.shutdown.run_until_cancelled(keep).await.unwrap_or(Ok(()))
+}
+
+async fn write(daemon: &Daemon, section: &ArchiveSection, new_terms: &[i64]) -> Result<(), String> {
+    let (shared, own) = (&daemon.shared, section.store.to_string());
+    let (url, folder) = folder_of(&own, shared.me.node.as_str()).unwrap_or((own, String::new()));
+    let store = url.parse().map_err(|error: StoreError| error.to_string())?;
+    let store = crate::archive::store(&ArchiveSection {
+        store,
+        ..section.clone()
+    })
+    .await?;
+    let path = format!(
+        "{}{}.json",
+        Nameplate::FOLDER,
+        if folder.is_empty() { "own" } else { &folder }
+    );
+    let before = Nameplate::read(&store, &path).await?;
+    let (began, mut terms) = before.map_or((now(), Vec::new()), |it| (it.began, it.terms));
+    terms.extend(new_terms);
+    terms.drain(..terms.len().saturating_sub(TERMS_MAX));
+    let outline = async { Outline::of(&shared.config, &sql::connect(shared, "backup").await?).await };
+    let nameplate = Nameplate {
+        outline: outline.await.map_err(|error| error.to_string())?,
+        cell: shared.cell().to_string(),
+        folder,
+        began,
+        terms,
+    };
+    let text = serde_json::to_vec(&nameplate).expect("plain data");
+    store
+        .replace(&path, text.into())
+        .await
+        .map_err(|error| error.to_string())
+}

@@ -1,0 +1,182 @@
+//! Chooses among the archives of a cluster's nodes.
+
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use synapse_backup_archive::Archive;
+use synapse_backup_catalog::target::{Moment, Side, Target};
+use synapse_backup_restore::{Options, Restore, Starting, command, programs_of};
+use synapse_backup_store::{KeyFile, Store, StoreUrl};
+use synapse_bin_console::Progress;
+use synapse_engine_node::Nameplate;
+
+use crate::draft::below;
+
+/// Nodes commit at slightly different times. Beyond this many microseconds an archive has stood still.
+const BEHIND_MAX: i64 = 60_000_000;
+
+/// Where a cluster's archives are.
+#[derive(Clone, Debug)]
+pub struct Archives {
+    /// The store in which each node has a folder, or one node's archive.
+    pub store: StoreUrl,
+    /// The file with the key of encrypted ones.
+    pub key_file: Option<PathBuf>,
+    /// The folder to use, in place of that of the writer.
+    pub folder: Option<String>,
+    /// The directory of PostgreSQL's programs, if it is not a usual one.
+    pub programs: Option<PathBuf>,
+}
+
+/// An archive, and how it would be restored.
+pub(crate) struct Chosen {
+    pub(crate) nameplate: Option<Nameplate>,
+    pub(crate) restore: Restore,
+    pub(crate) url: StoreUrl,
+    programs: PathBuf,
+}
+
+impl Archives {
+    /// That of the node which was the writer at that time has every commit up to its end. Without writers, the one that ends last.
+    pub(crate) async fn choose(&self, at: Option<Moment>, options: Options) -> anyhow::Result<Chosen> {
+        let target = at.map_or(Target::Latest, |it| Target::Time(it.0, Side::Inclusive));
+        let options = Options { target, ..options };
+        let mut all = Nameplate::all(&self.open(&self.store).await?)
+            .await
+            .map_err(anyhow::Error::msg)?;
+        let listed = all.iter().fold(String::new(), |mut text, it| {
+            write!(text, " {}", it.folder).expect("a string takes all");
+            text
+        });
+        if let Some(folder) = &self.folder {
+            all.retain(|it| it.folder == *folder);
+            let found = all
+                .pop()
+                .with_context(|| format!("{} has no folder {folder}, but:{listed}", self.store))?;
+            return self.prepare(Some(found), options).await;
+        }
+        if all.iter().any(|it| it.cell != "main") {
+            bail!(
+                "this cluster has several cells, and an archive holds one; hint: follow \"Back up and restore all cells\" in the manual, or name one of these with --folder:{listed}"
+            );
+        }
+        if all.is_empty() {
+            return self.prepare(None, options).await;
+        }
+        let until = at.map_or(i64::MAX, |it| it.0.unix_micros());
+        let term = |it: &Nameplate| it.terms.iter().copied().filter(|term| *term <= until).max();
+        all.sort_by_key(|it| (term(it), it.began <= until, it.began));
+        let first = all.pop().expect("there are some");
+        let (was_writer, folder) = (term(&first).is_some(), first.folder.clone());
+        let other = format!("hint: name another one with --folder, which may lack commits:{listed}");
+        let mut chosen = self.prepare(Some(first), options.clone()).await;
+        // An archive that reaches a time is whole up to there.
+        if at.is_some() && chosen.is_ok() {
+            return chosen;
+        }
+        for nameplate in all {
+            // A node may have been lost before its first backup.
+            let Ok(next) = self.prepare(Some(nameplate), options.clone()).await else {
+                continue;
+            };
+            let last = |it: &Chosen| it.restore.last().map(|time| time.unix_micros());
+            let ahead = chosen
+                .as_ref()
+                .ok()
+                .and_then(last)
+                .zip(last(&next))
+                .map(|(ours, theirs)| theirs - ours);
+            if !was_writer && (chosen.is_err() || ahead > Some(0)) {
+                chosen = Ok(next);
+            } else if ahead > Some(BEHIND_MAX) {
+                bail!(
+                    "{folder} is of the last writer, but {} has later commits; hint: compare their plans, and choose with --folder:{listed}",
+                    next.url
+                );
+            }
+        }
+        chosen.map_err(|error| anyhow::anyhow!("cannot use the archive {folder}: {error:#}; {other}"))
+    }
+
+    async fn open(&self, url: &StoreUrl) -> anyhow::Result<Store> {
+        let options = synapse_backup_store::Options {
+            key: self.key_file.as_ref().map(|path| KeyFile::read(path)).transpose()?,
+            ..Default::default()
+        };
+        Ok(Store::open(url, options).await?)
+    }
+
+    async fn prepare(&self, nameplate: Option<Nameplate>, options: Options) -> anyhow::Result<Chosen> {
+        let url = match nameplate.as_ref().filter(|it| !it.folder.is_empty()) {
+            Some(it) => below(&self.store.to_string(), &it.folder).parse()?,
+            None => self.store.clone(),
+        };
+        let archive = Archive::open(self.open(&url).await?).await?;
+        let major = archive.identity().major;
+        let programs = self.programs.clone().or_else(|| programs_of(major, "postgres"));
+        // The server's PATH may differ from ours.
+        let fetch = std::env::current_exe()?.with_file_name("wal-archive");
+        anyhow::ensure!(fetch.exists(), "{} is missing; hint: install it", fetch.display());
+        let mut words = vec![
+            fetch.display().to_string(),
+            "fetch".to_owned(),
+            "--store".to_owned(),
+            url.to_string(),
+        ];
+        if let Some(path) = &self.key_file {
+            words.extend([
+                "--key-file".to_owned(),
+                std::path::absolute(path)?.display().to_string(),
+            ]);
+        }
+        let restore_command = Some(command(words, "%f \"%p\""));
+        Ok(Chosen {
+            restore: Restore::prepare(
+                &archive,
+                Options {
+                    restore_command,
+                    ..options
+                },
+            )
+            .await?,
+            programs: programs.with_context(|| {
+                format!("PostgreSQL {major} is not installed; hint: --pg-bin names the directory of pg_ctl")
+            })?,
+            nameplate,
+            url,
+        })
+    }
+}
+
+impl Chosen {
+    pub(crate) async fn write(&self) -> anyhow::Result<()> {
+        let progress = Progress::new("restoring");
+        let told = |now| match now {
+            synapse_backup_restore::Progress::Reading { done, total } => progress.bytes("files", done, Some(total)),
+            synapse_backup_restore::Progress::Syncing { .. } => progress.bytes("syncing", 0, None),
+        };
+        let done = self.restore.carry_out(&told).await;
+        progress.end();
+        done.map(drop).map_err(Into::into)
+    }
+
+    /// Returns when recovery has reached its target.
+    pub(crate) async fn start(&self, directory: &Path, options: String, user: &str) -> anyhow::Result<()> {
+        let psql = self.programs.join("psql");
+        let starting = Starting {
+            psql: if psql.exists() { psql } else { "psql".into() },
+            bin: self.programs.clone(),
+            log: directory.join("pitr-restore.log"),
+            user: Some(user.to_owned()),
+            options,
+        };
+        let (progress, wal) = (Progress::new("replay"), self.restore.plan().wal.bytes);
+        let told = |now: synapse_backup_restore::Replay| {
+            progress.bytes("replay", wal.saturating_sub(now.end.bytes_since(now.at)), Some(wal))
+        };
+        let reached = self.restore.start(&starting, &told).await;
+        progress.end();
+        reached.map(drop).map_err(Into::into)
+    }
+}

@@ -1,0 +1,39 @@
+//! What one command does for an operator: a server becomes a node, a cluster comes back, or rows do (decision 35).
+//!
+//! *What it is.* [`Provision`] looks at a server as a superuser, says what it would change, and changes it. [`Recovery`] brings a
+//! server back from the archives of its cluster. [`Rows`] puts a table's rows back as they were at a moment.
+//!
+//! *The picture.*
+//!
+//! ```text
+//! archives -> Recovery --+
+//! a database with rows --+--> Provision: look -> Plan -> apply -> a configuration, which the daemon runs
+//! an empty server -------+
+//! ```
+//!
+//! *The laws.* Nothing is changed before the plan is free of obstacles. Each command can be run again after an interruption. No
+//! plan shows a password.
+//!
+//! *What it is not.* It copies neither schema nor rows to a new node: the daemon does, in `engine/join`. It restarts no server.
+//!
+//! *Where to start.* [`Provision::look`].
+
+mod apply;
+mod archives;
+mod draft;
+mod look;
+mod plan;
+mod recovery;
+mod rows;
+mod scratch;
+mod server;
+mod wanted;
+
+pub use archives::Archives;
+pub use look::Provision;
+pub use plan::Plan;
+pub use recovery::Recovery;
+pub use rows::{Rows, RowsPlan, Source};
+pub use synapse_backup_catalog::target::Moment;
+pub use synapse_backup_store::StoreUrl;
+pub use wanted::{Origin, Setting, Wanted};

@@ -1,0 +1,127 @@
+//! The server's other databases, like `postgres` for tools. A client gets a connection of its own to the writer's server.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_pool::scram::Key;
+use synapse_shard_pool::{Error, Server, write_all};
+use synapse_shard_relay::Problem;
+use synapse_shard_relay::wire::{FromServer, put};
+use synapse_wal_client::Duplex;
+use tokio::io::{AsyncReadExt, copy_bidirectional};
+use tokio::time::timeout;
+
+use crate::Endpoint;
+use crate::cells::Cells;
+use crate::clients::{CANCEL_MAX, Client};
+use crate::node_pools::{Access, NodePools};
+use crate::session::read_only;
+use crate::startup::Startup;
+
+/// Passes bytes on until either side ends, or another node is the writer.
+pub(crate) async fn run(
+    endpoint: &Endpoint,
+    socket: &mut Box<dyn Duplex>,
+    client: &Client,
+    (startup, key): (Startup, Option<Key>),
+) -> Result<(), Error> {
+    let (cell, patience) = (startup.cell.unwrap_or(CellName::MAIN), endpoint.config().wait_timeout);
+    let gate = |cells: &mut Cells| cells.of(cell).writing()?.general().cloned();
+    let opened = timeout(patience, async {
+        let node = endpoint.watch(gate).await;
+        let slot = endpoint.slot(node.origin.node).await;
+        let mut server = open(&node, client, &startup, key).await?;
+        server.slot = slot;
+        Ok::<_, Error>((node, server))
+    });
+    let late = |_| {
+        Problem::new(
+            "57P03",
+            format!("the writer's server had no connection to spare within {patience:?}"),
+        )
+    };
+    let (node, mut server) = opened.await.map_err(late)??;
+    write_all(socket, &greeting(&node, &server, client, &startup.database)).await?;
+    let (request, waker) = (
+        server.cancel_request(),
+        poll_fn(|it| Poll::Ready(it.waker().clone())).await,
+    );
+    client.waker.get_or_init(|| waker);
+    let has_moved = |cells: &mut Cells| {
+        let writer = cells.of(cell).writing().map(|it| it.report.origin);
+        (writer.is_some_and(|it| it != node.origin) || cells.is_leaving()).then_some(())
+    };
+    tokio::select! {
+        passed = copy_bidirectional(socket, &mut server.socket) => tracing::debug!(?passed, "a session of another database has ended"),
+        () = obey(&node, client, &request) => {}
+        () = endpoint.watch(has_moved) => {}
+        () = node.gone.cancelled() => {}
+    }
+    Ok(())
+}
+
+async fn open(
+    node: &Arc<NodePools>,
+    client: &Client,
+    startup: &Startup,
+    key: Option<Key>,
+) -> Result<Box<Server>, Error> {
+    let mut opening: synapse_shard_relay::Settings = startup.at_start.iter().chain(startup.settings.iter()).collect();
+    opening.set("user", startup.role.as_bytes());
+    opening.set("database", startup.database.as_bytes());
+    if client.who.port == Access::Read {
+        opening = read_only(opening);
+    }
+    Server::sign_in(node.contact.enter(Some(node.gate.id)).await?, opening, key).await
+}
+
+fn greeting(node: &NodePools, server: &Server, client: &Client, database: &str) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (name, value) in server.backend.reported.iter() {
+        put(
+            &mut out,
+            FromServer::ParameterStatus,
+            &[name.as_bytes(), b"\0", value, b"\0"],
+        );
+    }
+    put(
+        &mut out,
+        FromServer::BackendKeyData,
+        &[&client.pid.to_be_bytes(), &client.secret.to_be_bytes()],
+    );
+    let node = node.origin.node;
+    let notice = Problem::new(
+        "00000",
+        format!("database \"{database}\" is that of {node}, and this cluster does not replicate it"),
+    )
+    .detail("Changes of roles stay on that node too. After a change of the writer you reach another server.");
+    put(&mut out, FromServer::Notice, &[&notice.body("NOTICE")]);
+    put(&mut out, FromServer::ReadyForQuery, &[b"I"]);
+    out
+}
+
+/// Carries out cancel requests, and returns when the client is killed.
+async fn obey(node: &NodePools, client: &Client, request: &[u8]) {
+    let is_killed = || client.killed.load(Ordering::Relaxed);
+    while !is_killed() {
+        poll_fn(|_| {
+            if client.wants_cancel() || is_killed() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        let cancelled = timeout(CANCEL_MAX, async {
+            let mut socket = node.contact.enter(None).await?;
+            write_all(&mut socket, request).await?;
+            socket.read(&mut [0]).await
+        });
+        let cancelled = cancelled.await;
+        tracing::debug!(?cancelled, "passed a cancel request on");
+        client.cancel_done();
+    }
+}
