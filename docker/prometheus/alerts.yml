@@ -94,11 +94,19 @@ groups:
           summary: "Rows on {{ $labels.instance }} refer to missing rows"
 
       - alert: SynapseCertificateExpires
-        expr: synapse_certificate_seconds < 30 * 86400
+        # A certificate with a short validity is renewed later.
+        expr: synapse_certificate_seconds < 30 * 86400 unless synapse_certificate_seconds > synapse_certificate_warning_seconds
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires within 30 days"
+
+      - alert: SynapseEndpointPaused
+        expr: synapse_endpoint_paused == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The endpoint of {{ $labels.instance }} is paused, and its clients time out"
 
       - alert: SynapseCellDown
         expr: synapse_cell_up == 0
@@ -106,6 +114,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} hears of no writer of cell {{ $labels.cell }}"
+
+      - alert: SynapseMoveStalled
+        expr: max without (instance, pod, cell) (synapse_cell_moving_shards) > 0
+          unless max without (instance, pod, cell) (changes(synapse_cell_move_sent_bytes[5m])) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "A move of shards has sent nothing for half an hour, and holds up schema changes"
 
       - alert: SynapseRebalancingFailed
         expr: synapse_rebalancing_failed == 1
@@ -127,6 +143,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "More than 256 MB of WAL of {{ $labels.instance }} are not archived"
+
+      - alert: SynapseArchiveSlotRetainsWal
+        expr: synapse_archive_slot_retained_bytes > 10 * 1024 ^ 3
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "The server of {{ $labels.instance }} retains more than 10 GB of WAL for its archive"
 
       - alert: SynapseArchiveGap
         expr: synapse_archive_gaps > 0

@@ -141,6 +141,7 @@ class Page(unittest.TestCase):
         expect(page.get_by_text("caught up")).to_have_count(6)
         expect(page.get_by_role("img")).to_have_count(6)
         expect(page.locator("#archive")).to_contain_text("ago")
+        expect(page.locator("#archive")).to_contain_text(re.compile(r"WAL kept for its slot\d"))
         page.screenshot(path=PICTURES / "healthy.png", full_page=True)
         page.keyboard.press("Tab")
         for verdict in "Paused", "All is well":
@@ -179,6 +180,15 @@ class Page(unittest.TestCase):
         ctl("n3", "health", code=1)
         compose("unpause", "pg3")
         expect(page.get_by_role("status")).to_have_text("All is well")
+
+    def test_a_link_that_is_out_of_sight_is_explained(self):
+        page = self.open(1200)
+        compose("stop", "n3")
+        expect(page.locator("#links")).to_contain_text("out of sight")
+        expect(page.get_by_text("Out of sight: this node has no link")).to_be_visible()
+        compose("start", "n3")
+        expect(page.get_by_role("status")).to_have_text("All is well")
+        expect(page.locator("#unseen")).to_be_hidden()
 
     def test_a_certificate_near_its_end_stands_out(self):
         page = self.open(1200)

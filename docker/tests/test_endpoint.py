@@ -74,6 +74,8 @@ class Endpoint(unittest.TestCase):
         with self.browser.new_page() as page:
             page.goto("http://127.0.0.1:7403/")
             expect(page.locator("#nodes li", has_text="writer")).to_contain_text(writer)
+            cards = page.get_by_role("region", name="Writer, quorum and pools").get_by_role("listitem")
+            expect(cards).to_contain_text([f"Writer{writer}", "needs2 nodes", "writer portserves", "reader portserves"])
             expect(page.locator("#sharding")).to_be_hidden()
         compose("kill", writer, writer.replace("n", "pg"))
         self.addCleanup(start, compose, MAIN)
@@ -115,6 +117,7 @@ class Endpoint(unittest.TestCase):
             cards = page.get_by_role("region", name="Cells").get_by_role("listitem")
             expect(cards).to_contain_text([re.compile(r"main.*\d+ shards.*n\d \(writer\)"), re.compile(r"b.*\d+ shards.*b\d \(writer\)")])
             expect(page.locator("#shards .shard")).to_have_count(256)
+            expect(page.get_by_role("img", name=re.compile(r"Cell main has shards \d.*Cell b has shards \d"))).to_be_visible()
             expect(page.locator("#shards .moves")).to_have_count(0)
             in_b = int(with_cells.sql("pgb1", "SELECT synapse.shard_of(tenant) FROM notes LIMIT 1"))
             expect(page.locator("#shards .shard").nth(in_b)).to_have_attribute("title", f"shard {in_b}: b")

@@ -22,14 +22,19 @@ QUERIES = [
 
 
 def metrics_in(text):
-    return set(re.findall(r"synapse_\w+", text))
+    return {name.removesuffix("_bucket") for name in re.findall(r"synapse_\w+", text)}
+
+
+def metrics_under(heading):
+    return metrics_in((PROJECT / "docs/reference/metrics.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0])
 
 
 # Each panel's query and each alert's metric must have data in a real cluster. The reference says which metrics begin
-# with a second cell: test_endpoint asks for those, and test_compose for all the rest.
+# with an endpoint or a second cell: test_endpoint asks for those, and test_compose for all the rest.
 WATCHED = {*QUERIES, *metrics_in(" ".join(alert["expr"] for alert in ALERTS))}
-CELL_METRICS = metrics_in((PROJECT / "docs/reference/metrics.md").read_text().split("\n## Cells\n")[1].split("\n## ")[0])
-WATCHED_WITH_CELLS = {text for text in WATCHED if metrics_in(text) & CELL_METRICS}
+CELL_METRICS = metrics_under("Cells")
+ENDPOINT_METRICS = metrics_under("Writer and quorum") | metrics_under("Endpoint")
+WATCHED_WITH_CELLS = {text for text in WATCHED if metrics_in(text) & (CELL_METRICS | ENDPOINT_METRICS)}
 
 # Each alert with its metric, a value that is fine, and one that is not.
 CASES = {
@@ -46,21 +51,26 @@ CASES = {
     "SynapseClockSkew": ("synapse_clock_skew_seconds", 0.5, -2),
     "SynapseDisplacedRows": ("synapse_displaced_rows", 0, 1),
     "SynapseOrphans": ("synapse_orphans_standing", 0, 1),
-    "SynapseCertificateExpires": ("synapse_certificate_seconds", 31 * 86400, 29 * 86400),
+    "SynapseEndpointPaused": ("synapse_endpoint_paused", 0, 1),
+    "SynapseCertificateExpires": ("synapse_certificate_seconds", 8 * 86400, 6 * 86400),
     "SynapseCellDown": ("synapse_cell_up", 1, 0),
+    "SynapseMoveStalled": ("synapse_cell_moving_shards", 0, 64),
     "SynapseRebalancingFailed": ("synapse_rebalancing_failed", 0, 1),
     "SynapseRestorePointFailed": ("synapse_restore_point_failed", 0, 1),
     "SynapseArchiveLag": ("synapse_archive_lag_bytes", 32 << 20, 300 << 20),
+    "SynapseArchiveSlotRetainsWal": ("synapse_archive_slot_retained_bytes", 9 << 30, 11 << 30),
     "SynapseArchiveGap": ("synapse_archive_gaps", 0, 1),
     "SynapseBackupOld": ("synapse_backup_age_seconds", 25 * 3600, "+Inf"),
     "SynapseBackupFailed": ("synapse_backup_failed", 0, 1),
 }
 
 
-def story(causes, fires):
+def story(causes, fires, sent="5x120"):
     """A test for promtool: all is fine for an hour, then the causes of some alerts begin."""
     values = {metric: f"{fine}x60" + 60 * f" {bad if name in causes else fine}" for name, (metric, fine, bad) in CASES.items()}
     values["synapse_journal_limit_bytes"] = "100x120"
+    values["synapse_cell_move_sent_bytes"] = sent
+    values["synapse_certificate_warning_seconds"] = f"{7 * 86400}x120"
     labels = {"synapse_member_alive": 'node="n2"', "synapse_link_up": 'peer="n2"'}
     firing = 'count by (alertname) (ALERTS{alertstate="firing"})'
     return {
@@ -92,11 +102,16 @@ class Monitoring(unittest.TestCase):
         stories = [story([alert["alert"]], alert["alert"]) for alert in ALERTS]
         stories.append(story(["SynapseMemberFailed", "SynapseLinkDown"], "SynapseMemberFailed"))
         stories.append(story(["SynapseNotStreaming", "SynapseProblem"], "SynapseNotStreaming"))
+        stories.append(story(["SynapseMoveStalled", "SynapseLag"], "SynapseLag", sent="0+5x120"))
         run("promtool", "test", "rules", scratch_file("stories.yml", {"rule_files": [str(RULES)], "tests": stories}))
 
     def test_the_manual_says_what_to_do_about_each_alert(self):
         manual = (PROJECT / "docs/operate/monitor.md").read_text()
         self.assertEqual([alert["alert"] for alert in ALERTS if f"\n| `{alert['alert']}` |" not in manual], [])
+
+    def test_the_dashboard_shows_the_writer_the_quorum_and_the_pools(self):
+        wanted = {"synapse_writer", "synapse_quorum_degraded", "synapse_endpoint_clients", "synapse_endpoint_wait_seconds"}
+        self.assertEqual(wanted - metrics_in(" ".join(QUERIES)), set())
 
     def test_grafana_knows_every_key_of_the_dashboard(self):
         self.assertEqual(unknown_keys(DASHBOARD), set())
