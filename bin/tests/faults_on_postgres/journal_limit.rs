@@ -93,6 +93,10 @@ async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
     cluster.sql("n3", "INSERT INTO t VALUES (-1, 'only here')").await;
     cluster.kill("n3", What::Engine).await;
     drop(load.pop());
+    // It misses a change that a majority may make, and after its eviction some that need all members.
+    let early =
+        "CREATE ROLE clerk; CREATE TABLE early (id serial PRIMARY KEY, a int); ALTER TABLE early OWNER TO clerk";
+    cluster.sql("n1", early).await;
     for from in (1..).step_by(ROWS_AT_ONCE) {
         noise(&cluster, from).await;
         // n2 keeps up, so that the journal is full of what n3 lacks.
@@ -108,6 +112,14 @@ async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
         (status["state"] == "streaming" && status["journal_bytes"].as_u64()? < 48 << 20).then_some(())
     };
     cluster.until("the journal of n1 has room again", room).await;
+    for late in [
+        "ALTER TABLE early ADD b text NOT NULL DEFAULT 'x', DROP a; INSERT INTO early DEFAULT VALUES",
+        "CREATE UNIQUE INDEX CONCURRENTLY by_b ON early (b, id)",
+        "ALTER TABLE early ADD UNIQUE USING INDEX by_b",
+        "CREATE MATERIALIZED VIEW seen AS TABLE early",
+    ] {
+        cluster.sql("n2", late).await;
+    }
     cluster.start_again("n3", What::Engine).await;
     cluster
         .until("n3 is a member again", async || {
@@ -128,7 +140,10 @@ async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
     load.push(Pgbench::start(&cluster, "n3"));
     cluster.pgbench_goes_on(&all).await;
     load.into_iter().for_each(Pgbench::stop);
-    cluster.equal(&["t", "accounts", "history"]).await;
+    cluster.equal(&["t", "accounts", "history", "early"]).await;
+    let made = "SELECT concat_ws(' ', relowner::regrole, conname, (SELECT b FROM seen)) FROM pg_class c \
+                JOIN pg_constraint ON conrelid = c.oid WHERE relname = 'early' AND contype = 'u'";
+    cluster.until_value("n3", made, "clerk by_b x").await;
     let left = "SELECT concat_ws(' ', (SELECT count(*) FROM pg_replication_origin), (SELECT count(*) FROM pg_replication_slots), \
                 (SELECT count(*) FROM pg_publication), (SELECT count(*) FROM pg_prepared_xacts))";
     for node in all {

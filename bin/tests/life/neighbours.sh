@@ -51,6 +51,12 @@ forget() { { echo 'BEGIN; INSERT INTO note VALUES (3); \! touch begun'; soon tes
 says 'idle-in-transaction-timeout is' forget
 is 2 sql 1 'SELECT max(id) FROM note'
 
+configure 'idle-timeout = "300ms"'
+console RELOAD
+is_alone() { [[ $(console 'SHOW CLIENTS') != *clerk* ]]; }
+doze() { { echo 'SELECT; \! touch dozes'; soon test -e dozes; soon is_alone; echo 'SELECT;'; } | psql "$(endpoint 1)"; }
+says 'idle-timeout is' doze
+
 configure 'roles.clerk.pool-size = 1' 'max-connections = 2'
 console RELOAD
 backends() { for _ in 1 2 3 4; do ask "$(endpoint 1) user=$1" 'SELECT pg_backend_pid() FROM pg_sleep(0.2)' & done | sort -u | wc -l; }

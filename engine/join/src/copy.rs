@@ -1,6 +1,7 @@
 //! The initial copy of the tables, on the node that receives it.
 
 mod dump;
+mod history;
 mod schema;
 mod table;
 mod tables;
@@ -20,6 +21,7 @@ use synapse_engine_local::state::{Copies, Join};
 use synapse_engine_session::{CopyTarget, SynchronousCommit};
 use synapse_wal_types::Lsn;
 
+use history::History;
 pub(crate) use schema::Schema;
 
 /// How many sessions read a snapshot, and so how many tables are copied at once.
@@ -31,7 +33,8 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
     synapse_engine_setup::drop_slot(&client, &shared.server.slot).await?;
     let schema = Schema::of(&client).await?;
     if !schema.is_brought() {
-        tables::wait_for_all(shared, from, &mut client).await?;
+        let history = History::of(shared, from, schema).await?;
+        tables::wait_for_all(shared, from, &history, &mut client).await?;
     }
     let members = u32::try_from(shared.members().count()).unwrap_or(u32::MAX);
     let mut open = ask(
@@ -52,10 +55,15 @@ pub(crate) async fn fill(shared: &Arc<Shared>, from: NodeId) -> Result<(), Error
     };
     let begins = follow_from(shared, &opened)?;
     // Not earlier: the quorum may need this node, which follows the stream from here on.
+    let history = History::of(shared, from, schema).await?;
+    if let Some(why) = history.catch_up(shared).await? {
+        tracing::warn!("{why}; hint: after the copy, run synapsectl schema diff");
+    }
     schema.before_rows(shared, from, &client).await?;
     if let Some(why) = tables::missing(shared, &opened.tables, &mut client).await? {
         return Err(Error::TryAgain(why));
     }
+    history.keep(shared, &client).await?;
     let left = left(shared, &opened);
     tracing::info!(%from, tables = left.len(), context = %opened.context, "copying");
     shared.joining.change(|progress| {

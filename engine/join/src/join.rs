@@ -94,8 +94,12 @@ enum Step {
 async fn step(shared: &Arc<Shared>, membership: &Membership) -> Result<Step, Error> {
     match shared.state().join {
         Join::Joined { .. } => {
+            let mut client = sql::connect(shared, "join").await?;
             // A replacement that was interrupted before it began has left the fence in place.
-            synapse_engine_setup::lower_fence(&mut sql::connect(shared, "join").await?).await?;
+            synapse_engine_setup::lower_fence(&mut client).await?;
+            if Schema::of(&client).await? != Schema::Outdated {
+                client.batch_execute("SELECT synapse.begin_history()").await?;
+            }
             Ok(Step::Joined)
         }
         Join::Passing(_) => Ok(Step::Joined),

@@ -151,6 +151,8 @@ pub enum Request {
     CopySchema,
     /// The materialized views that have rows. Version 0.1.0 does not know this request.
     FilledViews,
+    /// `synapse.ddl_history` as lines of JSON, in [`Answer::CopyRows`]. Version 0.1.0 does not know this request.
+    SchemaHistory,
 }
 
 /// Some columns of a row as a write has found them, if the node still has these values.

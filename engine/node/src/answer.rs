@@ -58,6 +58,7 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
             return copies::aside(daemon, copy, (&schema, &table), DisplacedTable::Rivals, parts).await;
         }
         Request::CopySchema => return schema::dump(shared, parts).await,
+        Request::SchemaHistory => return schema::history(shared, parts).await,
         Request::FilledViews => Answer::Views(schema::filled_views(shared).await?),
         Request::Tables => Answer::Tables(shapes(&catalog(shared).await?)),
         Request::Digest { part, buckets } => return verify::read::digests(shared, &part, buckets, parts).await,

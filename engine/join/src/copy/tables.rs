@@ -11,6 +11,7 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::tables::refresh;
 use tokio_postgres::Client;
 
+use super::history::History;
 use crate::join::exclusions;
 
 /// How often to look again for missing tables.
@@ -20,15 +21,22 @@ const NAMED_MAX: usize = 5;
 
 /// Waits until every table of `from` exists here. This comes before the snapshot is taken, because the snapshot would
 /// be held open during the wait.
-pub(super) async fn wait_for_all(shared: &Arc<Shared>, from: NodeId, client: &mut Client) -> Result<(), Error> {
+pub(super) async fn wait_for_all(
+    shared: &Arc<Shared>,
+    from: NodeId,
+    history: &History,
+    client: &mut Client,
+) -> Result<(), Error> {
     let mut said = String::new();
     loop {
+        let stopped = history.catch_up(shared).await?;
         let Answer::Tables(wanted) = ask_one(shared, from, Request::CopyTables).await? else {
             return Err(Error::TryAgain(format!("{from} sent an answer of the wrong kind")));
         };
         let Some(why) = missing(shared, &wanted, client).await? else {
             return Ok(());
         };
+        let why = stopped.map_or(why.clone(), |stopped| format!("{why}; {stopped}"));
         if why != said {
             tracing::warn!("{why}");
             said.clone_from(&why);

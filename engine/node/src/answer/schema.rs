@@ -1,4 +1,4 @@
-//! Serves a node that joins with an empty database: the roles, and what `pg_dump` prints.
+//! Gives a node that is copied its schema: the roles and what `pg_dump` prints, or the changes that it has missed.
 
 use std::process::Stdio;
 
@@ -24,6 +24,9 @@ const OPTIONS: [&str; 8] = [
 ];
 const FILLED: &str =
     "SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class WHERE relkind = 'm' AND relispopulated";
+/// The newest 50 MB, which bounds the memory of both nodes.
+const HISTORY: &str = "SELECT line FROM (SELECT place, line, sum(octet_length(line)) OVER (ORDER BY place DESC) AS bytes \
+    FROM synapse.ddl_history h, concat(to_jsonb(h), chr(10)) AS line) AS lines WHERE bytes < 50e6 ORDER BY place";
 
 pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
     let (client, dsn) = (sql::connect(shared, "copy").await?, &shared.config.postgres.dsn);
@@ -53,18 +56,34 @@ pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Resul
     if !done.status.success() {
         return Err(Error::TryAgain(String::from_utf8_lossy(&done.stderr).trim().to_owned()));
     }
-    let text = done
-        .stdout
-        .chunks(PIECE_BYTES)
-        .map(|it| Answer::CopyRows(Bytes::copy_from_slice(it)));
-    for part in [Answer::Roles(row.try_get(0)?)].into_iter().chain(text) {
-        let sent = parts.send(part).await;
-        sent.map_err(|_| Error::TryAgain("the new node no longer waits for the schema".to_owned()))?;
+    send(parts, Answer::Roles(row.try_get(0)?)).await?;
+    send_text(parts, &done.stdout).await
+}
+
+pub(super) async fn history(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
+    let client = sql::connect(shared, "copy").await?;
+    let is_kept = "SELECT WHERE to_regclass('synapse.ddl_history') IS NOT NULL";
+    if client.query_opt(is_kept, &[]).await?.is_none() {
+        return Ok(());
     }
-    Ok(())
+    let rows = client.query(HISTORY, &[]).await?;
+    let text: String = rows.iter().map(|row| row.get::<_, &str>(0)).collect();
+    send_text(parts, text.as_bytes()).await
 }
 
 pub(super) async fn filled_views(shared: &Shared) -> Result<Vec<String>, Error> {
     let rows = sql::connect(shared, "copy").await?.query(FILLED, &[]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+}
+
+async fn send_text(parts: &mpsc::Sender<Answer>, text: &[u8]) -> Result<(), Error> {
+    for piece in text.chunks(PIECE_BYTES) {
+        send(parts, Answer::CopyRows(Bytes::copy_from_slice(piece))).await?;
+    }
+    Ok(())
+}
+
+async fn send(parts: &mpsc::Sender<Answer>, part: Answer) -> Result<(), Error> {
+    let sent = parts.send(part).await;
+    sent.map_err(|_| Error::TryAgain("the new node no longer waits for the schema".to_owned()))
 }

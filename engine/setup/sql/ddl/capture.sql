@@ -28,6 +28,8 @@ DECLARE
     v_id    uuid;
     v_names text[] := (pg_identify_object_as_address('pg_class'::regclass, p_table, 0)).object_names;
 BEGIN
+    p_body := synapse.with_id(p_kind, p_body);
+    PERFORM synapse.remember(p_kind, p_summary, p_body) WHERE p_kind IN ('run', 'later', 'end');
     INSERT INTO synapse.ddl_outbox (kind, summary, body, schema_name, table_name) VALUES (p_kind, p_summary, p_body, v_names[1], v_names[2])
     RETURNING id INTO v_id;
     DELETE FROM synapse.ddl_outbox WHERE id = v_id;

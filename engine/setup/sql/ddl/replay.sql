@@ -117,6 +117,7 @@ DECLARE
     v_id   text;
 BEGIN
     PERFORM synapse.require_key(p_key);
+    PERFORM synapse.remember(p_kind, p_summary, p_body) WHERE p_kind IN ('run', 'later');
     CASE p_kind
     WHEN 'later' THEN
         INSERT INTO synapse.ddl_jobs (summary, body) VALUES (p_summary, p_body);

@@ -121,5 +121,6 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.require_key(p_key);
+    PERFORM synapse.remember('end', 'changes of roles', p_changes);
     RETURN QUERY SELECT synapse.change_roles(p_changes, p_passwords, session_user);
 END $$;
