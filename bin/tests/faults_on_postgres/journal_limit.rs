@@ -94,8 +94,9 @@ async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
     cluster.kill("n3", What::Engine).await;
     drop(load.pop());
     // It misses a change that a majority may make, and after its eviction some that need all members.
-    let early =
-        "CREATE ROLE clerk; CREATE TABLE early (id serial PRIMARY KEY, a int); ALTER TABLE early OWNER TO clerk";
+    let role = "SELECT synapse.follow_roles(true); CREATE ROLE clerk; SELECT synapse.follow_roles(false)";
+    cluster.sql("n1", role).await;
+    let early = "CREATE TABLE early (id serial PRIMARY KEY, a int); ALTER TABLE early OWNER TO clerk";
     cluster.sql("n1", early).await;
     for from in (1..).step_by(ROWS_AT_ONCE) {
         noise(&cluster, from).await;

@@ -55,11 +55,17 @@ server 3 "$OLD"
 ask "$(admin 2 postgres)" 'CREATE DATABASE app'
 says 'OBSTACLE*has the collation C (libc)*' synapsed --config n2.toml join --token "$(ctl 1 node add n2 --quiet)" --admin-dsn "$(admin 2)" --base-port "$(port 2)"
 ask "$(admin 2 postgres)" 'DROP DATABASE app'
+ask "$(admin 2 postgres)" 'ALTER ROLE postgres PASSWORD NULL'
 join 2 1
 join 3 1
 steps_at_most 12 'three nodes'
 
+secret="SELECT rolpassword FROM pg_authid WHERE rolname = 'postgres'"
+is "$(sql 1 "$secret")" sql 2 "$secret"
+says 'postgres keeps the password' cat n3.log
+
 is_whole() {
+  is "password=it's \\ secret" sql "$1" 'SELECT umoptions[1] FROM pg_user_mappings'
   is 'Asia/Tokyo|5MB|70' ask "host=$HOME port=$(port "$1") user=clerk password=secret" "SELECT current_setting('timezone'), current_setting('work_mem'), sum FROM doubled"
   is 'shop|f|crate metre|-1' sql "$1" "SELECT datdba::regrole, has_database_privilege('public', 'app', 'CONNECT'), (SELECT string_agg(name, ' ' ORDER BY name) FROM units),
     (SELECT min(cents) FROM price) FROM pg_database WHERE datname = 'app'"

@@ -36,7 +36,10 @@ fn tell(base_port: u16, stories: &[&str]) {
 
 #[test]
 fn a_server_becomes_three_nodes_that_get_through_a_bad_night_and_the_loss_of_all() {
-    tell(8000, &[DIRECTORY, GROW, include_str!("night.sh"), LOSS, include_str!("back.sh")]);
+    tell(
+        8000,
+        &[DIRECTORY, GROW, include_str!("night.sh"), LOSS, include_str!("back.sh")],
+    );
 }
 
 #[test]

@@ -19,7 +19,7 @@ use crate::{Provision, draft};
 const ASK_EVERY: Duration = Duration::from_millis(250);
 const WANT_SCHEMA: &str =
     "INSERT INTO synapse.join_steps (stage) SELECT 'wanted' WHERE NOT EXISTS (TABLE synapse.join_steps)";
-const STARTED: &str = "SELECT pg_postmaster_start_time()::text";
+const STARTED: &str = "SELECT extract(epoch FROM pg_postmaster_start_time())::text";
 
 impl Provision {
     /// Changes the server and writes the files. With `wait` it returns once the server was restarted, if that is needed.

@@ -69,7 +69,9 @@ impl Archives {
         all.sort_by_key(|it| (term(it), it.began <= until, it.began));
         let first = all.pop().expect("there are some");
         let (was_writer, folder) = (term(&first).is_some(), first.folder.clone());
-        let other = format!("hint: name another one with --folder, which may lack commits:{listed}");
+        let other = format!(
+            "hint: this command chooses by --target-time, and another archive by --folder, which may lack commits:{listed}"
+        );
         let mut chosen = self.prepare(Some(first), options.clone()).await;
         // An archive that reaches a time is whole up to there.
         if at.is_some() && chosen.is_ok() {

@@ -16,6 +16,16 @@ CREATE OR REPLACE FUNCTION synapse.all_roles() RETURNS text
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT jsonb_path_query_array(synapse.role_changes('{}', synapse.roles_now()), '$[*] ? (@.role == null || !(@.role starts with "pg_"))')::text $$;
 
+-- pg_dump shows the daemon's role no options of user mappings.
+CREATE OR REPLACE FUNCTION synapse.all_mappings() RETURNS text
+LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+    SELECT concat(string_agg(format('DROP USER MAPPING IF EXISTS FOR %1$s SERVER %2$I; CREATE USER MAPPING FOR %1$s SERVER %2$I OPTIONS (%3$s);',
+               CASE umuser WHEN 0 THEN 'PUBLIC' ELSE umuser::regrole::text END, srvname,
+               (SELECT string_agg(format('%I %L', option_name, option_value), ', ') FROM pg_options_to_table(umoptions))), ' '))
+      FROM pg_user_mapping JOIN pg_foreign_server s ON s.oid = umserver WHERE umoptions <> '{}'
+$$;
+
 -- Returns what it has left out of the roles, and why.
 CREATE OR REPLACE FUNCTION synapse.plan_schema(p_key bytea, p_roles jsonb, p_steps jsonb) RETURNS SETOF text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
@@ -25,6 +35,12 @@ BEGIN
     DELETE FROM synapse.join_steps WHERE stage = 'wanted';
     IF FOUND THEN
         EXECUTE format('REVOKE ALL ON DATABASE %I FROM PUBLIC', current_database());
+        -- A role that exists, like the superuser, gets the cluster's password unless an operator has given it one here.
+        RETURN QUERY SELECT format('role %s keeps the password that it has on this server', rolname)
+                       FROM jsonb_to_recordset(p_roles) AS c (kind text, role name, value text) JOIN pg_authid ON rolname = role
+                      WHERE kind = 'create' AND rolpassword <> value AND rolname <> session_user;
+        p_roles := p_roles || (SELECT coalesce(jsonb_agg(c || '{"kind": "password", "privileged": true}'), '[]') FROM jsonb_array_elements(p_roles) AS c
+                                 JOIN pg_authid ON rolname = c ->> 'role' WHERE c ->> 'kind' = 'create' AND rolpassword IS NULL);
         RETURN QUERY SELECT why FROM synapse.change_roles(p_roles, true, session_user) AS why WHERE why NOT LIKE '%signs in as this role';
         INSERT INTO synapse.join_steps (stage, role, settings, statement)
         SELECT 'schema', step ->> 'role', step -> 'settings', step ->> 'statement'

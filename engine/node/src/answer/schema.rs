@@ -22,8 +22,7 @@ const OPTIONS: [&str; 8] = [
     "--lock-wait-timeout=10s",
     "--no-password",
 ];
-const FILLED: &str =
-    "SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class WHERE relkind = 'm' AND relispopulated";
+const VIEWS: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname) FROM pg_class WHERE relkind = 'm' AND";
 /// The newest 50 MB, which bounds the memory of both nodes.
 const HISTORY: &str = "SELECT line FROM (SELECT place, line, sum(octet_length(line)) OVER (ORDER BY place DESC) AS bytes \
     FROM synapse.ddl_history h, concat(to_jsonb(h), chr(10)) AS line) AS lines WHERE bytes < 50e6 ORDER BY place";
@@ -32,7 +31,7 @@ pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Resul
     let (client, dsn) = (sql::connect(shared, "copy").await?, &shared.config.postgres.dsn);
     let row = client
         .query_one(
-            "SELECT synapse.all_roles(), current_setting('server_version_num')::oid",
+            "SELECT synapse.all_roles(), current_setting('server_version_num')::oid, synapse.all_mappings()",
             &[],
         )
         .await?;
@@ -57,7 +56,8 @@ pub(super) async fn dump(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Resul
         return Err(Error::TryAgain(String::from_utf8_lossy(&done.stderr).trim().to_owned()));
     }
     send(parts, Answer::Roles(row.try_get(0)?)).await?;
-    send_text(parts, &done.stdout).await
+    send_text(parts, &done.stdout).await?;
+    send_text(parts, row.try_get::<_, &str>(2)?.as_bytes()).await
 }
 
 pub(super) async fn history(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Result<(), Error> {
@@ -72,7 +72,16 @@ pub(super) async fn history(shared: &Shared, parts: &mpsc::Sender<Answer>) -> Re
 }
 
 pub(super) async fn filled_views(shared: &Shared) -> Result<Vec<String>, Error> {
-    let rows = sql::connect(shared, "copy").await?.query(FILLED, &[]).await?;
+    let client = sql::connect(shared, "copy").await?;
+    // One that this node has failed to fill is not empty on purpose.
+    let filled = match client
+        .query_opt("SELECT WHERE to_regclass('synapse.stale_views') IS NOT NULL", &[])
+        .await?
+    {
+        Some(_) => "(relispopulated OR oid IN (SELECT view::oid FROM synapse.stale_views WHERE why = 'failed'))",
+        None => "relispopulated",
+    };
+    let rows = client.query(&format!("{VIEWS} {filled}"), &[]).await?;
     rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }
 
