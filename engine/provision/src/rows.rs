@@ -19,8 +19,8 @@ use crate::scratch::Scratch;
 /// Both servers spell a value in the same way, and hide no row.
 const SETTINGS: &str = "SET LOCAL DateStyle = ISO; SET LOCAL IntervalStyle = postgres; SET LOCAL extra_float_digits = 3; \
     SET LOCAL row_security = off; SET LOCAL statement_timeout = 0";
-const NAME: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname), CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END \
-    FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
+const NAME: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname), CASE relkind WHEN 'r' THEN 'ONLY ' ELSE '' END, \
+    relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = oid) FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
 const COLUMNS: &str = "SELECT attname::text, attidentity = 'a', EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'p') AND attnum = ANY (conkey)) \
     FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum";
 const OLD: &str = "pg_temp.synapse_old_rows";
@@ -54,6 +54,8 @@ pub struct Rows {
     pub columns: Vec<String>,
     /// Rows that were written after this stay as they are.
     pub changed_until: Option<Moment>,
+    /// With `changed_until`: rows that are gone come back, although nothing says when they were deleted.
+    pub with_deleted: bool,
 }
 
 /// What was found.
@@ -67,7 +69,7 @@ pub struct RowsPlan {
     pub updated: u64,
     /// How many are gone, and come back.
     pub inserted: u64,
-    /// How many differ, and stay: they were written too late, or are gone while only columns come back.
+    /// How many differ, and stay: they were written too late, or are gone and were not asked for.
     pub kept: u64,
     /// Columns that the table did not have then. They keep their values, or get their defaults.
     pub new_columns: Vec<String>,
@@ -134,14 +136,22 @@ impl Rows {
     }
 
     async fn describe(&self, live: &Client) -> anyhow::Result<(String, String, Vec<Column>)> {
-        let row = live.query_opt(NAME, &[&self.table]).await?;
+        let only = self
+            .table
+            .split_once(' ')
+            .filter(|it| it.0.eq_ignore_ascii_case("only"));
+        let row = live.query_opt(NAME, &[&only.map_or(&*self.table, |it| it.1)]).await?;
         let row = row.with_context(|| {
             format!(
                 "there is no table {}; hint: create it first, if it was dropped",
                 self.table
             )
         })?;
-        let (name, only): (String, String) = (row.get(0), row.get(1));
+        let name: String = row.get(0);
+        ensure!(
+            only.is_some() || !row.get::<_, bool>(2),
+            "other tables inherit from {name}, and each has its own rows; hint: restore each of them, and this one as 'ONLY {name}'"
+        );
         let column = |row: &tokio_postgres::Row| Column {
             name: row.get(0),
             is_fixed: row.get(1),
@@ -160,7 +170,7 @@ impl Rows {
             bail!("{name} has no column {unknown} that can be written");
         }
         columns.retain(|it| it.is_key || self.columns.is_empty() || self.columns.contains(&it.name));
-        Ok((name, only, columns))
+        Ok((name, row.get(1), columns))
     }
 
     async fn compare(
@@ -185,9 +195,12 @@ impl Rows {
             )
         });
         let (updates, is_gone) = (format!("{differs} AND {is_early}"), "now.ctid IS NULL");
-        let inserts = if self.columns.is_empty() { is_gone } else { "false" };
+        let with_deleted = self.columns.is_empty() && (self.changed_until.is_none() || self.with_deleted);
+        let inserts = if with_deleted { is_gone } else { "false" };
         let joined = format!("{OLD} was LEFT JOIN {table} now ON {now_key} = {was_key}");
         live.batch_execute(&format!("ANALYZE {OLD}")).await?;
+        self.trust_times(live, &format!("{joined} WHERE {differs} AND NOT {is_early}"))
+            .await?;
         let counts = [
             format!("NOT {is_gone} AND {updates}"),
             inserts.to_owned(),
@@ -214,22 +227,47 @@ impl Rows {
             live.batch_execute("ROLLBACK").await?;
             return Ok(plan);
         }
-        if columns.iter().any(is_set) {
-            let set = listed(columns, "", is_set);
-            let update = format!(
-                "UPDATE {table} now SET ({set}) = {was} FROM {OLD} was WHERE {now_key} = {was_key} AND {updates}"
-            );
-            plan.updated = live.execute(&update, &[]).await?;
-        }
+        let set = listed(columns, "", is_set);
+        let update =
+            format!("UPDATE {table} now SET ({set}) = {was} FROM {OLD} was WHERE {now_key} = {was_key} AND {updates}");
         let (list, values) = (listed(columns, "", |_| true), listed(columns, "was.", |_| true));
         let insert = format!(
             "INSERT INTO {} ({list}) OVERRIDING SYSTEM VALUE SELECT {values} FROM {joined} WHERE {inserts}",
             plan.table
         );
-        plan.inserted = live.execute(&insert, &[]).await?;
-        live.batch_execute("COMMIT").await?;
+        write(live, [(&update, updated), (&insert, inserted)]).await?;
         Ok(RowsPlan { done: true, ..plan })
     }
+
+    /// A node's copy, and a rewrite of the table, give all rows their own time. `late` joins the rows that would stay for theirs.
+    async fn trust_times(&self, live: &Client, late: &str) -> anyhow::Result<()> {
+        let Some(until) = self.changed_until else { return Ok(()) };
+        let sql = format!(
+            "SELECT oid::regclass::text FROM pg_class WHERE oid IN (SELECT now.tableoid FROM {late}) AND pg_xact_commit_timestamp(xmin) > {} LIMIT 1",
+            escape_literal(&until.to_string())
+        );
+        if let Some(row) = live.query_opt(&sql, &[]).await? {
+            bail!(
+                "{} was copied to this node or altered after {until}, so its rows do not show when they were written; \
+                 hint: leave out --changed-until, and narrow --where",
+                row.get::<_, &str>(0)
+            );
+        }
+        Ok(())
+    }
+}
+
+/// Commits if each statement writes as many rows as were planned.
+async fn write(live: &Client, statements: [(&str, u64); 2]) -> anyhow::Result<()> {
+    for (statement, planned) in statements.into_iter().filter(|it| it.1 > 0) {
+        let written = live.execute(statement, &[]).await?;
+        ensure!(
+            written == planned,
+            "nothing was changed, because the server has written {written} of {planned} rows; hint: look for a rule or a trigger \
+             that holds writes back. If applications have changed these rows just now, run this again"
+        );
+    }
+    Ok(live.batch_execute("COMMIT").await?)
 }
 
 fn listed(columns: &[Column], side: &str, of: impl Fn(&Column) -> bool) -> String {
@@ -241,7 +279,7 @@ fn listed(columns: &[Column], side: &str, of: impl Fn(&Column) -> bool) -> Strin
 }
 
 /// As an application does, so that an endpoint's quorum holds for the commit.
-async fn connect(dsn: &Dsn) -> anyhow::Result<Client> {
+pub(crate) async fn connect(dsn: &Dsn) -> anyhow::Result<Client> {
     let Server { config, tls } = Server::of(dsn)?;
     let (client, connection) = config
         .connect(tls)
