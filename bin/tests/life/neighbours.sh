@@ -32,6 +32,16 @@ ready 3 1
 soon ask "$(endpoint 3) dbname=wiki" 'INSERT INTO note VALUES (2)'
 soon ask "$(endpoint 1)" 'INSERT INTO note VALUES (2)'
 
+# Rows that cannot all come back are refused. Another database stands in for the restored server.
+old='CREATE TABLE up (id int PRIMARY KEY, v int); CREATE TABLE down (PRIMARY KEY (id)) INHERITS (up); INSERT INTO up VALUES (1, 1), (2, 2)'
+ask "$(admin 1 postgres)" "$old"
+sql 1 "$old; UPDATE up SET v = 0; DELETE FROM up WHERE id = 2; CREATE RULE never AS ON INSERT TO up DO INSTEAD NOTHING"
+back() { ctl 1 table restore --from "$(admin 1 postgres)" --dsn "$(admin 1)" --where true "$@"; }
+says 'other tables inherit' back up
+says 'has written 0 of 1 rows' back 'ONLY up' --confirm
+says 'do not show when they were written' back 'ONLY up' --changed-until '2020-01-01 00:00:00+00'
+says '1 were updated, 0 were inserted, and 1 that differ' back 'ONLY up' --changed-until "$(sql 1 'SELECT now()')" --confirm
+
 # The endpoint's configuration changes while it runs.
 cp n1.toml first.toml
 sql 1 "ALTER ROLE postgres PASSWORD 'secret'"
@@ -40,6 +50,16 @@ console() { ask "$(endpoint 1) user=postgres dbname=synapse_console" "$1"; }
 configure() { printf '%s\n' "$@" | sed '/^\[endpoint\]$/r /dev/stdin' first.toml >n1.toml; }
 configure 'pool-size = "many"'
 says 'was not reloaded' console RELOAD
+for wrong in '{ roles = ["all"], login = "reject" }]' '{ from = ["::ffff:127.0.0.1"], login = "reject" }]' $'{ login = "password" }]\nauth = "trust"'; do
+  configure "rules = [$wrong"
+  says 'was not reloaded' console RELOAD
+done
+configure 'rules = [{ roles = ["report"], databases = ["pgbouncer"], login = "reject" }, { login = "password" }]' 'wait-timeout = "4s"'
+console RELOAD
+says 'no rule' ask "$(endpoint 1) user=report dbname=synapse_console" 'SHOW VERSION'
+# A session of another database holds its server connection.
+tool() { { echo '\! touch opened'; soon test -e opened; { console 'SHOW SERVERS'; console PAUSE; } >&2 || true; } | psql "$(endpoint 1) dbname=postgres"; }
+says 'clerk|*pinned*the endpoint is not paused' tool
 configure 'threads = 2'
 says 'except for ?endpoint? threads' console RELOAD
 
@@ -74,6 +94,10 @@ console RELOAD
 says 'certificate authentication failed' ask "$(endpoint 1) user=report" SELECT
 says 'certificate authentication failed' ask "$(endpoint 1) user=report sslcert=server.crt sslkey=server.key" SELECT
 is report ask "$(endpoint 1) user=report sslcert=report.crt sslkey=report.key" 'SELECT user'
+
+cp server.crt ca.crt
+console RELOAD
+says 'alert' ask "$(endpoint 1) user=report sslmode=require sslcert=report.crt sslkey=report.key" SELECT
 
 configure 'proxy-from = ["127.0.0.1"]' 'rules = [{ from = ["192.0.2.0/24"], login = "password" }]'
 console RELOAD

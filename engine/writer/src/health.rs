@@ -198,11 +198,12 @@ impl Writer {
             .map(|(node, _)| *node);
         leaving
             .then(|| "it is drained".to_owned())
-            .or_else(|| (self.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
             .or_else(|| self.is_silent().then(|| "its server does not answer".to_owned()))
             .or_else(|| (self.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
             .or_else(|| self.cannot_rewind())
             .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
+            // It comes last, so it says that the node is well otherwise.
+            .or_else(|| (self.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
     }
 
     /// Why writes on this node fail or wait.

@@ -12,14 +12,14 @@ use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromServer, put};
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncReadExt, copy_bidirectional};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::Endpoint;
 use crate::cells::Cells;
-use crate::clients::{CANCEL_MAX, Client};
+use crate::clients::{Activity, CANCEL_MAX, Client};
 use crate::node_pools::{Access, NodePools};
 use crate::session::read_only;
 use crate::startup::Startup;
+use crate::{Endpoint, lock};
 
 /// Passes bytes on until either side ends, or another node is the writer.
 pub(crate) async fn run(
@@ -29,7 +29,12 @@ pub(crate) async fn run(
     (startup, key): (Startup, Option<Key>),
 ) -> Result<(), Error> {
     let (cell, patience) = (startup.cell.unwrap_or(CellName::MAIN), endpoint.config().wait_timeout);
-    let gate = |cells: &mut Cells| cells.of(cell).writing()?.general().cloned();
+    let gate = |cells: &mut Cells| match cells.paused {
+        true => None,
+        false => cells.of(cell).writing()?.general().cloned(),
+    };
+    let show = |activity| *lock(&client.activity) = (activity, Instant::now());
+    show(Activity::Waiting(None));
     let opened = timeout(patience, async {
         let node = endpoint.watch(gate).await;
         let slot = endpoint.slot(node.origin.node).await;
@@ -40,10 +45,15 @@ pub(crate) async fn run(
     let late = |_| {
         Problem::new(
             "57P03",
-            format!("the writer's server had no connection to spare within {patience:?}"),
+            format!("the endpoint was paused, or the writer's server had no connection to spare, for {patience:?}"),
         )
     };
     let (node, mut server) = opened.await.map_err(late)??;
+    show(Activity::Active {
+        pool: (node.origin.node, client.who.port),
+        server: server.pid(),
+        pinned: true,
+    });
     write_all(socket, &greeting(&node, &server, client, &startup.database)).await?;
     let (request, waker) = (
         server.cancel_request(),

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::config::endpoint::EndpointSection;
@@ -52,6 +53,8 @@ impl Endpoint {
         // The usual check of the same files keeps a certificate that is better than theirs.
         if (&old.certificate, &old.key, &old.client_ca) != (&new.certificate, &new.key, &new.client_ca) {
             *lock(&self.tls) = tls;
+        } else if let Some(tls) = &mut *lock(&self.tls) {
+            tls.reload(&new, SystemTime::now());
         }
         let mut configured = lock(&self.configured);
         configured.config = Arc::new(new.clone());

@@ -72,10 +72,9 @@ impl Plan {
     pub(super) fn still_holds(&self, reach: &Reach, drained: &[String]) -> anyhow::Result<()> {
         let (overview, mut obstacles) = look(reach, drained)?;
         let unfit = |node: &String| {
-            Some(format!(
-                "{node}: {}",
-                overview.nodes.get(node)?.as_ref()?.unfit.as_ref()?
-            ))
+            let why = overview.nodes.get(node)?.as_ref()?.unfit.as_ref()?;
+            // The restart may be what brings that setting in.
+            (!why.ends_with("priority is 0")).then(|| format!("{node}: {why}"))
         };
         obstacles.extend(self.fit.iter().filter(|node| !drained.contains(node)).filter_map(unfit));
         ensure!(obstacles.is_empty(), obstacles.join("; "));

@@ -6,6 +6,11 @@ use std::str::FromStr;
 use ipnet::IpNet;
 use serde::Deserialize;
 
+use super::endpoint::Auth;
+
+/// The names of an endpoint's console. Scripts that were written for PgBouncer use the second.
+pub const CONSOLE: [&str; 2] = ["synapse_console", "pgbouncer"];
+
 /// An address, or a range like `10.0.0.0/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
@@ -16,9 +21,11 @@ impl TryFrom<String> for Network {
 
     fn try_from(text: String) -> Result<Self, String> {
         let network = IpNet::from_str(&text).or_else(|_| IpAddr::from_str(&text).map(IpNet::from));
+        // No client would match an IPv4 address in IPv6's form.
+        let network = network.ok().filter(|it| it.addr() == it.addr().to_canonical());
         network
             .map(Network)
-            .map_err(|_| format!("{text:?}: expected an address, or a range like \"10.0.0.0/8\""))
+            .ok_or_else(|| format!("{text:?}: expected an address, or a range like \"10.0.0.0/8\""))
     }
 }
 
@@ -43,11 +50,26 @@ pub struct Rule {
     pub login: Login,
 }
 
+impl Rule {
+    /// Refuses what would silently mean something else than it seems to.
+    pub(super) fn check(&self, auth: Auth) -> Result<(), &'static str> {
+        if self.roles.iter().chain(&self.databases).flatten().any(|it| it == "all") {
+            return Err("[[endpoint.rules]] has no key word \"all\"; hint: leave that list out, and it matches all");
+        }
+        match self.login {
+            Login::Password | Login::Both if auth == Auth::Trust => {
+                Err("[[endpoint.rules]] ask for a password, and auth = \"trust\" checks none; hint: remove auth")
+            }
+            Login::Password | Login::Both | Login::Certificate | Login::Reject => Ok(()),
+        }
+    }
+}
+
 /// `login`
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Login {
-    /// What `auth` asks for.
+    /// Its password. Without rules, what `auth` asks for.
     Password,
     /// A certificate of `client-ca` whose common name is the role.
     Certificate,
@@ -67,7 +89,8 @@ impl Login {
                 .from
                 .as_ref()
                 .is_none_or(|all| all.iter().any(|it| it.contains(address)));
-            is_from && has(&rule.roles, role) && has(&rule.databases, database)
+            let is_console = CONSOLE.contains(&database) && CONSOLE.iter().any(|it| has(&rule.databases, it));
+            is_from && has(&rule.roles, role) && (is_console || has(&rule.databases, database))
         };
         match rules.iter().find(matches) {
             Some(rule) => rule.login,

@@ -221,9 +221,10 @@ impl EndpointSection {
             .iter()
             .chain(&self.read_listen)
             .any(|address| !address.ip().is_loopback());
-        if self.auth == Auth::Trust && on_network {
-            return Err("[endpoint] auth = \"trust\": expected loopback addresses only".to_owned());
+        if self.auth == Auth::Trust && (on_network || !self.proxy_from.is_empty()) {
+            return Err("[endpoint] auth = \"trust\": expected loopback addresses only, and no proxy-from".to_owned());
         }
+        self.rules.iter().try_for_each(|rule| rule.check(self.auth))?;
         if self.certificate.is_some() != self.key.is_some() || self.require_tls && self.key.is_none() {
             return Err("[endpoint] TLS needs both certificate and key".to_owned());
         }
