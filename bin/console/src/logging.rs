@@ -33,7 +33,7 @@ const DIVIDED: &[(&str, &[&str])] = &[
 ];
 
 /// These libraries say much that is of use to their authors alone. A filter that names them shows it.
-const QUIET: [&str; 2] = ["openraft", "foca"];
+const QUIET: [&str; 3] = ["openraft", "foca", "rmcp"];
 
 /// Logs to stderr: `info` and above, or what `SYNAPSE_LOG` says (`debug`, `synapse_engine_node=debug`, …).
 pub fn start(format: Format) {

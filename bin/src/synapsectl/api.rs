@@ -54,7 +54,7 @@ impl Reach {
         Ok(self.config.as_ref().or(installed.as_ref()).map(load).transpose()?)
     }
 
-    fn url(&self, path: &str) -> anyhow::Result<String> {
+    pub(crate) fn url(&self, path: &str) -> anyhow::Result<String> {
         let base = match (&self.api, self.config()?) {
             (Some(api), _) => api.clone(),
             (None, Some(config)) => format!("http://{}", config.api.listen),
@@ -82,6 +82,22 @@ impl Reach {
         };
         let token = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
         Ok(token.trim().to_owned())
+    }
+
+    /// The token's file, unless it is only that of a configuration.
+    pub(crate) fn named_token_file(&self) -> Option<PathBuf> {
+        let of_environment = || environment("SYNAPSE_TOKEN_FILE").map(PathBuf::from);
+        self.token_file.clone().or_else(of_environment)
+    }
+
+    /// Like [`Self::ask`], for what only the owner of a token may know.
+    pub(crate) fn ask_with_token<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        patience: Duration,
+    ) -> anyhow::Result<(T, String)> {
+        let (url, token) = (self.url(path)?, format!("Bearer {}", self.token()?));
+        reply(&url, agent(patience).get(&url).header("Authorization", token).call())?.parse()
     }
 
     /// Sends a GET request. An answer with any status counts as success.

@@ -3,8 +3,8 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use crate::{
-    api, apply, backup, cell, cert, conflict, demo, health, link, node, sandbox, schema, shard, status, table, upgrade,
-    verify, wait, writer,
+    api, apply, audit, backup, cell, cert, conflict, demo, health, link, mcp, node, role, sandbox, schema, shard,
+    status, table, token, upgrade, verify, wait, writer,
 };
 use synapse_bin_console::Output;
 
@@ -40,6 +40,13 @@ pub(crate) enum Command {
     Upgrade(upgrade::Upgrade),
     #[command(subcommand)]
     Backup(backup::Backup),
+    #[command(subcommand)]
+    Role(role::Role),
+    #[command(subcommand)]
+    Token(token::Token),
+    #[command(subcommand)]
+    Audit(audit::Audit),
+    Mcp(mcp::Mcp),
     /// Run a local cluster
     #[command(subcommand)]
     Sandbox(sandbox::Sandbox),
@@ -67,6 +74,10 @@ impl Command {
             Command::Node(command) => command.run(reach, output).await,
             Command::Writer(command) => command.run(reach, output),
             Command::Upgrade(command) => command.run(reach, output).await,
+            Command::Role(command) => command.run(output).await,
+            Command::Token(command) => command.run(reach, output),
+            Command::Audit(command) => command.run(reach, output),
+            Command::Mcp(command) => command.run(reach).await,
             Command::Sandbox(command) => command.run(output).await,
             Command::Demo(command) => command.run(output).await,
         }

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use synapse_bin_console::{Output, explain, narrate};
+use synapse_engine_audit::{Act, Audit};
 use synapse_engine_identity::NodeId;
 use synapse_engine_node::{Config, JoinToken, begin_cluster, has_identity, outline};
 use synapse_engine_provision::{Archives, Moment, Origin, Provision, Recovery, Setting, StoreUrl, Wanted};
@@ -160,6 +161,13 @@ impl Restore {
             let applied = provision.apply(!no_start).await;
             let config = applied
                 .context("the server is restored, and is no node yet; hint: mend the cause, and run this again")?;
+            let act = Act {
+                who: format!("user:{}", rustix::process::getuid().as_raw()),
+                ..Act::of_cluster("restore", recovery.summary())
+            };
+            Audit::of(&config.node.data_dir, config.node.name.as_str())
+                .record(act)
+                .await?;
             let next = begin(config, no_start)?;
             recovery.finish().map(|()| next)
         };

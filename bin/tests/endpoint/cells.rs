@@ -1,5 +1,6 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
+mod agents;
 mod applications;
 mod balance;
 mod bank;

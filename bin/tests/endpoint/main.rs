@@ -1,8 +1,10 @@
 //! Applications behind one address.
 #![cfg(test)]
 
+mod agents;
 #[path = "../applications/tools.rs"]
 mod applications;
+mod audit;
 mod cells;
 #[path = "../cluster/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "other tests use the rest of it")]
@@ -18,6 +20,7 @@ mod network;
 mod one_node;
 mod overlaps;
 mod prepared;
+mod presets;
 mod protocol;
 #[path = "../faults_on_postgres/proxy.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]

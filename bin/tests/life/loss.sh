@@ -32,6 +32,7 @@ ready 1
 steps_at_most 1 'the restore'
 has_tickets 1 archived
 is_whole 1
+says 'restore*done*"folder":"n2-' ctl 1 audit list --what restore
 says 'pgbench_tellers*first-write-wins' ctl 1 table list
 is '1|1|3' sql 1 'SELECT (SELECT count(*) FROM synapse.schema_versions), (SELECT count(*) FROM synapse.displaced), id FROM seat'
 writes_go_on

@@ -102,6 +102,12 @@ impl State {
         self.settings.get(name).map(String::as_str)
     }
 
+    /// The settings whose names begin so, each with the rest of its name.
+    pub fn settings_below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let all = self.settings.iter();
+        all.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
+    }
+
     /// Authorities and certificates.
     #[must_use]
     pub const fn trust(&self) -> &Trust {

@@ -64,6 +64,7 @@ pub struct Membership {
     pub(crate) away: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) writer: OnceLock<Weak<dyn Respondent>>,
     pub(crate) shards: OnceLock<Weak<dyn Respondent>>,
+    pub(crate) audit: OnceLock<Weak<dyn Respondent>>,
 }
 
 impl fmt::Debug for Membership {
@@ -103,6 +104,7 @@ impl Membership {
             away: Mutex::default(),
             writer: OnceLock::new(),
             shards: OnceLock::new(),
+            audit: OnceLock::new(),
             shared,
             keys,
         })
@@ -458,6 +460,7 @@ impl Addressee for Membership {
                 Some(Question::EnterCell(cell, entrant)) => self.admit(from, cell, entrant).await,
                 Some(Question::Writer(question)) => respond(&self.writer, from, question).await,
                 Some(Question::Shards(question)) => respond(&self.shards, from, question.into()).await,
+                Some(Question::Audit(question)) => respond(&self.audit, from, question).await,
                 None => Reply::Unknown,
             };
             encode(&reply)

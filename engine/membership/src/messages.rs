@@ -21,12 +21,14 @@ pub(crate) enum Question {
     EnterCell(CellName, Entrant),
     /// A question about shards, from a member of any cell. It is answered with [`Reply::Log`].
     Shards(Bytes),
+    /// A question about the audit log, from a member of any cell. It is answered with [`Reply::Log`].
+    Audit(Vec<u8>),
 }
 
 /// The answer to a question.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    /// The answer of the metadata log, about the writer, or about shards.
+    /// The answer of the metadata log, or of another part of the daemon.
     Log(Vec<u8>),
     /// Its place in the cluster.
     Standing(Standing),

@@ -27,6 +27,19 @@ impl Membership {
         self.shards.set(answers).expect("a daemon has one part for moves");
     }
 
+    /// Registers, once, what answers about the audit log.
+    pub fn audit_answered_by(&self, answers: Weak<dyn Respondent>) {
+        self.audit.set(answers).expect("a daemon has one audit log");
+    }
+
+    /// Asks another node, of any cell.
+    ///
+    /// # Errors
+    /// Why there is no answer.
+    pub async fn ask_about_audit(&self, to: Origin, question: Vec<u8>, patience: Duration) -> Result<Vec<u8>, String> {
+        answer(to, self.ask(to, &Question::Audit(question), patience).await?)
+    }
+
     /// Asks another node.
     ///
     /// # Errors

@@ -30,18 +30,25 @@ impl Membership {
     pub fn set<'a>(&'a self, name: &'a str, was: Option<&'a str>, value: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             if self.setting(name).await?.as_deref() == was {
-                let set = Command::Set {
-                    name: name.to_owned(),
-                    value: Some(value.to_owned()),
-                };
-                self.open_log()
-                    .ok_or(Error::Stopping)?
-                    .propose(vec![set], PATIENCE)
-                    .await
-                    .map_err(failed)?;
+                self.put(name, Some(value)).await?;
                 self.setting(name).await?;
             }
             Ok(())
+        })
+    }
+
+    /// Changes a setting, or removes it, whatever it was.
+    ///
+    /// # Errors
+    /// When no majority answers.
+    pub fn put<'a>(&'a self, name: &'a str, value: Option<&'a str>) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let set = Command::Set {
+                name: name.to_owned(),
+                value: value.map(str::to_owned),
+            };
+            let log = self.open_log().ok_or(Error::Stopping)?;
+            log.propose(vec![set], PATIENCE).await.map(drop).map_err(failed)
         })
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_apply::applying::Applying;
+use synapse_engine_audit::Audit;
 use synapse_engine_capture::Heard;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::Answers;
@@ -17,6 +18,7 @@ use synapse_shard_mover::Moves;
 use tokio::sync::watch;
 
 use crate::answer::OpenCopy;
+use crate::audit::Auditor;
 use crate::backups::Backups;
 use crate::status::SlotWatch;
 
@@ -31,6 +33,7 @@ pub(crate) struct Daemon {
     pub(crate) schema: Arc<synapse_engine_schema::Changes>,
     pub(crate) writer: Arc<Writer>,
     pub(crate) moves: Arc<Moves>,
+    pub(crate) auditor: Arc<Auditor>,
     /// The address for applications, if this node has one.
     pub(crate) endpoint: Option<Arc<Endpoint>>,
     /// The certificates and the key for the links.
@@ -45,7 +48,7 @@ pub(crate) struct Daemon {
 
 impl Daemon {
     /// Makes the parts of a node. From then on requests to this node are answered.
-    pub(crate) fn new(shared: Arc<Shared>, keys: Arc<Keys>) -> Arc<Daemon> {
+    pub(crate) fn new(shared: Arc<Shared>, keys: Arc<Keys>, audit: Audit) -> Arc<Daemon> {
         let heard = Arc::new(Heard::default());
         let membership = Membership::new(Arc::clone(&shared), Arc::clone(&keys));
         let writer = Writer::new(Arc::clone(&shared), Arc::clone(&membership));
@@ -54,6 +57,7 @@ impl Daemon {
             addresses: shared.config.cluster.join.clone(),
             own: Some(Arc::clone(&writer) as _),
             file: shared.config.file.clone(),
+            audit: audit.clone(),
         };
         let listens = shared
             .config
@@ -63,6 +67,7 @@ impl Daemon {
         let daemon = Arc::new(Daemon {
             endpoint: listens.map(|config| Endpoint::new(config, cluster)),
             moves: Moves::new(Arc::clone(&shared), Arc::clone(&membership), Arc::clone(&writer)),
+            auditor: Auditor::new(audit, Arc::clone(&shared), Arc::clone(&membership)),
             writer,
             applying: Arc::new(Applying::new(Arc::clone(&shared))),
             sequences: Arc::new(Sequences::new(Arc::clone(&shared), Arc::clone(&heard))),

@@ -1,5 +1,7 @@
-//! The HTTP API on loopback. Reading needs no token, changes do.
+//! The HTTP API on loopback. `access` says which routes need a token.
 
+mod access;
+mod audit;
 mod backups;
 mod certificates;
 mod check;
@@ -24,6 +26,7 @@ mod verify;
 mod writer;
 
 use std::future::IntoFuture;
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::middleware::{from_fn, from_fn_with_state};
@@ -34,7 +37,7 @@ use tokio::net::TcpListener;
 
 use crate::daemon::Daemon;
 use crate::status::Reports;
-use routes::{Route, ask, change, document, get};
+use routes::{Route, ask, change, document, get, given};
 
 /// What the handlers share.
 #[derive(Debug)]
@@ -62,9 +65,12 @@ pub(crate) async fn run(
     let shared = &daemon.shared;
     let stopping = shared.shutdown.clone().cancelled_owned();
     // A bare router would be copied for each connection.
-    let serving = axum::serve(listener, router(Arc::clone(&api)).into_make_service())
-        .with_graceful_shutdown(stopping)
-        .into_future();
+    let serving = axum::serve(
+        listener,
+        router(Arc::clone(&api)).into_make_service_with_connect_info::<SocketAddr>(),
+    )
+    .with_graceful_shutdown(stopping)
+    .into_future();
     let monitoring = OptionFuture::from(monitoring.map(|listener| monitoring::serve(Arc::clone(&api), listener)));
     let monitoring = shared.shutdown.run_until_cancelled(monitoring);
     let (served, ..) = tokio::join!(serving, monitoring, daemon.slot.run(shared));
@@ -83,7 +89,8 @@ fn router(api: Arc<Api>) -> Router {
     questions
         .into_iter()
         .fold(Router::new(), serve)
-        .merge(changes.layer(from_fn_with_state(Arc::clone(&api), token::require)))
+        .layer(from_fn_with_state(Arc::clone(&api), access::question))
+        .merge(changes.layer(from_fn_with_state(Arc::clone(&api), access::change)))
         .route("/v1/openapi.json", axum::routing::get(async || Json(document)))
         .fallback(failure::nothing_here)
         .layer(from_fn(host::require))
@@ -100,6 +107,7 @@ fn routes() -> Vec<Route> {
         of_backups(),
         of_the_writer(),
         of_shards(),
+        of_access(),
     ];
     parts.into_iter().flatten().collect()
 }
@@ -325,6 +333,31 @@ fn of_backups() -> Vec<Route> {
             "/v1/backups",
             "The backups in the archive, with their recovery windows",
             backups::list,
+        ),
+    ]
+}
+
+fn of_access() -> Vec<Route> {
+    vec![
+        given::<token::Caller>("/v1/token", "The name and the scope of this request's token"),
+        get("/v1/tokens", "The named tokens", token::list),
+        change("/v1/tokens/create", "Creates a named token", token::create),
+        change("/v1/tokens/revoke", "Revokes a named token on all nodes", token::revoke),
+        ask("/v1/audit", "The latest entries of all nodes' audit logs", audit::list)
+            .with("since", "only those since then: a time in UTC, or a duration")
+            .with("before", "only those before then")
+            .with("who", "only those of this token or role")
+            .with("what", "only acts whose name begins with this")
+            .with_number("limit", "how many at most"),
+        get(
+            "/v1/audit/verify",
+            "Whether an entry was changed or removed",
+            audit::verify,
+        ),
+        change(
+            "/v1/audit/restore",
+            "Records a step of a restore of rows",
+            audit::restore,
         ),
     ]
 }

@@ -23,6 +23,7 @@
 mod admin;
 mod answer;
 mod archive;
+mod audit;
 mod backups;
 mod daemon;
 mod detach;
@@ -39,6 +40,7 @@ mod removed;
 mod run;
 mod standalone;
 mod status;
+mod tokens;
 
 pub use admin::{admin_script, run_admin_script};
 pub use archive::store_misfit;

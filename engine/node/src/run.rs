@@ -9,6 +9,7 @@ use futures_util::future::{BoxFuture, OptionFuture, join};
 use synapse_engine_apply::conflicts;
 use synapse_engine_apply::left_behind;
 use synapse_engine_apply::orphans;
+use synapse_engine_audit::Audit;
 use synapse_engine_capture::prune;
 use synapse_engine_capture::sync;
 use synapse_engine_identity::Origin;
@@ -70,8 +71,10 @@ pub fn run(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> 
 }
 
 async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload: Arc<Notify>) -> Result<(), Error> {
+    // It outlives a resync. Nothing is written before the journal's lock shows that this is the directory's only daemon.
+    let audit = Audit::of(&config.node.data_dir, config.node.name.as_str());
     loop {
-        let again = match run_once(config.clone(), &shutdown, Arc::clone(&reload)).await {
+        let again = match run_once(config.clone(), &audit, &shutdown, Arc::clone(&reload)).await {
             // Most parts wait for room where they are. One that cannot has ended the run, and all is opened again.
             Err(error) if error.is_disk_full() => {
                 tracing::error!(%error, "the disk of the data directory is full; starting again; hint: {MAKE_ROOM}");
@@ -90,7 +93,12 @@ async fn run_until_shutdown(config: Config, shutdown: CancellationToken, reload:
 }
 
 /// Runs a node until `stop`, or until an operator has it join again. Returns whether it has to join again.
-async fn run_once(mut config: Config, stop: &CancellationToken, reload: Arc<Notify>) -> Result<bool, Error> {
+async fn run_once(
+    mut config: Config,
+    audit: &Audit,
+    stop: &CancellationToken,
+    reload: Arc<Notify>,
+) -> Result<bool, Error> {
     let shutdown = CancellationToken::new();
     // This is checked before anything is made under a name that may be wrong.
     let keys = Arc::new(identity::load(&mut config)?);
@@ -127,7 +135,7 @@ async fn run_once(mut config: Config, stop: &CancellationToken, reload: Arc<Noti
         shutdown: shutdown.clone(),
         config,
     };
-    let daemon = Daemon::new(Arc::new(Shared::new(parts)?), Arc::clone(&keys));
+    let daemon = Daemon::new(Arc::new(Shared::new(parts)?), Arc::clone(&keys), audit.clone());
     let shared = &daemon.shared;
     tracing::info!(node = %me, cluster = %shared.config.cluster.name, "started");
     let tasks = TaskTracker::new();
@@ -210,6 +218,7 @@ async fn live(
         membership,
         ..
     } = &**daemon;
+    tasks.spawn(crate::audit::run(Arc::clone(daemon)));
     // A backup that is asked for while the server is away has to fail, not to wait.
     report_failure(tasks, failed, tokio::spawn(backups::run(Arc::clone(daemon))));
     let Some(major) = prepared(shared).await else {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_audit::Audit;
 use synapse_engine_identity::{Incarnation, Origin};
 use synapse_engine_local::config::endpoint::Standalone;
 use synapse_engine_local::error::Error;
@@ -42,6 +43,7 @@ pub fn run_endpoint(
                 addresses: config.cluster.join,
                 own: None,
                 file: config.file,
+                audit: Audit::of(&config.node.data_dir, config.node.name.as_str()),
             },
         );
         tokio::spawn(reload_files(

@@ -1,7 +1,8 @@
 //! What one command does for an operator: a server becomes a node, a cluster comes back, or rows do (decision 35).
 //!
 //! *What it is.* [`Provision`] looks at a server as a superuser, says what it would change, and changes it. [`Recovery`] brings a
-//! server back from the archives of its cluster. [`Rows`] puts a table's rows back as they were at a moment.
+//! server back from the archives of its cluster. [`Rows`] puts a table's rows back as they were at a moment. [`Roles`] makes
+//! roles from presets.
 //!
 //! *The picture.*
 //!
@@ -24,6 +25,7 @@ mod draft;
 mod look;
 mod plan;
 mod recovery;
+mod roles;
 mod rows;
 mod scratch;
 mod server;
@@ -33,6 +35,7 @@ pub use archives::Archives;
 pub use look::Provision;
 pub use plan::Plan;
 pub use recovery::Recovery;
+pub use roles::{Preset, PresetRole, Roles};
 pub use rows::{Rows, RowsPlan, Source};
 pub use synapse_backup_catalog::target::Moment;
 pub use synapse_backup_store::StoreUrl;

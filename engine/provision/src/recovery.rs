@@ -53,6 +53,17 @@ impl Recovery {
         plan
     }
 
+    /// For the audit log. The store's address may hold a secret.
+    #[must_use]
+    pub fn summary(&self) -> serde_json::Value {
+        let Chosen { nameplate, restore, .. } = &self.chosen;
+        serde_json::json!({
+            "folder": nameplate.as_ref().map(|it| &it.folder),
+            "end": restore.plan().end.to_string(),
+            "last_commit": restore.last().map(|it| Moment(it).to_string()),
+        })
+    }
+
     fn mark(&self) -> String {
         format!("{} {}", self.chosen.url, self.chosen.restore.plan().end)
     }

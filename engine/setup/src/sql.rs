@@ -93,7 +93,7 @@ const FACTS: &str = include_str!("../sql/facts.sql");
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 20] = [
+const DDL: [&str; 22] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
@@ -113,6 +113,8 @@ const DDL: [&str; 20] = [
     include_str!("../sql/ddl/roles.sql"),
     include_str!("../sql/ddl/role_replay.sql"),
     include_str!("../sql/ddl/history.sql"),
+    include_str!("../sql/ddl/audit.sql"),
+    include_str!("../sql/ddl/presets.sql"),
     include_str!("../sql/join.sql"),
 ];
 /// Their event triggers, and what everybody may call.
@@ -129,7 +131,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
-    synapse.begin_history, synapse.catch_up, synapse.take_history";
+    synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings";
 
 /// All that only a superuser can create, but for the publication.
 pub(crate) fn objects() -> String {

@@ -4,6 +4,8 @@ mod show;
 
 use std::time::Duration;
 
+use serde_json::json;
+use synapse_engine_audit::{Act, Outcome};
 use synapse_shard_gate::Role;
 use synapse_shard_pool::{Error, read_message, write_all};
 use synapse_shard_relay::Problem;
@@ -12,10 +14,9 @@ use synapse_wal_client::Duplex;
 use tokio::time::{Instant, sleep};
 
 use crate::Endpoint;
+use crate::agent::unrecorded;
 use crate::clients::Activity;
 
-/// Scripts that were written for PgBouncer use the second.
-pub(crate) const NAMES: [&str; 2] = ["synapse_console", "pgbouncer"];
 const HELP: &str = "SHOW POOLS|CLIENTS|SERVERS|STATS|STATS_TOTALS|DATABASES|LISTS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RELOAD, RECONNECT, KILL, KILL_CLIENT id";
 const PARAMETERS: [&str; 5] = [
     "server_version\x0014.0 (SynapseDB console)",
@@ -51,11 +52,43 @@ struct Console<'a> {
     out: Vec<u8>,
 }
 
+/// A session that the endpoint answers by itself.
+pub(crate) struct Talk {
+    /// What goes out before the next command is read.
+    pub(crate) out: Vec<u8>,
+}
+
+impl Talk {
+    pub(crate) fn begin() -> Talk {
+        let mut out = Vec::new();
+        for parameter in PARAMETERS {
+            put(&mut out, FromServer::ParameterStatus, &[parameter.as_bytes(), b"\0"]);
+        }
+        put(&mut out, FromServer::BackendKeyData, &[&[0; 8]]);
+        Talk { out }
+    }
+
+    /// The next simple query. `None` when the client leaves.
+    pub(crate) async fn next(&mut self, socket: &mut Box<dyn Duplex>) -> Result<Option<String>, Error> {
+        loop {
+            put(&mut self.out, FromServer::ReadyForQuery, &[b"I"]);
+            write_all(socket, &std::mem::take(&mut self.out)).await?;
+            match read_message(socket).await? {
+                (FromClient::Query, body) => return Ok(Some(String::from_utf8_lossy(text(&body).0).into_owned())),
+                (FromClient::Terminate, _) => return Ok(None),
+                (FromClient::Sync, _) => {}
+                _ => refuse_until_sync(socket).await?,
+            }
+        }
+    }
+}
+
+/// `client` says who it is, and from where.
 pub(crate) async fn run(
     endpoint: &Endpoint,
     socket: &mut Box<dyn Duplex>,
-    name: &str,
-    role: &Role,
+    (name, role): (&str, &Role),
+    client: Act,
     database: &str,
 ) -> Result<(), Error> {
     let lacks = |group| {
@@ -67,48 +100,50 @@ pub(crate) async fn run(
     if !role.monitors {
         return Err(lacks("pg_monitor").into());
     }
-    let mut console = Console {
-        endpoint,
-        database,
-        out: Vec::new(),
-    };
-    PARAMETERS.iter().for_each(|parameter| {
-        put(
-            &mut console.out,
-            FromServer::ParameterStatus,
-            &[parameter.as_bytes(), b"\0"],
-        )
-    });
-    put(&mut console.out, FromServer::BackendKeyData, &[&[0; 8]]);
-    loop {
-        put(&mut console.out, FromServer::ReadyForQuery, &[b"I"]);
-        write_all(socket, &std::mem::take(&mut console.out)).await?;
-        let command = match read_message(socket).await? {
-            (FromClient::Query, body) => String::from_utf8_lossy(text(&body).0).to_uppercase(),
-            (FromClient::Terminate, _) => return Ok(()),
-            (FromClient::Sync, _) => continue,
-            _ => {
-                refuse_until_sync(socket).await?;
-                continue;
-            }
+    let mut talk = Talk::begin();
+    while let Some(command) = talk.next(socket).await? {
+        let mut console = Console {
+            endpoint,
+            database,
+            out: Vec::new(),
         };
+        let command = command.to_uppercase();
         let words: Vec<&str> = command.trim_end().trim_end_matches(';').split_whitespace().collect();
         let done = match words[..] {
             ["SHOW", what] => console.show(what).ok_or_else(unknown),
             [] => Ok(()),
             ["SET", ref rest @ ..] => set(rest),
-            _ if !role.signals => Err(lacks("pg_signal_backend")),
+            _ if !role.signals => {
+                if let Some(act) = act(&client, &words) {
+                    endpoint.cluster.audit.note_refusal(act.ended(Outcome::Refused));
+                }
+                Err(lacks("pg_signal_backend"))
+            }
             _ => console
-                .command(&words)
+                .recorded(&client, &words)
                 .await
                 .inspect(|()| tracing::info!(role = name, command, "a command of the console was carried out")),
         };
+        talk.out = console.out;
         match (done, words.first()) {
-            (Ok(()), Some(word)) => put(&mut console.out, FromServer::CommandComplete, &[word.as_bytes(), b"\0"]),
-            (Ok(()), None) => put(&mut console.out, FromServer::EmptyQuery, &[]),
-            (Err(problem), _) => put(&mut console.out, FromServer::Error, &[&problem.body("ERROR")]),
+            (Ok(()), Some(word)) => put(&mut talk.out, FromServer::CommandComplete, &[word.as_bytes(), b"\0"]),
+            (Ok(()), None) => put(&mut talk.out, FromServer::EmptyQuery, &[]),
+            (Err(problem), _) => put(&mut talk.out, FromServer::Error, &[&problem.body("ERROR")]),
         }
     }
+    Ok(())
+}
+
+/// Only for a command that [`HELP`] names: other text may be a statement with a password that was meant for a server.
+fn act(client: &Act, words: &[&str]) -> Option<Act> {
+    let word = words
+        .first()
+        .filter(|word| HELP.split([',', ' ']).any(|it| it == **word))?;
+    Some(Act {
+        what: format!("console.{}", word.to_lowercase()),
+        detail: json!({ "client": words.get(1).and_then(|it| it.parse::<u64>().ok()) }),
+        ..client.ended(Outcome::Begun)
+    })
 }
 
 async fn refuse_until_sync(socket: &mut Box<dyn Duplex>) -> std::io::Result<()> {
@@ -143,6 +178,14 @@ fn unknown() -> Problem {
 }
 
 impl Console<'_> {
+    async fn recorded(&self, client: &Act, words: &[&str]) -> Result<(), Problem> {
+        let (audit, act) = (&self.endpoint.cluster.audit, act(client, words).ok_or_else(unknown)?);
+        audit.record(act.clone()).await.map_err(unrecorded)?;
+        let done = self.command(words).await;
+        audit.note(act.ended(if done.is_ok() { Outcome::Done } else { Outcome::Failed }));
+        done
+    }
+
     async fn command(&self, words: &[&str]) -> Result<(), Problem> {
         let words = match words {
             [_, database] if database.trim_matches('"') == self.database.to_uppercase() => &words[..1],

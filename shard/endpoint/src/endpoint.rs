@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
+use synapse_engine_audit::Audit;
 use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::EndpointSection;
 use synapse_engine_local::config::reload::File;
@@ -53,6 +54,8 @@ pub struct Cluster {
     pub own: Option<Arc<dyn Node>>,
     /// What it reads again when it is told to.
     pub file: Option<File>,
+    /// Where it records refused logins, commands of the console, and agents' calls.
+    pub audit: Audit,
 }
 
 /// An address for applications.

@@ -17,6 +17,7 @@
 //!
 //! *Where to start.* `session`.
 
+mod agent;
 mod balance;
 mod borrow;
 mod catalog;

@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use serde_json::json;
+use synapse_engine_audit::{Act, Outcome};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::config::access::Login as Proof;
+use synapse_engine_local::config::access::{CONSOLE, Login as Proof};
 use synapse_engine_local::config::endpoint::Auth;
 use synapse_shard_gate::{Answer, NodeRequest, Report, Role};
 use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
@@ -24,7 +26,7 @@ use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
 use crate::tls::Tls;
 use crate::user::User;
-use crate::{Endpoint, console, lock, other_database, proxy};
+use crate::{Endpoint, agent, console, lock, other_database, proxy};
 
 /// How long a client may take for each half of its login.
 const LOGIN_MAX: Duration = Duration::from_secs(15);
@@ -42,7 +44,7 @@ struct Login<'a> {
 
 /// Where a client goes that has proven who it is.
 enum Admitted {
-    /// It has used the console, and left.
+    /// The endpoint has answered it by itself, and it has left.
     Console,
     Cluster(Arc<User>),
     OtherDatabase(Option<Key>),
@@ -80,6 +82,7 @@ pub(crate) async fn admit(
         certified,
         address,
     };
+    let attempt = startup.as_ref().ok().map(|it| login.attempt(it));
     match login.enter(startup, port, max).await {
         Ok(None) => Ok(None),
         Ok(Some((client, user, startup))) => {
@@ -96,6 +99,10 @@ pub(crate) async fn admit(
         Err(Error::Refused(problem)) => {
             tracing::info!(%address, why = problem.message, "the endpoint has refused a client");
             endpoint.metrics.refused.add(1);
+            if let Some(mut attempt) = attempt {
+                attempt.detail["why"] = problem.message.as_str().into();
+                endpoint.cluster.audit.note_refusal(attempt);
+            }
             login
                 .say(FromServer::Error, &[&problem.body("FATAL")])
                 .await
@@ -109,6 +116,17 @@ impl Login<'_> {
         let mut message = Vec::new();
         put(&mut message, tag, parts);
         write_all(&mut self.socket, &message).await
+    }
+
+    /// The audit entry of this login, if it is refused.
+    fn attempt(&self, startup: &Startup) -> Act {
+        Act {
+            who: format!("role:{}", startup.role),
+            from: Some(self.address.to_string()),
+            what: "login".to_owned(),
+            detail: json!({ "database": startup.database }),
+            outcome: Outcome::Refused,
+        }
     }
 
     async fn enter(
@@ -172,7 +190,8 @@ impl Login<'_> {
 
     async fn check(&mut self, startup: &Startup, port: Access) -> Result<Admitted, Error> {
         let (endpoint, name) = (self.endpoint, &startup.role);
-        let (config, is_console) = (endpoint.config(), console::NAMES.contains(&startup.database.as_str()));
+        let (config, is_console) = (endpoint.config(), CONSOLE.contains(&startup.database.as_str()));
+        let records = startup.settings.get("synapse.audit").is_some();
         write_all(&mut self.socket, &startup.negotiation).await?;
         let proof = self.rule(startup)?;
         // With this SQLSTATE, before the password, libpq goes on to its next host.
@@ -189,7 +208,7 @@ impl Login<'_> {
         }
         let found = timeout(
             config.wait_timeout.min(config.failover_after * FAILOVER),
-            look_up(endpoint, cell, name, (!is_console).then_some(port)),
+            look_up(endpoint, cell, name, (!is_console && !records).then_some(port)),
         )
         .await;
         let (report, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
@@ -218,15 +237,14 @@ impl Login<'_> {
             );
         }
         self.say(FromServer::Authentication, &[&[0; 4]]).await?;
-        if is_console {
-            return console::run(endpoint, &mut self.socket, name, &role, database)
-                .await
-                .map(|()| Admitted::Console);
+        let client = self.attempt(startup);
+        match (is_other, is_console, records) {
+            (true, ..) => return Ok(Admitted::OtherDatabase(key)),
+            (false, true, _) => console::run(endpoint, &mut self.socket, (name, &role), client, database).await?,
+            (false, false, true) => agent::run(&endpoint.cluster.audit, &mut self.socket, client).await?,
+            (false, false, false) => return Ok(Admitted::Cluster(endpoint.signed_in(name, role, report.origin, key))),
         }
-        Ok(match is_other {
-            true => Admitted::OtherDatabase(key),
-            false => Admitted::Cluster(endpoint.signed_in(name, role, report.origin, key)),
-        })
+        Ok(Admitted::Console)
     }
 
     async fn verify(&mut self, name: &str, role: Option<&Role>) -> Result<Key, Error> {

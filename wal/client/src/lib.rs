@@ -16,8 +16,9 @@
 //! their offset. Reading events and sending statuses are cancel-safe and do not wait for one another. No reported
 //! position goes back. No text shows a password. No process-wide TLS default is used or needed.
 //!
-//! *What it is not.* It does not decode WAL or pgoutput, decides nothing about positions, does not reconnect, and is no
-//! client for ordinary SQL: those sessions take their parameters and their TLS from the same [`Dsn`].
+//! *What it is not.* It does not decode WAL or pgoutput, decides nothing about positions, and does not reconnect.
+//! Ordinary sessions use `tokio-postgres`, with the same [`Dsn`]. Only [`Connection::execute`] is here, because that driver gives
+//! no results as text, and holds a row of any size.
 //!
 //! *Where to start.* [`Dsn`], then [`Connection::connect`], then [`Connection::start_logical`].
 
@@ -40,7 +41,9 @@ pub use command::{
     CreatedSlot, LogicalSlot, LogicalStart, OriginFilter, PhysicalSlot, PhysicalStart, SlotLife, SlotSnapshot,
     SlotState, Started, Streaming, SystemIdentity, TimelineHistory, WhileActive,
 };
-pub use connection::{Connection, DecodingMemory, Kind, ResultSet, ServerVersion, Session};
+pub use connection::{
+    Column, Connection, Cut, DecodingMemory, Kind, Parameter, ResultSet, Rows, RowsMax, ServerVersion, Session,
+};
 pub use dsn::{
     CONNECT_TIMEOUT_DEFAULT, ChannelBinding, Dsn, Endpoint, Keepalive, Password, RootCertificates, SslMode,
     SslNegotiation, TargetSession,

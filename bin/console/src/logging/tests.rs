@@ -2,8 +2,8 @@ use super::with_parts;
 
 #[test]
 fn a_filter_of_version_0_1_0_shows_what_it_did() {
-    assert_eq!(with_parts("info"), "openraft=off,foca=off,info");
-    assert_eq!(with_parts("openraft=debug"), "foca=off,openraft=debug");
+    assert_eq!(with_parts("info"), "openraft=off,foca=off,rmcp=off,info");
+    assert_eq!(with_parts("openraft=debug"), "foca=off,rmcp=off,openraft=debug");
     let filter = with_parts("warn,synapse_engine_node=debug");
     for part in [
         "synapse_engine_capture=debug",
@@ -17,7 +17,7 @@ fn a_filter_of_version_0_1_0_shows_what_it_did() {
     assert!(filter.contains("synapse_engine_capture::capture=trace"), "{filter}");
     assert_eq!(
         with_parts("synapse_engine_apply=off"),
-        "openraft=off,foca=off,synapse_engine_session=off,synapse_engine_apply=off"
+        "openraft=off,foca=off,rmcp=off,synapse_engine_session=off,synapse_engine_apply=off"
     );
 }
 

@@ -3,8 +3,12 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::Args;
-use synapse_bin_console::{Output, explain};
+use serde::de::IgnoredAny;
+use serde_json::json;
+use synapse_bin_console::{Output, explain, narrate};
+use synapse_engine_audit::Outcome;
 use synapse_engine_node::{Dsn, folder_of};
 use synapse_engine_provision::{Archives, Moment, Rows, Source, StoreUrl};
 
@@ -17,7 +21,7 @@ use crate::exit::{Exit, Failure};
 /// inserted since stay. Triggers fire, and constraints hold, as for any write.
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// The table, with or without its schema
+    /// The table, with or without its schema. One that others inherit from is named as 'ONLY parent'
     table: String,
     /// The moment, like '2026-12-17 15:18:00+01'
     #[arg(long, value_name = "TIME", required_unless_present = "from")]
@@ -31,9 +35,12 @@ pub(crate) struct Restore {
     /// Set only these columns, and bring no deleted row back
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     columns: Vec<String>,
-    /// Leave rows alone that were written after this time
+    /// Leave rows alone that were written after this time, and those that are deleted
     #[arg(long, value_name = "TIME")]
     changed_until: Option<Moment>,
+    /// Bring deleted rows back all the same, whenever they were deleted
+    #[arg(long, requires = "changed_until", conflicts_with = "columns")]
+    with_deleted: bool,
     /// Read the old rows from this server, which you have restored yourself
     #[arg(long, value_name = "DSN", conflicts_with_all = ["at", "store", "folder"])]
     from: Option<String>,
@@ -60,17 +67,40 @@ pub(crate) struct Restore {
 impl Restore {
     pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
         let (live, source) = (parsed("--dsn", &self.dsn)?, self.source(reach)?);
+        let at = self.at.map(|it| it.to_string());
+        let table = self.table.clone();
+        let record = |stage: Outcome, rows: Option<u64>| {
+            let step = json!({ "table": table, "at": at, "stage": stage, "rows": rows });
+            let recorded = self
+                .confirm
+                .then(|| reach.change::<IgnoredAny>("/v1/audit/restore", &step));
+            recorded.transpose().map(drop)
+        };
+        record(Outcome::Begun, None).context("no row was written, because a daemon has to record the restore")?;
         let rows = Rows {
             table: self.table,
             condition: self.condition,
             columns: self.columns,
             changed_until: self.changed_until,
+            with_deleted: self.with_deleted,
         };
         // The scratch server is removed after ^C, too.
         let plan = tokio::select! {
-            plan = rows.restore(&live, &source, self.confirm) => plan.map_err(|error| Failure::new(Exit::No, explain(&error)))?,
-            _ = tokio::signal::ctrl_c() => return Ok(Exit::INTERRUPTED.into()),
+            plan = rows.restore(&live, &source, self.confirm) => Some(plan),
+            _ = tokio::signal::ctrl_c() => None,
         };
+        let recorded = match &plan {
+            Some(Ok(plan)) => record(Outcome::Done, Some(plan.updated + plan.inserted)),
+            Some(Err(_)) => record(Outcome::Failed, None),
+            None => record(Outcome::Unknown, None),
+        };
+        if let Err(error) = recorded {
+            narrate(&format!("warning: the end of the restore is not recorded: {error:#}"));
+        }
+        let Some(plan) = plan else {
+            return Ok(Exit::INTERRUPTED.into());
+        };
+        let plan = plan.map_err(|error| Failure::new(Exit::No, explain(&error)))?;
         output.print(&plan, || plan.to_string())?;
         match plan.done || plan.updated + plan.inserted == 0 {
             true => Ok(Exit::Done.into()),

@@ -40,7 +40,7 @@ impl Failure {
         Failure::new(StatusCode::UNAUTHORIZED, error)
     }
 
-    /// 403: the request is for a foreign name.
+    /// 403: the request is for a foreign name, or beyond its token's scope.
     pub(crate) fn forbidden(error: impl ToString) -> Self {
         Failure::new(StatusCode::FORBIDDEN, error)
     }

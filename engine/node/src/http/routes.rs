@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::rejection::{JsonRejection, QueryRejection};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{self, MethodRouter};
+use axum::{Extension, Json};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
@@ -96,6 +97,15 @@ where
 {
     let serves = routing::get(async move |state: State<Arc<Api>>| handler(state).await);
     Route::new(path, false, what, serves, (A::describe, A::describe_others))
+}
+
+/// A question for what has been found out on the request's way.
+pub(super) fn given<T: JsonSchema + Serialize + Clone + Send + Sync + 'static>(
+    path: &'static str,
+    what: &'static str,
+) -> Route {
+    let serves = routing::get(async |Extension(found): Extension<T>| Json(found));
+    Route::new(path, false, what, serves, (as_json::<T>, as_json::<Body>))
 }
 
 /// A question with parameters.
@@ -194,8 +204,9 @@ impl Route {
         if let Some(takes) = self.takes {
             operation["requestBody"] = json!({ "required": true, "content": takes(schemas) });
         }
-        if self.changes {
+        if let Some(scope) = super::access::needed(self.path, self.changes) {
             operation["security"] = json!([{ "token": [] }]);
+            operation["x-scope"] = json!(scope);
         }
         operation
     }
@@ -217,12 +228,12 @@ pub(super) fn document(routes: &[Route]) -> Value {
         "info": {
             "title": "synapsed",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "The HTTP API of the daemon, on a loopback address. Read-only requests need no token, changes do.",
+            "description": "The HTTP API of the daemon, on a loopback address. Changes need a token, and so do the tokens and the audit log.",
         },
         "paths": paths,
         "components": {
             "schemas": schemas.take_definitions(true),
-            "securitySchemes": { "token": { "type": "http", "scheme": "bearer", "description": "the content of [api] token-file" } },
+            "securitySchemes": { "token": { "type": "http", "scheme": "bearer", "description": "the content of [api] token-file, or a named token with the route's x-scope" } },
         },
     })
 }

@@ -66,6 +66,13 @@ pub(super) fn problems(
     problems.extend(daemon.schema.problems());
     problems.extend(daemon.writer.problems());
     problems.extend(daemon.moves.problems());
+    problems.extend(
+        daemon
+            .auditor
+            .log
+            .failure()
+            .map(|error| format!("operators' commands are refused: {error}")),
+    );
     problems
 }
 

@@ -30,6 +30,7 @@ DECLARE
 BEGIN
     p_body := synapse.with_id(p_kind, p_body);
     PERFORM synapse.remember(p_kind, p_summary, p_body) WHERE p_kind IN ('run', 'later', 'end');
+    PERFORM synapse.audit(p_kind, p_summary, p_body);
     INSERT INTO synapse.ddl_outbox (kind, summary, body, schema_name, table_name) VALUES (p_kind, p_summary, p_body, v_names[1], v_names[2])
     RETURNING id INTO v_id;
     DELETE FROM synapse.ddl_outbox WHERE id = v_id;
@@ -284,6 +285,9 @@ DECLARE
     s         synapse.statement;
     v_hint    text;
 BEGIN
+    IF tg_tag ~ '^(CREATE |ALTER TABLE|SELECT INTO)' THEN
+        PERFORM synapse.grant_presets() WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
+    END IF;
     IF NOT synapse.is_captured(tg_tag, -1) THEN
         RETURN;
     END IF;
@@ -292,6 +296,8 @@ BEGIN
     -- Only main keeps the result of their query.
     PERFORM synapse.refuse_scans() WHERE tg_tag ~ '^(CREATE TABLE AS|SELECT INTO|(CREATE|REFRESH) MATERIALIZED VIEW)$';
     IF synapse.ddl_way() = 'alone' THEN
+        PERFORM synapse.audit('alone', coalesce(synapse.summary(s), tg_tag), NULL)
+          WHERE NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE schema_name = 'pg_temp');
         RETURN;
     ELSIF synapse.opening(tg_tag, s) IS NULL THEN
         PERFORM synapse.send(tg_tag, s);

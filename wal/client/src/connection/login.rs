@@ -127,7 +127,7 @@ async fn attempt(
     outbox.push(|out| frontend::startup_message(pairs, out))?;
     outbox.flush(LOG_IN).await.map_err(dropped)?;
     let database = match kind {
-        Kind::Logical => dsn.database(),
+        Kind::Logical | Kind::Ordinary => dsn.database(),
         Kind::Physical => PHYSICAL_DATABASE,
     };
     let mut login = Login::new(dsn, endpoint, database, end_point);

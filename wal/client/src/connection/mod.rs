@@ -4,6 +4,7 @@ mod login;
 mod results;
 mod session;
 mod standing;
+mod statement;
 mod version;
 
 use postgres_protocol::message::frontend;
@@ -11,6 +12,7 @@ use postgres_protocol::message::frontend;
 pub use results::ResultSet;
 pub(crate) use results::{Collector, Step};
 pub use session::{DecodingMemory, Kind, Session};
+pub use statement::{Column, Cut, Parameter, Rows, RowsMax};
 pub use version::ServerVersion;
 
 use crate::dsn::Dsn;

@@ -1,6 +1,6 @@
 use bytes::Bytes;
 
-use super::note;
+use super::{Column, note};
 use crate::error::Error;
 use crate::server_error::ServerError;
 use crate::wire::{Cursor, Frame};
@@ -62,7 +62,7 @@ impl Collector {
             b'T' => {
                 let columns = columns(&mut frame.cursor())?;
                 self.sets.push(ResultSet {
-                    columns,
+                    columns: columns.into_iter().map(|column| column.name).collect(),
                     rows: Vec::new(),
                 });
             }
@@ -98,19 +98,23 @@ impl Collector {
     }
 }
 
-fn columns(cursor: &mut Cursor<'_>) -> Result<Vec<String>, Error> {
+pub(super) fn columns(cursor: &mut Cursor<'_>) -> Result<Vec<Column>, Error> {
     let count = cursor.u16("a number of columns")?;
     let mut columns = Vec::new();
     for _ in 0..count {
-        columns.push(String::from_utf8_lossy(cursor.cstr("a column's name")?).into_owned());
+        let name = String::from_utf8_lossy(cursor.cstr("a column's name")?).into_owned();
         // Table, attribute number, type, size, modifier, format: 4 + 2 + 4 + 2 + 4 + 2 bytes.
-        cursor.take(18, "a column's description")?;
+        let what = "a column's description";
+        cursor.take(6, what)?;
+        let type_oid = cursor.i32(what)?.cast_unsigned();
+        cursor.take(8, what)?;
+        columns.push(Column { name, type_oid });
     }
     cursor.end()?;
     Ok(columns)
 }
 
-fn row(frame: &Frame) -> Result<Vec<Option<Bytes>>, Error> {
+pub(super) fn row(frame: &Frame) -> Result<Vec<Option<Bytes>>, Error> {
     let mut cursor = frame.cursor();
     let count = cursor.u16("a number of values")?;
     let mut values = Vec::new();

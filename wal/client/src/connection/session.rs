@@ -3,13 +3,15 @@ use std::time::Duration;
 use super::ServerVersion;
 use crate::dsn::Dsn;
 
-/// Which kind of walsender to ask for.
+/// Which kind of session to ask for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// `replication=database`: logical replication of the connection string's database, and SQL.
     Logical,
     /// `replication=true`: physical replication of the whole server.
     Physical,
+    /// No replication: SQL with the role's own settings and timeouts.
+    Ordinary,
 }
 
 /// `logical_decoding_work_mem`: how much of the transactions in progress the server holds in memory before it streams
@@ -109,10 +111,16 @@ impl Session {
                 }
             }
             Kind::Physical => add("replication", "true"),
+            Kind::Ordinary => {
+                add("database", dsn.database());
+                add("client_encoding", &self.client_encoding);
+            }
         }
-        ALWAYS.iter().for_each(|(name, value)| add(name, value));
-        let lock_timeout = self.lock_timeout.unwrap_or_default();
-        add("lock_timeout", &format!("{}ms", lock_timeout.as_millis()));
+        if kind != Kind::Ordinary {
+            ALWAYS.iter().for_each(|(name, value)| add(name, value));
+            let lock_timeout = self.lock_timeout.unwrap_or_default();
+            add("lock_timeout", &format!("{}ms", lock_timeout.as_millis()));
+        }
         if let Some(name) = dsn.application_name() {
             add("application_name", name);
         }

@@ -61,6 +61,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.message_bytes_max = MESSAGE_BYTES_MAX;
     }
 
+    /// From here on a longer message is an error before it is read.
+    pub(crate) fn limit(&mut self, bytes: usize) {
+        self.message_bytes_max = bytes.min(MESSAGE_BYTES_MAX);
+    }
+
     /// The next message. Cancel-safe: bytes that have been read stay in the buffer.
     pub(crate) async fn next(&mut self, during: &'static str) -> Result<Frame, Error> {
         loop {

@@ -36,7 +36,8 @@ fn changes_need_the_token_and_say_what_they_take() {
     let document = document(&routes());
     for route in routes() {
         let operation = &document["paths"][route.path][if route.changes { "post" } else { "get" }];
-        assert_eq!(operation["security"].is_array(), route.changes, "{}", route.path);
+        let is_guarded = route.changes || ["/v1/token", "/v1/audit"].iter().any(|it| route.path.starts_with(it));
+        assert_eq!(operation["security"].is_array(), is_guarded, "{}", route.path);
         assert_eq!(operation["requestBody"].is_object(), route.changes, "{}", route.path);
     }
 }

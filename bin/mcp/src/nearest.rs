@@ -1,0 +1,120 @@
+//! `nearest_vectors`.
+
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use postgres_protocol::escape::escape_identifier;
+use postgres_types::{ToSql, Type};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use synapse_wal_client::Parameter;
+
+use crate::Error;
+use crate::catalog::Column;
+use crate::database::{Database, Transaction};
+use crate::query::{Answer, answer};
+use crate::value::Exact;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Nearest {
+    /// Its name as SQL has it, like public.documents
+    table: String,
+    /// A column of pgvector's type vector
+    column: String,
+    vector: Vec<f32>,
+    /// An index serves only the distance that it was built for. The default is l2
+    #[serde(default)]
+    distance: Distance,
+    /// How many rows
+    #[serde(default = "ten")]
+    limit: u16,
+    /// The columns to return, before the distance. The default is all but the vector
+    #[serde(default)]
+    columns: Vec<String>,
+    /// Only rows with these values, by column
+    #[serde(default)]
+    filter: BTreeMap<String, Exact>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(inline)]
+enum Distance {
+    #[default]
+    L2,
+    Cosine,
+    NegativeInnerProduct,
+    L1,
+}
+
+const fn ten() -> u16 {
+    10
+}
+
+impl Nearest {
+    /// An index looks at a fixed number of rows, and the filter may leave too few of them. Then all rows are searched.
+    pub(crate) async fn run(&self, database: &Database) -> Result<Answer, Error> {
+        let found = self.search(database, database.read().await?).await?;
+        if !found.has_fewer_than(self.limit.into()) {
+            return Ok(found);
+        }
+        let mut transaction = database.read().await?;
+        transaction.0.query("SET LOCAL enable_indexscan = off").await?;
+        self.search(database, transaction).await
+    }
+
+    async fn search(&self, database: &Database, mut transaction: Transaction) -> Result<Answer, Error> {
+        let table = transaction.table(&self.table).await?;
+        let (sql, values) = self.statement(&table.name, &transaction.columns(&table).await?)?;
+        // An HNSW index returns no more rows than this.
+        let search = format!(
+            "SELECT pg_catalog.set_config('hnsw.ef_search', greatest(least({}, 1000), \
+             coalesce(NULLIF(pg_catalog.current_setting('hnsw.ef_search', true), '')::int, 40))::text, true)",
+            self.limit
+        );
+        transaction.0.query(&search).await?;
+        answer(transaction, database.limits, &sql, &values).await
+    }
+
+    fn statement(&self, table: &str, columns: &[Column]) -> Result<(String, Vec<Parameter>), Error> {
+        let is_vector = |it: &Column| it.r#type.split(['.', '(']).any(|word| word == "vector");
+        if !columns.iter().any(|it| it.name == self.column && is_vector(it)) {
+            return Err(Error::Refused(format!(
+                "{table} has no column {} of the type vector; hint: see `describe_table`, and use `query` for other types",
+                self.column
+            )));
+        }
+        let mut vector = BytesMut::new();
+        let encoded = pgvector::Vector::from(self.vector.clone()).to_sql(&Type::UNKNOWN, &mut vector);
+        encoded.map_err(|_| Error::Refused("the vector has too many dimensions".to_owned()))?;
+        let others = columns.iter().filter(|it| it.may_select && it.name != self.column);
+        let others = others.map(|it| &it.name).filter(|_| self.columns.is_empty());
+        let list = Vec::from_iter(self.columns.iter().chain(others).map(|it| escape_identifier(it) + ", "));
+        let column = escape_identifier(&self.column);
+        let (mut conditions, mut values) = (
+            vec![format!("{column} IS NOT NULL")],
+            vec![Parameter::Binary(vector.freeze())],
+        );
+        for (name, Exact(value)) in &self.filter {
+            let name = escape_identifier(name);
+            if *value == Parameter::Null {
+                conditions.push(format!("{name} IS NULL"));
+            } else {
+                values.push(value.clone());
+                conditions.push(format!("{name} = ${}", values.len()));
+            }
+        }
+        let operator = match self.distance {
+            Distance::L2 => "<->",
+            Distance::Cosine => "<=>",
+            Distance::NegativeInnerProduct => "<#>",
+            Distance::L1 => "<+>",
+        };
+        let (list, conditions, limit) = (list.concat(), conditions.join(" AND "), self.limit);
+        let sql = format!(
+            "SELECT {list}{column} {operator} $1 AS distance FROM {table} WHERE {conditions} ORDER BY {column} {operator} $1 LIMIT {limit}"
+        );
+        Ok((sql, values))
+    }
+}

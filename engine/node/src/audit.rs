@@ -1,0 +1,91 @@
+//! What a daemon does for its audit log (decision 36). `http/access.rs` and the endpoint record their clients' acts themselves.
+
+mod copy;
+mod events;
+mod heads;
+mod questions;
+mod schema;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use synapse_engine_audit::{Act, Audit};
+use synapse_engine_local::shared::Shared;
+use synapse_engine_membership::Membership;
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::daemon::Daemon;
+pub(crate) use questions::Question;
+
+/// How long a stop waits for the last entries.
+const STOP_MAX: Duration = Duration::from_secs(1);
+
+/// A node's audit log, and what keeps it complete.
+#[derive(Debug)]
+pub(crate) struct Auditor {
+    pub(crate) log: Audit,
+    shared: Arc<Shared>,
+    membership: Arc<Membership>,
+    /// Held while rows of `synapse.unaudited` are taken, so that none is recorded twice.
+    taking: Mutex<()>,
+}
+
+impl Auditor {
+    pub(crate) fn new(log: Audit, shared: Arc<Shared>, membership: Arc<Membership>) -> Arc<Auditor> {
+        let auditor = Arc::new(Auditor {
+            log,
+            shared,
+            membership,
+            taking: Mutex::default(),
+        });
+        auditor.membership.audit_answered_by(Arc::downgrade(&auditor) as _);
+        auditor
+    }
+}
+
+/// Nothing else in the daemon waits for any of this.
+pub(crate) async fn run(daemon: Arc<Daemon>) {
+    let Auditor { log, shared, .. } = &*daemon.auditor;
+    log.note(Act::of_cluster(
+        "daemon.start",
+        json!({ "version": env!("CARGO_PKG_VERSION") }),
+    ));
+    let work = async {
+        tokio::join!(
+            events::watch(&daemon),
+            every(schema::TAKE_EVERY, || schema::take(&daemon.auditor)),
+            every(heads::SHARE_EVERY, || heads::share(&daemon.auditor)),
+            copy::run(&daemon),
+        )
+    };
+    shared.shutdown.run_until_cancelled(work).await;
+    if !matches!(
+        timeout(STOP_MAX, log.record(Act::of_cluster("daemon.stop", json!({})))).await,
+        Ok(Ok(()))
+    ) {
+        tracing::warn!("the audit log may lack its last entries");
+    }
+}
+
+/// These fail while the server, a majority or the disk is away, and `status` has its own words for each.
+async fn every<F: Future<Output = Result<(), String>>>(pause: Duration, duty: impl Fn() -> F) {
+    loop {
+        sleep(pause).await;
+        if let Err(why) = duty().await {
+            tracing::debug!(why, "a duty for the audit log is tried again");
+        }
+    }
+}
+
+/// Reads files beside the runtime.
+async fn reading<T: Send + 'static>(
+    log: &Audit,
+    read: impl FnOnce(&std::path::Path) -> Result<T, synapse_engine_audit::Error> + Send + 'static,
+) -> Result<T, String> {
+    let directory = log.directory().to_owned();
+    let read = tokio::task::spawn_blocking(move || read(&directory)).await;
+    read.map_err(|error| error.to_string())?
+        .map_err(|error| error.to_string())
+}

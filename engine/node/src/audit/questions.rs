@@ -1,0 +1,87 @@
+//! Reads the logs of all nodes. Each node reads its own.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synapse_engine_audit::{Filter, Head, Verdict};
+use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_membership::Respondent;
+use tokio::time::timeout;
+
+use super::{Auditor, heads, reading, schema};
+
+/// A node reads 256 MB in that time.
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The log is read also while the server does not answer.
+const SERVER_PATIENCE: Duration = Duration::from_secs(5);
+
+/// It travels as JSON, like its answer.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// For entries.
+    List(Filter),
+    /// For a verdict. The asker adds the head that it knows.
+    Verify(Option<Head>),
+}
+
+impl Auditor {
+    /// The answer of each member of each cell, or why there is none.
+    pub(crate) async fn ask_all<T: DeserializeOwned>(&self, question: Question) -> BTreeMap<NodeId, Result<T, String>> {
+        let (me, state) = (self.shared.me, self.membership.state());
+        let mut nodes = state.map_or_else(
+            || Vec::from_iter(self.shared.members().origins()),
+            |it| it.origins().collect(),
+        );
+        nodes.retain(|it| it.node != me.node);
+        let asked = nodes
+            .into_iter()
+            .chain([me])
+            .map(async |node| (node.node, self.ask(node, question.clone()).await));
+        join_all(asked).await.into_iter().collect()
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, node: Origin, mut question: Question) -> Result<T, String> {
+        if let Question::Verify(head) = &mut question {
+            *head = heads::of(self, node);
+        }
+        let answer = if node == self.shared.me {
+            self.read(question).await?
+        } else {
+            let question = serde_json::to_vec(&question).expect("plain data");
+            self.membership.ask_about_audit(node, question, PATIENCE).await?
+        };
+        serde_json::from_slice(&answer).map_err(|error| format!("its answer cannot be read: {error}"))
+    }
+
+    async fn read(&self, question: Question) -> Result<Vec<u8>, String> {
+        if !matches!(timeout(SERVER_PATIENCE, schema::take(self)).await, Ok(Ok(()))) {
+            tracing::warn!("the latest schema changes may not be in the audit log yet");
+        }
+        if let Err(error) = self.log.flush().await {
+            tracing::warn!(%error, "the audit log is read without its latest entries");
+        }
+        let own = self.log.head();
+        let answer = reading(&self.log, move |directory| {
+            Ok(match question {
+                Question::List(filter) => serde_json::to_vec(&filter.list(directory)?),
+                Question::Verify(head) => {
+                    serde_json::to_vec(&Verdict::of(directory, &Vec::from_iter(head.into_iter().chain([own])))?)
+                }
+            })
+        });
+        Ok(answer.await?.expect("plain data"))
+    }
+}
+
+impl Respondent for Auditor {
+    fn answer(self: Arc<Self>, _: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let question = serde_json::from_slice(&question).map_err(|_| "it runs an older program".to_owned())?;
+            self.read(question).await
+        })
+    }
+}

@@ -1,0 +1,54 @@
+//! Changes of the schema and of roles. Their transactions leave rows in `synapse.unaudited`, so none is lost while the daemon is
+//! down. A kill between the entry and the row's deletion records it twice.
+
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use synapse_engine_audit::{Act, Outcome};
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql;
+
+use super::Auditor;
+
+/// Each look costs the server a connection. `audit list` does not wait for the next.
+pub(super) const TAKE_EVERY: Duration = Duration::from_secs(15);
+const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.unaudited') IS NOT NULL";
+/// Without the key the rows could not be deleted.
+const OLDEST: &str = "SELECT id::text, role::text, coalesce(host(address), 'local'), what, \
+    (detail || jsonb_build_object('at', to_char(at AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')))::text \
+    FROM synapse.unaudited WHERE (SELECT synapse.accepts_key($1)) ORDER BY at LIMIT 200";
+
+pub(super) async fn take(auditor: &Auditor) -> Result<(), String> {
+    take_all(auditor).await.map_err(|error| error.to_string())
+}
+
+async fn take_all(auditor: &Auditor) -> Result<(), Error> {
+    let _taking = auditor.taking.lock().await;
+    let (client, key) = (
+        sql::connect(&auditor.shared, "audit").await?,
+        &auditor.shared.schema.key[..],
+    );
+    if client.query_opt(IS_INSTALLED, &[]).await?.is_none() {
+        return Ok(());
+    }
+    loop {
+        let rows = client.query(OLDEST, &[&key]).await?;
+        if rows.is_empty() {
+            return Ok(());
+        }
+        let recorded = rows.iter().map(|row| {
+            auditor.log.record(Act {
+                who: format!("role:{}", row.get::<_, &str>(1)),
+                from: row.get(2),
+                what: row.get(3),
+                detail: row.get::<_, &str>(4).parse().unwrap_or_default(),
+                outcome: Outcome::Done,
+            })
+        });
+        try_join_all(recorded)
+            .await
+            .map_err(|error| Error::TryAgain(error.to_string()))?;
+        let ids = Vec::from_iter(rows.iter().map(|row| row.get::<_, &str>(0)));
+        client.execute("SELECT synapse.audited($1, $2)", &[&key, &ids]).await?;
+    }
+}
