@@ -11,9 +11,12 @@ use synapse_wal_client::Parameter;
 
 use crate::Error;
 use crate::catalog::Column;
-use crate::database::{Database, Transaction};
+use crate::database::Database;
 use crate::query::{Answer, answer};
 use crate::value::Exact;
+
+/// No index has this order.
+const WITHOUT_INDEX: &str = " + 0";
 
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -55,18 +58,18 @@ const fn ten() -> u16 {
 impl Nearest {
     /// An index looks at a fixed number of rows, and the filter may leave too few of them. Then all rows are searched.
     pub(crate) async fn run(&self, database: &Database) -> Result<Answer, Error> {
-        let found = self.search(database, database.read().await?).await?;
-        if !found.has_fewer_than(self.limit.into()) {
-            return Ok(found);
+        let found = self.search(database, "").await?;
+        match found.has_fewer_than(self.limit.into()) {
+            true => self.search(database, WITHOUT_INDEX).await,
+            false => Ok(found),
         }
-        let mut transaction = database.read().await?;
-        transaction.0.query("SET LOCAL enable_indexscan = off").await?;
-        self.search(database, transaction).await
     }
 
-    async fn search(&self, database: &Database, mut transaction: Transaction) -> Result<Answer, Error> {
+    /// `suffix` follows the distance in `ORDER BY`.
+    async fn search(&self, database: &Database, suffix: &str) -> Result<Answer, Error> {
+        let mut transaction = database.read().await?;
         let table = transaction.table(&self.table).await?;
-        let (sql, values) = self.statement(&table.name, &transaction.columns(&table).await?)?;
+        let (sql, values) = self.statement(&table.name, &transaction.columns(&table).await?, suffix)?;
         // An HNSW index returns no more rows than this.
         let search = format!(
             "SELECT pg_catalog.set_config('hnsw.ef_search', greatest(least({}, 1000), \
@@ -77,7 +80,7 @@ impl Nearest {
         answer(transaction, database.limits, &sql, &values).await
     }
 
-    fn statement(&self, table: &str, columns: &[Column]) -> Result<(String, Vec<Parameter>), Error> {
+    fn statement(&self, table: &str, columns: &[Column], suffix: &str) -> Result<(String, Vec<Parameter>), Error> {
         let is_vector = |it: &Column| it.r#type.split(['.', '(']).any(|word| word == "vector");
         if !columns.iter().any(|it| it.name == self.column && is_vector(it)) {
             return Err(Error::Refused(format!(
@@ -113,7 +116,7 @@ impl Nearest {
         };
         let (list, conditions, limit) = (list.concat(), conditions.join(" AND "), self.limit);
         let sql = format!(
-            "SELECT {list}{column} {operator} $1 AS distance FROM {table} WHERE {conditions} ORDER BY {column} {operator} $1 LIMIT {limit}"
+            "SELECT {list}{column} {operator} $1 AS distance FROM {table} WHERE {conditions} ORDER BY ({column} {operator} $1){suffix} LIMIT {limit}"
         );
         Ok((sql, values))
     }

@@ -105,7 +105,10 @@ async fn each_change_leaves_an_entry_and_each_token_keeps_to_its_scope() {
             .to_lowercase()
             .contains("hunter2")
     );
+    tokens_keep_to_their_scopes(&cluster, other).await;
+}
 
+async fn tokens_keep_to_their_scopes(cluster: &Cluster, other: &str) {
     let file = cluster.dir().join("named");
     let with = async |node: &str, words: &str| {
         let words = words.split(' ').chain(["--token-file", file.to_str().unwrap()]);

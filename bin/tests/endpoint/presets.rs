@@ -89,7 +89,12 @@ async fn a_preset_holds_on_all_nodes_and_for_later_tables() {
         list,
         "bot agent yes notes report readonly yes - shop app yes all tables"
     );
+    is_rotated_and_dropped(&cluster, writer, other).await;
+    is_told_and_recorded(&cluster, &mut app).await;
+}
 
+async fn is_rotated_and_dropped(cluster: &Cluster, writer: &str, other: &str) {
+    let port = cluster.port(other);
     let secret = "SELECT rolpassword FROM pg_authid WHERE rolname = 'bot'";
     let before = cluster.value(writer, secret).await;
     has(&cluster.role(port, "rotate bot").await, "exit 0");
@@ -103,7 +108,6 @@ async fn a_preset_holds_on_all_nodes_and_for_later_tables() {
     has(&cluster.role(port, "drop bot").await, "exit 5");
     has(&cluster.role(port, "drop bot --confirm").await, "exit 0");
     cluster.until_value(other, "SELECT count(to_regrole('bot'))", "0").await;
-    is_told_and_recorded(&cluster, &mut app).await;
 }
 
 async fn is_told_and_recorded(cluster: &Cluster, app: &mut Raw) {
@@ -127,7 +131,7 @@ async fn is_told_and_recorded(cluster: &Cluster, app: &mut Raw) {
         r#""drop""#,
         "member pg_write_all_data with admin option",
         r#"["NOLOGIN"]"#,
-        r#"{"changes":["rename to retired"],"role":"report"}"#,
+        r#""changes":["rename to retired"],"role":"report"}"#,
         "no member pg_monitor",
         r#""roles":["retired"]"#,
     ] {

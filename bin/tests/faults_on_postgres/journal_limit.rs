@@ -8,6 +8,13 @@ use crate::cluster::{Cluster, MIXED, Server, What};
 const ROWS: usize = 60_000;
 /// How many rows one transaction writes.
 const ROWS_AT_ONCE: usize = 2_000;
+/// Schema changes that need all members.
+const LATE: [&str; 4] = [
+    "ALTER TABLE early ADD b text NOT NULL DEFAULT 'x', DROP a; INSERT INTO early DEFAULT VALUES",
+    "CREATE UNIQUE INDEX CONCURRENTLY by_b ON early (b, id)",
+    "ALTER TABLE early ADD UNIQUE USING INDEX by_b",
+    "CREATE MATERIALIZED VIEW seen AS TABLE early",
+];
 
 /// Writes [`ROWS_AT_ONCE`] rows on n1, from this one on.
 async fn noise(cluster: &Cluster, from: usize) {
@@ -113,12 +120,7 @@ async fn a_member_that_is_away_for_too_long_is_given_up_and_filled_again() {
         (status["state"] == "streaming" && status["journal_bytes"].as_u64()? < 48 << 20).then_some(())
     };
     cluster.until("the journal of n1 has room again", room).await;
-    for late in [
-        "ALTER TABLE early ADD b text NOT NULL DEFAULT 'x', DROP a; INSERT INTO early DEFAULT VALUES",
-        "CREATE UNIQUE INDEX CONCURRENTLY by_b ON early (b, id)",
-        "ALTER TABLE early ADD UNIQUE USING INDEX by_b",
-        "CREATE MATERIALIZED VIEW seen AS TABLE early",
-    ] {
+    for late in LATE {
         cluster.sql("n2", late).await;
     }
     cluster.start_again("n3", What::Engine).await;

@@ -1,6 +1,7 @@
 //! The official clients of the Model Context Protocol, on two cells and through a failover.
 
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::process::Stdio;
 
 use futures_util::future::join_all;
@@ -79,9 +80,12 @@ async fn the_official_clients_use_every_tool_over_both_transports_through_a_fail
         cluster.client("b1").await.value("SELECT count(*) FROM notes").await,
         "16"
     );
+    all_is_recorded(cluster, &lost, store.path()).await;
+}
 
+async fn all_is_recorded(mut cluster: Cluster, lost: &str, store: &Path) {
     has(&cluster.ctl("b1", &["audit", "verify"]).await, "exit 3");
-    cluster.start_again(&lost, What::Both).await;
+    cluster.start_again(lost, What::Both).await;
     let is_whole = async || {
         cluster
             .ctl("b1", &["audit", "verify"])
@@ -103,11 +107,11 @@ async fn the_official_clients_use_every_tool_over_both_transports_through_a_fail
     // As the manual checks the copy in the archive.
     let check = format!(
         "mkdir copy && cat audit/*.jsonl >copy/000000000001.jsonl && {} audit verify --dir copy",
-        stdio[0]
+        env!("CARGO_BIN_EXE_synapsectl")
     );
     let checked = Command::new("sh")
         .args(["-c", &check])
-        .current_dir(&store)
+        .current_dir(store)
         .output()
         .await
         .unwrap();
