@@ -133,7 +133,7 @@ async fn is_told_and_recorded(cluster: &Cluster, app: &mut Raw) {
         r#"["NOLOGIN"]"#,
         r#""changes":["rename to retired"],"role":"report"}"#,
         "no member pg_monitor",
-        r#""roles":["retired"]"#,
+        r#""roles":["retired","postgres"]"#,
     ] {
         has(&entries, change);
     }

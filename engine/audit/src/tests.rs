@@ -124,7 +124,7 @@ fn the_chain_is_whole_after_a_kill_at_any_byte() {
         Chain::open(directory, "n1", SMALL).unwrap().append(&[act(0)]).unwrap();
         let (last, bytes) = read().pop().unwrap();
         let kept = before.iter().find(|it| it.0 == last).map_or(0, |it| it.1.len());
-        for length in (kept..=bytes.len()).step_by(7).chain([bytes.len() - 1]) {
+        for length in kept..=bytes.len() {
             read()
                 .iter()
                 .for_each(|it| fs::remove_file(path(directory, it.0)).unwrap());
