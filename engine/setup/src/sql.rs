@@ -107,14 +107,15 @@ const DDL: [&str; 22] = [
     include_str!("../sql/ddl/replay.sql"),
     include_str!("../sql/ddl/rewrite.sql"),
     include_str!("../sql/ddl/conflicts.sql"),
+    include_str!("../sql/ddl/history.sql"),
+    include_str!("../sql/ddl/audit.sql"),
+    include_str!("../sql/ddl/presets.sql"),
+    // In an upgrade its event triggers fire for the rest of this script, so all that they call comes before it.
     include_str!("../sql/ddl/capture.sql"),
     include_str!("../sql/ddl/fence.sql"),
     include_str!("../sql/ddl/versions.sql"),
     include_str!("../sql/ddl/roles.sql"),
     include_str!("../sql/ddl/role_replay.sql"),
-    include_str!("../sql/ddl/history.sql"),
-    include_str!("../sql/ddl/audit.sql"),
-    include_str!("../sql/ddl/presets.sql"),
     include_str!("../sql/join.sql"),
 ];
 /// Their event triggers, and what everybody may call.
