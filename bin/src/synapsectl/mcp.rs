@@ -41,7 +41,7 @@ pub(crate) struct Mcp {
     /// A name under which clients reach it, besides its address and localhost; may be repeated
     #[arg(long, value_name = "NAME", requires = "http")]
     allow_host: Vec<String>,
-    /// A web page that may call it, like https://chat.example.com:443, besides those on localhost; may be repeated
+    /// A web page that may call it, as SCHEME://HOST:PORT, besides those on localhost; may be repeated
     #[arg(long, value_name = "ORIGIN", requires = "http")]
     allow_origin: Vec<String>,
 }
