@@ -135,13 +135,13 @@ impl Changes {
             if row.try_get(0)? {
                 blocking += WATCH_EVERY;
             }
-            let mut others = self
-                .shared
-                .nodes()
-                .into_iter()
-                // A turn may leave nodes out. Fences keep applications waiting, so they do not wait long for a node.
-                .filter(|node| *node != self.shared.me.node && !wanted.first && !self.notes().away.contains_key(node));
-            match others.find(|node| self.shared.peers().get(node).is_none_or(|peer| peer.link.is_none())) {
+            let (mut unlinked, me) = (self.shared.nodes(), self.shared.me.node);
+            let members = unlinked.len();
+            unlinked.retain(|node| *node != me && self.shared.peers().get(node).is_none_or(|peer| peer.link.is_none()));
+            // A majority's turn may leave nodes out. Fences keep applications waiting, so they do not wait long for a node.
+            let is_needed =
+                |node: &_| 2 * unlinked.len() >= members || !wanted.first && !self.notes().away.contains_key(node);
+            match unlinked.iter().copied().find(is_needed) {
                 _ if blocking >= BLOCKING_MAX => return Ok(obstacle::in_its_own_way()),
                 Some(node) if linked.elapsed() > UNLINKED_MAX => {
                     return Ok(obstacle::down(node, "there is no link to it"));
