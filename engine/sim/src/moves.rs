@@ -84,7 +84,7 @@ pub enum Mutant {
     ChangedUnderMove,
     /// A sequence looks at the rows of its own cell only.
     OwnCellAsked,
-    /// A read accepts a shard that two of its snapshots serve.
+    /// A read accepts a shard that two of its snapshots serve. A move leaves no note either, which would reject that read too.
     OverlapAccepted,
     /// It accepts one that none of them serves.
     GapAccepted,

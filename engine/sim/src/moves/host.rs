@@ -105,10 +105,12 @@ impl Host for Writer {
         let world = Rc::clone(&self.world);
         let change = move |database: &mut Database| {
             let old = std::mem::replace(&mut database.placement, new);
-            if let Some((it, _)) = old
-                .moving
-                .filter(|_| old.serves != new.serves && !world.has(Mutant::MoveNotesNothing))
-            {
+            if let Some((it, _)) = old.moving.filter(|_| {
+                old.serves != new.serves
+                    && ![Mutant::MoveNotesNothing, Mutant::OverlapAccepted]
+                        .iter()
+                        .any(|it| world.has(*it))
+            }) {
                 let other = if it.target == new.cell { it.id.source } else { it.target };
                 let number = |cell| world.cells.iter().take_while(|it| it.id != cell).count();
                 let seed = it.id.after.0 << 8 | number(it.id.source) as u64;
