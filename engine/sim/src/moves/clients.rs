@@ -1,5 +1,6 @@
 //! Clients whose map is as stale as can be: they try any cell, on its writer or on its peer.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::cell::{Cell, Database, KEYS, Row, Server, Term, WRITES_MAX, keys_of, shard_of};
@@ -47,7 +48,7 @@ pub(super) async fn migrate(world: Rc<World>) {
     }
 }
 
-/// What a transfer has written in one of its two cells.
+/// One of the two rows that a transfer has written.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Half {
     cell: usize,
@@ -55,7 +56,9 @@ pub(super) struct Half {
     pub(super) write: Row,
 }
 
-/// Writes a row in each of two cells by one commit, which a quorum of each has at once. The other world has its phases.
+/// Writes two rows by one commit, which a quorum of each of their cells has at once. The other world has its phases.
+///
+/// Within one cell it leaves no note. Only those of moves protect it, when its rows part.
 pub(super) async fn transfer(world: Rc<World>) {
     let half = |key: usize| {
         let admits = |term: Rc<Term>| {
@@ -73,20 +76,25 @@ pub(super) async fn transfer(world: Rc<World>) {
     while !world.is_calm() {
         world.pause(50).await;
         let halves = half(world.choose(KEYS)).zip(half(world.choose(KEYS)));
-        let Some((one, other)) = halves.filter(|(one, other)| one.cell != other.cell) else {
+        let Some((one, other)) = halves.filter(|(one, other)| one.key != other.key) else {
             continue;
         };
         let id = Rng::new(world.tasks.now()).next().cast_signed();
-        for (own, other) in [(one, other), (other, one)] {
-            let term = world.cells[own.cell].term();
+        for cell in BTreeSet::from([one.cell, other.cell]) {
+            let term = world.cells[cell].term();
             term.certain.set(term.commit(|database| {
-                database.update(own.key, own.write);
-                if !world.has(Mutant::TransferNotesNothing) {
-                    database.digests[other.cell] ^= id;
+                for half in [one, other] {
+                    if half.cell == cell {
+                        database.update(half.key, half.write);
+                    } else if !world.has(Mutant::TransferNotesNothing) {
+                        database.digests[half.cell] ^= id;
+                    }
                 }
             }));
-            world.sent.borrow_mut()[own.key] += 1;
-            world.acknowledged.borrow_mut()[own.key] |= own.write;
+        }
+        for half in [one, other] {
+            world.sent.borrow_mut()[half.key] += 1;
+            world.acknowledged.borrow_mut()[half.key] |= half.write;
         }
         world.transfers.borrow_mut().push([one, other]);
     }

@@ -8,6 +8,11 @@ use super::cell::{Database, KEYS, Row, Server, Term, keys_of, shard_of, shards};
 use super::world::World;
 use super::{Law, Mutant};
 
+/// Once in so many attempts, one cell is asked long after the others.
+const ATTEMPTS_PER_STALL: usize = 8;
+/// In microseconds. Meanwhile a shard can leave that cell and come back.
+const STALL: u64 = 1_000;
+
 pub(super) async fn keep(world: Rc<World>) {
     let mut map = Vec::from_iter(world.cells.iter().map(|it| it.term().newest().placement));
     while !world.is_calm() {
@@ -36,14 +41,22 @@ fn to_ask(world: &World, map: &[Placement], needed: ShardSet) -> Vec<usize> {
 /// Returns whether it is accepted.
 async fn attempt(world: &Rc<World>, cells: &[usize], needed: ShardSet) -> bool {
     let promised = *world.acknowledged.borrow();
-    let asked = cells.iter().map(|cell| world.elsewhere(look(Rc::clone(world), *cell)));
+    let late = world
+        .strikes(ATTEMPTS_PER_STALL)
+        .then(|| cells[world.choose(cells.len())]);
     let (mut seen, mut branches) = (Vec::new(), Vec::new());
-    for answer in Vec::from_iter(asked) {
-        let Some((around, transaction, database)) = answer.await else {
-            return false;
-        };
-        seen.push(around);
-        branches.push((transaction, database));
+    for is_late in [false, true] {
+        if is_late && late.is_some() {
+            world.pause(STALL).await;
+        }
+        let asked = cells.iter().filter(|cell| (late == Some(**cell)) == is_late);
+        for answer in Vec::from_iter(asked.map(|cell| world.elsewhere(look(Rc::clone(world), *cell)))) {
+            let Some((around, transaction, database)) = answer.await else {
+                return false;
+            };
+            seen.push(around);
+            branches.push((transaction, database));
+        }
     }
     overlook(world, &mut seen);
     if Snapshot::agree(&seen, needed).is_err() {
