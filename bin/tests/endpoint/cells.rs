@@ -4,6 +4,7 @@ mod agents;
 mod applications;
 mod balance;
 mod bank;
+mod branches;
 mod broadcasts;
 mod commits;
 mod failures;

@@ -130,7 +130,9 @@ impl Session {
             Isolation::RepeatableRead if branches.session.relay.home() != Some(cell) => {
                 Box::pin(branches.join_together(cell)).await
             }
-            Isolation::ReadCommitted | Isolation::RepeatableRead | Isolation::Serializable => branches.join(cell).await,
+            Isolation::ReadCommitted | Isolation::RepeatableRead | Isolation::Serializable => {
+                branches.join([cell]).await
+            }
         };
         if let Err(Failure::Refused(problem)) = joined {
             self.binding(active).cannot_switch(problem);

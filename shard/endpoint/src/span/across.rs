@@ -200,13 +200,11 @@ impl<'a> Branches<'a> {
         self.session.relay.home().unwrap_or(self.active.node_pools.cell)
     }
 
-    /// Afterwards the transaction has a branch in this cell.
-    pub(super) async fn join(&mut self, cell: CellName) -> Result<(), Failure> {
-        if self.span.branch(self.active, cell).is_none() {
-            let branch = self.session.join(self.span, self.active, cell).await?;
-            self.span.parked.push(branch);
-        }
-        Ok(())
+    /// Afterwards the transaction has a branch in each of these cells.
+    pub(super) async fn join(&mut self, cells: impl IntoIterator<Item = CellName>) -> Result<(), Failure> {
+        let cells = cells.into_iter().collect();
+        let joined = self.session.join(self.span, self.active, &cells).await;
+        joined.map_err(|(_, why)| why)
     }
 
     /// A branch that has the transaction's savepoints and settings before what is sent next.

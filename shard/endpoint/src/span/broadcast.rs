@@ -95,13 +95,9 @@ impl Session {
     async fn follow_batch(&mut self, span: &mut Span, main: &mut Checkout, row: &Row) -> Result<(), Failure> {
         let (batch, cells) = (row[0].as_deref().unwrap_or_default(), cells(row.get(1)));
         self.read_home(span, main).await?;
-        for &cell in &cells {
-            if span.branch(main, cell).is_none() {
-                let branch = self.join(span, main, cell).await.map_err(|it| in_cell(cell, it))?;
-                span.parked.push(branch);
-            }
-            self.relay.has_written_in(cell);
-        }
+        let joined = self.join(span, main, &cells.iter().copied().collect()).await;
+        joined.map_err(|(cell, why)| in_cell(cell, why))?;
+        cells.iter().for_each(|cell| self.relay.has_written_in(*cell));
         self.relay.has_written_in(CellName::MAIN);
         let mut sum = [0; 32];
         sum.copy_from_slice(digest(&SHA256, batch.as_bytes()).as_ref());

@@ -1,4 +1,4 @@
-//! Gets a transaction its connection to a further cell.
+//! Gets a transaction its connections to further cells.
 //!
 //! Two full pools can wait for each other. So a transaction that waits long for a place gives its own back, and its repeat takes
 //! all its places first, in the order of the cells. It does the same for a writer that hands over: that waits for its open
@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_relay::Problem;
+use synapse_shard_relay::{Problem, Row};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Span;
@@ -29,7 +30,7 @@ const HANDOVER_MAX: Duration = Duration::from_millis(250);
 /// A pool's idle connections may all be dead, and a used one may not take the session's settings.
 const ATTEMPTS_MAX: usize = 3;
 
-/// The connections that a repeat takes before it begins.
+/// Connections that are taken before any of them is used, as a repeat does. The unused ones go back to their pools.
 #[derive(Default)]
 pub(crate) struct Reserved {
     cells: BTreeSet<CellName>,
@@ -51,46 +52,83 @@ impl Drop for Reserved {
 }
 
 impl Session {
-    /// Returns a branch that is up to date.
+    /// Afterwards the transaction has a branch in each of these cells. A failure names its cell.
+    ///
+    /// The connections are taken in the order of the cells, and then begin at once. So any number of cells costs one round trip.
     pub(super) async fn join(
         &mut self,
         span: &mut Span,
         active: &mut Checkout,
-        cell: CellName,
-    ) -> Result<Checkout, Failure> {
-        let (mut failure, before) = (Failure::Lost, self.next);
-        for _ in 0..ATTEMPTS_MAX {
-            let mut branch = match self.reserved.as_mut().and_then(|it| it.take(cell)) {
-                Some(branch) => branch,
-                None => self.further(span, active, cell).await?,
-            };
-            self.next = before;
-            self.note_route(&mut branch);
-            branch.server.backend.follow_catalog(self.endpoint.catalog.version());
-            if let Some([handover, begin]) = self.binding(&mut branch).open_branch() {
-                let asker = Asker::new(&self.client, &span.watch);
-                let opened = async {
-                    if !handover.is_empty() {
-                        asker.ask(&mut branch, &[&handover]).await?;
-                    }
-                    asker.ask(&mut branch, &[&begin]).await
-                };
-                match opened.await {
-                    Ok(rows) => {
-                        span.note_begin((cell, branch.server.pid()), &rows);
-                        span.snapshots.clear();
-                        return Ok(branch);
-                    }
-                    Err(why) => failure = why,
-                }
+        cells: &BTreeSet<CellName>,
+    ) -> Result<(), (CellName, Failure)> {
+        let (mut all, mut outcome) = (cells.clone(), Ok(()));
+        all.extend(span.parked.iter().chain([&*active]).map(|it| it.node_pools.cell));
+        for attempt in 0..ATTEMPTS_MAX {
+            let mut missing = Reserved::default();
+            missing
+                .cells
+                .extend(cells.iter().filter(|it| span.branch(active, **it).is_none()));
+            if missing.cells.is_empty() {
+                break;
             }
-            self.next = Connection::New;
+            let kind = if attempt == 0 { self.next } else { Connection::New };
+            let before = std::mem::replace(&mut self.next, kind);
+            let taken = self.take_all(active, &mut missing, &all).await;
+            self.next = before;
+            taken?;
+            outcome = self.begin_all(span, std::mem::take(&mut missing.taken)).await;
         }
-        self.next = before;
-        Err(failure)
+        outcome
     }
 
-    async fn further(&mut self, span: &mut Span, active: &mut Checkout, cell: CellName) -> Result<Checkout, Failure> {
+    async fn take_all(
+        &mut self,
+        active: &mut Checkout,
+        missing: &mut Reserved,
+        all: &BTreeSet<CellName>,
+    ) -> Result<(), (CellName, Failure)> {
+        for &cell in &missing.cells {
+            let branch = match self.reserved.as_mut().and_then(|it| it.take(cell)) {
+                Some(branch) => branch,
+                None => self.further(active, cell, all).await.map_err(|why| (cell, why))?,
+            };
+            missing.taken.push(branch);
+        }
+        Ok(())
+    }
+
+    /// Parks those that are up to date afterwards, and closes the others.
+    async fn begin_all(&mut self, span: &mut Span, branches: Vec<Checkout>) -> Result<(), (CellName, Failure)> {
+        let client = Arc::clone(&self.client);
+        let (asker, mut asked) = (&Asker::new(&client, &span.watch), Vec::new());
+        for mut branch in branches {
+            self.note_route(&mut branch);
+            branch.server.backend.follow_catalog(self.endpoint.catalog.version());
+            let queries = self.binding(&mut branch).open_branch();
+            asked.push(async move { (begin(asker, &mut branch, queries).await, branch) });
+        }
+        let mut outcome = Ok(());
+        for (answer, branch) in join_all(asked).await {
+            let cell = branch.node_pools.cell;
+            match answer {
+                Ok(rows) => {
+                    span.note_begin((cell, branch.server.pid()), &rows);
+                    span.snapshots.clear();
+                    span.parked.push(branch);
+                }
+                Err(why) => outcome = outcome.and(Err((cell, why))),
+            }
+        }
+        outcome
+    }
+
+    /// `all` are the cells whose places a repeat takes first.
+    async fn further(
+        &mut self,
+        active: &mut Checkout,
+        cell: CellName,
+        all: &BTreeSet<CellName>,
+    ) -> Result<Checkout, Failure> {
         let (client, access) = (Arc::clone(&self.client), active.access);
         let is_full = async {
             sleep(PLACE_MAX).await;
@@ -104,14 +142,14 @@ impl Session {
             let is_closing = |cells: &mut Cells| cells.of(cell).gates_of_writers().find(|it| it.is_closing());
             endpoint.watch(is_closing).await;
         };
-        let (asked, mut cells) = (Instant::now(), BTreeSet::from([cell, active.node_pools.cell]));
-        cells.extend(span.parked.iter().map(|it| it.node_pools.cell));
+        let asked = Instant::now();
         tokio::select! {
             branch = self.borrow_in(cell, access, asked) => return branch.map_err(Failure::Refused),
             () = is_full => {}
             () = hands_over => {}
         }
         if access == Access::Write && self.binding(active).gives_way() {
+            let mut cells = all.clone();
             cells.extend(self.reserved.iter().flat_map(|it| &it.cells));
             self.reserved = Some(Box::new(Reserved {
                 cells,
@@ -167,4 +205,13 @@ impl Session {
         };
         borrowed.unwrap_or_else(|_| Err(self.timed_out(failure)))
     }
+}
+
+/// There are no queries for a connection that does not suit the session.
+async fn begin(asker: &Asker<'_>, branch: &mut Checkout, queries: Option<[String; 2]>) -> Result<Vec<Row>, Failure> {
+    let [handover, begin] = queries.ok_or(Failure::Lost)?;
+    if !handover.is_empty() {
+        asker.ask(branch, &[&handover]).await?;
+    }
+    asker.ask(branch, &[&begin]).await
 }

@@ -200,13 +200,9 @@ impl Branches<'_> {
             if cells.len() > 1 && reads {
                 cells.extend(places.believed.keys());
             }
-            for cell in cells
-                .iter()
-                .chain(places.of_parts.iter().flatten())
-                .chain([&places.of_rest])
-            {
-                self.join(*cell).await?;
-            }
+            let mut used = cells.clone();
+            used.extend(places.of_parts.iter().flatten().chain([&places.of_rest]));
+            self.join(used).await?;
             let seen = self.bind_between(&cells, Some((run, &places))).await?;
             let agreed = if reads {
                 Snapshot::agree(&seen, places.read)
@@ -237,13 +233,11 @@ impl Branches<'_> {
 
     /// Under `REPEATABLE READ` all cells join at once, while their snapshots can still be that of the home.
     pub(in crate::span) async fn join_together(&mut self, wanted: CellName) -> Result<(), Failure> {
-        self.join(wanted).await?;
-        if !self.span.snapshots.is_empty() {
+        if self.span.branch(self.active, wanted).is_some() && !self.span.snapshots.is_empty() {
             return Ok(());
         }
-        for cell in self.believe_map().into_keys() {
-            self.join(cell).await?;
-        }
+        let believed = self.believe_map();
+        self.join(believed.into_keys().chain([wanted])).await?;
         let seen = loop {
             let cells = std::iter::once(&*self.active)
                 .chain(&self.span.parked)
@@ -251,7 +245,7 @@ impl Branches<'_> {
             let seen = self.bind_between(&cells.collect(), None).await?;
             match Snapshot::agree(&seen, ShardSet::ALL) {
                 Ok(()) => break seen,
-                Err(Discord::Unasked(cell)) => self.join(cell).await?,
+                Err(Discord::Unasked(cell)) => self.join([cell]).await?,
                 Err(discord) => return Err(self.repeat_for(discord).await),
             }
         };
