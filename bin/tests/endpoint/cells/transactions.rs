@@ -174,7 +174,13 @@ async fn the_youngest_of_a_deadlock_fails(cluster: &Cluster) {
     for node in ["b1", "c1"] {
         cluster.until_value(node, WAITS, "1").await;
     }
-    assert_eq!(cluster.ctl("n1", &["cell", "waits"]).await.lines().count(), 3);
+    let waits = cluster.ctl("n1", &["cell", "waits"]).await;
+    // It lists the waits of all processes, also those of daemons and of autovacuum.
+    for node in ["b1", "c1"] {
+        let waiter = cluster.value(node, &WAITS.replace("count(*)", "pid")).await.unwrap();
+        let is_its = |line: &&str| line.split_whitespace().take(2).eq([&node[..1], &waiter]);
+        assert_eq!(waits.lines().filter(is_its).count(), 1, "{waits}");
+    }
     oldest.send(&format!("Q {}", update(2))).await;
     assert_eq!(youngest.read("Z").await, "E40P01 ZE");
     assert_eq!(
