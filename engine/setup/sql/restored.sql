@@ -17,13 +17,13 @@ BEGIN
     END LOOP;
 
     -- The new nodes get other places, so each must know what the old ones have drawn. The place -1 is that of the writers of main.
-    CREATE TEMPORARY TABLE used ON COMMIT DROP AS
+    CREATE TEMPORARY TABLE synapse_used ON COMMIT DROP AS
         SELECT sequence::text AS name, place, upto FROM synapse.drawn WHERE place >= 0 OR synapse.is_main()
         UNION ALL SELECT sequence::text, writer_place, upto FROM synapse.drawn, synapse.node WHERE place = -1 AND writer_place IS NOT NULL
         UNION ALL SELECT * FROM synapse.own_drawn();
     -- A node that was not restored may have known more. Its rows tell.
     FOR c IN SELECT * FROM synapse.counting WHERE used AND NOT cycle LOOP
-        INSERT INTO pg_temp.used SELECT c.sequence::regclass, -1, c.sign * it FROM synapse.taken(c, c.start, c.writers_end, true) AS it WHERE it IS NOT NULL;
+        INSERT INTO pg_temp.synapse_used SELECT c.sequence::regclass, -1, c.sign * it FROM synapse.taken(c, c.start, c.writers_end, true) AS it WHERE it IS NOT NULL;
         v_to := c.high;
         FOR v_round IN 1 .. 100 LOOP
             v_to := synapse.taken(c, coalesce(c.writers_end + 1, c.start), v_to, true);
@@ -32,14 +32,14 @@ BEGIN
                 c.ordinal := v_place;
                 v_window := synapse.own_window(c, v_to);
                 CONTINUE WHEN (v_window.low <= v_to) IS NOT TRUE;
-                INSERT INTO pg_temp.used VALUES (c.sequence::regclass, v_place, c.sign * v_to);
+                INSERT INTO pg_temp.synapse_used VALUES (c.sequence::regclass, v_place, c.sign * v_to);
                 v_to := v_window.low;
                 EXIT;
             END LOOP;
             v_to := v_to - 1;
         END LOOP;
     END LOOP;
-    v_drawn := (SELECT coalesce(jsonb_agg(u), '[]') FROM pg_temp.used u);
+    v_drawn := (SELECT coalesce(jsonb_agg(u), '[]') FROM pg_temp.synapse_used u);
 
     CREATE SCHEMA synapse_restored;
     CREATE TABLE synapse_restored.state AS

@@ -15,6 +15,8 @@ use crate::{Broadcast, Key, Obstacle, Split, Tables, Text};
 
 /// `AccessShareLock` of `lockdefs.h`.
 const ACCESS_SHARE: i32 = 1;
+/// `CURSOR_OPT_HOLD` of `parsenodes.h`.
+const WITH_HOLD: i32 = 0x20;
 
 /// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -43,6 +45,8 @@ pub struct Route {
     pub is_lone: bool,
     /// Whether that is `EXPLAIN`.
     pub is_explain: bool,
+    /// Whether that declares a cursor which ends with its transaction.
+    pub needs_block: bool,
     /// Whether it locks a sharded table for reading, as `pg_dump` does long before it reads any.
     pub announces_reads: bool,
     /// Whether it locks rows. No guard sees that.
@@ -171,6 +175,7 @@ impl Route {
             split: only.and_then(|it| router.split(it)),
             crossing: only.and_then(Crossing::of),
             is_explain: matches!(only, Some(Node::ExplainStmt(_))),
+            needs_block: matches!(only, Some(Node::DeclareCursorStmt(it)) if it.options & WITH_HOLD == 0),
             body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),
             is_lone: only.is_some(),
             literals_matter: values.literals_matter.get(),

@@ -297,9 +297,13 @@ impl Rows<'_> {
             .concat()
         };
         let keys = Vec::from_iter(rows.iter().map(key)).join(&b',');
+        let table = format!("$synapse${}$synapse$", self.split.table);
+        let stored = match self.split.key_type {
+            KeyType::Text => format!("pg_catalog.left(it, (SELECT synapse.key_length({table})))"),
+            KeyType::Integer | KeyType::Uuid => "it".to_owned(),
+        };
         let select = format!(
-            "SELECT pg_catalog.quote_nullable(it), synapse.shard_of(it), (SELECT synapse.last_draw($synapse${}$synapse$)) FROM pg_catalog.unnest(ARRAY[",
-            self.split.table
+            "SELECT pg_catalog.quote_nullable(it), synapse.shard_of({stored}), (SELECT synapse.last_draw({table})) FROM pg_catalog.unnest(ARRAY["
         );
         [select.as_bytes(), &keys[..], b"]) AS it"].concat()
     }

@@ -60,6 +60,11 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
     Ok(tables.unwrap_or_else(|| sql.to_owned()))
 }
 
+/// Whether an argument of `EXECUTE` may be computed several times.
+pub(crate) fn is_constant(argument: Node<'_>) -> bool {
+    !own_nodes(argument).any(|it| matches!(it, Node::FuncCall(_) | Node::ParamRef(_)))
+}
+
 /// The prepared statement, with the arguments in the place of its parameters.
 fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<String> {
     let (source, types) = facts.prepared.as_ref().ok_or(Obstacle::Utility)?;
@@ -75,9 +80,8 @@ fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<Str
     let source = &source[start..if length == 0 { source.len() } else { start + length }];
     let mut arguments = Vec::new();
     for (argument, of_type) in execute.params().iter().zip(types) {
-        let is_constant = !own_nodes(argument).any(|it| matches!(it, Node::FuncCall(_) | Node::ParamRef(_)));
         require(
-            is_constant,
+            is_constant(argument),
             "EXECUTE needs several cells, and an argument is no constant",
         )?;
         arguments.push(format!(
@@ -111,16 +115,15 @@ fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<Str
 fn copied(copy: &CopyStmt, text: &Text<'_>, facts: &Facts, edits: &mut Edits) -> Result<()> {
     let Some(relation) = copy.relation() else { return Ok(()) };
     let table = facts.relation(relation)?;
-    let mut columns = Vec::from_iter(copy.attlist().iter().filter_map(Node::as_str).map(quoted));
-    if columns.is_empty() {
-        columns.extend(
-            table
-                .columns
-                .iter()
-                .filter(|it| !it.is_generated)
-                .map(|it| quoted(&it.name)),
-        );
-    }
+    let stored = table.columns.iter().filter(|it| !it.is_generated);
+    let stored = Vec::from_iter(stored.map(|it| quoted(&it.name)));
+    let named = Vec::from_iter(copy.attlist().iter().filter_map(Node::as_str).map(quoted));
+    require(
+        stored.iter().filter(|it| named.contains(it)).count() == named.len(),
+        "COPY names a column twice, or one that is generated or does not exist",
+    )
+    .map_err(|it| it.hint("Correct the list, or use COPY (SELECT ...) TO."))?;
+    let columns = if named.is_empty() { stored } else { named };
     let start = usize::try_from(relation.location).unwrap_or_default();
     let is_name = |it: &Span| !text.sql[it.clone()].eq_ignore_ascii_case("to");
     let end = text

@@ -7,6 +7,8 @@ use pg_raw_parse::nodes::{FuncCall, RangeVar};
 use serde::Deserialize;
 use synapse_shard_cut::{KeyType, Obstacle, quoted};
 
+use crate::expand::is_constant;
+use crate::plan::explained;
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::literal;
 use crate::text::{inner, nodes, parse};
@@ -38,6 +40,7 @@ pub struct Wanted {
     functions: BTreeSet<String>,
     /// The statement that it executes.
     prepared: Option<String>,
+    trial: Option<String>,
 }
 
 /// What they mean.
@@ -165,6 +168,9 @@ impl Wanted {
             }
             if let (Node::ExecuteStmt(it), None) = (statement, &self.prepared) {
                 self.prepared = it.name().map(String::from);
+                if it.params().iter().all(is_constant) {
+                    self.trial = Some(format!("EXPLAIN {}", explained(sql)?.1));
+                }
             }
             for node in nodes(inner(statement), |_| true) {
                 match node {
@@ -180,6 +186,12 @@ impl Wanted {
             }
         }
         Ok(())
+    }
+
+    /// A statement that fails as the client's `EXECUTE` would. A server checks the name and the arguments only when it runs one.
+    #[must_use]
+    pub fn trial(&self) -> Option<&str> {
+        self.trial.as_deref()
     }
 
     /// Its one value goes to [`Wanted::hear`]. A view's owner may use a schema that this role may not.

@@ -321,7 +321,7 @@ fn header(copy: &CopyStmt) -> Header {
     }
 }
 
-fn explained(sql: &str) -> Result<(Option<Explain>, &str)> {
+pub(crate) fn explained(sql: &str) -> Result<(Option<Explain>, &str)> {
     let tree = parse(sql)?;
     let Some(Node::ExplainStmt(explain)) = tree.stmts().next() else {
         return Ok((None, sql));

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use synapse_shard_classify::literals;
-use synapse_shard_cut::{Key, KeyType, Obstacle, Origin, Route, Value};
+use synapse_shard_cut::{Key, KeyType, Obstacle, Origin, Route, Source, Value};
 use synapse_shard_map::{Key as Hashed, Needs, Shard, ShardSet};
+use synapse_shard_oids::FIRST_USER_OID;
 
 use crate::names::Named;
 use crate::wire::{formats, numbers, text, values};
@@ -83,8 +84,13 @@ impl<'a> Arguments<'a> {
         let literals: Vec<Range<usize>> = has_literals.then(|| literals(self.sql)).flatten().unwrap_or_default();
         let (codes, bound) = formats(self.bound).unwrap_or_default();
         let bound = Vec::from_iter(values(bound));
+        let can_compute = matches!(&route.split, Some(it) if matches!(it.source, Source::Values(_)));
         let read = |key: &Key, shards: &mut Vec<Shard>| {
-            let reader = Reader { key, is_utf8 };
+            let reader = Reader {
+                key,
+                is_utf8,
+                is_computed_in_doubt: can_compute && key.origin == Origin::Inserted,
+            };
             match &key.value {
                 Value::Constant(value) => reader.text(value.as_bytes(), shards),
                 Value::Literal(at) => match self.sql.get(literals.get(*at)?.clone())? {
@@ -103,7 +109,8 @@ impl<'a> Arguments<'a> {
                     // Another use of the parameter may have given it its type.
                     let is_alone = || route.parameters.iter().filter(|it| *it == at).nth(1).is_none();
                     let is_readable = match of_type {
-                        _ if key.origin == Origin::Inserted || reader.has_type(of_type) => true,
+                        _ if reader.has_type(of_type) => true,
+                        _ if key.origin == Origin::Inserted && !reader.may_convert(of_type) => true,
                         NUMERIC => !is_binary && key.key_type == KeyType::Integer,
                         _ => INFERRED.contains(&of_type) && (!is_binary || is_alone()),
                     };
@@ -126,9 +133,16 @@ impl<'a> Arguments<'a> {
 struct Reader<'a> {
     key: &'a Key,
     is_utf8: bool,
+    /// Whether the key is stored, and a server can say how.
+    is_computed_in_doubt: bool,
 }
 
 impl Reader<'_> {
+    /// Whether to leave a parameter of another type to a server. An application's own type is mostly the key's domain.
+    fn may_convert(&self, number: u32) -> bool {
+        self.is_computed_in_doubt && number < FIRST_USER_OID && !INFERRED.contains(&number)
+    }
+
     fn has_type(&self, number: u32) -> bool {
         match self.key.key_type {
             KeyType::Integer => INTEGERS.contains(&number),
@@ -206,6 +220,8 @@ impl Reader<'_> {
             (KeyType::Integer, 2) => Hashed::Integer(i16::from_be_bytes(value.try_into().ok()?).into()),
             (KeyType::Integer, 4) => Hashed::Integer(i32::from_be_bytes(value.try_into().ok()?).into()),
             (KeyType::Integer, _) => Hashed::Integer(i64::from_be_bytes(value.try_into().ok()?)),
+            // `varchar(n)` may drop these.
+            (KeyType::Text, _) if self.is_computed_in_doubt && value.ends_with(b" ") => return None,
             (KeyType::Text, _) => Hashed::Text((self.is_utf8 || value.is_ascii()).then_some(value)?),
             (KeyType::Uuid, _) => Hashed::Uuid(value.try_into().ok()?),
         };

@@ -91,6 +91,11 @@ impl Routing {
         (shards.count() == 1).then(|| shards.iter().next()).flatten()
     }
 
+    /// Those that its statements in the present cell have named.
+    pub(crate) fn shards(&self) -> ShardSet {
+        self.needs.shards | self.wanted.shards | self.entered
+    }
+
     /// What leads to the cell of its last statement.
     fn needs_of_last(&self, cell: CellName) -> Needs {
         match self.span.home {
@@ -311,6 +316,13 @@ impl Binding<'_> {
         arguments: &Arguments<'_>,
         verdict: Option<&Verdict>,
     ) -> Result<Option<Check>, Stalled> {
+        if route.needs_block && self.is_outside_block()? {
+            self.refuse(Problem::new(
+                "25P01",
+                "DECLARE CURSOR can only be used in transaction blocks",
+            ));
+            return self.drain().map(|()| None);
+        }
         self.know_path(&route)?;
         self.prepare_reads(&route)?;
         let (needs, obstacle) = arguments.needs(&route, self.relay.is_utf8());
@@ -354,6 +366,12 @@ impl Binding<'_> {
         }
         self.refuse(problem);
         self.drain().map(|()| None)
+    }
+
+    /// A server could not tell: a check or a further cell gives the statement a block.
+    fn is_outside_block(&mut self) -> Result<bool, Stalled> {
+        self.drain()?;
+        Ok(self.relay.exchange.block == Status::Idle && self.relay.exchange.last.is_none())
     }
 
     fn place_without_needs(&mut self, verdict: &Verdict) -> Result<Option<Problem>, Stalled> {

@@ -15,9 +15,11 @@ use crate::raw::Raw;
 
 const SCHEMA: &str = include_str!("queries.sql");
 const SHARD: &str =
-    "SELECT synapse.shard_table(name::regclass, 'k') FROM unnest('{a, e, o, drawn, kept, secret, booked}'::text[]) AS name;
+    "SELECT synapse.shard_table(name::regclass, 'k') FROM unnest('{a, e, o, drawn, kept, coded, secret, booked}'::text[]) AS name;
     SELECT synapse.reference_table('r')";
-const ODD: &str = "SELECT string_agg(synapse.shard_of(k)::text, ',') FROM generate_series(1, 9, 2) AS k";
+/// The odd keys, and every other one of some texts.
+const ODD: &str = "SELECT string_agg(DISTINCT shard::text, ',') FROM generate_series(1, 9, 2) AS k,
+    unnest(ARRAY[synapse.shard_of(k), synapse.shard_of(chr(64 + k) || ' '), synapse.shard_of(chr(103 + k) || '  ')]) AS shard";
 const TWO_AND_FOUR: &str = "SELECT synapse.shard_of(2) || ',' || synapse.shard_of(4)";
 /// Each is 0 on one server, by another route.
 const SUMS: [&str; 5] = [
@@ -183,4 +185,25 @@ async fn a_stray_note_does_not_stop_reads_for_good(cluster: &Cluster) {
         .value("SELECT synapse.note_commit(gen_random_uuid(), '{main}', false)")
         .await;
     assert_eq!(cluster.client("n1").await.value(SUMS[0]).await, "0");
+}
+
+/// The transfer has one cell, and so no note. Both cells serve the same shards as when the reader began. Only the notes of the
+/// moves tell that its snapshot of `main` is too old for a new one of `b`.
+#[tokio::test]
+async fn no_read_sees_half_of_a_transfer_whose_shard_has_come_and_gone_again() {
+    let cluster = start_cells(&[Server::Own], &[Server::Own], "failover-after = '1m'").await;
+    bank::open(&cluster, &["n1", "b1"]).await;
+    let shard = cluster.value("n1", "SELECT synapse.shard_of(1)").await.unwrap();
+
+    // It has used no shard, so no move waits for it.
+    let (mut reader, mut writer) = (cluster.client("n1").await, cluster.client("n1").await);
+    reader.value("BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+    reader.value("SELECT count(*) FROM jobs").await;
+
+    has(&cluster.shard_move("n1", &shard, "main").await, "exit 0");
+    for sql in bank::transfer(1, 1, 2).iter().map(String::as_str).chain(["COMMIT"]) {
+        writer.value(sql).await;
+    }
+    has(&cluster.shard_move("n1", &shard, "b").await, "exit 0");
+    assert_eq!(reader.value("SELECT sum(balance) FROM accounts").await, "0");
 }

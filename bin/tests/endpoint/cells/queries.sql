@@ -8,6 +8,7 @@ CREATE TABLE e (k bigint, id int, n int, PRIMARY KEY (k, id));
 CREATE TABLE o (id serial PRIMARY KEY, k int NOT NULL REFERENCES a ON DELETE CASCADE, total int, twice int GENERATED ALWAYS AS (2 * total) STORED);
 CREATE TABLE drawn (k int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int, day date);
 CREATE TABLE kept (k int PRIMARY KEY, name regclass);
+CREATE TABLE coded (k varchar(3) PRIMARY KEY, n int);
 CREATE TABLE r (g int PRIMARY KEY, label text);
 CREATE TABLE u (id int PRIMARY KEY, owner text);
 CREATE TABLE secret (k int PRIMARY KEY, tenant text, n int);

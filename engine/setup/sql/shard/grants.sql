@@ -3,8 +3,8 @@ GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text), syna
     synapse.may_write_key(bigint), synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,
     synapse.other_cells, synapse.begin_broadcast, synapse.take_broadcast, synapse.follow, synapse.next_key, synapse.key_of, synapse.next_identity,
     synapse.place_row, synapse.try_constraints, synapse.enter, synapse.shard_table, synapse.reference_table, synapse.unshard_table, synapse.change_own_kind,
-    synapse.last_draw, synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants TO PUBLIC;
+    synapse.last_draw, synapse.key_length, synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served, synapse.refuse_strays, synapse.refuse_rows, synapse.exact_text,
     synapse.rows_of, synapse.form_of, synapse.first_value, synapse.any_value, synapse.now, synapse.relation_named, synapse.meanings,
     synapse.plan_for_rows, synapse.transaction_timestamp, synapse.current_timestamp, synapse.localtimestamp, synapse.current_date, synapse.current_time,
-    synapse.localtime TO PUBLIC;
+    synapse.localtime, synapse.compared_text TO PUBLIC;

@@ -89,10 +89,26 @@ BEGIN
     PERFORM synapse.tie_to_foreign_keys();
 END $$;
 
+-- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's cell only, and a
+-- temporary view would lend its code to a table in all sessions. obstacles() covers a table that comes second.
+CREATE OR REPLACE FUNCTION synapse.refuse_hiding() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.refuse_ddl(format('a temporary table or view would hide %s, which other cells have too', other.oid::regclass), 'Give it another name.')
+       FROM pg_event_trigger_ddl_commands() JOIN pg_class own ON (own.tableoid, own.oid) = (classid, objid) JOIN pg_class other USING (relname)
+      WHERE own.relpersistence = 't' AND own.relkind IN ('r', 'p', 'v', 'S') AND other.relpersistence <> 't'
+        AND other.oid >= 16384 AND other.relnamespace <> 'synapse'::regnamespace
+        AND (EXISTS (SELECT FROM synapse.kinds WHERE relation = other.oid) OR 'v' IN (own.relkind, other.relkind) AND synapse.other_cells() <> '{}');
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.on_sharded() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    IF pg_my_temp_schema() <> 0 THEN
+        PERFORM synapse.refuse_hiding();
+    END IF;
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
     IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'

@@ -217,6 +217,21 @@ CREATE OR REPLACE FUNCTION synapse.key_of(p_table regclass, OUT relation oid, OU
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ SELECT relation::oid, key FROM synapse.kinds WHERE relation = p_table $$;
 
+-- How many characters of a text the shard key keeps. varchar(n) drops further spaces.
+CREATE OR REPLACE FUNCTION synapse.key_length(p_table regclass) RETURNS integer
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_type     oid;
+    v_modifier integer;
+BEGIN
+    SELECT atttypid, atttypmod INTO v_type, v_modifier FROM synapse.key_of(p_table) JOIN pg_attribute ON (attrelid, attnum) = (relation, key);
+    WHILE v_modifier < 0 LOOP
+        SELECT typbasetype, typtypmod INTO v_type, v_modifier FROM pg_type WHERE oid = v_type;
+    END LOOP;
+    RETURN coalesce(v_modifier - 4, 2147483647);
+END $$;
+
 -- An INSERT needs no right to the sequence of an identity column, so this needs none either. Null for another column.
 CREATE OR REPLACE FUNCTION synapse.next_identity(p_table regclass) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

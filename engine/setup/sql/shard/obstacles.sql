@@ -55,6 +55,9 @@ AS $$
         UNION SELECT root, format('%s is not replicated, because it is %s', relation, CASE k.relkind WHEN 'f' THEN 'a foreign table' ELSE 'unlogged' END),
                      format('Make it an ordinary table, or leave %s unsharded.', root)
                 FROM k JOIN pg_class c ON c.oid = relation WHERE k.relkind = 'f' OR relpersistence <> 'p'
+        UNION SELECT root, format('a temporary table or view of a session hides %s', relation), format('End that session, or drop %s.', other.oid::regclass)
+                FROM k JOIN pg_class c ON c.oid = relation JOIN pg_class other USING (relname)
+               WHERE other.relpersistence = 't' AND other.relkind IN ('r', 'p', 'v', 'S')
         UNION SELECT root, format('%s has no key, so its rows cannot move', root), 'Add a primary key.' FROM k
                WHERE CASE WHEN relkind = 'r' THEN NOT synapse.has_key(relation) END
         UNION SELECT root, format('%s takes part in table inheritance', relation), 'Use declarative partitions.' FROM k

@@ -103,6 +103,25 @@ BEGIN
         'is_plain', t.oid < 16384 AND NOT EXISTS (SELECT FROM pg_collation WHERE oid = v_collation::regcollation AND NOT collisdeterministic));
 END $$;
 
+-- A value of a MERGE's source that is compared with a text key. It must equal no key with other bytes: that could be in another cell.
+CREATE OR REPLACE FUNCTION synapse.compared_text(p_value anyelement) RETURNS text
+LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_form json;
+BEGIN
+    IF (CASE WHEN pg_typeof(p_value) IN ('text', 'varchar') THEN pg_collation_for(p_value) = '"default"' END) THEN
+        RETURN p_value;
+    END IF;
+    v_form := synapse.form_of(p_value);
+    IF (v_form ->> 'number')::oid = 'bpchar'::regtype OR NOT (v_form ->> 'is_plain')::boolean THEN
+        RAISE feature_not_supported USING MESSAGE = 'the MERGE inserts, and a value of its source could equal shard keys of several cells',
+            DETAIL = concat_ws(' COLLATE ', 'The shard key is compared with ' || (v_form ->> 'name'), v_form ->> 'collation') || '.',
+            HINT = 'Cast that column to text in the source, with COLLATE "default".';
+    END IF;
+    RETURN p_value::text;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.first_value(anyelement, anyelement) RETURNS anyelement
 LANGUAGE sql IMMUTABLE STRICT PARALLEL SAFE AS 'SELECT $1';
 CREATE OR REPLACE AGGREGATE synapse.any_value(anyelement) (SFUNC = synapse.first_value, STYPE = anyelement);

@@ -232,7 +232,7 @@ impl<'a> Cutter<'_, 'a> {
         Ok(())
     }
 
-    /// Each row of the source goes to the cell of the key that it is compared with, and to no other.
+    /// If it inserts, each row of the source goes to the cell of the key that it is compared with, and to no other.
     fn merge(&mut self, merge: &MergeStmt, target: ItemId, meeting: &mut Meeting) -> Result<()> {
         let (model, query) = (self.model, &self.model[STATEMENT]);
         let [_, source] = query.items[..] else {
@@ -247,10 +247,12 @@ impl<'a> Cutter<'_, 'a> {
             .filter(|_| !self.placer.tables.has_own_equality)
             .find_map(|[own, other]| {
                 let (name, key) = (quoted(&model[source].columns[other.at].0), meeting.tied.key(own)?);
-                Some((
-                    other,
-                    is_served(&format!("{}.{name}", quoted(model[source].name?)), key.key_type),
-                ))
+                let value = format!("{}.{name}", quoted(model[source].name?));
+                let value = match key.key_type {
+                    KeyType::Text => format!("synapse.compared_text({value})"),
+                    KeyType::Integer | KeyType::Uuid => value,
+                };
+                Some((other, is_served(&value, key.key_type)))
             });
         let is_key = |(at, _): &(usize, _)| {
             keyed
@@ -278,16 +280,14 @@ impl<'a> Cutter<'_, 'a> {
             Bit::Strays(" (".to_owned()),
             Bit::Strays(format!(") AND {strays} ")),
         );
-        let Some((_, is_own)) = keyed else {
-            return require(
-                merge
-                    .merge_when_clauses()
-                    .iter()
-                    .all(|it| it.command_type != CmdType::CMD_INSERT),
-                "the MERGE inserts, and does not compare the shard key",
-            )
-            .map_err(|it| it.hint("Compare the target's shard key with a column of the source."));
-        };
+        let clauses = merge.merge_when_clauses();
+        if clauses.iter().all(|it| it.command_type != CmdType::CMD_INSERT) {
+            return Ok(());
+        }
+        let (_, is_own) = keyed.ok_or_else(|| {
+            Refusal::new("the MERGE inserts, and does not compare the shard key")
+                .hint("Compare the target's shard key with a column of the source.")
+        })?;
         self.divides_rows = true;
         let name = quoted(model[source].name.unwrap_or_default());
         self.edits

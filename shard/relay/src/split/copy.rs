@@ -67,19 +67,27 @@ impl Relay {
         true
     }
 
-    /// What it means that a cell has refused a row of a `COPY`. No move explains a shard that the cell was not to take.
+    /// What it means that a cell has refused a row. No move explains a shard that the cell was not to take.
     pub(crate) fn refused_row(&self, refusal: &Problem) -> Problem {
-        let is_foreign = |(cell, shards): &(CellName, ShardSet)| {
-            let shard = refusal
-                .message
-                .strip_prefix(&format!("cell {cell} does not write shard "));
-            shard
-                .and_then(|it| it.parse().ok())
-                .is_some_and(|it| !shards.contains(Shard(it)))
+        let shard_of = |message: &str| {
+            let (cell, shard) = message.strip_prefix("cell ")?.split_once(" does not write shard ")?;
+            Some((cell.parse::<CellName>().ok()?, Shard(shard.parse().ok()?)))
         };
-        match self.exchange.copying.iter().flat_map(|it| &it.shards).any(is_foreign) {
-            true => row_of_another_cell(refusal),
-            false => moved(),
+        let Some((cell, shard)) = shard_of(&refusal.message) else {
+            return moved();
+        };
+        let mut copied = self.exchange.copying.iter().flat_map(|it| &it.shards);
+        let routed = match copied.find(|(it, _)| *it == cell) {
+            Some((_, shards)) => *shards,
+            None => self
+                .transaction
+                .routing
+                .as_ref()
+                .map_or(ShardSet::ALL, |it| it.shards()),
+        };
+        match routed.contains(shard) {
+            true => moved(),
+            false => row_of_another_cell(refusal),
         }
     }
 }

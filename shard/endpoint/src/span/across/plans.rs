@@ -128,6 +128,9 @@ impl Branches<'_> {
         asked.has_clients_text = true;
         let answer = self.answers([(home, asked)]).await?.remove(0);
         let columns = self.hear_description(&mut across, &answer)?;
+        if let Some(trial) = wanted.trial() {
+            self.ask_home(&Bound::of(trial, &[])).await?;
+        }
         let mut facts = firsts(&answer).last().unwrap_or_default().to_vec();
         let plan = match known.filter(|it| it.facts == blake3::hash(&facts)) {
             Some(known) => Arc::clone(&known.plan),
@@ -163,7 +166,10 @@ impl Branches<'_> {
             return Err(Failure::Lost);
         };
         across.bound.types = relay.hear_parameters(parameters);
-        if !across.bound.is_whole() {
+        if !across.bound.is_whole() && across.portal.is_none() && across.verdict.route.iter().any(|it| it.is_explain) {
+            let what = "EXPLAIN needs several cells, and has parameters without values";
+            return Err(refused(what, "Write values in their place, without GENERIC_PLAN."));
+        } else if !across.bound.is_whole() {
             let (code, count) = (
                 if across.portal.is_some() { "08P01" } else { "42P02" },
                 across.bound.types.len(),
