@@ -59,6 +59,7 @@ mod state;
 mod statements;
 mod tenants;
 mod types;
+mod unroutable;
 pub mod wire;
 
 pub use across::{Across, Outcome, PLAN_FOR_ROWS, Rest};
