@@ -50,7 +50,7 @@ console() { ask "$(endpoint 1) user=postgres dbname=synapse_console" "$1"; }
 configure() { printf '%s\n' "$@" | sed '/^\[endpoint\]$/r /dev/stdin' first.toml >n1.toml; }
 configure 'pool-size = "many"'
 says 'was not reloaded' console RELOAD
-for wrong in '{ roles = ["all"], login = "reject" }]' '{ from = ["::ffff:127.0.0.1"], login = "reject" }]' $'{ login = "password" }]\nauth = "trust"'; do
+for wrong in ']' '{ roles = ["all"], login = "reject" }]' '{ from = ["::ffff:127.0.0.1"], login = "reject" }]' $'{ login = "password" }]\nauth = "trust"'; do
   configure "rules = [$wrong"
   says 'was not reloaded' console RELOAD
 done

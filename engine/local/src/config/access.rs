@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use ipnet::IpNet;
-use serde::Deserialize;
+use serde::de::Error;
+use serde::{Deserialize, Deserializer};
 
 use super::endpoint::Auth;
 
@@ -63,6 +64,15 @@ impl Rule {
             Login::Password | Login::Both | Login::Certificate | Login::Reject => Ok(()),
         }
     }
+}
+
+/// A list that a template has left empty must not let everybody in.
+pub(super) fn some_rules<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Rule>, D::Error> {
+    let why = "the list is empty; hint: leave it out to let every role sign in, or write [{ login = \"reject\" }]";
+    let rules = Vec::deserialize(deserializer)?;
+    Some(rules)
+        .filter(|it| !it.is_empty())
+        .ok_or_else(|| D::Error::custom(why))
 }
 
 /// `login`

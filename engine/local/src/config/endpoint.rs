@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer};
 use synapse_engine_transport::ClusterName;
 
-use super::access::{Network, Rule};
+use super::access::{Network, Rule, some_rules};
 use super::reload::File;
 use super::{Bytes, ConfigError, NodeSection, ReplicationSection, TlsSection, duration, parsed};
 
@@ -77,6 +77,7 @@ pub struct EndpointSection {
     /// How clients sign in.
     pub auth: Auth,
     /// Who may sign in from where.
+    #[serde(deserialize_with = "some_rules")]
     pub rules: Vec<Rule>,
     /// Connections from here begin with a header of the PROXY protocol.
     pub proxy_from: Vec<Network>,
