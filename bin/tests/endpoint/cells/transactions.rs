@@ -175,7 +175,7 @@ async fn the_youngest_of_a_deadlock_fails(cluster: &Cluster) {
         cluster.until_value(node, WAITS, "1").await;
     }
     let waits = cluster.ctl("n1", &["cell", "waits"]).await;
-    // It lists the waits of all processes, also those of daemons and of autovacuum.
+    assert_eq!(waits.lines().count(), 3, "{waits}");
     for node in ["b1", "c1"] {
         let waiter = cluster.value(node, &WAITS.replace("count(*)", "pid")).await.unwrap();
         let is_its = |line: &&str| line.split_whitespace().take(2).eq([&node[..1], &waiter]);
