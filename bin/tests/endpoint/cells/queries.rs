@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use tokio::process::Command;
+use tokio_postgres::types::Type;
 
 use super::bank::{self, Load};
 use super::failures::{Step, hold};
@@ -58,6 +59,8 @@ async fn a_statement_of_several_cells_is_answered_as_by_one_server_also_while_a_
     let wrong = transcript(&cluster, include_str!("queries.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
+    a_key_of_another_type_is_hashed_as_it_is_stored(&cluster).await;
+
     // An open reader keeps `main` from deleting what it has given away.
     let (shards, mut moving) = (cluster.value("n1", TWO_AND_FOUR).await.unwrap(), None);
     let start = async || moving = Some(tokio::spawn(cluster.shard_move("n1", &shards, "b")));
@@ -74,6 +77,17 @@ async fn a_statement_of_several_cells_is_answered_as_by_one_server_also_while_a_
             metrics.contains(&sample) && !metrics.contains(&format!("{sample}0")),
             "{metrics}"
         );
+    }
+}
+
+async fn a_key_of_another_type_is_hashed_as_it_is_stored(cluster: &Cluster) {
+    let client = connect(cluster.port("n1"), "app", "app").await.unwrap();
+    let insert = "INSERT INTO e VALUES ($1, 900)";
+    let insert = client.prepare_typed(insert, &[Type::FLOAT8]).await.unwrap();
+    for k in 1..=9 {
+        assert_eq!(client.execute(&insert, &[&f64::from(k)]).await.unwrap(), 1);
+        let delete = format!("DELETE FROM e WHERE k = {k} AND id = 900");
+        assert_eq!(client.execute(&delete, &[]).await.unwrap(), 1);
     }
 }
 
