@@ -257,20 +257,25 @@ impl Binding<'_> {
         });
     }
 
-    /// A lock takes no snapshot, so this waits for the next query.
+    /// A lock takes no snapshot, so this waits for the next query. `pg_dump` reads `pg_class` before it locks. Vacuum changes
+    /// that in place, so a repeat from there would give other answers.
     pub(crate) fn prepare_reads(&mut self, route: &Route) -> Sent {
-        match self.relay.routing().span.reads {
-            Reads::Unknown if route.announces_reads => self.relay.routing().span.reads = Reads::Announced,
-            Reads::Announced if route.crossing.is_some() => {
-                self.drain()?;
-                self.relay.routing().span.reads = Reads::Prepared;
-                let found = self.relay.map().map(|it| it.find(EVERYTHING));
-                if self.relay.exchange.block == Status::InBlock && matches!(found, Some(Found::Several(..))) {
-                    self.relay.step = Some(Step::Span(Task::Snapshots));
-                    return Err(Stalled);
-                }
+        let (reads, is_query) = (self.relay.routing().span.reads, route.crossing.is_some());
+        let next = match reads {
+            Reads::Unknown | Reads::Guessed if route.announces_reads => {
+                self.relay.routing().span.reads = Reads::Announced;
+                return Ok(());
             }
-            Reads::Unknown | Reads::Announced | Reads::Prepared => {}
+            Reads::Unknown if is_query && self.relay.is_dump() => Reads::Guessed,
+            Reads::Announced if is_query => Reads::Prepared,
+            Reads::Unknown | Reads::Guessed | Reads::Announced | Reads::Prepared => return Ok(()),
+        };
+        self.drain()?;
+        self.relay.routing().span.reads = next;
+        let found = self.relay.map().map(|it| it.find(EVERYTHING));
+        if self.relay.exchange.block == Status::InBlock && matches!(found, Some(Found::Several(..))) {
+            self.relay.step = Some(Step::Span(Task::Snapshots));
+            return Err(Stalled);
         }
         Ok(())
     }

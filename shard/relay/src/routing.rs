@@ -17,7 +17,7 @@ use crate::keys::Arguments;
 use crate::misrouted::moved;
 use crate::names::Named;
 use crate::requests::{Sent, Stalled};
-use crate::span::{Isolation, Span, needs_home};
+use crate::span::{Isolation, Reads, Span, needs_home};
 use crate::state::Status;
 use crate::unroutable::{cannot_leave, several};
 use crate::wire::{FromClient, FromServer, Request, text};
@@ -254,6 +254,17 @@ impl Relay {
 
     pub(crate) fn is_utf8(&self) -> bool {
         matches!(self.told.get("client_encoding"), Some(b"UTF8" | b"SQL_ASCII"))
+    }
+
+    pub(crate) fn is_dump(&self) -> bool {
+        matches!(self.told.get("application_name"), Some(b"pg_dump"))
+    }
+
+    /// Whether its transaction may well read all cells, but has not said so.
+    #[must_use]
+    pub fn guesses_reads(&self) -> bool {
+        let routing = self.transaction.routing.as_ref();
+        routing.is_some_and(|it| it.span.reads == Reads::Guessed)
     }
 
     /// A repeat for which no failure is to blame.

@@ -80,6 +80,8 @@ pub enum Isolation {
 pub(crate) enum Reads {
     #[default]
     Unknown,
+    /// It is that of `pg_dump`, which says so too late. The endpoint has had [`Task::Snapshots`], and may have left it undone.
+    Guessed,
     Announced,
     /// The endpoint has had [`Task::Snapshots`].
     Prepared,

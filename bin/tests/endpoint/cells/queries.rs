@@ -10,11 +10,12 @@ use super::failures::{Step, hold};
 use super::routes::transcript;
 use super::shop::connect;
 use super::start_cells;
-use crate::cluster::{Cluster, Server};
+use crate::cluster::{Cluster, Server, What};
 use crate::has;
 use crate::raw::Raw;
 
 const SCHEMA: &str = include_str!("queries.sql");
+const VACUUM_EVERY: std::time::Duration = std::time::Duration::from_millis(100);
 const SHARD: &str =
     "SELECT synapse.shard_table(name::regclass, 'k') FROM unnest('{a, e, o, drawn, kept, coded, secret, booked}'::text[]) AS name;
     SELECT synapse.reference_table('r')";
@@ -115,7 +116,8 @@ async fn no_read_sees_half_of_a_transfer_or_a_shard_twice() {
         sums(writer, &is_over),
         sums(reader, &is_over),
         snapshots(cluster.port("n1"), &is_over),
-        dumps(cluster.port("n1"), &is_over)
+        dumps(cluster.port("n1"), &is_over),
+        vacuums(&cluster, &is_over)
     );
     bank::audit(&cluster, &[&["n1"], &["b1"]], &load.stop().await).await;
     let metrics = cluster.get("b1", "/metrics").await.unwrap().text;
@@ -124,6 +126,16 @@ async fn no_read_sees_half_of_a_transfer_or_a_shard_twice() {
         "no read has met a commit"
     );
     a_stray_note_does_not_stop_reads_for_good(&cluster).await;
+    a_dump_of_an_unsharded_table_needs_only_main(cluster).await;
+}
+
+async fn a_dump_of_an_unsharded_table_needs_only_main(mut cluster: Cluster) {
+    cluster.kill("b1", What::Both).await;
+    cluster.until_status("n1", "warnings", "of cell b is down").await;
+    let uri = format!("postgresql://app@127.0.0.1:{}/app", cluster.port("n1"));
+    let mut dump = Command::new(Server::Eighteen.bin().join("pg_dump"));
+    let done = dump.args(["--data-only", "--table=jobs", &uri]).output().await.unwrap();
+    assert!(done.status.success(), "{done:?}");
 }
 
 async fn sums(port: u16, is_over: &AtomicBool) {
@@ -158,6 +170,15 @@ async fn snapshots(port: u16, is_over: &AtomicBool) {
         } else {
             has(&answer, "E40001");
         }
+    }
+}
+
+/// Each changes a row of `pg_class` in place, as autovacuum does. A dump that was repeated would see that.
+async fn vacuums(cluster: &Cluster, is_over: &AtomicBool) {
+    let (session, mut pace) = (cluster.session("n1").await, tokio::time::interval(VACUUM_EVERY));
+    while !is_over.load(SeqCst) {
+        pace.tick().await;
+        session.batch_execute("VACUUM FREEZE jobs").await.unwrap();
     }
 }
 

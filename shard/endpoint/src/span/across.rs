@@ -23,6 +23,8 @@ use tokio::time::Instant;
 
 use super::Span;
 use super::ask::{Asker, Failure, Until};
+use crate::lock;
+use crate::node_pools::Access;
 use crate::session::{Checkout, Session};
 pub(crate) use plans::Plans;
 pub(crate) use snapshots::Discords;
@@ -90,12 +92,20 @@ impl<'a> Branches<'a> {
         let outcome = async {
             self.hear_home().await?;
             match (self.session.relay.isolation(), self.session.relay.obstacle()) {
+                // A dump of unsharded tables does not wait for other cells.
+                _ if self.session.relay.guesses_reads() && !self.all_cells_serve() => Ok(()),
                 (Isolation::RepeatableRead, None) => self.join_together(self.home()).await,
                 _ => Ok(()),
             }
         };
         let outcome = outcome.await;
         self.end(outcome.map(|()| None))
+    }
+
+    fn all_cells_serve(&mut self) -> bool {
+        let believed = self.believe_map();
+        let mut cells = lock(&self.session.endpoint.cells);
+        believed.into_keys().all(|cell| cells.serves(cell, Access::Write))
     }
 
     /// Ends what the client has sent before, and learns the transaction's settings.

@@ -108,7 +108,7 @@ fn snapshot(cell: CellName, text: &[u8]) -> Option<Snapshot> {
 }
 
 impl Branches<'_> {
-    fn believe_map(&mut self) -> Believed {
+    pub(super) fn believe_map(&mut self) -> Believed {
         self.session.follow_map();
         let all = self.session.relay.map().into_iter().flat_map(|it| it.placements());
         let asked = all.filter(|it| it.serves != ShardSet::EMPTY || it.cell.is_main());
