@@ -21,9 +21,6 @@ pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Progress is told at most so often.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
-const ONE_CELL: &str = "note: while several cells serve shards, endpoints refuse a statement without a shard key on a sharded \
-    table\n";
-
 /// Move shards to another cell while they are written. After ^C the present move goes on, and no further one begins
 #[derive(Args)]
 pub(crate) struct Move {
@@ -176,8 +173,7 @@ fn text(plan: &Plan) -> String {
             &bytes(it.bytes),
         ])
     }));
-    let leaves_main = plan.moves.iter().any(|it| it.source.is_main());
-    aligned(&rows) + if leaves_main { ONE_CELL } else { "" } + &obstacles(&plan.obstacles)
+    aligned(&rows) + &obstacles(&plan.obstacles)
 }
 
 #[derive(Deserialize)]

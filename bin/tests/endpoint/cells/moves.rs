@@ -3,7 +3,7 @@
 use tokio_postgres::Client;
 
 use super::shop::Shop;
-use super::{start_cells, without};
+use super::{bank, start_cells, without};
 use crate::cluster::{Cluster, Server};
 use crate::has;
 
@@ -96,7 +96,6 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     has(&b.query("INSERT INTO s VALUES (1, 1)").await, "E57P99");
     let plan = cluster.ctl("n1", &["shard", "move", &shard, "--to", "b"]).await;
     has(&plan, "exit 5: ");
-    has(&plan, "endpoints refuse a statement without a shard key");
     let mut all = cluster.client("n1").await;
     let always =
         "CREATE TRIGGER keep BEFORE DELETE ON s FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
@@ -124,6 +123,25 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     waits_and_is_cancelled(&cluster, &writer, &shard).await;
     keeps_what_a_peer_has_begun(&cluster, &writer, &shard).await;
     keeps_equal_keys_apart(cluster, &shard).await;
+}
+
+/// The running servers stand in for restored ones.
+#[tokio::test]
+async fn rows_are_not_restored_from_a_server_that_has_only_a_part_of_their_table() {
+    let cluster = start_cells(&[Server::Own], &[Server::Own], STAYS).await;
+    bank::open(&cluster, &["n1", "b1"]).await;
+    cluster.client("n1").await.value("INSERT INTO jobs VALUES (1)").await;
+    let dsn = |node| cluster.node(node).dsn.replace("user=postgres", "user=app");
+    for (table, from, wanted) in [
+        ("accounts", "n1", "does not have all rows of public.accounts"),
+        ("accounts", "b1", "does not have all rows of public.accounts"),
+        ("jobs", "b1", "does not have all rows of public.jobs"),
+        ("jobs", "n1", "exit 0: 1 old rows of public.jobs"),
+    ] {
+        let servers = ["--from", &dsn(from), "--dsn", &dsn("n1")];
+        let restore = [&["table", "restore", table, "--where", "true"], &servers[..]].concat();
+        has(&cluster.ctl("n1", &restore).await, wanted);
+    }
 }
 
 async fn keeps_rows_that_were_in_the_target(cluster: &Cluster, shard: &str) {
