@@ -22,7 +22,7 @@ use verdict::Verdict;
 /// Reading all rows of all nodes may take long. Only a daemon that hangs is given up.
 const PATIENCE: Duration = Duration::from_secs(24 * 3600);
 
-/// Compare the rows of all nodes, also while they are written, and repair those that differ
+/// Compare the rows of a cell's nodes, also while they are written, and repair those that differ
 #[derive(Args)]
 pub(crate) struct Verify {
     /// Only this table, with or without its schema; may be repeated

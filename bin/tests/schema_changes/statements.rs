@@ -188,13 +188,13 @@ async fn a_refusal_has_one_line_of_our_context_and_keeps_the_users() {
     let temporary = "CREATE TEMP TABLE scratch (a int); CREATE TABLE u (LIKE scratch)";
     // Refused at the start of a statement, in its rewrite, at its end, and inside the user's code.
     for (sql, code, hint, lines) in [
-        ("GRANT SELECT ON t TO lonely", "42704", "Roles are not replicated", 1),
+        ("GRANT SELECT ON t TO lonely", "42704", "only through an endpoint", 1),
         (rewrite, "54000", "ddl_resend_limit", 1),
         (temporary, "0A000", "an ordinary one", 1),
         (
             "DO $$ BEGIN GRANT SELECT ON t TO lonely; END $$",
             "42704",
-            "Roles are not replicated",
+            "only through an endpoint",
             3,
         ),
     ] {

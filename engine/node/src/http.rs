@@ -221,7 +221,7 @@ fn about_the_data() -> Vec<Route> {
             queries::wait,
         )
         .with_number("timeout_ms", "for how long at most"),
-        ask("/v1/verify", "Compares the rows of all nodes", verify::verify)
+        ask("/v1/verify", "Compares the rows of this cell's nodes", verify::verify)
             .with("table", "a table to compare; may be repeated; without any, all are")
             .with("after", "resume after this table")
             .with("follow", "`true`: answer in lines of JSON, as they come")

@@ -75,7 +75,7 @@ pub(crate) fn no_role(node: NodeId, role: &Role) -> Obstacle {
     new(
         "42704",
         why,
-        format!("Roles are not replicated. Run on each node that lacks it: {statement}"),
+        format!("Roles are replicated only through an endpoint. Run on each node that lacks it: {statement}"),
     )
 }
 

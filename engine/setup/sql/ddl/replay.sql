@@ -137,7 +137,7 @@ BEGIN
         SELECT string_agg(format('CREATE ROLE %I%s;', key, CASE WHEN value::boolean THEN ' LOGIN' END), ' ') INTO v_said
           FROM jsonb_each(p_body -> 'roles') WHERE to_regrole(quote_ident(key)) IS NULL;
         IF v_said IS NOT NULL THEN
-            RAISE undefined_object USING MESSAGE = 'roles are not replicated, and this node needs: ' || v_said;
+            RAISE undefined_object USING MESSAGE = 'roles are replicated only through an endpoint, and this node needs: ' || v_said;
         END IF;
         UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id() WHERE NOT synapse.has_turn();
         PERFORM synapse.note('dropped', NULL), synapse.note('replaying', p_body ->> 'tag'), synapse.fit_sequences(p_body -> 'sequences');
