@@ -160,6 +160,13 @@ fn generated(random: &mut StdRng) -> Vec<String> {
 
 /// Three endpoints have one transaction each, and the one that closes the cycle is not the youngest.
 async fn the_youngest_of_a_deadlock_fails(cluster: &Cluster) {
+    // `accounts` is older than the first sequence, so each daemon gives it a trigger later. An attempt at that would be
+    // listed too: it waits 50 ms for both transactions of its cell.
+    for node in cluster.names() {
+        cluster
+            .until_value(&node, "SELECT count(*) FROM synapse.unguarded", "0")
+            .await;
+    }
     let mut clients = Vec::new();
     for (node, k) in [("n1", 1), ("b1", 2), ("c1", 3)] {
         let mut client = cluster.client(node).await;
