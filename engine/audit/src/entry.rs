@@ -16,6 +16,7 @@ const DETAIL_BYTES_MAX: usize = 4096;
 /// How an act has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(rename = "Outcome2")]
 pub enum Outcome {
     /// Not yet. A later entry says how.
     Begun,

@@ -15,6 +15,7 @@ const FINDINGS_MAX: usize = 100;
 
 /// What a node's log looks like.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Verdict2")]
 pub struct Verdict {
     /// How many entries it has.
     pub entries: u64,

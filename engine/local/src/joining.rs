@@ -115,6 +115,7 @@ impl Joining {
 
 /// The progress that is shown while a node joins.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, JsonSchema)]
+#[schemars(rename = "Progress2")]
 pub struct Progress {
     /// What the node waits for, or why the last attempt failed.
     pub waits: Option<String>,

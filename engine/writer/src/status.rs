@@ -41,6 +41,7 @@ pub struct WriterStatus {
 
 /// The answer to `GET /v1/writer`.
 #[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(rename = "Overview2")]
 pub struct Overview {
     /// Null in a cluster without `[endpoint]`.
     pub writer: Option<WriterStatus>,

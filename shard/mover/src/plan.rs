@@ -23,6 +23,7 @@ pub(crate) const SCAN_PATIENCE: Duration = Duration::from_secs(600);
 
 /// The moves that would bring shards into a cell, or even the cells.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Plan2")]
 pub struct Plan {
     /// In their order. It is empty if the shards are where they belong.
     pub moves: Vec<PlannedMove>,

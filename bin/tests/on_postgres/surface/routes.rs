@@ -1,5 +1,5 @@
 //! The routes with their parameters and JSON fields, from the daemon's document in OpenAPI. A field is known by its path
-//! in the body, so the types behind it may be renamed.
+//! in the body. The name of its schema counts too, because generated clients make it the name of a type.
 
 use serde_json::Value;
 use synapse_wal_testing::Surface;
@@ -46,6 +46,10 @@ struct Walk<'a> {
 impl<'a> Walk<'a> {
     /// Notes what the field `name` of the object `parent` may hold, and so on for its own fields.
     fn value(&mut self, parent: &str, name: &str, schema: &'a Value) {
+        let subject = parent.trim_end_matches([' ', '.']);
+        if let Some((_, schema_name)) = schema["$ref"].as_str().and_then(|to| to.rsplit_once('/')) {
+            self.surface.add(subject, format!("{name} is {schema_name}"));
+        }
         if let Some(reference) = schema["$ref"].as_str().filter(|to| !self.within.contains(to)) {
             self.within.push(reference);
             self.value(parent, name, self.document.pointer(&reference[1..]).unwrap());
@@ -54,7 +58,6 @@ impl<'a> Walk<'a> {
         for variant in ["oneOf", "anyOf", "allOf"].iter().flat_map(|key| items(&schema[*key])) {
             self.value(parent, name, variant);
         }
-        let subject = parent.trim_end_matches([' ', '.']);
         // A field that is never null any more breaks no reader.
         let types = items(&schema["type"])
             .chain([&schema["type"]])

@@ -19,6 +19,7 @@ use super::failure::Failure;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "MoveRequest2")]
 pub(crate) struct MoveRequest {
     /// Like `0-15,32`.
     shards: String,
@@ -72,6 +73,7 @@ pub(crate) struct SettleRequest {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "AddRequest2")]
 pub(crate) struct AddRequest {
     cell: CellName,
     /// Its relative size; 100 by default.
@@ -83,6 +85,7 @@ pub(crate) struct AddRequest {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+#[schemars(rename = "RemoveRequest2")]
 pub(crate) struct RemoveRequest {
     cell: CellName,
     /// Without it, or with an obstacle, nothing changes.

@@ -41,3 +41,25 @@ fn changes_need_the_token_and_say_what_they_take() {
         assert_eq!(operation["requestBody"].is_object(), route.changes, "{}", route.path);
     }
 }
+
+/// Generated clients name their types after the schemas. Of two types with one name, the generator numbers the one that
+/// it meets second, so a new route could rename an old type. Version 0.2.0 has these numbers, and their types keep them.
+#[test]
+fn no_two_types_of_the_document_have_the_same_name() {
+    const RELEASED: &str = "AddRequest2 MoveRequest2 Outcome2 Overview2 Plan2 Progress2 RemoveRequest2 Verdict2";
+    let whole = document(&routes());
+    let schemas = whole["components"]["schemas"].as_object().unwrap();
+    let numbered = schemas.keys().filter(|name| name.ends_with(char::is_numeric));
+    assert_eq!(
+        Vec::from_iter(numbered.map(String::as_str)).join(" "),
+        RELEASED,
+        "give the new type a name of its own, with #[schemars(rename = …)]"
+    );
+    // No name depends on which other routes there are.
+    for route in routes() {
+        let alone = document(std::slice::from_ref(&route));
+        for (name, schema) in alone["components"]["schemas"].as_object().unwrap() {
+            assert_eq!(schemas.get(name), Some(schema), "{name} of {}", route.path);
+        }
+    }
+}
