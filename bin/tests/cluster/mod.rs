@@ -3,7 +3,7 @@
 //! [`Cluster::start`] starts a cluster, and [`Cluster::sql`] and similar methods talk to its servers.
 //! [`Cluster::settle`] waits until every node has applied what every other had committed. [`Cluster::equal`] compares
 //! the contents in two independent ways. Every wait has a deadline. If it passes, the panic shows every node's status
-//! and log.
+//! and log, and the whole logs are kept.
 
 mod api;
 mod contents;
@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use synapse_engine_sandbox::{Error, NodeRecord, Options, PgBin, Sandbox};
+use synapse_wal_testing::{Logs, out_of_time};
 
 pub(crate) use servers::{MIXED, Server};
 pub(crate) use synapse_engine_sandbox::What;
@@ -41,7 +42,7 @@ static LOOKED_AT: AtomicU16 = AtomicU16::new(0);
 /// A running cluster. Nodes are `n1`, `n2`, …
 pub(crate) struct Cluster {
     /// `None` only while it is torn down.
-    sandbox: Option<Sandbox>,
+    sandbox: Option<(Sandbox, Logs)>,
     dir: tempfile::TempDir,
 }
 
@@ -87,6 +88,7 @@ impl Cluster {
     /// Starts a cluster whose programs may be created in its directory.
     pub(crate) async fn start_with(servers: &[Server], programs: impl FnOnce(&Path) -> Programs) -> Cluster {
         let dir = scratch::directory();
+        let logs = Logs::below(dir.path());
         let programs = programs(dir.path());
         let mut options = Options {
             nodes: servers.len(),
@@ -103,12 +105,12 @@ impl Cluster {
             match Sandbox::up(&options, &silent).await {
                 Ok(sandbox) => {
                     return Cluster {
-                        sandbox: Some(sandbox),
+                        sandbox: Some((sandbox, logs)),
                         dir,
                     };
                 }
                 Err(Error::PortBusy { .. }) => {}
-                Err(error) => panic!("the cluster does not come up: {error}"),
+                Err(error) => fail("the cluster does not come up", &error),
             }
         }
     }
@@ -141,18 +143,21 @@ impl Cluster {
     }
 
     fn sandbox(&self) -> &Sandbox {
-        self.sandbox.as_ref().expect("it is taken only by drop")
+        &self.sandbox.as_ref().expect("it is taken only by drop").0
     }
 
     /// The sandbox, for actions that have no method here.
     pub(crate) fn sandbox_mut(&mut self) -> &mut Sandbox {
-        self.sandbox.as_mut().expect("it is taken only by drop")
+        &mut self.sandbox.as_mut().expect("it is taken only by drop").0
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        let Some(sandbox) = self.sandbox.take() else { return };
+        let Some((sandbox, logs)) = self.sandbox.take() else {
+            return;
+        };
+        drop(logs);
         // This needs a runtime of its own, because it may run within another one that may be unwinding.
         let ended = std::thread::spawn(|| {
             let runtime = tokio::runtime::Builder::new_current_thread()
@@ -170,6 +175,15 @@ impl Drop for Cluster {
 }
 
 fn silent(_: &str) {}
+
+/// Fails the test. A program that has ended during its start was not merely slow.
+#[track_caller]
+fn fail(what: &str, error: &Error) -> ! {
+    let is_slow = matches!(error, Error::TimedOut { .. })
+        || matches!(error, Error::NotReady { problem, .. } if !problem.starts_with("ended"));
+    assert!(is_slow, "{what}: {error}");
+    out_of_time(format!("{what}: {error}"))
+}
 
 /// First ports at which all ports for these nodes are free. Each process begins its search at another place, and
 /// clusters of one process that start at the same time never try the same ports.

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use synapse_engine_sandbox::Error;
 
-use super::{Cluster, What, silent};
+use super::{Cluster, What, fail, silent};
 
 impl Cluster {
     /// SIGKILL.
@@ -20,7 +20,7 @@ impl Cluster {
     /// Starts the processes of a node that are down. Returns when they answer, which may be before they have caught up.
     pub(crate) async fn start_again(&mut self, node: &str, what: What) {
         if let Err(error) = self.try_start(node, what).await {
-            panic!("{node} does not start: {error}");
+            fail(&format!("{node} does not start"), &error);
         }
     }
 

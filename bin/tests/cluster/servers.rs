@@ -18,8 +18,10 @@ pub(crate) const MIXED: [Server; 2] = [Server::Own, Server::Eighteen];
 
 impl Server {
     /// The directory of the server's programs. If a server is missing, the test fails; it is not skipped.
+    /// `make test` needs no other server than the machine's own, and sets `SYNAPSE_OWN_SERVER` to have only that.
     pub(crate) fn bin(self) -> PathBuf {
-        match self {
+        let is_own_only = std::env::var_os("SYNAPSE_OWN_SERVER").is_some();
+        match if is_own_only { Server::Own } else { self } {
             Server::Own => {
                 synapse_engine_sandbox::Server::find()
                     .expect("this machine has a PostgreSQL server")

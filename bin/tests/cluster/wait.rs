@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use synapse_wal_testing::out_of_time;
 use tokio::time::Instant;
 use tokio_postgres::SimpleQueryMessage;
 
@@ -26,18 +27,18 @@ impl Cluster {
     pub(crate) fn settle(&self) -> impl Future<Output = ()> {
         let caller = std::panic::Location::caller();
         async move {
-            let path = format!("/v1/wait?timeout_ms={}", PATIENCE.as_millis());
-            let first = self.names().remove(0);
-            let answer = self.get(&first, &path).await;
-            let settled = answer
-                .as_ref()
-                .is_ok_and(|answer| answer.status == 200 && answer.json()["done"] == true);
-            if !settled {
-                panic!(
-                    "{caller}: the cluster does not settle: {answer:?}\n{}",
-                    self.report().await
-                );
+            if let Err(answer) = self.settle_within(PATIENCE).await {
+                let report = self.report().await;
+                out_of_time(format!("{caller}: the cluster does not settle: {answer}\n{report}"));
             }
+        }
+    }
+
+    async fn settle_within(&self, limit: Duration) -> Result<(), String> {
+        let path = format!("/v1/wait?timeout_ms={}", limit.as_millis());
+        match self.get(&self.names()[0], &path).await? {
+            answer if answer.status == 200 && answer.json()["done"] == true => Ok(()),
+            answer => Err(format!("{answer:?}")),
         }
     }
 
@@ -49,7 +50,8 @@ impl Cluster {
                 return found;
             }
             if began.elapsed() >= PATIENCE {
-                panic!("not within {} s: {what}\n{}", PATIENCE.as_secs(), self.report().await);
+                let report = self.report().await;
+                out_of_time(format!("not within {} s: {what}\n{report}", PATIENCE.as_secs()));
             }
             let is_long = began.elapsed() > LONG;
             tokio::time::sleep(if is_long { LOOK_EVERY_LATER } else { LOOK_EVERY }).await;
@@ -67,7 +69,10 @@ impl Cluster {
             if Instant::now() >= deadline {
                 let members = self.get(node, "/v1/members").await.map(|answer| answer.json());
                 let report = self.report().await;
-                panic!("{node}: {sql} is {value:?}, not {wanted}\n{members:?}\n{report}");
+                let failure = format!("{node}: {sql} is {value:?}, not {wanted}\n{members:?}\n{report}");
+                // Nothing more will arrive in a cluster that has settled, so there the value is wrong.
+                assert!(self.settle_within(LONG).await.is_err(), "{failure}");
+                out_of_time(failure);
             }
             if self.watch_value(node, sql, wanted, deadline).await {
                 return;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synapse_shard_relay::wire::{Field, Response, put, text};
+use synapse_wal_testing::out_of_time;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -101,7 +102,7 @@ impl Raw {
         let (mut words, mut until) = (Vec::new(), until.as_bytes());
         while !until.is_empty() {
             let tag = tokio::time::timeout(PATIENCE, self.socket.read_u8()).await;
-            let Ok(tag) = tag.unwrap_or_else(|_| panic!("no answer after {words:?}")) else {
+            let Ok(tag) = tag.unwrap_or_else(|_| out_of_time(format!("no answer after {words:?}"))) else {
                 return words.join(" ") + " closed";
             };
             let mut body = vec![0; self.socket.read_u32().await.unwrap() as usize - 4];

@@ -31,9 +31,13 @@ fn made_by(initdb: &Command) -> PathBuf {
     let mut hash = DefaultHasher::new();
     initdb.get_program().hash(&mut hash);
     initdb.get_args().for_each(|argument| argument.hash(&mut hash));
+    build_scratch().join(format!("initialized/{:016x}", hash.finish()))
+}
+
+/// `target/tmp`. Cargo tells only integration tests where that is.
+pub(crate) fn build_scratch() -> PathBuf {
     let program = std::env::current_exe().expect(EXPECTED);
-    let build = program.ancestors().nth(3).expect(EXPECTED);
-    build.join(format!("tmp/initialized/{:016x}", hash.finish()))
+    program.ancestors().nth(3).expect(EXPECTED).join("tmp")
 }
 
 /// Copies a directory, with owners and modes.

@@ -4,12 +4,14 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
+use crate::Logs;
 use crate::server::{is_root, output, read, server_bin};
 
 /// A page of documentation that a test follows to the letter: all its blocks marked `bash` run one after the other, in
 /// one shell.
 #[derive(Debug)]
 pub struct Page {
+    _logs: Logs,
     home: TempDir,
 }
 
@@ -18,8 +20,10 @@ impl Page {
     #[must_use]
     pub fn reader(programs: &[&str]) -> Page {
         let home = tempfile::Builder::new().prefix("pg").tempdir_in("/tmp");
+        let home = home.expect("there is room in /tmp");
         let page = Page {
-            home: home.expect("there is room in /tmp"),
+            _logs: Logs::below(home.path()),
+            home,
         };
         let bin = page.home().join("bin");
         std::fs::create_dir(&bin).expect("a new directory");

@@ -6,7 +6,7 @@ use synapse_wal_types::Lsn;
 use synapse_wal_xlog::{SegmentName, SegmentSize, Version, WalFile};
 use tempfile::TempDir;
 
-use crate::initialize;
+use crate::{Logs, initialize};
 
 /// What a test assumes.
 const EXPECTED: &str = "a test's machine has the programs, and its server does as it is told";
@@ -19,6 +19,7 @@ pub struct Server {
     /// Its segment size.
     pub size: SegmentSize,
     bin: PathBuf,
+    _logs: Logs,
     directory: TempDir,
 }
 
@@ -115,6 +116,7 @@ impl Server {
             version,
             size,
             bin: server_bin(&version.to_string()),
+            _logs: Logs::below(directory.path()),
             directory,
         };
         if is_root() {

@@ -31,11 +31,9 @@ pub(crate) fn until(server: &Server, query: &str, wanted: &str) {
     let begun = Instant::now();
     while server.value(query) != wanted {
         let log = || output(Command::new("tail").arg("-20").arg(server.path().join("log")));
-        assert!(
-            begun.elapsed() < PATIENCE,
-            "{query} does not become {wanted}:\n{}",
-            log()
-        );
+        if begun.elapsed() >= PATIENCE {
+            synapse_wal_testing::out_of_time(format!("{query} does not become {wanted}:\n{}", log()));
+        }
     }
 }
 
