@@ -6,8 +6,8 @@ RUN apt-get update && apt-get install --yes --no-install-recommends libclang1-14
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/source/target --mount=type=cache,target=/usr/local/cargo/registry \
-    cargo build --profile dist --locked -p synapse-bin -p synapse-bin-backup \
-    && cd target/dist \
+    cargo build --release --locked -p synapse-bin -p synapse-bin-backup \
+    && cd target/release \
     && install --strip synapsed synapsectl wal-archive pitr-restore /
 
 FROM debian:bookworm-slim AS authorities

@@ -57,12 +57,8 @@ impl Ours {
             let built = std::env::current_exe().context("cannot find the running program")?;
             for name in ["wal-archive", "pitr-restore"] {
                 let from = built.with_file_name(name);
-                fs::copy(&from, programs.join(name)).with_context(|| {
-                    format!(
-                        "cannot copy {}; hint: cargo build --release -p synapse-bin-backup",
-                        from.display()
-                    )
-                })?;
+                fs::copy(&from, programs.join(name))
+                    .with_context(|| format!("cannot copy {}; hint: make programs", from.display()))?;
             }
         }
         let archive = directory(session.place(&format!("{label}-ours")))?;
