@@ -13,7 +13,7 @@ const PACE: Duration = Duration::from_millis(20);
 
 pub(crate) struct Load {
     stop: watch::Sender<bool>,
-    /// The rows from 1 to this one were acknowledged.
+    /// The statements from 1 to this one were acknowledged.
     written: watch::Receiver<i64>,
     task: JoinHandle<Vec<String>>,
 }
@@ -26,7 +26,8 @@ pub(crate) async fn connect(ports: &[u16]) -> Result<Client, tokio_postgres::Err
 }
 
 impl Load {
-    pub(crate) fn start(cluster: &Cluster) -> Self {
+    /// Each statement has a number, and inserts the `rows` of that number.
+    pub(crate) fn start(cluster: &Cluster, rows: fn(i64) -> String) -> Self {
         let ports = Vec::from_iter(cluster.names().iter().map(|it| cluster.node(it).endpoint_ports()[0]));
         let ((stop, stopped), (count, written)) = (watch::channel(false), watch::channel(0));
         let task = tokio::spawn(async move {
@@ -36,10 +37,8 @@ impl Load {
                 let Ok(client) = connect(&ports).await else { continue };
                 while !*stopped.borrow() {
                     pace.tick().await;
-                    let insert = format!(
-                        "INSERT INTO paid VALUES ({}) ON CONFLICT DO NOTHING",
-                        *count.borrow() + 1
-                    );
+                    let rows = rows(*count.borrow() + 1);
+                    let insert = format!("INSERT INTO paid VALUES {rows} ON CONFLICT DO NOTHING");
                     if let Err(error) = client.batch_execute(&insert).await {
                         // A client of the daemon that stops has to connect again.
                         let refusal = error.as_db_error().filter(|it| it.severity() != "FATAL");
@@ -60,7 +59,7 @@ impl Load {
         cluster.until("the application writes", has_written).await;
     }
 
-    /// Returns how many rows it has written.
+    /// Returns how many statements were acknowledged.
     pub(crate) async fn stop(self) -> i64 {
         self.stop.send_replace(true);
         assert_eq!(self.task.await.unwrap(), [""; 0]);

@@ -1,0 +1,218 @@
+//! The release that has cells. Its own programs make all that the new ones have to open: placement, stored parts,
+//! restore points, tokens, the audit log and the schema `synapse`.
+
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use synapse_engine_sandbox::PgBin;
+use tokio::process::Command;
+use tokio_postgres::SimpleQueryMessage;
+
+use crate::cluster::{Cluster, Server};
+use crate::load::{self, Load};
+use crate::release::{Release, UPGRADED, choose};
+
+const RELEASE: Release = Release::new("14336823", "0.2.0");
+/// Each cell has nodes of both versions for most of the test.
+const ORDER: [&str; 6] = ["b1", "n1", "n2", "b2", "b3", "n3"];
+const ARCHIVERS: [&str; 2] = ["n2", "b1"];
+const TABLES: &str = "CREATE TABLE kinds (kind text PRIMARY KEY);
+    CREATE TABLE orders (customer int, id bigserial, kind text REFERENCES kinds, PRIMARY KEY (customer, id))";
+const CUSTOMERS: i64 = 16;
+const ORDERS: &str = "SELECT concat_ws(' ', count(*), count(DISTINCT id)) FROM orders JOIN kinds USING (kind)";
+const IDS: &str = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders";
+
+fn upgraded(name: &str) -> PathBuf {
+    Path::new(UPGRADED).with_file_name(name)
+}
+
+/// All that a program prints, as an error if it fails.
+async fn run(program: &Path, arguments: &[&str]) -> Result<String, String> {
+    let done = Command::new(program).args(arguments).output().await.unwrap();
+    let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    if done.status.success() { Ok(said) } else { Err(said) }
+}
+
+impl Cluster {
+    /// Repeats a command until it succeeds: a daemon that has just started refuses some for a moment.
+    async fn command(&self, synapsectl: &Path, node: &str, line: &str) -> String {
+        let config = ["--config", self.node(node).config.to_str().unwrap()];
+        let arguments = Vec::from_iter(line.split(' ').chain(config));
+        let attempt = async || {
+            run(synapsectl, &arguments)
+                .await
+                .inspect_err(|said| println!("{said}"))
+                .ok()
+        };
+        self.until(line, attempt).await
+    }
+
+    /// Runs statements through a node's endpoint. Returns the first value of their rows.
+    async fn through(&self, node: &str, sql: &str) -> Option<String> {
+        let client = load::connect(&self.node(node).endpoint_ports()[..1]).await.unwrap();
+        let answer = client.simple_query(sql).await;
+        let answer = answer.unwrap_or_else(|error| panic!("{node}: {error:?}\nin: {sql}"));
+        answer.iter().find_map(|message| {
+            let SimpleQueryMessage::Row(row) = message else {
+                return None;
+            };
+            row.get(0).map(str::to_owned)
+        })
+    }
+
+    /// One statement gives each customer an order, of a new kind.
+    async fn order(&self, node: &str, orders: &mut i64) {
+        let kind = format!("'kind {orders}'");
+        self.through(node, &format!("INSERT INTO kinds VALUES ({kind})")).await;
+        let rows = Vec::from_iter((1..=CUSTOMERS).map(|customer| format!("({customer}, {kind})"))).join(", ");
+        self.through(node, &format!("INSERT INTO orders (customer, kind) VALUES {rows}"))
+            .await;
+        *orders += CUSTOMERS;
+        assert_eq!(
+            self.through(node, ORDERS).await,
+            Some(format!("{orders} {orders}")),
+            "{node}"
+        );
+    }
+
+    /// Moves the shards of these customers, and checks that their orders have arrived.
+    async fn move_customers(&self, synapsectl: &Path, customers: &str, cell: &str, node: &str) {
+        let shards = format!(
+            "SELECT string_agg(DISTINCT synapse.shard_of(k)::text, ',') FROM unnest('{{{customers}}}'::int[]) k"
+        );
+        let shards = self.value("n1", &shards).await.unwrap();
+        self.command(synapsectl, "n1", &format!("shard move {shards} --to {cell} --confirm"))
+            .await;
+        let arrived = format!(
+            "SELECT string_agg(customer::text, ',' ORDER BY customer) FROM (SELECT DISTINCT customer FROM orders) o \
+              WHERE customer IN ({customers})"
+        );
+        self.until_value(node, &arrived, customers).await;
+    }
+
+    fn store(&self, node: &str) -> String {
+        self.dir().join(format!("archive-{node}")).display().to_string()
+    }
+
+    async fn archive(&mut self, node: &str) {
+        let store = self.store(node);
+        std::fs::create_dir(&store).unwrap();
+        std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o777)).unwrap();
+        self.reconfigure(node, |it| format!("{it}\n[archive]\nstore = \"{store}\"\n"))
+            .await;
+        let (dsn, config) = (&self.node(node).dsn, self.node(node).config.to_str().unwrap());
+        let prepare = ["prepare", "--admin-dsn", dsn, "--config", config];
+        run(&RELEASE.program("synapsed"), &prepare).await.unwrap();
+        self.command(&RELEASE.program("synapsectl"), node, "backup take").await;
+    }
+}
+
+/// Two cells of three nodes with sharded tables, a reference table and an archive each.
+async fn two_cells() -> Cluster {
+    let keys = "wait-timeout = '3m', failover-after = '1m'";
+    let (mut cluster, synapsectl) = (
+        RELEASE.start(Some(keys.to_owned())).await,
+        RELEASE.program("synapsectl"),
+    );
+    for (node, server) in [("b1", Server::Eighteen), ("b2", Server::Own), ("b3", Server::Own)] {
+        choose(cluster.dir(), node, &RELEASE.program("synapsed"));
+        let (cell, server) = ("b".parse().unwrap(), PgBin::All(server.bin()));
+        cluster
+            .sandbox_mut()
+            .add_to(cell, node, &server, &|_| {})
+            .await
+            .unwrap();
+    }
+    cluster.until_mode("replicate").await;
+    for node in ARCHIVERS {
+        cluster.archive(node).await;
+    }
+    cluster
+        .command(&synapsectl, "n1", "cell add b --capacity 0 --confirm")
+        .await;
+    let distribute = "SELECT synapse.reference_table('kinds'), synapse.shard_table('orders', 'customer'), \
+                             synapse.shard_table('paid', 'id')";
+    cluster
+        .through("n1", &format!("{TABLES}; {}; {distribute}", load::TABLE))
+        .await;
+    cluster
+}
+
+#[tokio::test]
+async fn two_cells_of_14336823_are_upgraded_under_load_and_keep_what_they_have_stored() {
+    let (mut cluster, mut orders) = (two_cells().await, 0);
+    let (old, new) = (RELEASE.program("synapsectl"), upgraded("synapsectl"));
+    cluster.order("n1", &mut orders).await;
+    cluster.command(&old, "n1", "shard move 0-127 --to b --confirm").await;
+    // Every other statement commits in both cells.
+    let load = Load::start(&cluster, |id| format!("({id}), (-{id})"));
+    load.goes_on(&cluster).await;
+    cluster.command(&old, "n1", "backup point released").await;
+    cluster.command(&old, "n1", "token create dashboard --scope read").await;
+
+    for (at, node) in ORDER.into_iter().enumerate() {
+        cluster.settle().await;
+        let stored = cluster.value(node, IDS).await;
+        RELEASE
+            .upgrade(&mut cluster, node, async |cluster: &Cluster| {
+                load.goes_on(cluster).await
+            })
+            .await;
+        assert_eq!(cluster.value(node, IDS).await, stored, "{node}");
+        for through in [node, ORDER[(at + 1) % ORDER.len()]] {
+            cluster.order(through, &mut orders).await;
+        }
+        cluster
+            .through(node, &format!("ALTER TABLE orders ADD {node} int DEFAULT 1"))
+            .await;
+        if node == "b2" {
+            cluster.move_customers(&old, "1,2,3", "b", "b3").await;
+        }
+    }
+    cluster.move_customers(&new, "1,2,3", "main", "n3").await;
+    cluster.order("b1", &mut orders).await;
+    let paid = format!("{} 0", 2 * load.stop().await);
+    let sums = cluster
+        .through("n1", "SELECT concat_ws(' ', count(*), sum(id)) FROM paid")
+        .await;
+    assert_eq!(sums, Some(paid));
+    for node in ["n1", "b1"] {
+        assert!(cluster.number(node, "SELECT count(*) FROM paid").await > 0, "{node}");
+        cluster.command(&new, node, "verify").await;
+    }
+    cluster.command(&new, "n1", "cell verify").await;
+    what_the_release_has_stored_opens(&cluster).await;
+}
+
+async fn what_the_release_has_stored_opens(cluster: &Cluster) {
+    let synapsectl = upgraded("synapsectl");
+    cluster.command(&synapsectl, "n1", "audit verify").await;
+    for (line, wanted) in [
+        ("token list", "dashboard"),
+        ("audit list --what api.token", "dashboard"),
+    ] {
+        let said = cluster.command(&synapsectl, "b1", line).await;
+        assert!(said.contains(wanted), "{line}: {said}");
+    }
+    cluster.command(&synapsectl, "b1", "backup point upgraded").await;
+    for node in ARCHIVERS {
+        let (store, data) = (cluster.store(node), cluster.dir().join(format!("restored-{node}")));
+        // Root restores only into a directory of the servers' user.
+        let owner = cluster.node(node).data_dir.metadata().unwrap();
+        std::fs::DirBuilder::new().mode(0o700).create(&data).unwrap();
+        std::os::unix::fs::chown(&data, Some(owner.uid()), Some(owner.gid())).unwrap();
+        let points = run(&upgraded("wal-archive"), &["points", "--store", &store])
+            .await
+            .unwrap();
+        assert!(points.contains("released") && points.contains("upgraded"), "{points}");
+        let restore = [
+            "--store",
+            &store,
+            "--pgdata",
+            data.to_str().unwrap(),
+            "--target-point",
+            "released",
+        ];
+        run(&upgraded("pitr-restore"), &restore).await.unwrap();
+    }
+}
