@@ -1,10 +1,10 @@
 # `make help` lists the targets. Variables: DURATION, NODES and SHARDS for demo; SEEDS and FROM for sim;
 # MINUTES, ROUNDS and SEED for soak; KILLS for soak-archive; TARGETS, LIVES and SEED for soak-pitr;
-# PROGRAMS, a directory, for test-install; PART for test-long.
+# PROGRAMS, a directory, for test-install and queries; PREFIX for install.
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
-.PHONY: help demo demo-down test test-long test-install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites applications soak-archive soak-pitr bench
+.PHONY: help demo demo-down test test-all test-runner test-demo test-queries test-install programs install deb check lint surface rings sim sim-mutants upgrade test-upgrade soak soak-volume soak-schema soak-failover regress suites applications soak-archive soak-pitr bench
 
 DURATION ?= 20
 NODES ?= 3
@@ -17,9 +17,9 @@ LIVES ?= 100
 KILLS ?= 150
 MAJORS ?= 15 16 17 18
 # The releases that users have. Each has a test of its own in bin/tests/upgrade.
-RELEASES ?= f56b5d0 2613dd2
+RELEASES ?= f56b5d0 2613dd2 14336823
 RELEASED := target/released
-LONG = $(shell sed -n 's/^[a-z].*/test(=&) |/p' .config/long-tests) none()
+PREFIX ?= $(or $(CARGO_HOME),$(HOME)/.cargo)
 export SYNAPSE_DEMO_DIR
 # Test clusters live in memory if there is room. Soaks run on a disk, where commits take their real time.
 soak soak-schema soak-failover: export SYNAPSE_TEST_DIR ?= /tmp
@@ -44,44 +44,50 @@ demo-down: ## Stop and remove the demo's cluster
 
 check: ## Format, lints, documentation
 	cargo fmt --all --check
-	cargo clippy --workspace --all-targets -- -D warnings
+	cargo clippy --workspace --all-targets --test upgrade -- -D warnings
 	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --quiet
 
 lint: ## Python, the scripts of the gate, licences and sources of dependencies
-	@.ci/prerequisites test
+	@.ci/prerequisites lint
 	@.ci/lint
 
-test: ## Check, lint, all but the long tests with real PostgreSQL, a short demo
-	@.ci/prerequisites test
-	@$(MAKE) --no-print-directory lint check
-	@# The demo runs the programs that the tests have built, and is a separate end: keep the tests' own summary for the last line.
-	@# Tests that do not say which server they want get PostgreSQL 15, wherever it is on this machine.
-	@fifteen=$$(cd .servers/15/bin && pwd -P); export PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen; \
-	  set +e; log=$$(mktemp); cargo nextest run --workspace -E 'not ($(LONG))' 2>&1 | tee "$$log"; outcome=$$?; set -e; \
-	  $(MAKE) --no-print-directory rings || true; \
-	  echo 'the slowest tests:'; .ci/slowest "$$log" || true; \
-	  export SYNAPSE_DEMO_DIR=$$(mktemp -d /tmp/synapse-test-demo.XXXXXX)/demo; chmod 755 "$${SYNAPSE_DEMO_DIR%/demo}"; \
+test: ## The tests without a server, one case of each kind on this machine's PostgreSQL, a short demo
+	@.ci/prerequisites core
+	@SYNAPSE_OWN_SERVER=1 SYNAPSE_HISTORY_MINUTES=0.33 PROPTEST_RNG_SEED=1 python3 -B .ci/runner core
+
+test-all: ## Every lint and test: all majors, upgrades, queries, packages (Debian, as root)
+	@.ci/run all
+
+# Parts of those two, which .ci/runner runs as tests. The programs are those that it has built.
+test-runner:
+	@python3 -B -m unittest discover --quiet --start-directory .ci/runner
+
+test-demo:
+	@export SYNAPSE_DEMO_DIR=$$(mktemp -d /tmp/synapse-test-demo.XXXXXX)/demo; chmod 755 "$${SYNAPSE_DEMO_DIR%/demo}"; \
 	  demo=0; target/debug/synapsectl demo --duration 5 --shards || demo=$$?; \
-	  target/debug/synapsectl demo --down || true; rm -rf "$${SYNAPSE_DEMO_DIR%/demo}"; \
-	  [ $$demo = 0 ] && echo 'demo: passed' || echo 'demo: FAILED'; \
-	  grep -E 'tests? run:' "$$log" | tail -1 | sed 's/^ *Summary *//' || true; rm -f "$$log"; \
-	  [ $$outcome = 0 ] && [ $$demo = 0 ]
+	  if [ $$demo != 0 ]; then mkdir -p target/tmp/failures/test-demo; \
+	    (cd "$$SYNAPSE_DEMO_DIR" && cp --parents ./*/*.log $(CURDIR)/target/tmp/failures/test-demo) || true; fi; \
+	  target/debug/synapsectl demo --down; rm -rf "$${SYNAPSE_DEMO_DIR%/demo}"; exit $$demo
 
-test-long: ## The long tests that make test leaves out (PART=3/8 runs an eighth of them)
-	@.ci/prerequisites test
-	@fifteen=$$(cd .servers/15/bin && pwd -P); PG_BIN=$${PG_BIN:-$$fifteen} SYNAPSE_PG_BIN=$$fifteen \
-	  cargo nextest run --workspace -E '$(LONG)' $(if $(PART),--partition slice:$(PART))
+test-queries:
+	@$(MAKE) --no-print-directory queries PROGRAMS=target/debug MAJORS=18 SUITES='tpch generated' COUNT=300 SEED=1
 
-test-install: ## Image, Compose files, chart, package, page and alerts on a real Docker engine (Debian, as root)
+test-install: $(RELEASED)/$(firstword $(RELEASES))/synapsed ## Image, Compose files, chart, package, page and alerts on a real Docker engine (Debian, as root)
 	@.ci/install-prerequisites
 	@$(if $(PROGRAMS),,cargo nextest list --workspace --cargo-quiet >/dev/null)
-	@docker/tests/run $(or $(PROGRAMS),target/debug)
+	@SYNAPSE_RELEASED_PROGRAMS=$(CURDIR)/$(<D) docker/tests/run $(or $(PROGRAMS),target/debug)
 
-deb: ## The Debian package, in target/debian
+# One build for the package, `make install` and the benchmarks: with other packages cargo would choose other features.
+programs: ## The four programs, optimised, in target/release
 	@.ci/prerequisites build
-	@cargo build --profile dist --locked -p synapse-bin -p synapse-bin-backup
+	@cargo build --release --locked -p synapse-bin -p synapse-bin-backup
+
+install: programs ## Install them (PREFIX=~/.cargo)
+	@install -D --strip --verbose --target-directory=$(PREFIX)/bin $(addprefix target/release/,synapsed synapsectl wal-archive pitr-restore)
+
+deb: programs ## The Debian package, in target/debian
 	@rm -f target/debian/*.deb
-	@bin/debian/build target/dist target/debian
+	@bin/debian/build target/release target/debian
 
 surface: ## Add new commands, keys, routes, metrics and SQL to the snapshots of what must not change
 	@SYNAPSE_SURFACE=record cargo nextest run --workspace --test on_postgres no_released_
@@ -95,15 +101,14 @@ sim: ## Seeded simulation (SEEDS=n FROM=s, FLAGS=… as a replay line says); exi
 sim-mutants: ## Show that the simulation finds faults that are put in on purpose (SEEDS=n of each world)
 	@cargo run --quiet --profile sim -p synapse-engine-sim --features mutants --bin sim -- --mutant all --seeds $(SEEDS)
 
-upgrade: ## A cluster of each release is upgraded node by node, under load; builds these once (RELEASES=2613dd2)
+upgrade: $(RELEASES:%=$(RELEASED)/%/synapsed) ## A cluster of each release is upgraded node by node, under load; builds these once (RELEASES=2613dd2)
 	@.ci/prerequisites test
-	@for release in $(RELEASES); do home=$(CURDIR)/$(RELEASED)/$$release; \
-	  [ -e $$home/tree ] || git worktree add --force --detach $$home/tree $$release; \
-	  (cd $$home/tree && cargo build --quiet -p synapse-bin --target-dir ../build); \
-	  SYNAPSE_RELEASED=$$home/build/debug/synapsed cargo nextest run --workspace --test upgrade "of_$$release"; done
+	@cargo nextest run --workspace --test upgrade --test-threads 1 $(RELEASES:%=of_%)
 
-test-upgrade: upgrade ## The same, and the package takes over a node of the released programs (Debian, as root)
-	@SYNAPSE_RELEASED_PROGRAMS=$(CURDIR)/$(RELEASED)/$(firstword $(RELEASES))/build/debug $(MAKE) --no-print-directory test-install
+test-upgrade: upgrade test-install ## The same, and the package takes over a node of the released programs (Debian, as root)
+
+$(RELEASED)/%/synapsed:
+	@.ci/build-release $* $(RELEASED)
 
 soak: ## Random kills in a cluster under load (MINUTES=60, or ROUNDS=200; SEED=s); all nodes are equal after each
 	@.ci/prerequisites demo
@@ -134,27 +139,24 @@ history: ## Checks what clients are told while faults overlap (as root; MINUTES=
 	  SYNAPSE_HISTORY_CELLS=$(CELLS) SYNAPSE_HISTORY_FAULTS=$(or $(FAULTS),all) \
 	  cargo test --quiet --profile $(or $(PROFILE),release) --workspace --test history --test reference -- --nocapture no_history
 
-suites: ## The test suites of PostgreSQL and of six drivers, directly and through the endpoint (Debian; SUITES=asyncpg)
+suites: programs ## The test suites of PostgreSQL and of six drivers, directly and through the endpoint (Debian; SUITES=asyncpg)
 	@.ci/prerequisites test
-	@cargo build --quiet --release -p synapse-bin
 	@python3 bin/tests/suites/run.py target/release/synapsectl $(SUITES)
 
-applications: ## Eight real applications answer as on one server while the writer changes (Debian, as root; APPLICATIONS=gitea)
+applications: programs ## Eight real applications answer as on one server while the writer changes (Debian, as root; APPLICATIONS=gitea)
 	@.ci/prerequisites test
-	@cargo build --quiet --release -p synapse-bin
 	@python3 -B bin/tests/unmodified/run.py target/release/synapsectl $(APPLICATIONS)
 
-regress: ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
+regress: programs ## PostgreSQL's regression files travel, statement by statement (MAJORS='15 16 17 18' FILES=alter_table)
 	@.ci/prerequisites test
-	@cargo build --quiet --release -p synapse-bin
 	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 bin/tests/regress/run.py target/release/synapsectl \
 	  $$major "$$(realpath .servers/$${major/16/vector}/bin)" $(FILES); done
 
 .PHONY: queries
 queries: ## Three cells answer as one server (MAJORS=18 SUITES='tpch tpch-mixed tpcds regress generated' COUNT=100000 SEED=s FLAGS=--moves)
 	@.ci/prerequisites test
-	@cargo build --quiet --release -p synapse-bin
-	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 -B bin/tests/queries/run.py target/release/synapsectl \
+	@$(if $(PROGRAMS),,$(MAKE) --no-print-directory programs)
+	@for major in $(MAJORS); do PYTHONPATH=.servers/python python3 -B bin/tests/queries/run.py $(or $(PROGRAMS),target/release)/synapsectl \
 	  $$major .servers/$${major/16/vector}/bin $(or $(SUITES),tpch tpch-mixed tpcds regress generated) \
 	  $(if $(COUNT),--count $(COUNT)) $(if $(SEED),--seed $(SEED)) $(FLAGS); done
 
@@ -170,12 +172,10 @@ soak-pitr: ## Random recovery targets, and clusters that go back in time (TARGET
 	@SYNAPSE_PITR_LIVES=$(LIVES) $(if $(SEED),SYNAPSE_PITR_SEED=$(SEED)) \
 	  cargo test --quiet -p synapse-bin-backup --test on_postgres -- --nocapture each_moment_of_a_life
 
-bench: ## Every benchmark, and the report
+bench: programs ## Every benchmark, and the report
 	@.ci/prerequisites bench
-	@cargo build --release -p synapse-bin -p synapse-bin-backup
 	@cargo run --quiet --release -p synapse-benchmarks -- all
 
-bench-%: ## One benchmark by name (FLAGS=--quick)
+bench-%: programs ## One benchmark by name (FLAGS=--quick)
 	@.ci/prerequisites bench
-	@cargo build --release -p $(if $(filter $*,archive walparse backup restore),synapse-bin-backup,synapse-bin)
 	@cargo run --quiet --release -p synapse-benchmarks -- $* $(FLAGS)

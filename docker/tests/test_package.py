@@ -6,7 +6,7 @@ import unittest
 
 from machine import DOCKER, PATIENCE, PROJECT, SCRATCH, VISITS, run, until
 
-# `make test-upgrade` names the released programs. Otherwise the present ones play their part.
+# `make test-install` names the released programs. Without them the present ones play their part.
 RELEASED = os.environ.get("SYNAPSE_RELEASED_PROGRAMS", SCRATCH / "programs")
 SET_UP, CREATE, ARCHIVE, BACKUPS, TAKE_OVER, REMOVE = re.findall(r"```bash\n(.*?)```", (PROJECT / "docs/operate/install.md").read_text(), re.S)
 # systemd needs to write to the container's own control group.

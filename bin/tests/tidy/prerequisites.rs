@@ -160,6 +160,13 @@ fn a_machine_with_a_server_needs_nothing_more_for_the_demo() {
 }
 
 #[test]
+fn make_test_needs_no_root_no_micromamba_and_no_npm() {
+    let machine = Machine::with(&[PYTHON]).with_server("17");
+    assert_eq!(machine.prepare("core"), (0, String::new()));
+    assert_eq!(machine.version_of("own"), "postgres (PostgreSQL) 17.1\n");
+}
+
+#[test]
 fn a_server_may_stand_where_only_its_user_knows() {
     let machine = Machine::with(&[]).with_server("16");
     fs::rename(machine.path("pg/16/bin"), machine.path("elsewhere")).unwrap();

@@ -1,4 +1,4 @@
-use crate::{Law, Options, Report, Table, run};
+use crate::{Law, Options, Report, Table, commits, failover, moves, run, schema};
 
 /// Number of seeds of a test for a single feature. `make sim` runs as many as wanted.
 const SEEDS: u64 = 250;
@@ -20,6 +20,26 @@ fn some(from: u64, seeds: u64, options: &Options) -> Report {
 
 fn default_seeds(part: u64) -> Report {
     all(1 + part * SEEDS, &Options::default())
+}
+
+/// `make test` runs this, and leaves the many seeds of the other tests to `make test-all`.
+#[test]
+fn no_world_breaks_a_law_in_a_few_seeds() {
+    const FEW: u64 = 20;
+    for (members, joined) in [(false, false), (true, false), (false, true)] {
+        let options = Options {
+            members,
+            joined,
+            ..Options::default()
+        };
+        assert_eq!(some(0, FEW, &options).seeds, FEW);
+    }
+    for seed in 0..FEW {
+        assert_eq!(failover::run(seed, None).err(), None, "--failover, seed {seed}");
+        assert_eq!(schema::run(seed, None).err(), None, "--schema, seed {seed}");
+        assert_eq!(moves::run(seed, None).err(), None, "--moves, seed {seed}");
+        assert_eq!(commits::run(seed, None).err(), None, "--commits, seed {seed}");
+    }
 }
 
 #[test]
