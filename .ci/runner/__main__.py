@@ -34,12 +34,11 @@ def changed(run: Run, tests: list[Test], seconds: float, is_plan: bool) -> None:
     deadline = time.monotonic() + seconds
     commit, times = choice.parse_times(TIMES.read_text())
     paths, done = paths_changed_since(commit), set(choice.core(CORE.read_text(), tests))
-    if paths is None:
-        print(f"this clone lacks {commit:.8}, at which all tests have passed: any test may be concerned")
     areas = choice.parse_areas(AREAS.read_text())
     waiting = choice.changed(["*"] if paths is None else paths, areas, tests, times)
     waiting = [test for test in waiting if test not in done]
-    print(f"{len(paths or [])} files have changed since {commit:.8}; they concern {len(waiting)} further tests", flush=True)
+    why = "this clone lacks" if paths is None else f"{len(paths)} files have changed since"
+    print(f"{why} {commit:.8}, at which all tests have passed; that concerns {len(waiting)} further tests", flush=True)
     if is_plan:
         print("".join(f"{times.get(test, 0):5.0f} s  {test}\n" for test in waiting), end="")
         return
@@ -53,10 +52,16 @@ def changed(run: Run, tests: list[Test], seconds: float, is_plan: bool) -> None:
 
 
 def everything(run: Run, tests: list[Test]) -> None:
+    # A stale table would stop the next gate.
+    choice.core(CORE.read_text(), tests)
+    choice.changed([], choice.parse_areas(AREAS.read_text()), tests, {})
     commit = head()
+    is_committed = set(paths_changed_since(commit) or []) <= {str(TIMES)}
     for batch in batches(tests):
         run.once(batch)
-    if not run.failed:
+    if not run.failed and not is_committed:
+        print(f"{TIMES} stays as it is, because the tests have run with changes that were not committed")
+    elif not run.failed:
         TIMES.write_text(choice.format_times(commit, run.passed))
         print(f"{TIMES} has the new times. Commit it: the gate tests what changes from here on")
 

@@ -64,11 +64,12 @@ def parse_areas(table: str) -> list[Area]:
 
 def own_tests(path: str, tests: Iterable[Test]) -> list[Test]:
     """The tests that stand in a file of `tests/`, or whose data it holds: those of the module with its name."""
-    found = re.fullmatch(r"(.+?)/tests/(\w+)/([\w/]+)\.\w+", path)
+    found = re.fullmatch(r"(.+?)/tests/([\w/]+?)(/main|/mod)?\.\w+", path)
     if not found:
         return []
-    package, program, module = found[1].replace("/", "-"), found[2], found[3].replace("/", "::")
-    return [test for test in tests if test.startswith(f"synapse-{package}::{program} {module}::")]
+    program, *modules = found[2].split("/")
+    start = f"synapse-{found[1].replace('/', '-')}::{program} " + "".join(f"{module}::" for module in modules)
+    return [test for test in tests if test.startswith(start)]
 
 
 def changed(paths: Sequence[str], areas: Sequence[Area], tests: Sequence[Test], times: Times) -> list[Test]:

@@ -26,8 +26,10 @@ class Machine:
 
     def tests(self) -> list[Test]:
         """Builds them."""
-        listed = subprocess.check_output([*NEXTEST, "list", "--workspace", "--message-format=oneline"], text=True)
-        return listed.splitlines()
+        listed = subprocess.run([*NEXTEST, "list", "--workspace", "--message-format=oneline"], stdout=subprocess.PIPE, text=True)
+        if listed.returncode != 0:
+            raise SystemExit("the tests do not build")
+        return listed.stdout.splitlines()
 
     def run(self, tests: Sequence[Test], *, stops_at_failure: bool) -> list[Result]:
         """The results of those that have run. One target of make, or tests of cargo."""
@@ -85,11 +87,11 @@ class Machine:
 
 def paths_changed_since(commit: str) -> list[str] | None:
     """With those that are not committed. None if this clone lacks the commit."""
-    differing = subprocess.run(["git", "diff", "--name-only", "--no-renames", commit, "--"], capture_output=True, text=True)
+    differing = subprocess.run(["git", "diff", "-z", "--name-only", "--no-renames", commit, "--"], capture_output=True, text=True)
     if differing.returncode != 0:
         return None
-    untracked = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard"], text=True)
-    return (differing.stdout + untracked).splitlines()
+    untracked = subprocess.check_output(["git", "ls-files", "-z", "--others", "--exclude-standard"], text=True)
+    return (differing.stdout + untracked).split("\0")[:-1]
 
 
 def head() -> str:

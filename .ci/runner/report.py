@@ -13,8 +13,8 @@ from choice import Test
 PANIC = re.compile(r"panicked at \S+:\n(.*)")
 # See `out_of_time` in wal/testing.
 OUT_OF_TIME = "out of time:"
-# Tests kill servers, but not by SIGABRT or SIGSEGV.
-CRASH = re.compile(r"panicked at |terminated by signal (6|11)\b")
+# Tests end servers too, but only by SIGQUIT, SIGKILL and SIGTERM.
+CRASH = re.compile(r"panicked at |fatal runtime error|memory allocation of |PANIC: |terminated by signal (?!(3|9|15)\b)")
 
 
 @dataclass(frozen=True)
@@ -28,8 +28,9 @@ class Result:
     def only_ran_out_of_time(self, logs: Iterable[str]) -> bool:
         """False if anything else went wrong: in the test, or in the servers and daemons that wrote these logs."""
         panics = PANIC.findall(self.output)
-        is_late = self.failure == "test timeout" or (bool(panics) and str(self.failure).startswith("test failure"))
-        return is_late and all(OUT_OF_TIME in panic for panic in panics) and not any(map(CRASH.search, logs))
+        has_panicked = self.failure == "test failure with exit code 101" and bool(panics) and "\nError: " not in self.output
+        is_late = (self.failure == "test timeout" or has_panicked) and all(it.startswith(OUT_OF_TIME) for it in panics)
+        return is_late and not any(map(CRASH.search, logs))
 
 
 def parse(junit: str) -> list[Result]:

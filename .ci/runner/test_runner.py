@@ -49,7 +49,9 @@ class Choices(unittest.TestCase):
     def test_new_tests_and_those_of_a_changed_file_come_before_all_areas(self) -> None:
         for path in ["bin/tests/endpoint/cells/moves.rs", "bin/tests/endpoint/cells/moves.txt"]:
             self.assertEqual(self.changed(path)[0], CELLS)
-        self.assertEqual(self.changed("bin/backup/tests/on_postgres/kills.rs")[0], BACKUP)
+        self.assertEqual(self.changed("bin/tests/endpoint/cells/mod.rs")[0], CELLS)
+        for name in ["on_postgres/kills.rs", "on_postgres/main.rs", "on_postgres.rs"]:
+            self.assertEqual(self.changed(f"bin/backup/tests/{name}")[0], BACKUP)
         self.assertEqual(choice.changed([], AREAS, [*TIMES, "synapse-bin::join new"], TIMES), ["synapse-bin::join new"])
 
     def test_a_table_that_names_a_missing_test_is_refused(self) -> None:
@@ -79,6 +81,11 @@ class Failures(unittest.TestCase):
             ("test timeout", WRONG, "", False),
             (FAILED, "", "", False),
             ("test abort", LATE, "", False),
+            ("test failure with exit code 3", LATE, "", False),
+            (FAILED, LATE + 'Error: "the sum is wrong"', "", False),
+            (FAILED, WRONG.replace("failed", "failed: out of time: x"), "", False),
+            (FAILED, LATE, "LOG:  server process (PID 1) was terminated by signal 7: Bus error", False),
+            (FAILED, LATE, "fatal runtime error: stack overflow, aborting", False),
             (FAILED, LATE, "thread 'capture' panicked at engine/capture/src/sync.rs:9:1:", False),
             (FAILED, LATE, "LOG:  server process (PID 1) was terminated by signal 11: Segmentation fault", False),
         ]:
