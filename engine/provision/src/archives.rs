@@ -56,6 +56,12 @@ impl Archives {
                 .with_context(|| format!("{} has no folder {folder}, but:{listed}", self.store))?;
             return self.prepare(Some(found), options).await;
         }
+        if let Some(own) = all.iter().find(|it| it.cell != "main" && it.folder.is_empty()) {
+            bail!(
+                "this archive is of the cell {}, and the cluster has several; hint: follow \"Back up and restore all cells\" in the manual, or name an archive of main",
+                own.cell
+            );
+        }
         if all.iter().any(|it| it.cell != "main") {
             bail!(
                 "this cluster has several cells, and an archive holds one; hint: follow \"Back up and restore all cells\" in the manual, or name one of these with --folder:{listed}"

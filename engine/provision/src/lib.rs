@@ -23,6 +23,7 @@ mod apply;
 mod archives;
 mod draft;
 mod look;
+mod partial;
 mod plan;
 mod recovery;
 mod roles;

@@ -14,6 +14,7 @@ use synapse_wal_client::Dsn;
 use tokio_postgres::Client;
 
 use crate::Archives;
+use crate::partial::{require_all_old_rows, require_one_cell};
 use crate::scratch::Scratch;
 
 /// Both servers spell a value in the same way, and hide no row.
@@ -23,9 +24,6 @@ const NAME: &str = "SELECT format('%s.%I', relnamespace::regnamespace, relname),
     relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = oid) FROM pg_class WHERE oid = to_regclass($1) AND relkind IN ('r', 'p')";
 const COLUMNS: &str = "SELECT attname::text, attidentity = 'a', EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'p') AND attnum = ANY (conkey)) \
     FROM pg_attribute WHERE attrelid = to_regclass($1) AND attnum > 0 AND NOT attisdropped AND attgenerated = '' ORDER BY attnum";
-/// Whether the server lacks shards, and whether the table is sharded. Every role may ask that.
-const SHARDS: &str = "SELECT bit_count(synapse.served()) < length(synapse.served()), EXISTS (SELECT FROM synapse.table_kinds \
-    WHERE kind = 'sharded' AND \"table\" = coalesce(pg_partition_root(to_regclass($1)), to_regclass($1)))";
 const OLD: &str = "pg_temp.synapse_old_rows";
 /// How many rows a plan shows.
 const SAMPLE: usize = 5;
@@ -93,7 +91,7 @@ impl Rows {
     /// Compares the old rows with those that `live` has, and with `confirm` writes them there.
     ///
     /// # Errors
-    /// If the table has no primary key, the old server has only a part of it, or a server refuses. Nothing is changed then.
+    /// If the table has no primary key, a server has only a part of it, or a server refuses. Nothing is changed then.
     pub async fn restore(&self, live: &Dsn, source: &Source, confirm: bool) -> anyhow::Result<RowsPlan> {
         // A mistake shows before the long part.
         self.describe(&connect(live).await?).await?;
@@ -111,7 +109,7 @@ impl Rows {
         let (name, only, mut columns) = self.describe(&live).await?;
         let had: Vec<String> = old.query(COLUMNS, &[&name]).await?.iter().map(|it| it.get(0)).collect();
         ensure!(!had.is_empty(), "there was no table {name} at that moment");
-        require_all_rows(&old, &name).await?;
+        require_all_old_rows(&old, &name).await?;
         let new_columns = columns
             .extract_if(.., |it| !it.is_key && !had.contains(&it.name))
             .map(|it| it.name)
@@ -156,6 +154,7 @@ impl Rows {
             only.is_some() || !row.get::<_, bool>(2),
             "other tables inherit from {name}, and each has its own rows; hint: restore each of them, and this one as 'ONLY {name}'"
         );
+        require_one_cell(live, &name).await?;
         let column = |row: &tokio_postgres::Row| Column {
             name: row.get(0),
             is_fixed: row.get(1),
@@ -259,28 +258,6 @@ impl Rows {
         }
         Ok(())
     }
-}
-
-/// A server of one of several cells has a part of a sharded table. Outside `main` it has no row of an unsharded one.
-async fn require_all_rows(old: &Client, table: &str) -> anyhow::Result<()> {
-    // The server may be of an earlier release, or no node.
-    let knows_shards = "SELECT FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace WHERE (nspname, proname) = ('synapse', 'served')";
-    if old.query_opt(knows_shards, &[]).await?.is_none() {
-        return Ok(());
-    }
-    let row = old.query_one(SHARDS, &[&table]).await?;
-    if row.get::<_, Option<bool>>(0) == Some(true) {
-        let has_rows = old
-            .query_opt(&format!("SELECT FROM {table} LIMIT 1"), &[])
-            .await?
-            .is_some();
-        ensure!(
-            has_rows && !row.get::<_, bool>(1),
-            "the restored server is of one of several cells, and does not have all rows of {table}; hint: restore a server of \
-             each cell that had them with pitr-restore, and copy the rows by hand. Unsharded tables are in the cell main"
-        );
-    }
-    Ok(())
 }
 
 /// Commits if each statement writes as many rows as were planned.

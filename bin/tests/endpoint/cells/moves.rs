@@ -6,6 +6,7 @@ use super::shop::Shop;
 use super::{bank, start_cells, without};
 use crate::cluster::{Cluster, Server};
 use crate::has;
+use crate::raw::Raw;
 
 const STAYS: &str = "failover-after = '1m'";
 /// `(1, 1)` and `(2, 2)` lie in different shards.
@@ -131,17 +132,35 @@ async fn rows_are_not_restored_from_a_server_that_has_only_a_part_of_their_table
     let cluster = start_cells(&[Server::Own], &[Server::Own], STAYS).await;
     bank::open(&cluster, &["n1", "b1"]).await;
     cluster.client("n1").await.value("INSERT INTO jobs VALUES (1)").await;
-    let dsn = |node| cluster.node(node).dsn.replace("user=postgres", "user=app");
-    for (table, from, wanted) in [
-        ("accounts", "n1", "does not have all rows of public.accounts"),
-        ("accounts", "b1", "does not have all rows of public.accounts"),
-        ("jobs", "b1", "does not have all rows of public.jobs"),
-        ("jobs", "n1", "exit 0: 1 old rows of public.jobs"),
+    cluster.sql_alone("n1", "CREATE DATABASE plain OWNER app").await;
+    let dsn = |port: u16, database: &str| format!("host=127.0.0.1 port={port} user=app dbname={database}");
+    let ([main, b], endpoint) = (
+        ["n1", "b1"].map(|it| dsn(cluster.node(it).postgres_port, "app")),
+        dsn(cluster.port("n1"), "app"),
+    );
+    let plain = dsn(cluster.node("n1").postgres_port, "plain");
+    let mut old = Raw::connect(cluster.node("n1").postgres_port, &[("database", "plain")]).await;
+    old.value("CREATE TABLE accounts (k int PRIMARY KEY); CREATE TABLE jobs (id int PRIMARY KEY)")
+        .await;
+    let restore = async |table: &str, from: &str, to: &str| {
+        let line = [
+            "table", "restore", table, "--where", "true", "--from", from, "--dsn", to,
+        ];
+        cluster.ctl("n1", &line).await
+    };
+    for (table, from, to, wanted) in [
+        ("accounts", &main, &plain, "may lack rows of public.accounts"),
+        ("accounts", &b, &plain, "may lack rows of public.accounts"),
+        ("accounts", &plain, &main, "other cells serve some of its shards"),
+        ("accounts", &plain, &endpoint, "other cells serve some of its shards"),
+        ("jobs", &b, &main, "may lack rows of public.jobs"),
+        ("jobs", &main, &endpoint, "exit 0: 1 old rows of public.jobs"),
     ] {
-        let servers = ["--from", &dsn(from), "--dsn", &dsn("n1")];
-        let restore = [&["table", "restore", table, "--where", "true"], &servers[..]].concat();
-        has(&cluster.ctl("n1", &restore).await, wanted);
+        has(&restore(table, from, to).await, wanted);
     }
+    // So much does `cell restore` leave.
+    old.value("CREATE SCHEMA synapse_restored CREATE TABLE state (serves bit(256)); INSERT INTO synapse_restored.state VALUES (1::bit(256))").await;
+    has(&restore("jobs", &plain, &main).await, "`cell restore` has not run");
 }
 
 async fn keeps_rows_that_were_in_the_target(cluster: &Cluster, shard: &str) {
