@@ -65,6 +65,16 @@ pub(super) async fn hold(
     }
 }
 
+/// A node that has just started is fit to write before it has its links to the other cell, and a move is refused until then.
+async fn until_movable(cluster: &Cluster, node: &str, shards: &str) {
+    let has_plan = async || {
+        let plan = cluster.ctl(node, &["shard", "move", shards, "--to", "b"]).await;
+        println!("{plan}");
+        plan.contains("add --confirm").then_some(())
+    };
+    cluster.until("nothing is in the way of the move", has_plan).await;
+}
+
 async fn lose_writers(loses_source: bool) {
     let mut cluster = start_cells(&[Server::Own; 3], &[Server::Own; 3], FAILS_OVER).await;
     let mut shop = Shop::open(&cluster, [&MAIN, &B]).await;
@@ -77,6 +87,7 @@ async fn lose_writers(loses_source: bool) {
     ] {
         let writers = [cluster.writer_of(&MAIN).await.0, cluster.writer_of(&B).await.0];
         let (lost, asked) = (&writers[usize::from(!loses_source)], without(&MAIN, &writers[0])[0]);
+        until_movable(&cluster, asked, shards).await;
         let mut moving = None;
         let begin = async || moving = Some(tokio::spawn(cluster.shard_move(asked, shards, "b")));
         let holders = hold(&cluster, step, [&writers[0], &writers[1], "customers"], begin).await;
@@ -105,8 +116,10 @@ async fn loses_a_void_step(cluster: &mut Cluster, loses_source: bool) {
         true => (&source, without(&MAIN, &source)),
         false => (&target, without(&B, &target)),
     };
+    let asked = if loses_source { &target } else { &source };
+    until_movable(cluster, asked, "200").await;
     let reader = cluster.open(&target, READ).await;
-    let moving = tokio::spawn(cluster.shard_move(if loses_source { &target } else { &source }, "200", "b"));
+    let moving = tokio::spawn(cluster.shard_move(asked, "200", "b"));
     cluster.until_cells(&target, "the transaction of process").await;
     for peer in &peers {
         cluster.kill(peer, What::Engine).await;
