@@ -187,7 +187,7 @@ fn fail(what: &str, error: &Error) -> ! {
 
 /// First ports at which all ports for these nodes are free. Each process begins its search at another place, and
 /// clusters of one process that start at the same time never try the same ports.
-fn free_bases(nodes: usize) -> impl Iterator<Item = u16> {
+pub(crate) fn free_bases(nodes: usize) -> impl Iterator<Item = u16> {
     let count = (BASES.1 - BASES.0) / BASE_STRIDE;
     let own = u16::try_from(std::process::id() % u32::from(count)).expect("it is less than a number of ports");
     let nodes = u16::try_from(nodes).expect("clusters are small");

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use synapse_engine_sandbox::first_free_base;
+use crate::cluster::free_bases;
 
 /// How long a commit may take to reach the other node.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ fn an_ordinary_user_runs_a_sandbox() {
     let user = User::ordinary(dir.path());
     let sandbox = dir.path().join("sandbox");
     let run = |arguments: &[&str]| user.synapsectl(dir.path(), &sandbox, arguments);
-    let base = first_free_base(2).unwrap().to_string();
+    let base = free_bases(2).next().unwrap().to_string();
     run(&["up", "--nodes", "2", "--base-port", &base]);
     assert_eq!(fs::metadata(sandbox.join("n1/pgdata")).unwrap().uid(), user.uid);
     let record: serde_json::Value = serde_json::from_slice(&fs::read(sandbox.join("sandbox.json")).unwrap()).unwrap();
@@ -52,7 +52,7 @@ fn a_sandbox_of_two_cells_comes_up_again_with_its_data() {
     let dir = tempfile::Builder::new().prefix("syn").tempdir_in("/tmp").unwrap();
     let (user, sandbox) = (User::ordinary(dir.path()), dir.path().join("sandbox"));
     let run = |arguments: &[&str]| user.synapsectl(dir.path(), &sandbox, arguments);
-    let base = first_free_base(2).unwrap().to_string();
+    let base = free_bases(2).next().unwrap().to_string();
     let up = ["up", "--cells", "2", "--nodes", "1", "--base-port", &base];
     let shown = run(&up);
     assert!(shown.contains("\nb1  ") && shown.contains("\nendpoint  "), "{shown}");
