@@ -6,6 +6,7 @@
 //! and log, and the whole logs are kept.
 
 mod api;
+mod archive;
 mod contents;
 pub(crate) mod pgbench;
 mod processes;

@@ -1,7 +1,7 @@
 //! The release that has cells. Its own programs make all that the new ones have to open: placement, stored parts,
 //! restore points, tokens, the audit log and the schema `synapse`.
 
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use synapse_engine_sandbox::PgBin;
@@ -90,16 +90,8 @@ impl Cluster {
         self.until_value(node, &arrived, customers).await;
     }
 
-    fn store(&self, node: &str) -> String {
-        self.dir().join(format!("archive-{node}")).display().to_string()
-    }
-
     async fn archive(&mut self, node: &str) {
-        let store = self.store(node);
-        std::fs::create_dir(&store).unwrap();
-        std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o777)).unwrap();
-        self.reconfigure(node, |it| format!("{it}\n[archive]\nstore = \"{store}\"\n"))
-            .await;
+        self.add_store(node).await;
         let (dsn, config) = (&self.node(node).dsn, self.node(node).config.to_str().unwrap());
         let prepare = ["prepare", "--admin-dsn", dsn, "--config", config];
         run(&RELEASE.program("synapsed"), &prepare).await.unwrap();

@@ -1,6 +1,5 @@
 //! The law **whole at the point**: a cluster that is restored to a restore point has each transaction in all cells or in none.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use tokio::process::Command;
@@ -23,10 +22,6 @@ async fn run(program: &str, arguments: &[&str]) -> String {
 }
 
 impl Cluster {
-    fn store(&self, node: &str) -> String {
-        self.dir().join(format!("archive-{node}")).display().to_string()
-    }
-
     async fn prepare(&self, node: &str) {
         let (dsn, config) = (&self.node(node).dsn, self.node(node).config.to_str().unwrap());
         has(
@@ -36,11 +31,7 @@ impl Cluster {
     }
 
     async fn archive(&mut self, node: &str) {
-        let store = self.store(node);
-        std::fs::create_dir(&store).unwrap();
-        std::fs::set_permissions(&store, std::fs::Permissions::from_mode(0o777)).unwrap();
-        self.reconfigure(node, |it| format!("{it}\n[archive]\nstore = \"{store}\"\n"))
-            .await;
+        self.add_store(node).await;
         self.prepare(node).await;
         has(&self.ctl(node, &["backup", "take"]).await, "exit 0");
     }
