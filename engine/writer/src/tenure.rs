@@ -56,6 +56,18 @@ impl Tenure {
         self.writer.announce();
     }
 
+    /// Waits until [`Tenure::open`] was called.
+    pub async fn until_open(&self) {
+        let (writer, mut changed) = (&self.writer, self.writer.changed.subscribe());
+        while self
+            .gate
+            .state()
+            .is_none_or(|it| writer.state().parts.are_unsettled(it))
+        {
+            changed.changed().await.expect("the writer has the sender");
+        }
+    }
+
     /// Fails unless a failover keeps every commit that was acknowledged, and makes the others void.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
     };
     match request {
         Request::Begin(new) => {
+            host.await_inherited_parts().await?;
             host.replace(now.version, &now.begin(new)?).await?;
             host.await_readers().await?;
         }

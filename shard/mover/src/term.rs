@@ -9,7 +9,7 @@ use synapse_engine_local::error::Error;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::{Error as MoveError, Host, Placement, Reply, Request, ShardSet, Stage, Version};
 use tokio::sync::{Mutex, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_postgres::Client;
 
 use crate::changes::Rows;
@@ -31,6 +31,8 @@ const WAITS_MAX: Duration = Duration::from_secs(300);
 const STEP_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the other cell may take to say how far it has come.
 const STAGE_MAX: Duration = Duration::from_secs(10);
+/// How long a move waits for a new writer to end its parts. That takes milliseconds if their deciders answer.
+const INHERITED_MAX: Duration = Duration::from_secs(5);
 /// One transaction deletes the strays of so many pages. The cell's other commits wait while capture reads it.
 const DELETE_PAGES: u32 = 32;
 /// After so many transactions of a copy or a deletion, peers get this long to apply them.
@@ -251,6 +253,13 @@ impl Host for Term {
     async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, MoveError> {
         let reply = self.ask_cell(cell, request).await;
         reply.map_err(|error| MoveError::Host(cell, error.to_string()))
+    }
+
+    async fn await_inherited_parts(&self) -> Result<(), MoveError> {
+        let why = "its writer has inherited a transaction in several cells that has not ended; \
+            hint: `synapsectl cell settle` shows it";
+        let opened = timeout(INHERITED_MAX, self.tenure.until_open()).await;
+        self.here(opened.map_err(|_| failure(why)))
     }
 
     async fn await_readers(&self) -> Result<(), MoveError> {

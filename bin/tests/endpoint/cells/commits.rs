@@ -15,9 +15,10 @@ const DECIDES: &str =
 /// The clients' deadlocks within one cell take a second each.
 const MOVE: [&str; 4] = ["writer", "move", "--timeout", "20s"];
 
-/// A transfer from cell b to `main` whose part is stored. It is decided when `lock` is dropped.
+/// A transfer between account 1, in cell b, and another cell. Its part is stored, and it is decided when `lock` is dropped.
 struct Held {
     number: u32,
+    accounts: [u32; 2],
     client: Raw,
     lock: Option<Client>,
 }
@@ -25,9 +26,13 @@ struct Held {
 impl Held {
     /// `decider` is the writer of `main`.
     async fn new(cluster: &Cluster, port: u16, decider: &str, told: &mut Told) -> Self {
+        Self::between([1, 2], cluster, port, decider, told).await
+    }
+
+    async fn between(accounts: [u32; 2], cluster: &Cluster, port: u16, decider: &str, told: &mut Told) -> Self {
         let (number, mut client) = (u32::try_from(told.len()).unwrap(), Raw::connect(port, &[]).await);
         told.insert(number, None);
-        for sql in bank::transfer(number, 1, 2) {
+        for sql in bank::transfer(number, accounts[0], accounts[1]) {
             client.value(&sql).await;
         }
         // Rows in several pieces, one of them deleted again.
@@ -41,14 +46,19 @@ impl Held {
         );
         cluster.until_value(decider, &is_held, "t").await;
         let lock = Some(lock);
-        Held { number, client, lock }
+        Held {
+            number,
+            accounts,
+            client,
+            lock,
+        }
     }
 
     /// The client is told that it has committed, and sees both rows at once.
     async fn commits(mut self, told: &mut Told) {
         self.lock = None;
         assert_eq!(self.client.read("Z").await, "COMMIT ZI", "{}", self.client.error);
-        for k in [1, 2] {
+        for k in self.accounts {
             let sql = format!(
                 "SELECT count(*) FROM entries WHERE k = {k} AND transfer = {}",
                 self.number
@@ -118,6 +128,52 @@ async fn an_operator_decides_for_a_lost_cell(mut cluster: Cluster, mut told: Tol
     );
     let sql = format!("SELECT count(*) FROM entries WHERE transfer = {}", held.number);
     assert_eq!(cluster.number("b1", &sql).await, 1);
+}
+
+/// The law **parts come first**. A stored part has no locks, so no other wait of a move finds it.
+#[tokio::test]
+async fn no_shard_moves_before_a_new_writer_has_ended_its_parts() {
+    let mut cluster = start_cells(&[Server::Own], &[Server::Own], "wait-timeout = '3m'").await;
+    cluster.add_to("c", "c1", Server::Own).await;
+    cluster.until_mode("replicate").await;
+    bank::open(&cluster, &["n1", "b1", "c1"]).await;
+    let mut told = Told::new();
+    let mut held = Held::between([3, 1], &cluster, cluster.port("n1"), "c1", &mut told).await;
+    cluster.kill("b1", What::Engine).await;
+    held.lock = None;
+    let decided = "SELECT count(*) FROM synapse.commits WHERE decides";
+    cluster.until_value("c1", decided, "1").await;
+    cluster.kill("c1", What::Both).await;
+    cluster.start_again("b1", What::Engine).await;
+
+    let shard = async |k| {
+        cluster
+            .value("n1", &format!("SELECT synapse.shard_of({k})"))
+            .await
+            .unwrap()
+    };
+    let (of_b, of_main) = (shard(1).await, shard(2).await);
+    for (shard, to) in [(&of_b, "main"), (&of_main, "b")] {
+        let has_begun =
+            async || Some(cluster.shard_move("n1", shard, to).await).filter(|it| it.contains("moving shards"));
+        let said = cluster.until("b has a writer", has_begun).await;
+        has(
+            &said,
+            "its writer has inherited a transaction in several cells that has not ended",
+        );
+    }
+
+    cluster.start_again("c1", What::Both).await;
+    held.commits(&mut told).await;
+    let has_moved = async || {
+        cluster
+            .shard_move("n1", &of_b, "main")
+            .await
+            .contains("exit 0")
+            .then_some(())
+    };
+    cluster.until("the shard moves", has_moved).await;
+    bank::audit(&cluster, &[&["n1"], &["b1"], &["c1"]], &told).await;
 }
 
 #[tokio::test]

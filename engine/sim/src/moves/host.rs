@@ -136,6 +136,11 @@ impl Host for Writer {
         reply.or(guesses.then_some(Ok(None))).ok_or_else(|| self.timeout())?
     }
 
+    /// This world has no parts.
+    async fn await_inherited_parts(&self) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn await_readers(&self) -> Result<(), Error> {
         if self.world.has(Mutant::ReadersNotAwaited) {
             return Ok(());
