@@ -18,7 +18,7 @@
 
 mod app;
 mod catalog;
-pub mod commits;
+pub mod cells;
 mod disk;
 pub mod failover;
 mod faults;
@@ -27,7 +27,6 @@ mod joined;
 mod laws;
 mod leases;
 mod metadata;
-pub mod moves;
 mod mutation;
 mod network;
 mod node;
@@ -39,7 +38,6 @@ mod run;
 mod schedule;
 pub mod schema;
 mod steward;
-mod storm;
 mod tasks;
 mod violation;
 mod workload;

@@ -1,4 +1,4 @@
-use crate::{Law, Options, Report, Table, commits, failover, moves, run, schema};
+use crate::{Law, Options, Report, Table, cells, failover, run, schema};
 
 /// Number of seeds of a test for a single feature. `make sim` runs as many as wanted.
 const SEEDS: u64 = 250;
@@ -37,8 +37,11 @@ fn no_world_breaks_a_law_in_a_few_seeds() {
     for seed in 0..FEW {
         assert_eq!(failover::run(seed, None).err(), None, "--failover, seed {seed}");
         assert_eq!(schema::run(seed, None).err(), None, "--schema, seed {seed}");
-        assert_eq!(moves::run(seed, None).err(), None, "--moves, seed {seed}");
-        assert_eq!(commits::run(seed, None).err(), None, "--commits, seed {seed}");
+        assert_eq!(
+            cells::run(seed, cells::Setup::default()).err(),
+            None,
+            "--cells, seed {seed}"
+        );
     }
 }
 

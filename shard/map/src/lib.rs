@@ -17,7 +17,7 @@
 //! stay**: rows come or go only when the transactions that saw an earlier placement have ended. **Moves end**: after any crash,
 //! [`Mover::recover`] alone ends or undoes a move. **Parts come first**: a writer begins no move before it has ended the parts of
 //! transactions that it has inherited. **Ids never meet**: see [`IdWatch`].
-//! `engine/sim/src/moves` shows that each promise of [`Host`] is needed.
+//! `engine/sim/src/cells` shows that each promise of [`Host`] is needed.
 //!
 //! *What it is not.* It has no SQL, reads no statement, and stores no progress: a copy is never resumed.
 //!

@@ -14,8 +14,7 @@ pub(crate) enum World {
     Rows,
     Schema,
     Failover,
-    Moves,
-    Commits,
+    Cells,
 }
 
 pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Asked, String> {
@@ -43,8 +42,7 @@ pub(crate) fn parse(mut words: impl Iterator<Item = String>) -> Result<Asked, St
             "--from" => asked.from = number()?,
             "--schema" => asked.world = World::Schema,
             "--failover" => asked.world = World::Failover,
-            "--moves" => asked.world = World::Moves,
-            "--commits" => asked.world = World::Commits,
+            "--cells" | "--moves" | "--commits" => asked.world = World::Cells,
             "--trace" => asked.options.trace = true,
             "--mutant" => asked.mutant = Some(words.next().ok_or("--mutant wants a name, or all")?),
             other => return Err(format!("unknown argument {other:?}")),

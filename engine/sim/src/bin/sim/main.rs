@@ -13,8 +13,7 @@ use std::process::ExitCode;
 use asked::{Asked, World, parse};
 use synapse_engine_sim::Options;
 
-const USAGE: &str =
-    "usage: sim [--seeds N] [--from S] [--trace] [--schema | --failover | --moves | --commits] [--mutant NAME|all]";
+const USAGE: &str = "usage: sim [--seeds N] [--from S] [--trace] [--schema | --failover | --cells] [--mutant NAME|all]";
 
 fn main() -> ExitCode {
     let asked = match parse(std::env::args().skip(1)) {
@@ -28,8 +27,7 @@ fn main() -> ExitCode {
         (Some(name), _) => mutants(name, &asked),
         (None, World::Rows) => seeds::run(&asked),
         (None, World::Schema) => schema::run(&asked),
-        (None, World::Moves) => cells::moves(&asked),
-        (None, World::Commits) => cells::commits(&asked),
+        (None, World::Cells) => cells::run(&asked),
         (None, World::Failover) => failover::run(&asked),
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn watch(world: Rc<World>) {
         IdWatch::default(),
     );
     loop {
-        world.pause(1_500).await;
+        world.pause(if world.is_calm() { 50 } else { 1_500 }).await;
         let looked = watch.look(&node, own.id, &cells).await;
         node.pass_rows_of(&own.term());
         world.looks.update(|count| count + usize::from(looked.is_ok()));

@@ -1,0 +1,201 @@
+//! An endpoint's connection to one cell, as `shard/span` sees it.
+
+use std::rc::Rc;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_span::{Branch, Id, Outcome, Part, Vote};
+
+use super::cell::Term;
+use super::database::{Commit, Database, Role, Writes, bit};
+use super::faults::Step;
+use super::server::{Mode, Object, Session};
+use super::world::World;
+use super::{Mutant, parts};
+
+pub(super) struct Connection {
+    world: Rc<World>,
+    pub(super) number: usize,
+    pub(super) term: Rc<Term>,
+    /// The server rolls back when the endpoint and its last statement have let go of this.
+    pub(super) session: Option<Rc<Session>>,
+    pub(super) writes: Writes,
+    id: Id,
+    /// False if the client is warned that the cell does not show its part yet.
+    pub(super) is_seen: bool,
+}
+
+impl Connection {
+    pub(super) fn new(world: &Rc<World>, number: usize) -> Option<Self> {
+        let term = Some(world.cells[number].term()).filter(|it| it.is_open())?;
+        Some(Connection {
+            world: Rc::clone(world),
+            session: Some(Rc::new(world.connect(&term.node))),
+            writes: Writes::default(),
+            id: Id(0),
+            is_seen: true,
+            number,
+            term,
+        })
+    }
+
+    /// Without an answer the connection is closed.
+    async fn run<T: 'static>(
+        &mut self,
+        statement: impl AsyncFnOnce(&World, &Term, &Session) -> Option<T> + 'static,
+    ) -> Result<T, ()> {
+        let (world, term, session) = (
+            Rc::clone(&self.world),
+            Rc::clone(&self.term),
+            self.session.clone().ok_or(())?,
+        );
+        let answer = self.world.elsewhere(async move {
+            session.is_alive().then_some(())?;
+            statement(&world, &term, &session).await
+        });
+        let answer = answer.await.flatten();
+        self.session.take_if(|_| answer.is_none());
+        answer.ok_or(())
+    }
+
+    fn commit_as(&self, role: Role) -> Commit {
+        Commit {
+            id: self.id,
+            pid: self.session.as_ref().map_or(0, |it| it.pid),
+            writes: self.writes,
+            role,
+            note: self.world.note(self.id),
+        }
+    }
+
+    /// What the nodes can say of the decider's commit.
+    fn outcome(&self) -> Option<bool> {
+        let (term, has) = (&self.term, |database: Rc<Database>| {
+            database.written & bit(self.id) != 0
+        });
+        let is_denied = term.node.is_up() && !term.node.has_voted(self.id) && !has(term.newest());
+        match term.ended.get() {
+            Some(end) if self.writes.ddl.is_none() => Some(has(term.at(end))),
+            _ if has(self.world.cells[self.number].term().standing()) => Some(true),
+            Some(_) | None => is_denied.then_some(false),
+        }
+    }
+}
+
+/// Waits while a restore point or a read holds the decisions back.
+async fn pass_hold(world: &World, session: &Session) -> Option<()> {
+    let is_passed = || session.try_lock(Object::Decisions, Mode::Shared);
+    world.soon(is_passed).await.then_some(())
+}
+
+impl Branch for Connection {
+    type Error = ();
+
+    fn cell(&self) -> CellName {
+        self.world.cells[self.number].id
+    }
+
+    async fn vote(&mut self, id: Id) -> Result<Vote, ()> {
+        self.id = id;
+        let vote = match self.writes.ddl {
+            None if self.writes.is_empty() => Vote::Nothing,
+            None => Vote::Provisional,
+            Some(_) => Vote::Final,
+        };
+        let has_voted = move |it: &Session| vote == Vote::Nothing || it.try_lock(Object::Vote(id), Mode::Exclusive);
+        self.run(async move |_, _, session| has_voted(session).then_some(()))
+            .await?;
+        // A deferred constraint fails.
+        (!self.world.strikes(50)).then_some(vote).ok_or(())
+    }
+
+    async fn prepare(&mut self, part @ Part { id, .. }: Part) -> Result<(), ()> {
+        let (world, number) = (Rc::clone(&self.world), self.number);
+        world.with_attempt(id, |it| it.part = Some(part));
+        for node in world.cells[number].members.borrow().iter().filter(|it| it.is_up()) {
+            node.admitted.update(|before| before | bit(id));
+        }
+        let commit = self.commit_as(Role::Part(world.number(part.decider)));
+        let prepare = async move |world: &World, _: &Term, session: &Session| {
+            if part.is_final && !world.has(Mutant::FinalPartAtPoint) {
+                pass_hold(world, session).await?;
+            }
+            world.trace(number, format_args!("node {} prepares {id:?}", session.node.number));
+            session.prepare(commit);
+            world.aim.note(Step::Prepared, number);
+            Some(())
+        };
+        self.run(prepare).await?;
+        let term = Rc::clone(&self.term);
+        let store = async move { (!term.is_shut()).then(|| term.commit(|database| database.stored |= bit(id))) };
+        let commit = world.elsewhere(store).await.flatten().ok_or(())?;
+        let is_certain = || self.term.certain.get() >= commit || world.has(Mutant::PreparedWithoutQuorum);
+        world.soon(is_certain).await.then_some(()).ok_or(())
+    }
+
+    async fn decide(&mut self, others: &[CellName]) -> Outcome<()> {
+        let (world, number, id) = (Rc::clone(&self.world), self.number, self.id);
+        let has_part = std::array::from_fn(|at| world.cells.get(at).is_some_and(|it| others.contains(&it.id)));
+        let commit = self.commit_as(Role::Decides(has_part));
+        let decide = async move |world: &World, term: &Term, session: &Session| {
+            if has_part.contains(&true) && !world.has(Mutant::DecidedWhileHeld) {
+                pass_hold(world, session).await?;
+            }
+            if commit.writes.ddl.is_some() {
+                world.begin_final_commit(session).await?;
+            }
+            world.trace(number, format_args!("term {} commits {id:?}", term.number));
+            world
+                .aim
+                .note(commit.writes.ddl.map_or(Step::Decided, |_| Step::ChangedSchema), number);
+            session.end();
+            Some(world.cells[number].commit(term, commit))
+        };
+        let is_early = world.has(Mutant::SecondPhaseEarly) && !others.is_empty();
+        if let Ok(commit) = self.run(decide).await
+            && world.soon(|| is_early || self.term.certain.get() >= commit).await
+        {
+            return Outcome::Committed;
+        }
+        self.session = None;
+        world.pause(300).await;
+        let decisions = || world.cells[number].term().newest().decisions;
+        let has_row = || others.is_empty() || decisions().iter().any(|it| it & bit(id) != 0);
+        world.soon(|| self.outcome().is_some()).await;
+        match self.outcome() {
+            Some(true) if world.has(Mutant::EndpointAsksForRow) && !has_row() => Outcome::Aborted(()),
+            Some(true) => Outcome::Committed,
+            Some(false) => Outcome::Aborted(()),
+            None if world.has(Mutant::UnknownIsAbort) => Outcome::Aborted(()),
+            None => Outcome::Unknown(()),
+        }
+    }
+
+    async fn finish(&mut self, Part { id, .. }: Part) {
+        let number = self.number;
+        let finish = async move |world: &World, term: &Term, _: &Session| {
+            parts::end(world, number, term, (id, true), Mutant::LateCommitStands).then_some(())
+        };
+        if self.run(finish).await.is_ok() || self.world.has(Mutant::ToldBeforeFinished) {
+            return;
+        }
+        let has_ended = || {
+            let term = self.world.cells[number].term();
+            term.urgent.set(Some(id));
+            term.is_open() && term.node.prepared() & bit(id) == 0
+        };
+        self.is_seen = self.world.soon(has_ended).await;
+    }
+
+    async fn release(&mut self) {
+        self.session = None;
+    }
+
+    async fn roll_back(&mut self) {
+        let (number, id) = (self.number, self.id);
+        let end = async move |world: &World, term: &Term, session: &Session| {
+            session.end();
+            Some(parts::end(world, number, term, (id, false), Mutant::LateCommitStands))
+        };
+        self.run(end).await.ok();
+    }
+}

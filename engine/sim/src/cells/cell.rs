@@ -1,0 +1,228 @@
+//! A cell: its members, the logs of its writers, and the commits that have yet to reach the present one.
+
+use std::cell::{Cell as Shared, RefCell};
+use std::rc::Rc;
+
+use synapse_engine_cluster::succession::majority;
+use synapse_engine_identity::CellName;
+use synapse_shard_span::Id;
+
+use super::database::{Commit, Database, Ddl};
+use super::server::{Health, Mode, Node, Object, Session};
+use crate::tasks::Waiting;
+
+/// How far a term has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gate {
+    /// Its writer ends the parts that it has inherited.
+    Settling,
+    Open,
+    /// Its writer runs no statement any more.
+    Shut,
+    /// It has rolled back its parts too, and a successor can inherit all its commits.
+    Closed,
+}
+
+pub(super) struct Term {
+    pub(super) number: usize,
+    pub(super) node: Rc<Node>,
+    /// It begins with all that stands of earlier terms.
+    log: RefCell<Vec<Rc<Database>>>,
+    /// The last commit that a quorum has.
+    pub(super) certain: Shared<usize>,
+    /// Whether its cell has lost its writer, which need not know that. No further commit becomes certain.
+    pub(super) is_lost: Shared<bool>,
+    /// The last commit that the next writer has inherited.
+    pub(super) ended: Shared<Option<usize>>,
+    pub(super) gate: Shared<Gate>,
+    /// The commits that no failover makes void, with their places in the log.
+    lasting: RefCell<Vec<(usize, Late)>>,
+    /// The part that an endpoint waits for.
+    pub(super) urgent: Shared<Option<Id>>,
+    /// The attempt at a restore point for which it was held last, and the hold while that lasts.
+    pub(super) held: RefCell<(usize, Option<Session>)>,
+}
+
+/// A commit that cannot become void: a final one, or one on a server's own port. It is lost only with its node.
+pub(super) struct Late {
+    pub(super) commit: Commit,
+    pub(super) node: Rc<Node>,
+}
+
+/// The last transaction that has got a cell's DDL lock.
+struct Turn {
+    node: Rc<Node>,
+    pid: u32,
+    ddl: Ddl,
+}
+
+pub(super) struct Cell {
+    pub(super) id: CellName,
+    pub(super) members: RefCell<Vec<Rc<Node>>>,
+    pub(super) terms: RefCell<Vec<Rc<Term>>>,
+    /// Those that the present writer lacks.
+    pub(super) late: RefCell<Vec<Late>>,
+    turn: RefCell<Option<Turn>>,
+    /// Woken when its writer is lost.
+    pub(super) loss: Waiting,
+}
+
+impl Term {
+    fn new(number: usize, node: &Rc<Node>, log: Vec<Rc<Database>>) -> Rc<Self> {
+        node.own_term.set(Some(number));
+        Rc::new(Term {
+            number,
+            node: Rc::clone(node),
+            certain: Shared::new(log.len() - 1),
+            log: RefCell::new(log),
+            is_lost: Shared::new(false),
+            ended: Shared::new(None),
+            gate: Shared::new(Gate::Settling),
+            lasting: RefCell::default(),
+            urgent: Shared::new(None),
+            held: RefCell::default(),
+        })
+    }
+
+    pub(super) fn is_present(&self) -> bool {
+        self.ended.get().is_none()
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.gate.get() == Gate::Open
+    }
+
+    pub(super) fn is_shut(&self) -> bool {
+        matches!(self.gate.get(), Gate::Shut | Gate::Closed)
+    }
+
+    pub(super) fn end(&self) -> usize {
+        self.log.borrow().len() - 1
+    }
+
+    pub(super) fn at(&self, commit: usize) -> Rc<Database> {
+        Rc::clone(&self.log.borrow()[commit])
+    }
+
+    pub(super) fn newest(&self) -> Rc<Database> {
+        self.at(self.end())
+    }
+
+    pub(super) fn standing(&self) -> Rc<Database> {
+        self.at(self.certain.get())
+    }
+
+    /// A provisional commit. Others see it at once, as they do after its wait for the quorum was cancelled.
+    pub(super) fn commit(&self, change: impl FnOnce(&mut Database)) -> usize {
+        let mut database = Rc::new(*self.newest());
+        change(Rc::make_mut(&mut database));
+        self.log.borrow_mut().push(database);
+        self.end()
+    }
+}
+
+impl Cell {
+    pub(super) fn new(members: Vec<Rc<Node>>, first: Database) -> Self {
+        Cell {
+            id: first.placement.cell,
+            terms: RefCell::new(vec![Term::new(0, &members[0], vec![Rc::new(first)])]),
+            members: RefCell::new(members),
+            late: RefCell::default(),
+            turn: RefCell::default(),
+            loss: Waiting::default(),
+        }
+    }
+
+    /// The latest one.
+    pub(super) fn term(&self) -> Rc<Term> {
+        Rc::clone(self.terms.borrow().last().expect("a cell begins with a writer"))
+    }
+
+    /// What a snapshot on this node shows.
+    pub(super) fn database(&self, node: &Node) -> Rc<Database> {
+        match node.own_term.get() {
+            Some(number) => self.terms.borrow()[number].newest(),
+            None => self.term().at(node.applied.get()),
+        }
+    }
+
+    pub(super) fn has_majority(&self) -> bool {
+        let members = self.members.borrow();
+        members.iter().filter(|it| it.is_up()).count() >= majority(members.len())
+    }
+
+    pub(super) fn has_all_members(&self) -> bool {
+        self.members.borrow().iter().all(|it| it.is_up())
+    }
+
+    /// A client's commit on a writer.
+    pub(super) fn commit(&self, term: &Term, commit: Commit) -> usize {
+        let (place, node) = (term.commit(|database| database.apply(&commit)), Rc::clone(&term.node));
+        match (commit.writes.ddl, term.is_present()) {
+            (None, _) => {}
+            (Some(_), true) => term.lasting.borrow_mut().push((place, Late { commit, node })),
+            (Some(_), false) => self.late.borrow_mut().push(Late { commit, node }),
+        }
+        place
+    }
+
+    /// The next writer inherits the log up to `end`.
+    pub(super) fn fail_over(&self, successor: &Rc<Node>, end: usize) {
+        let last = self.term();
+        last.ended.set(Some(end));
+        let behind = last.lasting.take().into_iter().filter(|(place, _)| *place > end);
+        let kept = behind
+            .map(|(_, it)| it)
+            .filter(|it| it.node.health.get() != Health::Removed);
+        self.late.borrow_mut().extend(kept);
+        let next = Term::new(last.number + 1, successor, last.log.borrow()[..=end].to_vec());
+        self.terms.borrow_mut().push(next);
+    }
+
+    /// The late commit that the writer's applier can take now. It waits for locks as any transaction does.
+    pub(super) fn next_late(&self) -> Option<usize> {
+        self.late.borrow().iter().position(|Late { commit, node }| {
+            let (term, rewrites) = (self.term(), commit.writes.ddl == Some(Ddl::Rewrites));
+            let is_free = |object| term.node.is_free(object, Mode::Exclusive);
+            let is_linked = node.is_up() && !term.is_lost.get();
+            is_linked && (!rewrites || is_free(Object::Table)) && commit.writes.keys().map(Object::Row).all(is_free)
+        })
+    }
+
+    pub(super) fn apply_late(&self, at: usize) -> Commit {
+        let (late, term) = (self.late.borrow_mut().remove(at), self.term());
+        let (commit, place) = (late.commit, term.commit(|database| database.apply_late(&late.commit)));
+        term.lasting.borrow_mut().push((place, late));
+        commit
+    }
+
+    /// Gives a writer's transaction the DDL lock and its fences, or refuses them. `schema` simulates the rounds behind that.
+    pub(super) fn take_turn(&self, term: &Term, session: &Session, ddl: Ddl) -> bool {
+        let have_answered = self.has_all_members() || ddl == Ddl::Adds && self.has_majority();
+        let is_granted = have_answered && !term.is_lost.get() && !self.has_turn();
+        if is_granted {
+            let (node, pid) = (Rc::clone(&session.node), session.pid);
+            self.turn.replace(Some(Turn { node, pid, ddl }));
+        }
+        is_granted
+    }
+
+    /// A turn ends when its commit stands, or when its node says that there is none.
+    pub(super) fn has_turn(&self) -> bool {
+        let is_over = |Turn { node, pid, .. }: &mut Turn| {
+            let term = self.term();
+            let may_come = term.newest().turn == *pid || self.late.borrow().iter().any(|it| it.commit.pid == *pid);
+            let has_ended = node.health.get() == Health::Removed || node.is_up() && !node.has(*pid);
+            term.standing().turn == *pid || has_ended && !may_come
+        };
+        let mut turn = self.turn.borrow_mut();
+        turn.take_if(is_over);
+        turn.is_some()
+    }
+
+    /// Whether only appliers may write the sharded table on this node.
+    pub(super) fn is_fenced(&self, node: &Node) -> bool {
+        let fences = |it: &Turn| it.ddl == Ddl::Rewrites && it.node.number != node.number;
+        self.has_turn() && self.turn.borrow().as_ref().is_some_and(fences)
+    }
+}

@@ -1,0 +1,89 @@
+//! How often each path has run. A law says little about one that has not.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// What is counted. It is shown behind its number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum Event {
+    /// A transaction has committed in several cells.
+    #[error("commits in several cells")]
+    Committed,
+    /// It has changed the schema.
+    #[error("schema changes")]
+    SchemaChanged,
+    /// It has written a reference row.
+    #[error("changes of reference rows")]
+    ReferenceWritten,
+    /// A writer has committed a part from its stored rows.
+    #[error("redone parts")]
+    Redone,
+    /// A client's commit was behind the end of its term.
+    #[error("void commits")]
+    Void,
+    /// A final commit has reached a later writer.
+    #[error("late commits")]
+    Late,
+    /// An endpoint has ended a cycle through several cells.
+    #[error("deadlocks")]
+    Deadlock,
+    /// A source has given its shards.
+    #[error("moves")]
+    Moved,
+    /// A target has discarded its copy.
+    #[error("moves that were undone")]
+    Undone,
+    /// A move had to wait for a part.
+    #[error("moves that met an open part")]
+    MoveMetPart,
+    /// A term has ended.
+    #[error("failovers")]
+    Failover,
+    /// A member was removed, and another has joined.
+    #[error("replaced members")]
+    Replaced,
+    /// All cells were marked.
+    #[error("restore points")]
+    Point,
+    /// The snapshots of several cells have agreed.
+    #[error("accepted reads of several cells")]
+    Accepted,
+    /// They have not.
+    #[error("rejected reads")]
+    Rejected,
+}
+
+/// What one run or many have come by.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Counts(BTreeMap<Event, u64>);
+
+impl Counts {
+    /// How often it has happened.
+    #[must_use]
+    pub fn of(&self, event: Event) -> u64 {
+        self.0.get(&event).copied().unwrap_or(0)
+    }
+
+    /// Whether so few reads were accepted that their laws say little.
+    #[must_use]
+    pub fn starves_reads(&self) -> bool {
+        self.of(Event::Accepted) * 4 <= self.of(Event::Rejected)
+    }
+
+    pub(super) fn add(&mut self, event: Event, times: u64) {
+        *self.0.entry(event).or_default() += times;
+    }
+}
+
+impl std::ops::AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        other.0.into_iter().for_each(|(event, times)| self.add(event, times));
+    }
+}
+
+impl fmt::Display for Counts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let each = self.0.iter().map(|(event, times)| format!("{times} {event}"));
+        f.write_str(&Vec::from_iter(each).join(", "))
+    }
+}

@@ -1,0 +1,206 @@
+//! Statements that read several cells by a stale map, on writers or on peers that lag.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use synapse_shard_map::{ShardSet, Snapshot};
+
+use super::database::{Database, keys_of, shards};
+use super::server::{Mode, Object};
+use super::verdict::Seen;
+use super::world::World;
+use super::writer::Writer;
+use super::{Event, KnownFault, Law, Mutant};
+
+/// Once in so many attempts, one cell is asked long after the others.
+const ATTEMPTS_PER_STALL: usize = 8;
+/// In microseconds. Meanwhile shards can leave that cell, or come to it.
+const STALL: u64 = 1_000;
+/// How long a patient reader waits for that.
+const PATIENCE: Duration = Duration::from_millis(30);
+
+/// What one cell has answered.
+struct Answer {
+    cell: usize,
+    /// The snapshots before and after that of the statement.
+    around: [Snapshot; 2],
+    database: Rc<Database>,
+    /// Whether it was that of the present writer.
+    is_fresh: bool,
+}
+
+pub(super) async fn keep(world: Rc<World>) {
+    let serves = |cell: usize| world.cells[cell].term().newest().placement.serves;
+    let (mut map, _under_way) = (Vec::from_iter((0..world.cells.len()).map(serves)), world.under_way());
+    while !world.is_calm() {
+        world.pause(150).await;
+        let only = shards().nth(world.choose(12));
+        let needed = only.map_or_else(|| shards().collect(), |it| ShardSet::from_iter([it]));
+        if attempt(&world, &to_ask(&world, &map, needed), needed).await {
+            continue;
+        }
+        for cell in (0..map.len()).filter(|_| world.choose(4) > 0) {
+            map[cell] = serves(cell);
+        }
+        // The writers hold their decisions back for the next attempt.
+        let pauses = Vec::from_iter(world.cells.iter().map(|it| world.connect(&it.term().node)));
+        if pauses
+            .iter()
+            .all(|it| world.choose(2) == 0 || it.try_lock(Object::Decisions, Mode::Exclusive))
+        {
+            world.pause(20).await;
+            attempt(&world, &to_ask(&world, &map, needed), needed).await;
+        }
+    }
+}
+
+/// Asks one cell at the worst moment: when shards have moved, and it serves the same ones as before.
+pub(super) async fn wait_for_round_trips(world: Rc<World>) {
+    let (cells, _under_way) = (Vec::from_iter(0..world.cells.len()), world.under_way());
+    while !world.is_calm() {
+        world.pause(150).await;
+        let (late, mut has_changed) = (world.choose(cells.len()), false);
+        let serves = || world.cells[late].term().newest().placement.serves;
+        let before = serves();
+        let is_back = || {
+            has_changed |= serves() != before;
+            (has_changed && serves() == before || world.is_calm()).then_some(())
+        };
+        let stall = world.tasks.within(PATIENCE, &world.changed, is_back);
+        attempt_with(&world, &cells, shards().collect(), Some((late, stall))).await;
+    }
+}
+
+/// Whether a read is accepted that finds these databases, while nothing changes.
+pub(super) fn agree_at_rest(world: &World, last: &[Rc<Database>]) -> bool {
+    let seen = last.iter().map(|it| [it, it].map(|it| snapshot(world, it)));
+    Snapshot::agree(&Vec::from_iter(seen), ShardSet::ALL).is_ok()
+}
+
+/// One cell that serves all that is needed. Or else `main`, which is the first, all that serve shards, and mostly the others.
+fn to_ask(world: &World, map: &[ShardSet], needed: ShardSet) -> Vec<usize> {
+    if let Some(only) = map.iter().position(|it| needed - *it == ShardSet::EMPTY) {
+        return vec![only];
+    }
+    let asks_all = !world.has(Mutant::EmptyCellUnasked) && world.choose(8) > 0;
+    (0..map.len())
+        .filter(|cell| asks_all || *cell == 0 || map[*cell] != ShardSet::EMPTY)
+        .collect()
+}
+
+/// Returns whether it is accepted.
+async fn attempt(world: &Rc<World>, cells: &[usize], needed: ShardSet) -> bool {
+    let late = world
+        .strikes(ATTEMPTS_PER_STALL)
+        .then(|| (cells[world.choose(cells.len())], world.pause(STALL)));
+    attempt_with(world, cells, needed, late).await
+}
+
+/// One cell may be asked after a stall.
+async fn attempt_with(
+    world: &Rc<World>,
+    cells: &[usize],
+    needed: ShardSet,
+    late: Option<(usize, impl Future)>,
+) -> bool {
+    let (promised, mut answers, (late, mut stall)) = (*world.promised.borrow(), Vec::new(), late.unzip());
+    for is_late in [false, true] {
+        if let Some(stall) = stall.take_if(|_| is_late) {
+            stall.await;
+        }
+        let asked = cells.iter().filter(|cell| (late == Some(**cell)) == is_late);
+        for answer in Vec::from_iter(asked.map(|cell| world.elsewhere(look(Rc::clone(world), *cell)))) {
+            let Some(answer) = answer.await.flatten() else {
+                return false;
+            };
+            answers.push(answer);
+        }
+    }
+    let mut snapshots = Vec::from_iter(answers.iter().map(|it| it.around.clone()));
+    overlook(world, &mut snapshots);
+    if Snapshot::agree(&snapshots, needed).is_err() {
+        world.count(Event::Rejected, true);
+        return false;
+    }
+    world.trace(0, format_args!("a read of [{needed}] in {cells:?} is accepted"));
+    world.count(Event::Accepted, cells.len() > 1);
+    for Answer { database, .. } in answers.iter().filter(|it| it.is_fresh) {
+        let has_all = |key: usize| database.rows[key].is_some_and(|row| promised[key] & !row == 0);
+        world.require(
+            Law::ToldIsSeen,
+            keys_of(needed & database.placement.serves).all(has_all),
+        );
+    }
+    let databases = Vec::from_iter(answers.iter().map(|it| (it.cell, Rc::clone(&it.database))));
+    let judged = match cells.len() > 1 || world.provokes(KnownFault::HalfMeetsMovedHalf) {
+        true => vec![needed],
+        false => shards().map(|it| ShardSet::from_iter([it]) & needed).collect(),
+    };
+    for seen in judged.into_iter().map(|shards| Seen::of(&databases, shards)) {
+        world.require(Law::EachShardOnce, seen.is_some());
+        world.reads.borrow_mut().extend(seen);
+    }
+    true
+}
+
+/// Hides from the check what a mutant would not look for.
+fn overlook(world: &World, seen: &mut [[Snapshot; 2]]) {
+    let mut served = ShardSet::EMPTY;
+    for [_, after] in seen.iter_mut() {
+        if world.has(Mutant::OverlapAccepted) {
+            after.serves = after.serves - served;
+        }
+        served = served | after.serves;
+    }
+    if world.has(Mutant::GapAccepted) {
+        seen[0][1].serves = seen[0][1].serves | (ShardSet::ALL - served);
+    }
+}
+
+/// A writer may be a former one, and shows commits that become void. No move waits for this reader: the snapshots must suffice.
+async fn look(world: Rc<World>, number: usize) -> Option<Answer> {
+    world.pause(if world.strikes(10) { 300 } else { 5 }).await;
+    let (cell, members) = (&world.cells[number], world.cells[number].members.borrow().clone());
+    let peer = Some(&members[world.choose(members.len())]).filter(|it| it.serves_as_peer() && world.choose(2) == 0);
+    let (session, term) = match peer {
+        Some(node) => (world.connect(node), None),
+        None => {
+            let term = Some(Writer::asked(&world, cell.id)?.term).filter(|it| it.is_open())?;
+            (world.connect(&term.node), Some(term))
+        }
+    };
+    let next = async || {
+        world.pause(if world.strikes(20) { 200 } else { 5 }).await;
+        session.is_alive().then(|| cell.database(&session.node))
+    };
+    let (before, database, after) = (cell.database(&session.node), next().await?, next().await?);
+    let after = if world.has(Mutant::NoSecondSnapshot) {
+        &before
+    } else {
+        &after
+    };
+    Some(Answer {
+        cell: number,
+        around: [&before, after].map(|it| snapshot(&world, it)),
+        database,
+        is_fresh: term.is_some_and(|it| it.is_present()),
+    })
+}
+
+/// What `synapse.snapshot()` returns. The shards that this world lacks stay in `main`.
+fn snapshot(world: &World, database: &Database) -> Snapshot {
+    let (placement, cells) = (database.placement, world.cells.iter().map(|it| it.id));
+    let rest = match placement.cell.is_main() {
+        true => ShardSet::ALL - shards().collect(),
+        false => ShardSet::EMPTY,
+    };
+    Snapshot {
+        cell: placement.cell,
+        version: placement.version,
+        serves: placement.serves | rest,
+        writes: placement.writes() | rest,
+        holds: placement.holds() | rest,
+        digests: cells.clone().zip(database.digests).collect(),
+        others: cells.filter(|_| !world.has(Mutant::EmptyCellUnasked)).collect(),
+    }
+}

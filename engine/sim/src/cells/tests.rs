@@ -1,0 +1,156 @@
+use super::{Counts, Event, KnownFault, Law, Mutant, Setup, run};
+
+const SEEDS: u64 = 2_000;
+
+/// Some seed breaks this law with the flaw, and none without it.
+fn find(flawed: Setup, law: Law) {
+    let breaks = |seed: &u64| run(*seed, flawed).is_err_and(|it| it.0.contains(&law));
+    let seed = (0..20 * SEEDS)
+        .find(breaks)
+        .unwrap_or_else(|| panic!("{flawed:?} does not break: {law}"));
+    println!("seed {seed:>5}: {flawed:?}");
+    assert_eq!(
+        run(seed, Setup::default()).err(),
+        None,
+        "seed {seed} fails without {flawed:?} too"
+    );
+}
+
+fn find_each(mutants: &[(Mutant, Law)]) {
+    for &(mutant, law) in mutants {
+        let mutant = Some(mutant);
+        find(
+            Setup {
+                mutant,
+                ..Setup::default()
+            },
+            law,
+        );
+    }
+}
+
+#[test]
+fn every_law_holds_while_cells_do_all_at_once() {
+    let mut all = Counts::default();
+    for seed in 0..SEEDS {
+        all += run(seed, Setup::default()).unwrap_or_else(|laws| panic!("seed {seed} breaks: {laws}"));
+    }
+    let common = [
+        Event::Committed,
+        Event::SchemaChanged,
+        Event::ReferenceWritten,
+        Event::Redone,
+        Event::Void,
+        Event::Moved,
+        Event::Undone,
+        Event::MoveMetPart,
+        Event::Failover,
+        Event::Replaced,
+        Event::Point,
+        Event::Rejected,
+    ];
+    assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");
+    assert!(all.of(Event::Late).min(all.of(Event::Deadlock)) > SEEDS / 25, "{all}");
+    assert!(!all.starves_reads(), "{all}");
+}
+
+#[test]
+fn a_seed_determines_its_run() {
+    assert_eq!(run(7, Setup::default()), run(7, Setup::default()));
+}
+
+#[test]
+fn the_world_finds_each_fault_that_the_daemon_has() {
+    for (fault, law) in [
+        (KnownFault::LateRowsConflict, Law::NothingIsLost),
+        (KnownFault::LockLostWithBranch, Law::NothingIsLost),
+        (KnownFault::LockFreedBeforePart, Law::NothingIsLost),
+        (KnownFault::HalfMeetsMovedHalf, Law::WholeOrNotAtAll),
+        (KnownFault::PartNotAdmitted, Law::CellsOpen),
+        (KnownFault::LateCommitDeadlocks, Law::WaitsEnd),
+        (KnownFault::DecisionNeedsEveryNode, Law::MajorityGoesOn),
+        (KnownFault::FenceOutlivesTerm, Law::FenceEndsWithTerm),
+    ] {
+        let fault = Some(fault);
+        find(
+            Setup {
+                fault,
+                ..Setup::default()
+            },
+            law,
+        );
+    }
+}
+
+#[test]
+fn each_promise_in_a_commit_is_needed() {
+    find_each(&[
+        (Mutant::PreparedWithoutQuorum, Law::AllOrNothing),
+        (Mutant::SecondPhaseEarly, Law::AllOrNothing),
+        (Mutant::GateOpensFirst, Law::ToldIsSeen),
+        (Mutant::LateCommitStands, Law::AllOrNothing),
+        (Mutant::OldWriterCommits, Law::AllOrNothing),
+        (Mutant::LastTermOnly, Law::AllOrNothing),
+        (Mutant::AnyWriterAnswers, Law::AllOrNothing),
+        (Mutant::DeciderStillOpen, Law::AllOrNothing),
+        (Mutant::UncertainRowAnswers, Law::AllOrNothing),
+        (Mutant::LostAnswerIsAbort, Law::AllOrNothing),
+        (Mutant::EndpointAsksForRow, Law::OutcomeIsTrue),
+        (Mutant::UnknownIsAbort, Law::OutcomeIsTrue),
+        (Mutant::ToldBeforeFinished, Law::ToldIsSeen),
+        (Mutant::ForgottenBeforeCertain, Law::AllOrNothing),
+        (Mutant::ForgottenOnOldWord, Law::AllOrNothing),
+        (Mutant::DeadlocksUnseen, Law::WaitsEnd),
+        (Mutant::OwnServerOnly, Law::AllOrNothing),
+        (Mutant::LateCommitNotAwaited, Law::AllOrNothing),
+        (Mutant::RedoneWithoutTurn, Law::AllOrNothing),
+        (Mutant::OutboxLeft, Law::OneSchema),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_move_is_needed() {
+    find_each(&[
+        (Mutant::TakenOnVoid, Law::OneOwner),
+        (Mutant::UndoneAfterGiving, Law::OneOwner),
+        (Mutant::NotDrained, Law::NothingIsLost),
+        (Mutant::PeerNotDrained, Law::NothingIsLost),
+        (Mutant::PartsNotDrained, Law::NothingIsLost),
+        (Mutant::MovedBeforeParts, Law::NothingIsLost),
+        (Mutant::OldSnapshotWrites, Law::NothingIsLost),
+        (Mutant::GivenEarly, Law::NothingIsLost),
+        (Mutant::StepOfAnotherMove, Law::OneOwner),
+        (Mutant::WrittenAfterUndo, Law::NothingIsLost),
+        (Mutant::NotVerified, Law::NothingIsLost),
+        (Mutant::GivenUpAlone, Law::LastCopyStays),
+        (Mutant::DeletedBeforeTaken, Law::LastCopyStays),
+        (Mutant::ReadersNotAwaited, Law::ReadersRowsStay),
+        (Mutant::ChangedUnderMove, Law::OneSchema),
+        (Mutant::OwnCellAsked, Law::IdsNeverMeet),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_point_and_a_read_is_needed() {
+    find_each(&[
+        (Mutant::MarkedWithoutPart, Law::WholeAtThePoint),
+        (Mutant::AnyPartsAwaited, Law::WholeAtThePoint),
+        (Mutant::DecidedWhileHeld, Law::WholeAtThePoint),
+        (Mutant::MovedWhileHeld, Law::WholeAtThePoint),
+        (Mutant::LapseUnseen, Law::WholeAtThePoint),
+        (Mutant::ReleasedWithoutQuorum, Law::WholeAtThePoint),
+        (Mutant::FinalPartAtPoint, Law::WholeAtThePoint),
+        (Mutant::NoDigest, Law::WholeOrNotAtAll),
+        (Mutant::CountForDigest, Law::WholeOrNotAtAll),
+        (Mutant::NoSecondSnapshot, Law::WholeOrNotAtAll),
+        (Mutant::NoSecondSnapshot, Law::EachShardOnce),
+        (Mutant::RedoNotesNothing, Law::WholeOrNotAtAll),
+        (Mutant::RedoNotesNothing, Law::ReadsAgreeAgain),
+        (Mutant::SweepDropsDigest, Law::ReadsAgreeAgain),
+        (Mutant::ForgetDropsDigest, Law::ReadsAgreeAgain),
+        (Mutant::OverlapAccepted, Law::EachShardOnce),
+        (Mutant::GapAccepted, Law::EachShardOnce),
+        (Mutant::MoveNotesNothing, Law::WholeOrNotAtAll),
+        (Mutant::EmptyCellUnasked, Law::WholeOrNotAtAll),
+    ]);
+}
