@@ -13,7 +13,10 @@ fn names_stay_and_values_go() {
         ("SELECT 'it''s', 0xff", "SELECT ??, ?"),
         (r"SELECT E'a\'secret'", "SELECT E..."),
         ("SELECT $a$secret$a$", "SELECT ..."),
-        ("SELECT 1 -- secret", "SELECT ? ..."),
+        ("SELECT 1 -- secret", "SELECT ?"),
+        ("-- it's a secret\nSELECT a", "SELECT a"),
+        ("SELECT/* it's /* a */ secret */a, '*/secret'", "SELECT a, ?"),
+        ("SELECT /* /* a */ secret", "SELECT ..."),
         ("SELECT 'secret", "SELECT ..."),
     ] {
         assert_eq!(masked(sql), wanted);
@@ -24,7 +27,7 @@ proptest! {
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn no_string_shows(before in "[a-zä $1,(]{0,9}", noise in r#"['"\\$ä -]{0,6}"#, style in 0..3_usize) {
+    fn no_string_shows(before in "[a-zä $1,(]{0,9}", noise in r#"['"\\$ä */-]{0,6}"#, style in 0..3_usize) {
         let value = format!("{noise}SECRET");
         let literals = [
             format!("'{}'", value.replace('\'', "''")),
