@@ -243,3 +243,38 @@ async fn a_change_under_repeatable_read_gets_through_beside_a_migration() {
         () = retry => {}
     }
 }
+
+#[tokio::test]
+async fn a_column_that_is_not_null_for_new_rows_only_is_no_key() {
+    let cluster = start(&[Server::Eighteen; 2]).await;
+    for (table, identity) in [("plain", "DEFAULT"), ("indexed", "USING INDEX indexed_code_key")] {
+        let rows = format!("SELECT string_agg(concat(code, ':', v), ' ' ORDER BY v) FROM {table}");
+        for (sql, wanted) in [
+            (
+                "CREATE TABLE $t (code int UNIQUE, v int); INSERT INTO $t VALUES (NULL, 1), (NULL, 2), (NULL, 3)",
+                ":1 :2 :3",
+            ),
+            (
+                "ALTER TABLE $t ADD CONSTRAINT c NOT NULL code NOT VALID; ALTER TABLE $t REPLICA IDENTITY $i",
+                ":1 :2 :3",
+            ),
+            (
+                "UPDATE $t SET code = 5 WHERE v = 2; DELETE FROM $t WHERE v = 1",
+                "5:2 :3",
+            ),
+            ("UPDATE $t SET code = 6 WHERE v = 3", "5:2 6:3"),
+            ("ALTER TABLE $t VALIDATE CONSTRAINT c", "5:2 6:3"),
+            (
+                "UPDATE $t SET v = 4 WHERE code = 5; DELETE FROM $t WHERE code = 6",
+                "5:4",
+            ),
+        ] {
+            cluster
+                .run("n1", &sql.replace("$t", table).replace("$i", identity))
+                .await;
+            cluster.settle().await;
+            assert_eq!(cluster.value("n2", &rows).await.as_deref(), Some(wanted), "{sql}");
+        }
+    }
+    cluster.all_equal().await;
+}

@@ -42,7 +42,7 @@ WITH RECURSIVE rel AS (
       LEFT JOIN pg_collation l ON l.oid = a.attcollation
      GROUP BY a.attrelid
 ), keys AS (
-    SELECT i.indrelid, i.indisprimary, i.indisreplident, i.indisexclusion, x.relname AS index, k.sent,
+    SELECT i.indrelid, i.indisprimary, i.indisreplident, i.indisexclusion, x.relname AS index, k.sent, k.whole,
            i.indimmediate AND k.whole AND k.sent AND i.indpred IS NULL AND i.indexprs IS NULL AS is_key, k.sorted,
            json_build_object('name', x.relname, 'columns', k.columns, 'deferrable', NOT i.indimmediate) AS key,
            json_build_object('name', x.relname, 'columns', k.columns, 'deferrable', NOT i.indimmediate,
@@ -56,7 +56,11 @@ WITH RECURSIVE rel AS (
       CROSS JOIN LATERAL (
           SELECT coalesce(json_agg(a.attname ORDER BY p.position), '[]') AS columns,
                  string_agg(a.attname, ',' ORDER BY a.attname COLLATE "C") AS sorted,
-                 bool_and(a.attnotnull) AS whole, coalesce(bool_and(a.attgenerated = ''), true) AS sent
+                 -- From 18 on a column can be NOT NULL for new rows only.
+                 bool_and(a.attnotnull AND NOT EXISTS (
+                     SELECT FROM pg_constraint o
+                      WHERE o.conrelid = a.attrelid AND o.contype = 'n' AND NOT o.convalidated AND o.conkey[1] = a.attnum)) AS whole,
+                 coalesce(bool_and(a.attgenerated = ''), true) AS sent
             FROM unnest(i.indkey::int2[]) WITH ORDINALITY AS p(attnum, position)
             JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = p.attnum
            WHERE p.position <= i.indnkeyatts) k
@@ -64,7 +68,7 @@ WITH RECURSIVE rel AS (
 ), key_lists AS (
     SELECT indrelid,
            (json_agg(key) FILTER (WHERE indisprimary AND sent)) -> 0 AS primary_key,
-           (json_agg(key) FILTER (WHERE indisreplident AND sent)) -> 0 AS identity_index,
+           (json_agg(key) FILTER (WHERE indisreplident AND sent AND whole)) -> 0 AS identity_index,
            (json_agg(key ORDER BY sorted COLLATE "C") FILTER (WHERE is_key AND indisunique AND NOT indisprimary AND NOT indisexclusion)) -> 0 AS unique_key,
            json_agg(unique_index ORDER BY index) FILTER (WHERE indisunique AND (NOT indisprimary OR NOT sent) AND NOT indisexclusion) AS unique_indexes,
            json_agg(exclusion ORDER BY index) FILTER (WHERE indisexclusion) AS exclusions

@@ -6,12 +6,15 @@ LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$ SELECT p_schema IN ('synapse', 'information_schema') OR p_schema ~ '^pg_' $$;
 
 -- Whether the columns of an index can tell a row apart at a peer: streams carry no generated column before PostgreSQL 18.
+-- From 18 on a column can be NOT NULL for new rows only, and have any number of NULLs.
 CREATE OR REPLACE FUNCTION synapse.is_sent(p_index pg_index) RETURNS boolean
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT NOT EXISTS (SELECT FROM unnest(p_index.indkey::int2[]) WITH ORDINALITY AS k(attnum, position)
                          JOIN pg_attribute a ON a.attrelid = p_index.indrelid AND a.attnum = k.attnum
                         WHERE k.position <= p_index.indnkeyatts AND a.attgenerated <> '')
+       AND NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid = p_index.indrelid AND contype = 'n' AND NOT convalidated
+                          AND conkey[1] = ANY (p_index.indkey[:p_index.indnkeyatts - 1]))
 $$;
 
 -- The unique index that identifies the rows of a table without a primary key, if one does: the same on every node that has the

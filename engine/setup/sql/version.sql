@@ -4,3 +4,6 @@
    FROM pg_attribute a WHERE a.attrelid = rel.oid AND a.attnum > 0)
 || (SELECT '.' || coalesce(sum(hashint8extended(i.xmin::text::bigint, i.indexrelid::bigint)), 0)
       FROM pg_index i WHERE i.indrelid = rel.oid)
+-- To validate a NOT NULL can give the table a key, and writes none of those rows.
+|| (SELECT coalesce('.' || sum(o.oid::bigint), '')
+      FROM pg_constraint o WHERE o.conrelid = rel.oid AND o.contype = 'n' AND NOT o.convalidated)
