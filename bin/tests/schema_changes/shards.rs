@@ -70,6 +70,13 @@ async fn no_transaction_commits_a_schema_that_several_cells_could_not_keep() {
 }
 
 #[tokio::test]
+async fn a_constraint_that_is_not_enforced_or_validated_proves_nothing_for_cells() {
+    let cluster = start(&[Server::Eighteen; 2]).await;
+    cluster.plays("n1", include_str!("shards/eighteen.txt")).await;
+    has(&cluster.all_shard_alike().await, "of_n1.latesharded");
+}
+
+#[tokio::test]
 async fn rows_that_belong_together_stay_in_one_shard_through_every_schema_change() {
     let cluster = start(&[Server::Major("14"), Server::Eighteen]).await;
     for node in ["n1", "n2"] {

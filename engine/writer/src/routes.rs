@@ -32,8 +32,9 @@ const KEYS_OF_CELLS: &str = "SELECT indrelid, relname::text, array_agg(attname::
     FROM synapse.kinds k JOIN pg_index ON indrelid = relation AND indisunique JOIN pg_class x ON x.oid = indexrelid \
     JOIN pg_attribute a ON attrelid = indrelid AND attnum = ANY (indkey[:indnkeyatts - 1]) \
     WHERE NOT per_cell AND key <> ALL (indkey[:indnkeyatts - 1]) AND NOT EXISTS ( \
-        SELECT FROM pg_constraint JOIN synapse.kinds p ON (p.relation, p.kind) = (confrelid, 'sharded') \
-         WHERE conrelid = indrelid AND conkey <@ (indkey[:indnkeyatts - 1])::int2[]) GROUP BY 1, 2";
+        SELECT FROM pg_constraint f JOIN synapse.kinds p ON (p.relation, p.kind) = (confrelid, 'sharded') \
+         WHERE conrelid = indrelid AND conkey <@ (indkey[:indnkeyatts - 1])::int2[] \
+           AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false') GROUP BY 1, 2";
 const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kinds JOIN pg_trigger ON tgrelid = relation \
     JOIN pg_class c ON c.oid = tgrelid JOIN pg_proc p ON p.oid = tgfoid \
     WHERE key IS NOT NULL AND coalesce(tgoldtable, tgnewtable) IS NOT NULL";

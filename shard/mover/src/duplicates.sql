@@ -16,6 +16,7 @@ SELECT indexrelid::regclass::text AS name,
  WHERE key_type IS NOT NULL AND NOT (relispartition OR per_cell) AND indisunique AND indisvalid AND indexprs IS NULL AND indpred IS NULL
    AND key <> ALL (numbers) AND ($1 IS NULL OR indexrelid = to_regclass($1))
    -- Rows with equal keys would have one parent, and thus one cell.
-   AND NOT EXISTS (SELECT FROM pg_constraint JOIN synapse.kinds parent ON parent.relation = confrelid
-                    WHERE conrelid = indrelid AND parent.kind = 'sharded' AND conkey <@ numbers)
+   AND NOT EXISTS (SELECT FROM pg_constraint f JOIN synapse.kinds parent ON parent.relation = confrelid
+                    WHERE conrelid = indrelid AND parent.kind = 'sharded' AND conkey <@ numbers
+                      AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false')
  ORDER BY 1

@@ -26,7 +26,8 @@ const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles
       FROM pg_constraint u JOIN synapse.all_kinds ON relation = conrelid \
      WHERE contype IN ('p', 'u', 'x') AND condeferrable AND conparentid = 0 AND key <> ALL (conkey) AND NOT EXISTS (\
            SELECT FROM pg_constraint f JOIN synapse.kinds p ON p.relation = f.confrelid \
-            WHERE f.conrelid = u.conrelid AND f.conkey <@ u.conkey AND p.kind = 'sharded') \
+            WHERE f.conrelid = u.conrelid AND f.conkey <@ u.conkey AND p.kind = 'sharded' \
+              AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false') \
     UNION SELECT format('the %s %I of %s would fire for the rows that a move copies and deletes; hint: ALTER TABLE %s ENABLE %s %I, without ALWAYS \
                          or REPLICA', what, name, relation, relation, upper(what), name) \
       FROM (SELECT 'trigger', tgname, tgrelid FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid \

@@ -1,22 +1,24 @@
 -- What keeps the schema from working in several cells. A transaction that leaves an obstacle does not commit.
 
 -- Each cell enforces a key among its own rows. That suffices if equal values lie in one cell, or are not given twice.
+-- A key WITHOUT OVERLAPS repeats its id by design, and a foreign key that is NOT ENFORCED keeps no rows together.
 CREATE OR REPLACE FUNCTION synapse.holds_in_all_cells(p_index oid, p_key smallint) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan
 SET enable_nestloop = on SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$ BEGIN RETURN (
     WITH columns AS (
-        SELECT a.*, indisunique FROM pg_index x, generate_series(0, indnkeyatts - 1) AS i, pg_attribute a
+        SELECT a.*, indisunique AND NOT indisexclusion AS is_plain FROM pg_index x, generate_series(0, indnkeyatts - 1) AS i, pg_attribute a
          WHERE indexrelid = p_index AND (attrelid, attnum) = (indrelid, indkey[i])
            AND (attnotnull OR (to_jsonb(x) -> 'indnullsnotdistinct') IS DISTINCT FROM 'true')
            AND (SELECT collisdeterministic FROM pg_collation WHERE oid = indcollation[i]) IS NOT FALSE
            AND NOT EXISTS (SELECT FROM pg_constraint JOIN pg_operator o ON o.oid = conexclop[i + 1]
                             WHERE (conrelid, conindid) = (indrelid, p_index) AND oprname <> '='))
-    SELECT EXISTS (SELECT FROM columns WHERE attnum = p_key OR indisunique
+    SELECT EXISTS (SELECT FROM columns WHERE attnum = p_key OR is_plain
                        AND NOT EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'f') AND attnum = ANY (conkey)) AND (
                        attidentity <> '' OR (SELECT typoutput = 'uuid_out'::regproc FROM pg_type WHERE oid = atttypid)
                        OR (SELECT adbin::text LIKE '%:funcid 1574 %' FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum))))
-        OR EXISTS (SELECT FROM pg_constraint WHERE conrelid = (SELECT attrelid FROM columns LIMIT 1) AND conkey <@ ARRAY(SELECT attnum FROM columns)
+        OR EXISTS (SELECT FROM pg_constraint f WHERE conrelid = (SELECT attrelid FROM columns LIMIT 1) AND conkey <@ ARRAY(SELECT attnum FROM columns)
+                      AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false'
                       AND (SELECT kind FROM synapse.kinds WHERE relation = confrelid) = 'sharded'));
 END $$;
 
@@ -42,6 +44,9 @@ AS $$
                CASE WHEN shard_key IS NULL THEN 'Shard the table by another column first, or unshard it.'
                     ELSE 'A shard key is a NOT NULL column of an integer type, text, varchar or uuid. It is not generated, and its collation is deterministic.' END
           FROM k JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE key_type IS NULL
+        UNION SELECT root, format('the shard key %s.%I may have NULLs, because its NOT NULL is not validated', relation, shard_key),
+                     format('Give these rows a key, and run ALTER TABLE %s VALIDATE CONSTRAINT %I.', relation, conname)
+                FROM k JOIN pg_constraint ON (conrelid, conkey[1]) = (relation, key) WHERE contype = 'n' AND NOT convalidated
         UNION SELECT root, format('%s.%I is text, which can be a shard key only in a database with the encoding UTF8', root, shard_key),
                      'Choose a column of an integer type or uuid.' FROM k WHERE key_type = 'text' AND getdatabaseencoding() <> 'UTF8'
         UNION SELECT root, format('the schema %I can be a shard key only in a database with the encoding UTF8', tenant),
