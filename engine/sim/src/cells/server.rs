@@ -78,7 +78,7 @@ pub(super) struct Node {
     pub(super) admitted: Shared<Set>,
     /// It grows when all sessions end.
     run: Shared<usize>,
-    /// There is no queue: whoever finds a lock free takes it.
+    /// Waits have no queue, so a later request can get a lock first.
     locks: RefCell<Vec<Lock>>,
     /// With the moment at which each wait began.
     wanted: RefCell<Vec<(Lock, u64)>>,
