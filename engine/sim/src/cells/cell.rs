@@ -34,6 +34,8 @@ pub(super) struct Term {
     pub(super) is_lost: Shared<bool>,
     /// The last commit that the next writer has inherited.
     pub(super) ended: Shared<Option<usize>>,
+    /// Its last commit before that. Its lease had lapsed by then, so no reader sees a later one.
+    leased: Shared<Option<usize>>,
     pub(super) gate: Shared<Gate>,
     /// The commits that no failover makes void, with their places in the log.
     lasting: RefCell<Vec<(usize, Late)>>,
@@ -77,6 +79,7 @@ impl Term {
             log: RefCell::new(log),
             is_lost: Shared::new(false),
             ended: Shared::new(None),
+            leased: Shared::new(None),
             gate: Shared::new(Gate::Settling),
             lasting: RefCell::default(),
             urgent: Shared::new(None),
@@ -141,7 +144,10 @@ impl Cell {
     /// What a snapshot on this node shows.
     pub(super) fn database(&self, node: &Node) -> Rc<Database> {
         match node.own_term.get() {
-            Some(number) => self.terms.borrow()[number].newest(),
+            Some(number) => {
+                let term = &self.terms.borrow()[number];
+                term.at(term.leased.get().unwrap_or(term.end()))
+            }
             None => self.term().at(node.applied.get()),
         }
     }
@@ -170,6 +176,7 @@ impl Cell {
     pub(super) fn fail_over(&self, successor: &Rc<Node>, end: usize) {
         let last = self.term();
         last.ended.set(Some(end));
+        last.leased.set(Some(last.end()));
         let behind = last.lasting.take().into_iter().filter(|(place, _)| *place > end);
         let kept = behind
             .map(|(_, it)| it)

@@ -123,7 +123,7 @@ impl Host for Writer {
         if new.version == version && self.world.has(Mutant::TakenOnVoid) {
             return Ok(());
         }
-        let Writer { world, number, .. } = self.clone();
+        let (Writer { world, number, .. }, term) = (self.clone(), self.term.number);
         let change = move |database: &mut Database| {
             let (old, stage) = (
                 std::mem::replace(&mut database.placement, new),
@@ -133,7 +133,7 @@ impl Host for Writer {
                 note_move(&world, database, it);
             }
             if old != new {
-                world.trace(number, format_args!("serves [{}], {stage:?}", new.serves));
+                world.trace(number, format_args!("term {term} serves [{}], {stage:?}", new.serves));
                 world.aim.note(Step::Placed, number);
                 world.count(Event::Moved, stage == Some(Stage::Given));
                 world.count(Event::Undone, stage == Some(Stage::Discarding));
