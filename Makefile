@@ -31,7 +31,7 @@ help: ## List the targets
 
 demo: ## A cluster under load on every node at once, a failover, a second cell, and proof that nothing is lost (DURATION=20 NODES=3 SHARDS=yes)
 	@.ci/prerequisites demo
-	@[ -e target/demo/synapsectl ] || echo 'Building SynapseDB: about five minutes on two cores, this once.'
+	@[ -e target/demo/synapsectl ] || echo 'Building SynapseDB: about seven minutes on two cores, this once.'
 	@cargo build --profile demo -p synapse-bin
 	@# Scripts look for the programs in target/release: there these stand in until a release is built.
 	@mkdir -p target/release; for program in synapsed synapsectl; do \
