@@ -9,6 +9,13 @@ const LATER: &str = "CREATE SCHEMA \"Later one\"; SET search_path = \"Later one\
     CREATE TABLE open (id int PRIMARY KEY) PARTITION BY LIST (id); CREATE TABLE open_1 PARTITION OF open DEFAULT; \
     CREATE TABLE guarded (id int PRIMARY KEY) PARTITION BY LIST (id); ALTER TABLE guarded ENABLE ROW LEVEL SECURITY; \
     CREATE TABLE guarded_1 PARTITION OF guarded DEFAULT; CREATE VIEW secret AS SELECT 1 AS one; REVOKE ALL ON secret FROM bot";
+const AROUND: &str = "CREATE SCHEMA around; CREATE TABLE around.wage (id int PRIMARY KEY); INSERT INTO around.wage VALUES (1); \
+    ALTER TABLE around.wage ENABLE ROW LEVEL SECURITY; CREATE VIEW around.shows AS TABLE around.wage; \
+    CREATE VIEW around.above AS TABLE around.shows; CREATE VIEW around.asks WITH (security_invoker) AS TABLE around.wage; \
+    CREATE MATERIALIZED VIEW around.stored AS TABLE around.asks; CREATE TABLE around.child (PRIMARY KEY (id)) INHERITS (around.wage); \
+    CREATE TABLE around.revoked (id int PRIMARY KEY); REVOKE ALL ON around.revoked FROM bot; \
+    REVOKE INSERT, UPDATE, DELETE ON around.revoked FROM shop; CREATE VIEW around.of_revoked AS TABLE around.revoked; \
+    CREATE VIEW around.plain AS SELECT 1 AS id";
 /// What the role `ROLE` may read, and may write.
 const RIGHTS: &str = "SELECT concat_ws(' | ', string_agg(relname, ' ' ORDER BY relname) FILTER (WHERE has_table_privilege('ROLE', c.oid, 'SELECT')), \
     string_agg(relname, ' ' ORDER BY relname) FILTER (WHERE has_table_privilege('ROLE', c.oid, 'INSERT, UPDATE, DELETE'))) FROM pg_class c \
@@ -89,8 +96,52 @@ async fn a_preset_holds_on_all_nodes_and_for_later_tables() {
         list,
         "bot agent yes notes report readonly yes - shop app yes all tables"
     );
+    nothing_leads_around_a_table(&cluster, &mut app).await;
     is_rotated_and_dropped(&cluster, writer, other).await;
     is_told_and_recorded(&cluster, &mut app).await;
+}
+
+async fn nothing_leads_around_a_table(cluster: &Cluster, app: &mut Raw) {
+    app.value(AROUND).await;
+    cluster
+        .ddl("CREATE VIEW around.history AS SELECT summary FROM synapse.ddl_history")
+        .await;
+    has(
+        &cluster.role(cluster.port("n1"), "create late --preset app").await,
+        "exit 0",
+    );
+    cluster.settle().await;
+    let rights = RIGHTS.replace("'public', '\"Later one\"'", "'around'");
+    for node in cluster.names() {
+        for (role, wanted) in [
+            ("bot", "asks plain wage"),
+            ("report", "asks of_revoked plain revoked wage"),
+            ("shop", "asks of_revoked plain revoked wage | asks plain wage"),
+            (
+                "late",
+                "asks of_revoked plain revoked wage | asks of_revoked plain revoked wage",
+            ),
+        ] {
+            let found = cluster.value(&node, &rights.replace("ROLE", role)).await;
+            assert_eq!(found.as_deref(), Some(wanted), "{role} on {node}");
+        }
+    }
+    let mut report = Raw::connect(cluster.port("n1"), &[("user", "report")]).await;
+    assert_eq!(report.value("SELECT count(*) FROM around.asks").await, "0");
+    has(&report.query("TABLE around.shows").await, "E42501");
+    // What exists keeps its rights, with a warning.
+    for sql in [
+        "REVOKE SELECT ON around.revoked FROM report",
+        "ALTER VIEW around.asks RESET (security_invoker)",
+        "CREATE OR REPLACE VIEW around.plain AS SELECT id FROM around.wage",
+    ] {
+        has(&app.query(sql).await, "N01000");
+    }
+    let leaks = "SELECT string_agg(it, '; ') FROM synapse.preset_leaks() AS it";
+    cluster.settle().await;
+    cluster.ddl(&cluster.value("n1", leaks).await.unwrap()).await;
+    has(&report.query("TABLE around.of_revoked").await, "E42501");
+    assert_eq!(cluster.value("n1", leaks).await, None);
 }
 
 async fn is_rotated_and_dropped(cluster: &Cluster, writer: &str, other: &str) {

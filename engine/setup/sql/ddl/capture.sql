@@ -285,7 +285,7 @@ DECLARE
     s         synapse.statement;
     v_hint    text;
 BEGIN
-    IF tg_tag ~ '^(CREATE |ALTER TABLE|SELECT INTO)' THEN
+    IF tg_tag ~ '^(CREATE |ALTER (TABLE|VIEW)|SELECT INTO|REVOKE)' THEN
         PERFORM synapse.grant_presets() WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
     END IF;
     IF NOT synapse.is_captured(tg_tag, -1) THEN

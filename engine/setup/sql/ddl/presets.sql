@@ -3,33 +3,113 @@
 -- Such a role is a grantee of the default privileges of pg_read_all_data or pg_write_all_data. Those two create nothing, so the
 -- server itself never uses these entries. They are replicated and dumped, and only one who has these rights can make them.
 
+-- What each such role gets on new schemas (n), tables (r) and sequences (S).
+CREATE OR REPLACE FUNCTION synapse.preset_rights() RETURNS TABLE (class text, grantee regrole, privilege text)
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp ROWS 10
+AS $$ BEGIN RETURN QUERY
+    SELECT defaclobjtype::text, a.grantee::regrole, privilege_type FROM pg_default_acl, aclexplode(defaclacl) a
+     WHERE defaclrole IN ('pg_read_all_data'::regrole, 'pg_write_all_data'::regrole) AND defaclnamespace = 0 AND a.grantee NOT IN (0, defaclrole)
+       AND concat(defaclrole::regrole, ' ', defaclobjtype, ' ', privilege_type)
+           ~ '^pg_(read_all_data ([rS] SELECT|n USAGE)|write_all_data (r (INSERT|UPDATE|DELETE)|S USAGE))$';
+END $$;
+
+-- Whether a role was made from the preset `readonly` or `agent`.
+CREATE OR REPLACE FUNCTION synapse.is_preset_reader(p_role name) RETURNS boolean
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$ BEGIN
+    RETURN coalesce((SELECT bool_and(privilege = 'SELECT') FROM synapse.preset_rights() WHERE class = 'r' AND pg_get_userbyid(grantee) = p_role), false);
+END $$;
+
+-- The relations whose rows each of these shows, without asking for the reader's rights on them: the tables above a partition or a
+-- child, and what a view reads. A view with security_invoker does ask, but a materialized view has asked for its owner's.
+CREATE OR REPLACE FUNCTION synapse.sources_of(p_relations oid[]) RETURNS TABLE (relation oid, source oid)
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH RECURSIVE found (relation, kind, source) AS (
+        SELECT oid, relkind, oid FROM pg_class WHERE oid = ANY (p_relations) AND NOT EXISTS (
+            SELECT FROM pg_options_to_table(reloptions) WHERE CASE option_name WHEN 'security_invoker' THEN option_value::boolean END)
+        UNION
+        SELECT relation, kind, next FROM found, LATERAL (
+            SELECT inhparent FROM pg_inherits WHERE inhrelid = source AND kind NOT IN ('v', 'm')
+            -- The server records no dependency on its own catalogues.
+            UNION ALL SELECT m[1]::oid FROM pg_rewrite JOIN pg_class c ON c.oid = ev_class, regexp_matches(ev_action::text, ':relid (\d+)', 'g') AS m
+             WHERE ev_class = source AND ev_type = '1' AND (source = relation OR kind = 'm' AND relkind = 'v' AND source >= 16384)) AS n (next))
+    SELECT relation, source FROM found WHERE source NOT IN (relation, 0)
+$$;
+
+-- The rights on these relations that would lead a role around row security, or around a right that it lacks. It is about to get its
+-- rights on p_coming.
+CREATE OR REPLACE FUNCTION synapse.barred_rights(p_relations oid[], p_coming oid[]) RETURNS TABLE (relation oid, grantee regrole, privilege text)
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    WITH RECURSIVE sources AS MATERIALIZED (SELECT * FROM synapse.sources_of(p_relations)),
+    barred AS (
+        SELECT relation, grantee, privilege FROM sources JOIN pg_class c ON c.oid = source, synapse.preset_rights()
+         WHERE class = 'r' AND (relrowsecurity
+               OR NOT (source IN (SELECT unnest(p_coming)) OR has_table_privilege(grantee::oid, source, privilege))
+               OR NOT (relnamespace IN (SELECT unnest(p_coming)) OR has_schema_privilege(grantee::oid, relnamespace, 'USAGE')))
+        UNION SELECT s.relation, grantee, privilege FROM barred b JOIN sources s ON source = b.relation AND source IN (SELECT unnest(p_coming)))
+    TABLE barred
+$$;
+
+-- The statements that take such rights from the roles that have them, on these relations or on all.
+CREATE OR REPLACE FUNCTION synapse.preset_leaks(relations oid[] DEFAULT NULL) RETURNS SETOF text
+LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
+AS $$
+    SELECT format('REVOKE %s ON %s FROM %s', list, string_agg(relation::regclass::text, ', ' ORDER BY relation), grantee) FROM (
+        SELECT relation, grantee, string_agg(privilege, ', ' ORDER BY privilege) AS list
+          FROM synapse.barred_rights(coalesce(relations, ARRAY(SELECT oid FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't')), '{}')
+         WHERE EXISTS (SELECT FROM pg_class c, aclexplode(relacl) a WHERE (c.oid, a.grantee, privilege_type) = (relation, barred_rights.grantee, privilege))
+         GROUP BY 1, 2) AS held
+     GROUP BY list, grantee ORDER BY 1
+$$;
+
 -- The statements for these objects and all such roles, or for all objects and one role.
 CREATE OR REPLACE FUNCTION synapse.preset_grants(p_objects oid[], p_role regrole) RETURNS SETOF text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
-    WITH rights AS (
-        SELECT defaclobjtype::text AS class, grantee::regrole, string_agg(privilege_type, ', ') AS list
-          FROM pg_default_acl, aclexplode(defaclacl)
-         WHERE defaclnamespace = 0 AND grantee NOT IN (0, defaclrole) AND grantee = coalesce(p_role, grantee)
-           AND concat(defaclrole::regrole, ' ', defaclobjtype, ' ', privilege_type)
-               ~ '^pg_(read_all_data ([rS] SELECT|n USAGE)|write_all_data (r (INSERT|UPDATE|DELETE)|S USAGE))$'
-         GROUP BY 1, 2),
-    objects AS (
-        SELECT 'n' AS class, 'SCHEMA' AS word, tableoid AS catalog, oid, quote_ident(nspname) AS name, NULL::oid AS root FROM pg_namespace
+    WITH objects AS (
+        SELECT 'n' AS class, 'SCHEMA' AS word, oid, quote_ident(nspname) AS name FROM pg_namespace
          WHERE NOT synapse.is_local_schema(nspname) AND (p_objects IS NULL OR oid = ANY (p_objects))
         UNION ALL
-        SELECT CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.tableoid, c.oid,
-               c.oid::regclass::text, CASE WHEN relispartition THEN pg_partition_root(c.oid) END
+        SELECT CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid, c.oid::regclass::text
           FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-         WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND NOT synapse.is_local_schema(nspname) AND (p_objects IS NULL OR c.oid = ANY (p_objects))),
+         WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND NOT synapse.is_local_schema(nspname) AND (p_objects IS NULL OR c.oid = ANY (p_objects))
+           AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e'))),
+    rights AS (
+        SELECT oid, grantee, privilege FROM objects JOIN synapse.preset_rights() USING (class) WHERE grantee = coalesce(p_role, grantee)
+        EXCEPT SELECT * FROM synapse.barred_rights(ARRAY(SELECT oid FROM objects), ARRAY(SELECT oid FROM objects))),
     grants AS (
-        SELECT list, word, name, grantee, row_number() OVER () / 100 AS part FROM objects o JOIN rights USING (class)
-         WHERE (class = 'n' OR NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (catalog, o.oid, 'e')))
-           -- A partition must be no way around its table's row security, or around a REVOKE.
-           AND NOT EXISTS (SELECT FROM pg_class r WHERE r.oid = root AND (relrowsecurity OR p_role IS NULL AND EXISTS (
-                   SELECT FROM string_to_table(list, ', ') AS it WHERE NOT has_table_privilege(grantee::oid, r.oid, it)))))
+        SELECT string_agg(privilege, ', ' ORDER BY privilege) AS list, word, name, grantee, row_number() OVER () / 100 AS part
+          FROM objects JOIN rights USING (oid) GROUP BY word, name, grantee)
     SELECT format('GRANT %s ON %s %s TO %s', list, word, string_agg(name, ', '), grantee) FROM grants GROUP BY list, word, grantee, part
 $$;
+
+-- A relation that exists keeps its rights, because an operator may have meant these. The event of a REVOKE names no relation.
+CREATE OR REPLACE FUNCTION synapse.warn_of_leaks() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_changed oid[] := ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE command_tag ~ '^(ALTER TABLE|(CREATE|ALTER) VIEW)$');
+    v_revokes text;
+BEGIN
+    IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE (command_tag, object_type) = ('REVOKE', 'TABLE')) THEN
+        v_changed := ARRAY(SELECT oid FROM pg_class WHERE oid >= 16384 AND relacl IS NOT NULL AND age(xmin) <= 0);
+    ELSIF v_changed = '{}' THEN
+        RETURN;
+    END IF;
+    WITH RECURSIVE showing (relation) AS (
+        SELECT unnest(v_changed)
+        UNION SELECT next FROM showing, LATERAL (
+            SELECT inhrelid FROM pg_inherits WHERE inhparent = relation
+            UNION ALL SELECT ev_class FROM pg_depend JOIN pg_rewrite r ON (r.tableoid, r.oid) = (classid, objid)
+             WHERE (refclassid, refobjid) = ('pg_class'::regclass, relation)) AS n (next))
+    SELECT string_agg(it, '; ') INTO v_revokes FROM synapse.preset_leaks(ARRAY(TABLE showing)) AS it;
+    IF v_revokes IS NOT NULL THEN
+        RAISE WARNING 'synapse: roles from presets can use views, partitions or child tables without the row security or the rights of their table'
+            USING HINT = v_revokes;
+    END IF;
+END $$;
 
 -- Each node does this by itself, before the statement's result is compared.
 CREATE OR REPLACE FUNCTION synapse.grant_presets() RETURNS void
@@ -56,12 +136,5 @@ BEGIN
     LOOP
         EXECUTE v_grant;
     END LOOP;
-    -- A table that is attached keeps its rights, and an operator may have meant these.
-    FOR v_grant IN SELECT format('REVOKE ALL ON %s FROM %s', string_agg(DISTINCT relid::text, ', '), string_agg(DISTINCT role::regrole::text, ', '))
-                     FROM pg_event_trigger_ddl_commands() JOIN pg_class r ON r.oid = objid AND relkind = 'p', pg_partition_tree(r.oid), unnest(v_roles) AS role
-                    WHERE command_tag = 'ALTER TABLE' AND level > 0 AND has_table_privilege(role, relid, 'SELECT')
-                      AND (relrowsecurity OR NOT has_table_privilege(role, r.oid, 'SELECT')) GROUP BY r.oid
-    LOOP
-        RAISE WARNING 'synapse: roles from presets can use partitions without the row security or the rights of their table' USING HINT = v_grant;
-    END LOOP;
+    PERFORM synapse.warn_of_leaks();
 END $$;
