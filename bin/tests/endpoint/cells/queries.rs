@@ -213,11 +213,11 @@ async fn dumps(port: u16, is_over: &AtomicBool) {
     has(&String::from_utf8_lossy(&parallel.stderr), "without --jobs");
 }
 
-/// Any role can note a commit that no other cell has.
+/// A role that writes can note a commit that no other cell has.
 async fn a_stray_note_does_not_stop_reads_for_good(cluster: &Cluster) {
     let mut client = cluster.cell_client("b1").await;
     client
-        .value("SELECT synapse.note_commit(gen_random_uuid(), '{main}', false)")
+        .value("SELECT synapse.note_commit(gen_random_uuid(), '{main}', false) FROM pg_current_xact_id()")
         .await;
     assert_eq!(cluster.client("n1").await.value(SUMS[0]).await, "0");
 }

@@ -21,12 +21,17 @@ CREATE OR REPLACE FUNCTION synapse.other_cells() RETURNS text[]
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN coalesce((SELECT others FROM synapse.cells WHERE synapse.has_slot()), '{}'); END $$;
 
+-- Whether follow() is running. Anybody can forge its note, but not its replication role. `local` fires the same triggers as `origin`.
+CREATE OR REPLACE FUNCTION synapse.is_following() RETURNS boolean
+LANGUAGE sql
+AS $$ SELECT synapse.noted('following', NULL) IS NOT NULL AND current_setting('session_replication_role') <> 'origin' $$;
+
 -- Whether the present change has to reach other cells.
 CREATE OR REPLACE FUNCTION synapse.concerns_cells() RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF synapse.noted('following', NULL) IS NOT NULL OR lower(current_setting('synapse.ddl', true)) IN ('cell', 'alone') THEN
+    IF synapse.is_following() OR lower(current_setting('synapse.ddl', true)) IN ('cell', 'alone') THEN
         RETURN false;
     ELSIF current_setting('transaction_isolation') IN ('repeatable read', 'serializable') THEN
         BEGIN

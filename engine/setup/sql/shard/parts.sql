@@ -57,11 +57,28 @@ BEGIN
     RETURN synapse.provisional(p_look);
 END $$;
 
+-- A note that its other cell lacks holds up reads of several cells, and an invented name stays for good. Any role can get a transaction
+-- id, so the reader of a preset must have changed a row. Only main knows all cells.
+CREATE OR REPLACE FUNCTION synapse.check_note(p_cells text[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF pg_current_xact_id_if_assigned() IS NULL OR synapse.is_preset_reader(session_user) AND NOT EXISTS (
+        SELECT FROM pg_class WHERE oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
+           AND pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid) + pg_stat_get_xact_tuples_deleted(oid) > 0) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'the transaction has changed no row in this cell, so it cannot commit together with another',
+            HINT = 'Give the statements of this cell a transaction of their own.';
+    ELSIF synapse.is_main() AND NOT p_cells <@ coalesce((SELECT others FROM synapse.cells), '{}') THEN
+        RAISE serialization_failure USING MESSAGE = 'the transaction has written in a cell that its snapshot does not know', HINT = 'Retry the transaction.';
+    END IF;
+END $$;
+
 -- Everybody can see an id. Only its endpoint knows the secret, so nobody else can decide its commit.
 CREATE OR REPLACE FUNCTION synapse.note_commit(p_secret uuid, p_cells text[], p_decides boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    PERFORM synapse.check_note(p_cells);
     -- A restore point has no decision without its parts (points.sql), and a read of several cells can hold decisions back.
     PERFORM pg_advisory_xact_lock_shared(1400456200, 9) WHERE p_decides;
     INSERT INTO synapse.commits SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;

@@ -32,13 +32,24 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.hashtextextended(key COL
 CREATE OR REPLACE FUNCTION synapse.shard_of(key uuid) RETURNS integer
 LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.uuid_hash_extended(key, 1::bigint) & 255)::integer;
 
+-- The setting that has a 1 for each shard that the transaction may write. Any role can change a custom setting, but none can list
+-- them. So its name has a secret.
+CREATE SEQUENCE IF NOT EXISTS synapse.secret;
+DO $$ BEGIN
+    PERFORM pg_catalog.setval('synapse.secret', pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0) & 9223372036854775807)
+      WHERE pg_catalog.pg_sequence_last_value('synapse.secret') IS NULL;
+END $$;
+CREATE OR REPLACE FUNCTION synapse.writable_setting() RETURNS text
+LANGUAGE sql RETURN pg_catalog.textcat('synapse.writable_', pg_catalog.to_hex(pg_catalog.pg_sequence_last_value('synapse.secret')));
+
 -- A transaction holds a shared advisory lock of class 1400456220 for each shard that it writes. So that the server's lock table
--- does not fill, lock 256 stands for all shards after the first 16. `synapse.writable` has a 1 for each shard that it may write.
+-- does not fill, lock 256 stands for all shards after the first 16.
 CREATE OR REPLACE FUNCTION synapse.lock_shard(p_shard integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_had     bit(256) := coalesce(nullif(current_setting('synapse.writable', true), ''), '0')::bit(256);
+    v_setting text := synapse.writable_setting();
+    v_had     bit(256) := coalesce(nullif(current_setting(v_setting, true), ''), '0')::bit(256);
     v_is_wide boolean := bit_count(v_had) >= 16;
     v_locked  boolean := pg_advisory_xact_lock_shared(1400456220, CASE WHEN v_is_wide THEN 256 ELSE p_shard END) IS NOT NULL;
     p         record;
@@ -53,13 +64,17 @@ BEGIN
     ELSIF p.version < pg_sequence_last_value('synapse.drained') THEN
         RAISE serialization_failure USING MESSAGE = 'shards have moved since this transaction took its snapshot', HINT = 'Retry the transaction.';
     END IF;
-    RETURN set_config('synapse.writable', CASE WHEN v_is_wide THEN v_had | p.writes ELSE set_bit(v_had, p_shard, 1) END::text, true) IS NOT NULL;
+    RETURN set_config(v_setting, CASE WHEN v_is_wide THEN v_had | p.writes ELSE set_bit(v_had, p_shard, 1) END::text, true) IS NOT NULL;
 END $$;
 
 -- True, or an error. After it the shard does not leave before this transaction has ended.
-CREATE OR REPLACE FUNCTION synapse.may_write(shard integer) RETURNS boolean
-LANGUAGE sql RETURN CASE pg_catalog.substr(pg_catalog.current_setting('synapse.writable', true), shard + 1, 1)
+CREATE OR REPLACE FUNCTION synapse.keeps_shard(shard integer) RETURNS boolean
+LANGUAGE sql RETURN CASE pg_catalog.substr(pg_catalog.current_setting(synapse.writable_setting(), true), shard + 1, 1)
                     WHEN '1' THEN true ELSE synapse.lock_shard(shard) END;
+
+-- The same, for everybody.
+CREATE OR REPLACE FUNCTION synapse.may_write(shard integer) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN RETURN synapse.keeps_shard(shard); END';
 
 -- What the guard calls. A statement would spend more on inlining than a hundred rows spend on these calls. They set no search path,
 -- because that costs as much again.
@@ -68,8 +83,8 @@ DECLARE
     v_type text;
 BEGIN
     FOREACH v_type IN ARRAY '{bigint, text, uuid}'::text[] LOOP
-        EXECUTE pg_catalog.format('CREATE OR REPLACE FUNCTION synapse.may_write_key(key %s) RETURNS boolean LANGUAGE plpgsql '
-                                  'AS ''BEGIN RETURN synapse.may_write(synapse.shard_of(key)); END''', v_type);
+        EXECUTE pg_catalog.format('CREATE OR REPLACE FUNCTION synapse.may_write_key(key %s) RETURNS boolean LANGUAGE plpgsql SECURITY DEFINER '
+                                  'AS ''BEGIN RETURN synapse.keeps_shard(synapse.shard_of(key)); END''', v_type);
     END LOOP;
 END $$;
 

@@ -21,7 +21,7 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_locks  boolean := NOT EXISTS (SELECT FROM synapse.placement WHERE stage = 'closed');
-    v_locked bit(256) := coalesce(nullif(current_setting('synapse.writable', true), ''), '0')::bit(256);
+    v_locked bit(256) := coalesce(nullif(current_setting(synapse.writable_setting(), true), ''), '0')::bit(256);
     v_seen   text[];
 BEGIN
     PERFORM pg_advisory_xact_lock_shared(1400456220, 256) WHERE v_locks;
@@ -29,7 +29,7 @@ BEGIN
     IF v_seen[1]::bigint < pg_sequence_last_value('synapse.drained') THEN
         RAISE serialization_failure USING MESSAGE = 'shards have moved since this transaction took its snapshot', HINT = 'Retry the transaction.';
     END IF;
-    v_seen[3] := set_config('synapse.writable', CASE WHEN v_locks THEN v_locked | v_seen[3]::bit(256) ELSE v_locked END::text, true);
+    v_seen[3] := set_config(synapse.writable_setting(), CASE WHEN v_locks THEN v_locked | v_seen[3]::bit(256) ELSE v_locked END::text, true);
     RETURN array_to_string(v_seen, '|');
 END $$;
 

@@ -1,10 +1,23 @@
 -- The functions of the triggers on reference tables, and on tables whose rows belong to main. guard.sql makes the triggers.
 
+-- Any role can set synapse.ddl. Only a table's owner may make the cells differ in it.
+CREATE OR REPLACE FUNCTION synapse.require_owner_for_one_cell(p_table regclass) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    IF lower(current_setting('synapse.ddl', true)) IN ('cell', 'alone') AND NOT synapse.is_following() THEN
+        IF synapse.other_cells() <> '{}' AND NOT pg_has_role(synapse.session_role(), (SELECT relowner FROM pg_class WHERE oid = p_table), 'USAGE') THEN
+            RAISE insufficient_privilege USING MESSAGE = format('must be owner of table %s to change it in one cell only', p_table),
+                HINT = 'Run RESET synapse.ddl.';
+        END IF;
+    END IF;
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.reference_changes() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.note('keeps_rows', synapse.must_broadcast(format('a change of the reference table %s', tg_relid::regclass))::text);
+    PERFORM synapse.require_owner_for_one_cell(tg_relid), synapse.note('keeps_rows', synapse.must_broadcast(format('a change of the reference table %s', tg_relid::regclass))::text);
     RETURN NULL;
 END $$;
 
@@ -60,7 +73,7 @@ BEGIN
         PERFORM synapse.excuse_scans();
         RETURN NULL;
     END IF;
-    PERFORM synapse.refuse_scans();
+    PERFORM synapse.require_owner_for_one_cell(tg_relid), synapse.refuse_scans();
     PERFORM synapse.refuse_during_move() FROM synapse.kinds WHERE (relation, kind) = (tg_relid, 'sharded');
     IF synapse.must_broadcast(format('a TRUNCATE of %s', tg_relid::regclass)) THEN
         PERFORM synapse.ddl_way(), synapse.keep('truncate', jsonb_build_object('table', tg_relid::regclass));
@@ -76,6 +89,7 @@ BEGIN
         RAISE feature_not_supported USING MESSAGE = format('%s is not sharded, so its rows belong to cell main', tg_relid::regclass),
             HINT = 'Write them through an endpoint, in a statement that names no sharded rows.';
     END IF;
+    PERFORM synapse.require_owner_for_one_cell(tg_relid);
     RETURN new;
 END $$;
 
