@@ -1,6 +1,7 @@
 -- Which code each name can run. A row says: using `name` in the way `how` leads to `what`, which is a `kind`.
 --   how:  call, read, write, implicit, login
 --   kind: call, read or write of another name; source, immutable, typed or opaque for a function's text; setting; known for nothing
+-- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
                            WHERE (d.classid, d.objid, d.deptype) = (p.tableoid, p.oid, 'e')) AS extension
@@ -16,46 +17,49 @@ expressions (how, relation, tree) AS (
     UNION ALL SELECT 'write', partrelid, partexprs FROM pg_partitioned_table
     UNION ALL SELECT 'write', polrelid, polwithcheck FROM pg_policy
     UNION ALL SELECT 'read', polrelid, polqual FROM pg_policy),
-trees (how, name, tree, printed) AS (
-    SELECT how, relname, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, relation) END
+trees (how, name, space, tree, printed) AS (
+    SELECT how, relname, relnamespace, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, relation) END
       FROM expressions JOIN pg_class c ON c.oid = relation WHERE tree IS NOT NULL
-    UNION ALL SELECT CASE ev_type WHEN '1' THEN 'read' ELSE 'write' END, relname, t,
+    UNION ALL SELECT CASE ev_type WHEN '1' THEN 'read' ELSE 'write' END, relname, relnamespace, t,
                      CASE WHEN t LIKE '%:funcid 2078 %' THEN substr(pg_get_ruledef(r.oid), length('CREATE ')) END
       FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class, concat(ev_action, ev_qual) t
      WHERE r.oid >= 16384 AND relkind <> 'm' AND relnamespace <> 'synapse'::regnamespace
-    UNION ALL SELECT 'write', relname, tgqual::text, CASE WHEN tgqual::text LIKE '%:funcid 2078 %' THEN pg_get_triggerdef(g.oid) END
+    UNION ALL SELECT 'write', relname, relnamespace, tgqual::text, CASE WHEN tgqual::text LIKE '%:funcid 2078 %' THEN pg_get_triggerdef(g.oid) END
       FROM pg_trigger g JOIN pg_class c ON c.oid = tgrelid WHERE tgqual IS NOT NULL
-    UNION ALL SELECT 'call', proname, t, CASE WHEN t LIKE '%:funcid 2078 %' THEN concat(pg_get_function_arguments(oid), ';', pg_get_function_sqlbody(oid)) END
+    UNION ALL SELECT 'call', proname, pronamespace, t, CASE WHEN t LIKE '%:funcid 2078 %' THEN concat(pg_get_function_arguments(oid), ';', pg_get_function_sqlbody(oid)) END
       FROM own, concat(prosqlbody, proargdefaults) t WHERE t <> ''
-    UNION ALL SELECT 'read', typname, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, 0) END
+    UNION ALL SELECT 'read', typname, typnamespace, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, 0) END
       FROM pg_type t, LATERAL (SELECT typdefaultbin UNION ALL SELECT conbin FROM pg_constraint WHERE contypid = t.oid) e (tree)
      WHERE t.oid >= 16384 AND typtype = 'd' AND tree IS NOT NULL),
 mentions AS (
-    SELECT DISTINCT how, name, m[1] AS field, m[2]::oid AS id
+    SELECT DISTINCT how, name, space, m[1] AS field, m[2]::oid AS id
       FROM trees, regexp_matches(tree, ':(funcid|aggfnoid|winfnoid|relid|resulttype) (\d+)', 'g') m),
-calls (how, name, function) AS (
-    SELECT how, name, id FROM mentions WHERE field IN ('funcid', 'aggfnoid', 'winfnoid')
-    UNION ALL SELECT 'write', relname, tgfoid FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid WHERE NOT tgisinternal
-    UNION ALL SELECT 'write', relname, 'nextval'::regproc::oid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attidentity <> ''
-    UNION ALL SELECT 'login', '', evtfoid FROM pg_event_trigger WHERE evtevent = 'login'
-    UNION ALL SELECT 'implicit', '', oid FROM own
-               WHERE extension IS NULL AND oid IN (SELECT oprcode::oid FROM pg_operator UNION ALL SELECT castfunc FROM pg_cast)
-    UNION ALL SELECT 'call', proname, refobjid FROM own JOIN pg_depend ON (classid, objid, refclassid) = ('pg_proc'::regclass, own.oid, classid)),
-values_of (how, name, type) AS (
-    SELECT how, name, id FROM mentions WHERE field = 'resulttype'
-    UNION ALL SELECT CASE relkind WHEN 'c' THEN 'read' ELSE 'write' END, relname, atttypid
+calls (how, name, space, function) AS (
+    SELECT how, name, space, id FROM mentions WHERE field IN ('funcid', 'aggfnoid', 'winfnoid')
+    UNION ALL SELECT 'write', relname, relnamespace, tgfoid FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid WHERE NOT tgisinternal
+    UNION ALL SELECT 'write', relname, relnamespace, 'nextval'::regproc::oid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attidentity <> ''
+    UNION ALL SELECT 'login', '', 0, evtfoid FROM pg_event_trigger WHERE evtevent = 'login'
+    UNION ALL SELECT 'implicit', '', 0, oid FROM own
+               WHERE extension IS NULL AND oid IN (SELECT oprcode::oid FROM pg_operator WHERE NOT pg_is_other_temp_schema(oprnamespace)
+                     UNION ALL SELECT castfunc FROM pg_cast WHERE NOT EXISTS (
+                         SELECT FROM pg_type t WHERE t.oid IN (castsource, casttarget) AND pg_is_other_temp_schema(typnamespace)))
+    UNION ALL SELECT 'call', proname, pronamespace, refobjid FROM own JOIN pg_depend ON (classid, objid, refclassid) = ('pg_proc'::regclass, own.oid, classid)),
+values_of (how, name, space, type) AS (
+    SELECT how, name, space, id FROM mentions WHERE field = 'resulttype'
+    UNION ALL SELECT CASE relkind WHEN 'c' THEN 'read' ELSE 'write' END, relname, relnamespace, atttypid
                 FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE atttypid >= 16384
-    UNION ALL SELECT 'read', typname, greatest(typbasetype, typelem) FROM pg_type t
+    UNION ALL SELECT 'read', typname, typnamespace, greatest(typbasetype, typelem) FROM pg_type t
                WHERE oid >= 16384 AND NOT EXISTS (SELECT FROM pg_class WHERE reltype = t.typelem AND relkind = 'r')
-    UNION ALL SELECT 'call', proname, unnest(proargtypes::oid[] || prorettype) FROM own),
+    UNION ALL SELECT 'call', proname, pronamespace, unnest(proargtypes::oid[] || prorettype) FROM own),
 -- The bare names in the declarations of PL/pgSQL that serves several schemas, and so has no copies in them.
 declared (function, type) AS (
     SELECT DISTINCT proname, m[1]::name
-      FROM (SELECT *, count(*) OVER (PARTITION BY proname, prosrc) AS copies FROM own WHERE lanname = 'plpgsql') p,
+      FROM (SELECT *, count(*) OVER (PARTITION BY proname, prosrc) AS copies FROM own
+             WHERE lanname = 'plpgsql' AND NOT pg_is_other_temp_schema(pronamespace)) p,
            regexp_matches(lower(prosrc), '\mdeclare\M(.*?)\mbegin\M', 'g') part, regexp_matches(part[1], '\s"?(\w+)', 'g') m
      WHERE copies = 1 AND concat(proconfig) !~ 'search_path'),
 ambiguous (type) AS (
-    SELECT typname FROM pg_type t WHERE oid >= 16384 AND typname IN (SELECT type FROM declared) GROUP BY 1
+    SELECT typname FROM pg_type t WHERE oid >= 16384 AND typname IN (SELECT type FROM declared) AND NOT pg_is_other_temp_schema(typnamespace) GROUP BY 1
     HAVING count(DISTINCT coalesce((SELECT string_agg(concat_ws(' ', attname, atttypid, atttypmod), ',' ORDER BY attnum) FROM pg_attribute
                                      WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped), t.oid::text)) > 1),
 -- A write of the first relation writes the second.
@@ -63,21 +67,33 @@ writes (source, target) AS (
     SELECT inhparent, inhrelid FROM pg_inherits
     UNION ALL SELECT confrelid, conrelid FROM pg_constraint WHERE confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')
     UNION ALL SELECT ev_class, refobjid FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
-               WHERE r.oid >= 16384)
+               WHERE r.oid >= 16384),
+leads (how, name, space, kind, what) AS (
+    SELECT 'read', relname::text, relnamespace, 'known', '' COLLATE "C" FROM pg_class WHERE relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't'
+    UNION ALL SELECT 'call', proname, pronamespace, 'known', '' FROM pg_proc WHERE pronamespace <> 'synapse'::regnamespace
+    UNION ALL SELECT 'call', proname, pronamespace, CASE WHEN lanname IN ('sql', 'plpgsql') THEN 'source' ELSE 'opaque' END, prosrc FROM own
+           -- C code is believed if it says that it changes nothing, and that of these extensions is known.
+           WHERE lanname NOT IN ('c', 'internal') OR provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto', 'moddatetime')
+    UNION ALL SELECT 'call', proname, pronamespace, 'immutable', '' FROM own WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
+    UNION ALL SELECT 'call', function, 0, 'typed', '' FROM declared JOIN ambiguous USING (type)
+    UNION ALL SELECT how, name, space, 'source', printed FROM trees WHERE printed IS NOT NULL
+    -- The bytes of a constant that current_setting is called with, behind its header.
+    UNION ALL SELECT how, name, space, 'setting', m[1] FROM trees,
+                     regexp_matches(tree, ':funcid (?:2077|3294) [^{]*\{CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\]', 'g') m
+    UNION ALL SELECT how, name, space, 'call', proname FROM calls JOIN pg_proc p ON p.oid = function
+    -- What lasts, and calls a temporary function, may do anything.
+    UNION ALL SELECT how, name, space, 'source', 'execute' FROM calls JOIN own ON own.oid = function
+               WHERE pg_is_other_temp_schema(pronamespace) AND space <> pronamespace
+    UNION ALL SELECT 'call', proname, pronamespace, 'source', 'execute' FROM own
+               WHERE prosrc ~* '\mpg_temp"?\."?\w+"?\(' AND prosrc !~* '\mcreate\M' AND NOT pg_is_other_temp_schema(pronamespace)
+    UNION ALL SELECT how, name, space, 'read', typname FROM values_of JOIN pg_type t ON t.oid = type WHERE type >= 16384
+    UNION ALL SELECT how, name, space, CASE how WHEN 'call' THEN 'write' ELSE 'read' END, relname
+                FROM mentions JOIN pg_class c ON c.oid = id WHERE field = 'relid'
+    UNION ALL SELECT 'write', s.relname, s.relnamespace, 'write', t.relname FROM writes JOIN pg_class s ON s.oid = source JOIN pg_class t ON t.oid = target)
 
-SELECT 'read' AS how, relname::text AS name, 'known' AS kind, '' COLLATE "C" AS what
-  FROM pg_class WHERE relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't'
-UNION SELECT 'call', proname, 'known', '' FROM pg_proc WHERE pronamespace <> 'synapse'::regnamespace
-UNION SELECT 'call', proname, CASE WHEN lanname IN ('sql', 'plpgsql') THEN 'source' ELSE 'opaque' END, prosrc FROM own
-       -- C code is believed if it says that it changes nothing, and that of these extensions is known.
-       WHERE lanname NOT IN ('c', 'internal') OR provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto', 'moddatetime')
-UNION SELECT 'call', proname, 'immutable', '' FROM own WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
-UNION SELECT 'call', function, 'typed', '' FROM declared JOIN ambiguous USING (type)
-UNION SELECT how, name, 'source', printed FROM trees WHERE printed IS NOT NULL
--- The bytes of a constant that current_setting is called with, behind its header.
-UNION SELECT how, name, 'setting', m[1] FROM trees,
-             regexp_matches(tree, ':funcid (?:2077|3294) [^{]*\{CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\]', 'g') m
-UNION SELECT how, name, 'call', proname FROM calls JOIN pg_proc p ON p.oid = function
-UNION SELECT how, name, 'read', typname FROM values_of JOIN pg_type t ON t.oid = type WHERE type >= 16384
-UNION SELECT how, name, CASE how WHEN 'call' THEN 'write' ELSE 'read' END, relname FROM mentions JOIN pg_class c ON c.oid = id WHERE field = 'relid'
-UNION SELECT 'write', s.relname, 'write', t.relname FROM writes JOIN pg_class s ON s.oid = source JOIN pg_class t ON t.oid = target
+-- Any role can create temporary code. It must not change what a lasting name means for other sessions.
+SELECT DISTINCT how, name, kind, what, pg_is_other_temp_schema(space) AS is_temporary FROM leads
+ WHERE CASE WHEN NOT pg_is_other_temp_schema(space) THEN true
+            WHEN how = 'call' THEN NOT EXISTS (SELECT FROM pg_proc WHERE proname = name::name AND NOT pg_is_other_temp_schema(pronamespace))
+            ELSE NOT EXISTS (SELECT FROM pg_type WHERE typname = name::name AND NOT pg_is_other_temp_schema(typnamespace)
+                             UNION ALL SELECT FROM pg_class WHERE relname = name::name AND relpersistence <> 't') END

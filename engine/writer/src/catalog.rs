@@ -52,8 +52,8 @@ const TYPES: &str = "SELECT t.oid, hashtextextended(format('%I.%I', nspname, coa
     FROM pg_type t JOIN pg_namespace n ON n.oid = t.typnamespace LEFT JOIN pg_type e ON e.oid = t.typelem AND e.typarray = t.oid \
     WHERE t.oid >= 16384 AND nspname !~ '^pg_'";
 
-const FUNCTIONS: &str = "SELECT proname::text, bool_and(provolatile <> 'v') FROM pg_proc GROUP BY 1 \
-    HAVING bool_and(provolatile <> 'v' OR oid < 16384)";
+const FUNCTIONS: &str = "SELECT proname::text, bool_and(provolatile <> 'v') FROM pg_proc \
+    WHERE NOT pg_is_other_temp_schema(pronamespace) GROUP BY 1 HAVING bool_and(provolatile <> 'v' OR oid < 16384)";
 
 /// True: a view that calls a volatile function. False: each node has its own content.
 const RELATIONS: &str = r"
@@ -63,24 +63,26 @@ const RELATIONS: &str = r"
                WHERE r.oid >= 16384 AND p.oid = m[1]::oid AND provolatile = 'v'
         UNION SELECT ev_class, writes FROM special s, pg_depend d, pg_rewrite r
                WHERE refclassid = 'pg_class'::regclass AND refobjid = s.oid AND classid = 'pg_rewrite'::regclass AND objid = r.oid)
-    SELECT relname::text, bool_or(writes) FROM special JOIN pg_class USING (oid) GROUP BY 1";
+    SELECT relname::text, bool_or(writes) FROM special JOIN pg_class USING (oid) WHERE relpersistence <> 't' GROUP BY 1";
 
 /// Names, and what a `SELECT` of them runs: a source, or else a name that they use.
 const READERS: &str = r"
     WITH users (classid, objid, name) AS (
-        SELECT r.tableoid, r.oid, relname FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class WHERE r.oid >= 16384 AND ev_type = '1'
-        UNION ALL SELECT p.tableoid, p.oid, relname FROM pg_policy p JOIN pg_class c ON c.oid = polrelid WHERE polcmd IN ('r', '*')
-        UNION ALL SELECT tableoid, oid, proname FROM pg_proc WHERE oid >= 16384 AND provolatile <> 'v'),
+        SELECT r.tableoid, r.oid, relname FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class
+         WHERE r.oid >= 16384 AND ev_type = '1' AND relpersistence <> 't'
+        UNION ALL SELECT p.tableoid, p.oid, relname FROM pg_policy p JOIN pg_class c ON c.oid = polrelid WHERE polcmd IN ('r', '*') AND relpersistence <> 't'
+        UNION ALL SELECT tableoid, oid, proname FROM pg_proc WHERE oid >= 16384 AND provolatile <> 'v' AND NOT pg_is_other_temp_schema(pronamespace)),
     used (refclassid, refobjid, name) AS (SELECT tableoid, oid, relname FROM pg_class UNION ALL SELECT tableoid, oid, proname FROM pg_proc)
-    SELECT proname::text, prosrc, NULL FROM pg_proc WHERE oid >= 16384 AND provolatile <> 'v' AND probin IS NULL
+    SELECT proname::text, prosrc, NULL FROM pg_proc WHERE oid >= 16384 AND provolatile <> 'v' AND probin IS NULL AND NOT pg_is_other_temp_schema(pronamespace)
     UNION SELECT users.name, NULL, CASE WHEN refobjsubid < 0 THEN 'ctid' ELSE used.name::text END
             FROM users JOIN pg_depend USING (classid, objid) JOIN used USING (refclassid, refobjid)
     UNION SELECT p.relname, NULL, c.relname::text FROM pg_inherits JOIN pg_class p ON p.oid = inhparent JOIN pg_class c ON c.oid = inhrelid
-           WHERE c.relkind IN ('r', 'p', 'f')";
+           WHERE c.relkind IN ('r', 'p', 'f') AND c.relpersistence <> 't'";
 
 /// Relations with a rule that answers a write with rows. The server sends those only in the simple protocol, so the text has to go as it came.
 const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class
-    WHERE r.oid >= 16384 AND ev_type <> '1' AND ev_action::text ~ '(^\(|\} )\{QUERY :commandType 1 '";
+    WHERE r.oid >= 16384 AND ev_type <> '1' AND ev_action::text ~ '(^\(|\} )\{QUERY :commandType 1 '
+      AND (relpersistence <> 't' OR NOT EXISTS (SELECT FROM pg_class o WHERE o.relname = c.relname AND o.relpersistence <> 't'))";
 
 /// One reading of the catalogue, for all endpoints. It outlasts a question that has timed out.
 pub(crate) type Reading = future::Shared<BoxFuture<'static, Result<Catalog, String>>>;
@@ -214,9 +216,9 @@ async fn read(shared: &Arc<Shared>, has_cells: bool) -> Result<Catalog, Error> {
             if row.try_get(1)? { Effect::Write } else { Effect::Local },
         );
     }
-    let code = reach::rows(&session).await?;
+    let [code, temporary] = reach::rows(&session).await?;
     if has_cells {
-        catalog.tables = Some(routes::read(&session, code.clone()).await?);
+        catalog.tables = Some(routes::read(&session, code.clone(), temporary).await?);
     }
     catalog.set_reach(reach::read(&session, code).await?);
     let mut readers = Vec::new();

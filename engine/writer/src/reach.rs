@@ -9,14 +9,20 @@ use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
 const REACH: &str = include_str!("../sql/reach.sql");
-const HAS_CACHED_SEQUENCE: &str = "SELECT EXISTS (SELECT FROM pg_sequence WHERE seqcache > 1)";
+const HAS_CACHED_SEQUENCE: &str = "SELECT EXISTS (SELECT FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid WHERE seqcache > 1 AND relpersistence <> 't')";
 const IS_CUSTOM: &str =
     "SELECT current_setting($1, true) IS NULL OR NOT EXISTS (SELECT FROM pg_settings WHERE lower(name) = $1)";
 
-pub(crate) async fn rows(session: &Client) -> Result<Vec<Row>, Error> {
-    Ok(session.query(REACH, &[]).await?)
+/// The rows about lasting objects, and those about the temporary objects of all sessions.
+pub(crate) async fn rows(session: &Client) -> Result<[Vec<Row>; 2], Error> {
+    let mut both = [Vec::new(), Vec::new()];
+    for row in session.query(REACH, &[]).await? {
+        both[usize::from(row.try_get::<_, bool>("is_temporary")?)].push(row);
+    }
+    Ok(both)
 }
 
+/// It takes the lasting rows. A temporary name stays unknown, so its own session is inspected after it.
 pub(crate) async fn read(session: &Client, rows: Vec<Row>) -> Result<Reach, Error> {
     let mut all = off_thread(move || rows.iter().map(code).collect::<Result<Vec<_>, _>>()).await??;
     for name in BTreeSet::from_iter(all.iter().flat_map(|(.., code)| code.settings.clone())) {
@@ -46,14 +52,17 @@ async fn is_custom(session: &Client, setting: &str) -> Result<bool, Error> {
     }
 }
 
-pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
-    let way = |word| match word {
+pub(crate) fn way(word: &str) -> Use {
+    match word {
         "call" => Use::Call,
         "read" => Use::Read,
         "write" => Use::Write,
         "login" => Use::Login,
         _ => Use::Implicit,
-    };
+    }
+}
+
+pub(crate) fn code(row: &Row) -> Result<(Use, String, Code), Error> {
     let code = match (row.try_get("kind")?, row.try_get("what")) {
         // A database in SQL_ASCII may hold bytes that are no UTF-8.
         (_, Err(_)) => Code::default().with(Leaves::OPAQUE),

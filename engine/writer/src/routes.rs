@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use synapse_engine_local::error::Error;
-use synapse_shard_classify::Sources;
+use synapse_shard_classify::{Sources, Use};
 use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, UniqueKey};
 use tokio_postgres::{Client, Row};
 
@@ -41,23 +41,25 @@ const TRANSITIONS: &str = "SELECT relname::text, proname::text FROM synapse.kind
 /// For each name: whether it can be written as a column, and what all its functions have declared in the same way.
 const FUNCTIONS: &str = r"
     WITH own AS (
-        SELECT proname, (SELECT typtype IN ('c', 'p') FROM pg_type WHERE oid = proargtypes[0]) AND pronargs - pronargdefaults <= 1 AS takes_row,
+        SELECT proname, (SELECT typtype IN ('c', 'p') FROM pg_type WHERE oid = proargtypes[0]) AND pronargs - pronargdefaults <= 1
+                        AND NOT pg_is_other_temp_schema(pronamespace) AS takes_row,
                said IS NOT NULL AS is_declared, said[1] AS argument, place,
                (SELECT CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::regproc[]) THEN 'bigint' WHEN typoutput = 'uuid_out'::regproc THEN 'uuid'
                             WHEN typoutput = ANY ('{textout, varcharout}'::regproc[]) THEN 'text' END
                   FROM pg_type WHERE oid = proargtypes[place] AND NOT coalesce(proargmodes[:place + 1] && '{o, v, t}', false)) AS key_type
-          FROM pg_proc, regexp_match(prosrc, '--\s*synapse: one shard(?: by (\w+))?[ \t\r]*$', 'n') AS said,
+          FROM pg_proc p, regexp_match(prosrc, '--\s*synapse: one shard(?: by (\w+))?[ \t\r]*$', 'n') AS said,
                LATERAL (SELECT array_position(proargnames, said[1]) - 1) AS its (place)
-         WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace)
+         WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace AND NOT (pg_is_other_temp_schema(pronamespace)
+               AND EXISTS (SELECT FROM pg_proc o WHERE o.proname = p.proname AND NOT pg_is_other_temp_schema(o.pronamespace))))
     SELECT proname::text, bool_or(takes_row) IS TRUE, bool_and(is_declared) AND count(DISTINCT concat(argument, place, key_type)) = 1,
            min(argument), min(place), min(key_type) FROM own GROUP BY 1";
 const HAS_OWN_EQUALITY: &str = "SELECT EXISTS (SELECT FROM pg_operator o JOIN pg_type l ON l.oid = oprleft JOIN pg_type r ON r.oid = oprright \
-    WHERE o.oid >= 16384 AND oprname = '=' AND l.typcategory = r.typcategory \
+    WHERE o.oid >= 16384 AND oprname = '=' AND NOT pg_is_other_temp_schema(oprnamespace) AND l.typcategory = r.typcategory \
       AND ARRAY[l.typoutput, r.typoutput] <@ '{int2out, int4out, int8out, textout, varcharout, uuid_out}'::regproc[] \
       AND (l.oid < 16384 OR l.typtype = 'd') AND (r.oid < 16384 OR r.typtype = 'd'))";
 
-/// `code` has the rows of [`reach::rows`].
-pub(crate) async fn read(session: &Client, code: Vec<Row>) -> Result<Tables, Error> {
+/// `code` and `temporary` have the rows of [`reach::rows`].
+pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) -> Result<Tables, Error> {
     let (mut tables, mut sources) = (relations(session).await?, Sources::default());
     tables.has_own_equality = session.query_one(HAS_OWN_EQUALITY, &[]).await?.try_get(0)?;
     for row in session.query(TRANSITIONS, &[]).await? {
@@ -91,16 +93,46 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>) -> Result<Tables, Err
         }
     }
     reach::off_thread(move || {
-        for row in code {
-            match (row.try_get("how")?, row.try_get("kind")?) {
-                ("write", "write") => sources.cascades.push((row.try_get("name")?, row.try_get("what")?)),
-                _ => sources.code.push(reach::code(&row)?),
-            }
-        }
+        add(&mut sources, &code)?;
         sources.place(&mut tables);
+        if !temporary.is_empty() {
+            place_temporary(&mut tables, sources, &temporary)?;
+        }
         Ok(tables)
     })
     .await?
+}
+
+fn add(sources: &mut Sources, rows: &[Row]) -> Result<(), Error> {
+    for row in rows {
+        match (row.try_get("how")?, row.try_get("kind")?) {
+            ("write", "write") => sources.cascades.push((row.try_get("name")?, row.try_get("what")?)),
+            _ => sources.code.push(reach::code(row)?),
+        }
+    }
+    Ok(())
+}
+
+/// Only the temporary names get a place. Any word of a lasting function could be such a name, and any role can create one.
+fn place_temporary(tables: &mut Tables, mut sources: Sources, temporary: &[Row]) -> Result<(), Error> {
+    let mut all = tables.clone();
+    add(&mut sources, temporary)?;
+    sources.place(&mut all);
+    for row in temporary {
+        let name: &str = row.try_get("name")?;
+        let (kept, found) = match reach::way(row.try_get("how")?) {
+            Use::Call => (&mut tables.calls, &mut all.calls),
+            Use::Read => (&mut tables.reads, &mut all.reads),
+            Use::Write => (&mut tables.writes, &mut all.writes),
+            Use::Implicit | Use::Login => continue,
+        };
+        kept.extend(found.remove_entry(name));
+    }
+    tables.arguments.retain(|name, _| {
+        let is_temporary = |row: &Row| row.try_get("name").is_ok_and(|it: &str| it == name);
+        all.arguments.contains_key(name) || !temporary.iter().any(is_temporary)
+    });
+    Ok(())
 }
 
 async fn relations(session: &Client) -> Result<Tables, Error> {

@@ -102,12 +102,33 @@ BEGIN
         AND (EXISTS (SELECT FROM synapse.kinds WHERE relation = other.oid) OR 'v' IN (own.relkind, other.relkind) AND synapse.other_cells() <> '{}');
 END $$;
 
+-- Temporary code counts only for statements that have its name, and only if nothing else has that name (engine/writer/src/routes.rs).
+-- Otherwise one session could stop the statements of all. So what could run unnoticed is refused.
+CREATE OR REPLACE FUNCTION synapse.refuse_unseen_code() RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.refuse_ddl(format('with several cells a temporary %s cannot %s', object_type, why), hint)
+       FROM pg_event_trigger_ddl_commands(), LATERAL (
+            SELECT 'have the name of ' || other.oid::regprocedure, 'Give it another name.' FROM pg_proc own JOIN pg_proc other USING (proname)
+             WHERE (own.tableoid, own.oid) = (classid, objid) AND other.pronamespace <> own.pronamespace AND NOT pg_is_other_temp_schema(other.pronamespace)
+            UNION ALL SELECT 'have the name of ' || other.oid::regtype, 'Give it another name.' FROM pg_type own JOIN pg_type other USING (typname)
+             WHERE (own.tableoid, own.oid) = (classid, objid) AND other.typnamespace <> own.typnamespace AND NOT pg_is_other_temp_schema(other.typnamespace)
+            UNION ALL SELECT 'call a function of the application', 'Call the function by its name.' FROM pg_operator o
+             WHERE (o.tableoid, o.oid) = (classid, objid) AND oprcode::oid >= 16384
+            UNION ALL SELECT 'have a name that ' || p.oid::regprocedure || ' reads', 'Give it another name, or create it in that function.'
+              FROM pg_class c, pg_proc p, regexp_matches(lower(prosrc), '\m(?:from|join)\s+(?:pg_temp\.)?"?(\w+)', 'g') AS m
+             WHERE (c.tableoid, c.oid, relkind) = (classid, objid, 'v') AND m[1] = lower(relname) AND p.oid >= 16384 AND prosrc !~* '\mview\M'
+               AND pronamespace NOT IN (relnamespace, 'synapse'::regnamespace) AND NOT pg_is_other_temp_schema(pronamespace)) AS found (why, hint)
+      WHERE schema_name = 'pg_temp' AND object_type <> 'table' AND synapse.other_cells() <> '{}';
+END $$;
+
 CREATE OR REPLACE FUNCTION synapse.on_sharded() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF pg_my_temp_schema() <> 0 THEN
-        PERFORM synapse.refuse_hiding();
+        PERFORM synapse.refuse_hiding(), synapse.refuse_unseen_code();
     END IF;
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
