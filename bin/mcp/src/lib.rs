@@ -12,13 +12,14 @@
 //! *The laws.* **A read changes nothing**: it is one statement, in a read-only transaction that is rolled back, on a connection
 //! that is closed. **No answer without a record.** **Values are exact**: they are the server's own text.
 //!
-//! *What it is not.* It judges no SQL: PostgreSQL does, by the role's rights. It uses nothing of the daemon.
+//! *What it is not.* It parses no SQL: PostgreSQL judges it, by the role's rights. It uses nothing of the daemon.
 //!
 //! *Where to start.* [`Server::start`], then `tools`.
 
 mod error;
 
 mod database;
+mod lifting;
 mod masked;
 mod value;
 

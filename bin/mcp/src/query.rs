@@ -92,6 +92,7 @@ pub(crate) async fn answer(
 }
 
 async fn read(transaction: &mut Transaction, limits: Limits, sql: &str, values: &[Parameter]) -> Result<Answer, Error> {
+    crate::lifting::refuse(transaction, sql).await?;
     let described = transaction.0.describe(sql).await?;
     // What could end the transaction or outlive it has no columns: COMMIT, PREPARE TRANSACTION, SET, DO, COPY.
     if described.is_empty() {

@@ -14,7 +14,7 @@ const SCHEMA: &str = "INSERT INTO t VALUES (1, 1), (2, 2), (3, 4); CREATE SEQUEN
     CREATE FUNCTION writes() RETURNS int LANGUAGE sql SECURITY DEFINER AS 'DELETE FROM t RETURNING 1'; \
     CREATE PROCEDURE commits(OUT one int) LANGUAGE plpgsql AS 'BEGIN COMMIT; DELETE FROM t; COMMIT; END'";
 /// The role may do all of this outside of the tool.
-const WRITES: [&str; 30] = [
+const WRITES: [&str; 34] = [
     "DELETE FROM t",
     "UPDATE t SET v = 0 RETURNING id",
     "SELECT 1; DELETE FROM t",
@@ -38,6 +38,10 @@ const WRITES: [&str; 30] = [
     "COPY (DELETE FROM t RETURNING id) TO STDOUT",
     "SELECT lo_from_bytea(0, 'x')",
     "SELECT nextval('s')",
+    "SELECT set_config('transaction_read_only', NULL, false), nextval('s')",
+    "SELECT U&\"set\\005fconfig\"('transaction_read_only', NULL, false), nextval('s')",
+    "SELECT query_to_xml('SELECT set_' || 'config(''transaction_read_only'', NULL, false)', true, true, ''), nextval('s')",
+    "SELECT \"set_config\"('Transaction_' || 'read_only', NULL, false), nextval('s')",
     "SELECT * INTO made FROM t",
     "EXPLAIN ANALYZE DELETE FROM t",
     "EXPLAIN ANALYZE CREATE TABLE made AS TABLE t",
