@@ -13,6 +13,7 @@ mod crowded;
 mod dumps;
 mod key_changes;
 mod login;
+mod majors;
 mod moves;
 #[path = "../faults_on_postgres/network.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]

@@ -162,12 +162,17 @@ AS $$ UPDATE synapse.ddl_state SET accepted = concat_ws(' ', accepted, id) $$;
 CREATE OR REPLACE FUNCTION synapse.lend_role(p_key bytea, p_role text, p_lend boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
+DECLARE
+    -- From 16 on a member may lack the right to take the role. A superuser's grants all come from the first one, 10.
+    v_has_options boolean := current_setting('server_version_num')::integer >= 160000;
 BEGIN
     PERFORM synapse.require_key(p_key);
-    IF p_lend AND NOT pg_has_role(session_user, p_role, 'MEMBER') THEN
-        EXECUTE format('GRANT %I TO %I', synapse.note('lent', p_role), session_user);
+    IF p_lend AND NOT pg_has_role(session_user, p_role, CASE WHEN v_has_options THEN 'SET' ELSE 'MEMBER' END) THEN
+        PERFORM synapse.note('lent_part', (SELECT 'option' FROM pg_auth_members
+                                            WHERE (pg_get_userbyid(roleid), pg_get_userbyid(member), grantor) = (p_role, session_user, 10)));
+        EXECUTE format('GRANT %I TO %I %s', synapse.note('lent', p_role), session_user, CASE WHEN v_has_options THEN 'WITH SET TRUE' END);
     ELSIF NOT p_lend AND synapse.noted('lent', NULL) = p_role THEN
-        EXECUTE format('REVOKE %I FROM %I', p_role, session_user);
+        EXECUTE format('REVOKE %s %I FROM %I', CASE WHEN synapse.noted('lent_part', NULL) IS NOT NULL THEN 'SET OPTION FOR' END, p_role, session_user);
     END IF;
 END $$;
 

@@ -11,7 +11,9 @@ DECLARE
 BEGIN
     IF current_setting('server_version_num')::integer < 160000 THEN
         EXECUTE format('REVOKE %I FROM %I', p_role, p_member);
-        IF p_grants @? '$[*] ? (@.set != false || @.inherit != false)' THEN
+        -- Here every member can take the role, and with it the attributes that none inherits.
+        IF p_grants @? '$[*] ? (@.set != false)' OR p_grants @? '$[*] ? (@.inherit != false)' AND NOT synapse.is_privileged(p_role)
+           AND NOT EXISTS (SELECT FROM pg_roles WHERE rolbypassrls AND pg_has_role(v_role, oid, 'MEMBER')) THEN
             EXECUTE format('GRANT %I TO %I %s', p_role, p_member, CASE WHEN p_grants @> '[{"admin": true}]' THEN 'WITH ADMIN OPTION' END);
         END IF;
         RETURN;

@@ -24,11 +24,12 @@ BEGIN
                 'CREATEDB', rolcreatedb, 'LOGIN', rolcanlogin, 'REPLICATION', rolreplication, 'BYPASSRLS', rolbypassrls,
                 'CONNECTION LIMIT', rolconnlimit, 'VALID UNTIL', rolvaliduntil::text))) AS v (kind, value)
          WHERE rolname !~ '^pg_'
-        -- From 16 on each grantor has a row, with more options. 10 is the first superuser, whose name may differ.
+        -- From 16 on each grantor has a row, with more options. Before, the role's INHERIT holds for all of its memberships.
+        -- 10 is the first superuser, whose name may differ.
         UNION ALL SELECT 'member', member, roleid::text, pg_get_userbyid(roleid)::text, jsonb_agg(jsonb_build_object(
                              'by', pg_get_userbyid(nullif(grantor, 10)), 'admin', admin_option,
-                             'inherit', to_jsonb(m) -> 'inherit_option', 'set', to_jsonb(m) -> 'set_option') ORDER BY grantor)
-                    FROM pg_auth_members m GROUP BY member, roleid
+                             'inherit', coalesce(to_jsonb(m) -> 'inherit_option', to_jsonb(rolinherit)), 'set', to_jsonb(m) -> 'set_option') ORDER BY grantor)
+                    FROM pg_auth_members m JOIN pg_authid r ON r.oid = member GROUP BY member, roleid
         UNION ALL SELECT CASE setdatabase WHEN 0 THEN 'setting' ELSE 'setting here' END, setrole, NULL, option_name, to_jsonb(option_value)
                     FROM pg_db_role_setting, pg_options_to_table(setconfig) WHERE setdatabase IN (0, v_here)
         UNION ALL SELECT 'grant', grantee, concat_ws(' ', privilege_type, nullif(grantor, datdba)),
