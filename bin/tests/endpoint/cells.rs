@@ -12,6 +12,7 @@ mod ids;
 mod moves;
 mod points;
 mod queries;
+mod rights;
 mod routes;
 mod shop;
 mod tenants;

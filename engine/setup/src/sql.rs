@@ -53,6 +53,8 @@ const UNLOGGED: &str = include_str!("../sql/unlogged.sql");
 const COMMIT: &str = include_str!("../sql/commit.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
+/// What keeps applications from our advisory locks.
+const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
 const SHARDS: [&str; 14] = [
     include_str!("../sql/shard/placement.sql"),
@@ -129,7 +131,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
-    synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
+    synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
     synapse.begin_history, synapse.catch_up, synapse.take_history, synapse.audited, synapse.all_mappings";
@@ -164,6 +166,7 @@ pub(crate) fn objects() -> String {
         GUARD,
         UNLOGGED,
         CODE,
+        LOCKS,
         EVENT,
         DROP,
         RENAME,

@@ -28,6 +28,7 @@ mod fence;
 mod handover;
 mod health;
 mod host;
+mod intruders;
 mod logins;
 mod messages;
 mod migration;

@@ -183,6 +183,7 @@ impl Writer {
         odd.into_iter()
             .chain(sequences)
             .chain(prepared)
+            .chain(state.intruder.as_ref().and_then(crate::intruders::Intruder::warning))
             .chain(state.differences.iter().cloned())
             .collect()
     }

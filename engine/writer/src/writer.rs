@@ -80,6 +80,7 @@ pub(crate) struct State {
     /// Each is dropped when the control connection with that number ends.
     pub(crate) controls: HashMap<u64, watch::Sender<()>>,
     pub(crate) stall: Option<crate::stall::Stall>,
+    pub(crate) intruder: Option<crate::intruders::Intruder>,
     pub(crate) is_read_only: bool,
     /// Since when a standby is missing that `synchronous_standby_names` waits for.
     pub(crate) lacks_standby: Option<Instant>,
@@ -115,6 +116,7 @@ impl Writer {
             vouched: BTreeMap::new(),
             controls: HashMap::new(),
             stall: None,
+            intruder: None,
             is_read_only: false,
             lacks_standby: None,
             prepared: None,
@@ -167,6 +169,7 @@ impl Writer {
                 () = handover::give_way(&*self), if serves => {}
                 () = self.watch_read_only(), if serves => {}
                 () = self.watch_exposed(), if serves => {}
+                () = self.watch_locks(), if serves => {}
                 () = self.free_capture(), if serves => {}
                 () = self.watch_vacancy(), if serves => {}
                 () = self.watch_catalog(), if serves => {}

@@ -1,0 +1,92 @@
+//! Ends sessions of applications that hold the cluster's own advisory locks. Those need no privilege.
+//!
+//! `engine/setup/sql/locks.sql` says which sessions these are.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use tokio::time::{Instant, sleep};
+use tokio_postgres::types::Type;
+
+use crate::Writer;
+use crate::failing::Failing;
+
+/// So long a session can hold others up. It is twice that if the lock could be taken for a moment in good faith.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// An operator who looks into a pause still finds its cause.
+const SHOWN_FOR: Duration = Duration::from_secs(600);
+/// A database that an earlier version has set up lacks it.
+const IS_INSTALLED: &str = "SELECT WHERE to_regproc('synapse.end_intruders') IS NOT NULL";
+const END: &str = "SELECT process, role::text, key, is_ended FROM synapse.end_intruders($1)";
+
+/// The last holder of a lock that was not its own.
+#[derive(Debug)]
+pub(crate) struct Intruder {
+    warning: String,
+    shown_until: Instant,
+}
+
+impl Intruder {
+    pub(crate) fn warning(&self) -> Option<String> {
+        (Instant::now() < self.shown_until).then(|| self.warning.clone())
+    }
+}
+
+impl Writer {
+    pub(crate) async fn watch_locks(&self) {
+        let mut failing = Failing::default();
+        loop {
+            let Err(error) = self.end_intruders(&mut failing).await;
+            failing.note("see who holds the cluster's advisory locks", Err::<(), _>(error));
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn end_intruders(&self, failing: &mut Failing) -> Result<Infallible, Error> {
+        while self.session().await?.query_typed(IS_INSTALLED, &[]).await?.is_empty() {
+            sleep(10 * POLL_INTERVAL).await;
+        }
+        let mut suspects = Vec::<i32>::new();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let (session, before) = (self.session().await?, std::mem::take(&mut suspects));
+            for row in session.query_typed(END, &[(&before, Type::INT4_ARRAY)]).await? {
+                let (role, key): (Option<&str>, &str) = (row.try_get(1)?, row.try_get(2)?);
+                let (warning, shown_for) = match (row.try_get::<_, Option<i32>>(0)?, row.try_get(3)?) {
+                    (Some(process), false) => {
+                        suspects.push(process);
+                        continue;
+                    }
+                    (Some(process), true) => {
+                        let role = role.unwrap_or_default();
+                        tracing::warn!(
+                            process,
+                            role,
+                            key,
+                            "ended a session that held an advisory lock of the cluster"
+                        );
+                        (ended(process, role, key), SHOWN_FOR)
+                    }
+                    (None, _) => (prepared(key), 3 * POLL_INTERVAL),
+                };
+                let shown_until = Instant::now() + shown_for;
+                self.state().intruder = Some(Intruder { warning, shown_until });
+            }
+            *failing = Failing::No;
+        }
+    }
+}
+
+fn ended(process: i32, role: &str, key: &str) -> String {
+    format!(
+        "process {process} of role {role:?} was ended, because it held the cluster's advisory lock {key}; hint: give the application \
+         another key, or lock the role out"
+    )
+}
+
+fn prepared(key: &str) -> String {
+    format!(
+        "a prepared transaction holds the cluster's advisory lock {key}; hint: find it in pg_prepared_xacts, and run ROLLBACK PREPARED"
+    )
+}
