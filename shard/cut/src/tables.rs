@@ -237,7 +237,10 @@ impl Tables {
         let (schema, name) = (relation.schemaname(), relation.relname().unwrap_or_default());
         let all = self.named(schema, name);
         let sharded = Vec::from_iter(all.iter().filter_map(|it| it.kind.sharded()));
-        let is_of_server = name.starts_with("pg_") || matches!(schema, Some("information_schema" | "synapse"));
+        // Only `main` has the clients' prepared transactions and large objects.
+        let is_of_main = name == "pg_prepared_xacts" || name.starts_with("pg_largeobject");
+        let is_of_server =
+            name.starts_with("pg_") && !is_of_main || matches!(schema, Some("information_schema" | "synapse"));
         let form = |it: &Sharded| (it.key.clone(), it.key_type, it.position);
         match sharded[..] {
             [] if all.iter().any(|it| it.kind == Kind::Tenant) => Meaning::Tenant,
