@@ -2,6 +2,7 @@
 
 mod agents;
 mod applications;
+mod away;
 mod balance;
 mod bank;
 mod branches;

@@ -40,6 +40,73 @@ async fn a_cancel_behind_begin_commits_nothing() {
 }
 
 #[tokio::test]
+async fn a_cancel_passes_over_a_setting_that_waits_for_the_pool() {
+    let (cluster, mut client, mut holder) = full_pool().await;
+    let mut direct = Raw::connect(cluster.node("n1").postgres_port, &[]).await;
+    let insert = "P INSERT INTO t VALUES (current_setting('app.tenant')::int)|B|E|S";
+    for (set, rest, tenant) in [
+        ("P SET app.tenant = '1'|B|E|S", insert, "1"),
+        ("Q SELECT set_config('app.tenant', '2', false)", insert, "2"),
+        (
+            "Q SET app.tenant = '3'; SET work_mem = 70",
+            "Q RESET work_mem|Q TABLE t",
+            "3",
+        ),
+    ] {
+        let script = format!("{set}|{rest}");
+        let ends = "Z".repeat(script.split('|').filter(|it| it.starts_with(['S', 'Q'])).count());
+        direct.send(&script).await;
+        cluster.until_waiting("n1", "relation").await;
+        direct.cancel().await;
+        client.send(&script).await;
+        cluster.until_console("n1", "SHOW CLIENTS", "waiting").await;
+        client.cancel().await;
+        let of_server = direct.read(&ends).await;
+        holder.value("END").await;
+        assert_eq!(client.read(&ends).await, of_server);
+        assert_eq!(client.value("SHOW app.tenant").await, tenant);
+        assert_eq!(holder.value("BEGIN; LOCK t; SELECT count(*) FROM t").await, "0");
+    }
+    // On a server the request would have come too late.
+    client.send("Q SET app.tenant = '4'").await;
+    cluster.until_console("n1", "SHOW CLIENTS", "waiting").await;
+    client.cancel().await;
+    client.send(insert).await;
+    holder.value("END").await;
+    assert_eq!(client.read("ZZ").await, "SET ZI 1 2 INSERT 0 1 ZI");
+    assert_eq!(holder.value("SELECT id FROM t").await, "4");
+}
+
+#[tokio::test]
+async fn a_pause_holds_up_no_login_and_each_pool_has_its_own_labels() {
+    let cluster = start(&[Server::Own], "wait-timeout = '1m'").await;
+    let [writer, reader] = cluster.node("n1").endpoint_ports();
+    cluster.client("n1").await.value("SELECT 1").await;
+    assert_eq!(cluster.console("n1", "PAUSE").await, "PAUSE ZI");
+    let tenant = ("options", "-c app.tenant=4711");
+    let mut clients = [
+        Raw::connect(writer, &[tenant]).await,
+        Raw::connect(reader, &[tenant]).await,
+        Raw::connect(writer, &[tenant, ("synapse.pool", "session")]).await,
+    ];
+    has(
+        &Raw::try_connect(writer, &[("work_mem", "much")]).await.err().unwrap(),
+        "22023",
+    );
+    for client in &mut clients {
+        client.send("Q SHOW app.tenant").await;
+    }
+    for pool in ["(app,app,writer,0,2,0,0,0,", "(app/reader,app,reader,0,1,0,0,0,"] {
+        cluster.until_console("n1", "SHOW POOLS", pool).await;
+    }
+    has(&cluster.console("n1", "SHOW STATS").await, "(app/reader,reader,");
+    cluster.console("n1", "RESUME").await;
+    for client in &mut clients {
+        has(&client.read("Z").await, "(4711)");
+    }
+}
+
+#[tokio::test]
 async fn a_client_that_leaves_the_queue_runs_nothing() {
     let (cluster, mut client, mut holder) = full_pool().await;
     client.send("Q INSERT INTO t VALUES (1)").await;
@@ -204,4 +271,24 @@ async fn all_clients_share_one_budget_of_memory() {
         .await;
     assert_eq!(plain.value(&large).await, "1");
     has(&cluster.console("n1", "SHOW LISTS").await, "client_memory_bytes,0)");
+
+    // What idle clients keep leaves half to the messages of the others.
+    for keep in [
+        "P# @ + #|S",
+        "Q SELECT FROM set_config('app.x#', repeat('x', 3000000), false)",
+    ] {
+        let (mut hoarder, mut kept) = (cluster.client("n1").await, 0);
+        while hoarder.error.is_empty() {
+            hoarder
+                .run(&keep.replace('#', &kept.to_string()).replace('@', &large[..3_000_000]))
+                .await;
+            kept += 1;
+            assert!(kept < 8, "{keep}");
+        }
+        has(&hoarder.error, "53200");
+        drop(hoarder);
+        cluster
+            .until_console("n1", "SHOW LISTS", "client_memory_bytes,0)")
+            .await;
+    }
 }

@@ -129,6 +129,32 @@ async fn other_modes(cluster: &Cluster, other: &mut Raw) {
     assert_ne!(other.value("SELECT pg_backend_pid()").await, pid);
 }
 
+#[tokio::test]
+async fn a_setting_stays_that_only_another_role_of_the_client_may_set() {
+    for (server, right) in [
+        (Server::Eighteen, "GRANT SET ON PARAMETER deadlock_timeout TO boss"),
+        (Server::Major("14"), "ALTER ROLE boss SUPERUSER"),
+    ] {
+        let cluster = start(&[server], "pool-size = 1").await;
+        let roles = "ALTER ROLE app NOINHERIT; CREATE ROLE aide; CREATE ROLE boss; GRANT aide, boss TO app";
+        cluster.sql("n1", &format!("{roles}; {right}")).await;
+        let mut other = cluster.client("n1").await;
+        let show = "Q SELECT current_setting('deadlock_timeout'), current_user, current_setting('app.x', true)";
+        for set in [
+            "Q SET ROLE boss; SET deadlock_timeout = '3s'; RESET ROLE",
+            "Q BEGIN|Q SET LOCAL ROLE boss|Q SET deadlock_timeout = '3s'|Q COMMIT",
+            "Q SET ROLE boss|Q SET deadlock_timeout = '3s'|Q SET ROLE aide",
+        ] {
+            let mut twin = cluster.twin(&[]).await.unwrap();
+            twin.run(&format!("Q SET app.x = '$$'|{set}")).await.unwrap();
+            has(&other.run(show).await, "(1s,app,");
+            has(&twin.run(show).await.unwrap(), "(3s,");
+        }
+        let at_login = Raw::try_connect(cluster.port("n1"), &[("deadlock_timeout", "3s")]).await;
+        has(&at_login.err().unwrap(), "42501");
+    }
+}
+
 /// patroni 2134
 #[tokio::test]
 async fn a_reloaded_setting_of_the_server_does_not_become_the_clients() {

@@ -9,6 +9,13 @@ const SMALL_BYTES_MAX: usize = 2 << 20;
 /// A number of bytes, and how many of them are taken.
 #[derive(Debug)]
 pub struct Budget {
+    all: Account,
+    /// What clients keep while they are idle has half of it. So messages always find room, and the rest comes back soon.
+    lasting: Account,
+}
+
+#[derive(Debug)]
+struct Account {
     limit: usize,
     used: AtomicUsize,
 }
@@ -18,6 +25,7 @@ pub struct Budget {
 pub struct Share {
     budget: Option<Arc<Budget>>,
     bytes: usize,
+    is_lasting: bool,
 }
 
 /// The budget has no room for a share.
@@ -33,20 +41,44 @@ impl Budget {
     /// A budget of so many bytes.
     #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
-        let used = AtomicUsize::new(0);
-        Arc::new(Budget { limit, used })
+        let [all, lasting] = [limit, limit / 2].map(|limit| {
+            let used = AtomicUsize::new(0);
+            Account { limit, used }
+        });
+        Arc::new(Budget { all, lasting })
     }
 
     /// How many bytes are taken.
     pub fn used(&self) -> usize {
-        self.used.load(Relaxed)
+        self.all.used.load(Relaxed)
     }
 
     /// An empty share.
     #[must_use]
     pub fn share(self: &Arc<Self>) -> Share {
-        let budget = Some(Arc::clone(self));
-        Share { budget, bytes: 0 }
+        Share {
+            budget: Some(Arc::clone(self)),
+            bytes: 0,
+            is_lasting: false,
+        }
+    }
+}
+
+impl Account {
+    /// A share of `had` bytes grows.
+    fn take(&self, had: usize, wanted: usize) -> Result<(), Exhausted> {
+        let limit = self.limit - if wanted > SMALL_BYTES_MAX { self.limit / 8 } else { 0 };
+        let free = |used: usize| limit.saturating_sub(used - had);
+        let take = |used| (wanted <= free(used)).then(|| used - had + wanted);
+        let taken = self.used.fetch_update(Relaxed, Relaxed, take);
+        taken.map(drop).map_err(|used| Exhausted {
+            wanted,
+            free: free(used),
+        })
+    }
+
+    fn give_back(&self, bytes: usize) {
+        self.used.fetch_sub(bytes, Relaxed);
     }
 }
 
@@ -55,6 +87,14 @@ impl Share {
     #[must_use]
     pub fn another(&self) -> Share {
         self.budget.as_ref().map(Budget::share).unwrap_or_default()
+    }
+
+    /// The same, for what a client keeps while it is idle.
+    #[must_use]
+    pub fn lasting(&self) -> Share {
+        let mut share = self.another();
+        share.is_lasting = true;
+        share
     }
 
     /// Makes it at least this large.
@@ -66,14 +106,11 @@ impl Share {
         let Some(budget) = self.budget.as_ref().filter(|_| wanted > self.bytes) else {
             return Ok(());
         };
-        let limit = budget.limit - if wanted > SMALL_BYTES_MAX { budget.limit / 8 } else { 0 };
-        let free = |used: usize| limit.saturating_sub(used - self.bytes);
-        let take = |used| (wanted <= free(used)).then(|| used - self.bytes + wanted);
-        let taken = budget.used.fetch_update(Relaxed, Relaxed, take);
-        taken.map_err(|used| Exhausted {
-            wanted,
-            free: free(used),
-        })?;
+        budget.all.take(self.bytes, wanted)?;
+        if self.is_lasting {
+            let taken = budget.lasting.take(self.bytes, wanted);
+            taken.inspect_err(|_| budget.all.give_back(wanted - self.bytes))?;
+        }
         self.bytes = wanted;
         Ok(())
     }
@@ -82,7 +119,10 @@ impl Share {
     #[inline]
     pub fn shrink_to(&mut self, bytes: usize) {
         if let Some(budget) = self.budget.as_ref().filter(|_| bytes < self.bytes) {
-            budget.used.fetch_sub(self.bytes - bytes, Relaxed);
+            budget.all.give_back(self.bytes - bytes);
+            if self.is_lasting {
+                budget.lasting.give_back(self.bytes - bytes);
+            }
             self.bytes = bytes;
         }
     }

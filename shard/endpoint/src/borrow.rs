@@ -31,6 +31,13 @@ pub(crate) const FULL: &str = "end other sessions there, raise max_connections o
 
 type Route = (Arc<NodePools>, Arc<Pool>);
 
+/// What `PAUSE` does to a wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pause {
+    Holds,
+    Passes,
+}
+
 impl Session {
     /// The usual case, without a timer: the way is known, and a connection is idle.
     pub(crate) fn borrow_at_once(&mut self) -> Option<Checkout> {
@@ -70,6 +77,7 @@ impl Session {
             // The session ends: a client that went on after a failed BEGIN would commit each statement by itself.
             Some(Err(_)) => Err(self.end(&self.timed_out(failure))),
             None => {
+                // If no statement has failed, the session asks for a connection again.
                 self.endpoint.with_cache(|cache| self.relay.cancel_waiting(cache));
                 client.cancel_done();
                 Ok(None)
@@ -92,23 +100,22 @@ impl Session {
                 Some(cell) => cell,
                 None => Box::pin(self.await_cell(asked)).await?,
             };
-            let (node_pools, pool) = match self
-                .route
-                .as_ref()
-                .filter(|(it, pool)| access == Access::Write && it.cell == cell && !pool.is_closed())
-            {
-                Some(route) => route.clone(),
-                None => Box::pin(self.find(cell, plan, asked)).await?,
+            let known = self.route.as_ref();
+            let known = known.filter(|(it, pool)| access == Access::Write && it.cell == cell && !pool.is_closed());
+            let route = match known {
+                Some(route) => Some(route.clone()),
+                None => Box::pin(self.find_or_look_again(cell, plan, asked)).await?,
             };
+            let Some((node_pools, pool)) = route else { continue };
             self.is(Activity::Waiting(Some((node_pools.origin.node, access))), asked);
             if self.lacks_types(&node_pools) {
                 (self.route, *failure) = (None, Some(format!("{} has not told its types", node_pools.origin.node)));
                 sleep(RETRY_DELAY).await;
                 continue;
             }
-            // Such a first turn only greets the client, and cannot pin it.
-            let permit = if self.ungreeted.is_some() && self.pooling != Pooling::Session && self.next != Connection::Own
-            {
+            let permit = if self.only_greets() && lock(&self.endpoint.cells).paused {
+                Box::pin(pool.permit_only_for_login()).await
+            } else if self.only_greets() && self.pooling != Pooling::Session {
                 Box::pin(pool.permit_for_login()).await
             } else {
                 let received = &self.endpoint.metrics.port(self.client.who.port).received;
@@ -136,8 +143,31 @@ impl Session {
         }
     }
 
+    /// Such a first turn runs nothing, and cannot pin the client. So neither a full pool nor a pause holds it up.
+    fn only_greets(&self) -> bool {
+        self.ungreeted.is_some() && self.next != Connection::Own
+    }
+
+    /// `None` if another cell takes what needs no certain one now.
+    async fn find_or_look_again(
+        &mut self,
+        cell: CellName,
+        plan: Plan,
+        asked: Instant,
+    ) -> Result<Option<Route>, Problem> {
+        let (endpoint, before) = (Arc::clone(&self.endpoint), self.any_cell);
+        tokio::select! {
+            biased;
+            route = self.find(cell, plan, asked) => route.map(Some),
+            () = endpoint.watch(|cells| (cells.any != before).then_some(())) => {
+                self.follow_map();
+                Ok(None)
+            }
+        }
+    }
+
     async fn find(&mut self, cell: CellName, plan: Plan, asked: Instant) -> Result<Route, Problem> {
-        let access = plan.access();
+        let (access, only_greets) = (plan.access(), self.only_greets());
         self.is(Activity::Waiting(None), asked);
         let (endpoint, who, seats) = (&*self.endpoint, &self.client.who, &mut self.seats);
         let route = |node_pools: &Arc<NodePools>| {
@@ -149,21 +179,23 @@ impl Session {
                 ),
             )
         };
+        let pause = if only_greets { Pause::Passes } else { Pause::Holds };
+        let of_writes = |directory: &mut Directory| directory.writer.as_ref().map(route);
         if plan == Plan::Write {
             let writer = async {
                 let line = Arc::clone(&lock(&endpoint.cells).of(cell).line);
-                let _first = line.lock().await;
-                endpoint
-                    .until(cell, |directory| directory.writer.as_ref().map(route))
-                    .await
+                let _first = if only_greets { None } else { Some(line.lock().await) };
+                endpoint.until(cell, pause, of_writes).await
             };
             let received = &endpoint.metrics.port(who.port).received;
             let route = while_connected(&mut self.socket, &mut self.relay, received, writer).await?;
-            return Ok(self.route.insert(route).clone());
+            // Its first statement must not find a way past a pause.
+            self.route = (!only_greets).then(|| route.clone());
+            return Ok(route);
         }
         let of_writer = |directory: &mut Directory| directory.writing()?.general().map(route);
         if plan == Plan::ReadOnWriter {
-            return Ok(endpoint.until(cell, of_writer).await);
+            return Ok(endpoint.until(cell, pause, of_writer).await);
         }
         let floor = if endpoint.config().read_your_writes {
             endpoint.floor(cell, asked).await
@@ -176,7 +208,7 @@ impl Session {
             })?;
             Some((route(known.general()?), known.report.applied.covers_all(&floor)))
         };
-        let (chosen, is_current) = endpoint.until(cell, reader).await;
+        let (chosen, is_current) = endpoint.until(cell, pause, reader).await;
         let asked = async {
             timeout(
                 endpoint.config().failover_after,
@@ -187,7 +219,7 @@ impl Session {
         if is_current || matches!(asked.await, Ok(Ok(Answer::Whether(true)))) {
             return Ok(chosen.clone());
         }
-        Ok(endpoint.until(cell, of_writer).await)
+        Ok(endpoint.until(cell, pause, of_writer).await)
     }
 
     /// A session that keeps its connection to a reader waits before each transaction until that node is current.
@@ -271,9 +303,10 @@ impl Session {
 }
 
 impl Endpoint {
-    /// Waits until the directory has an answer, and the endpoint is not paused.
-    async fn until<T>(&self, cell: CellName, mut look: impl FnMut(&mut Directory) -> Option<T>) -> T {
-        self.watch(|cells| if cells.paused { None } else { look(cells.of(cell)) })
+    /// Waits until the directory has an answer.
+    async fn until<T>(&self, cell: CellName, pause: Pause, mut look: impl FnMut(&mut Directory) -> Option<T>) -> T {
+        let is_held = |cells: &Cells| cells.paused && pause == Pause::Holds;
+        self.watch(|cells| if is_held(cells) { None } else { look(cells.of(cell)) })
             .await
     }
 
@@ -296,7 +329,8 @@ impl Endpoint {
                 return Arc::clone(position);
             }
             let (node_pools, asked) = (
-                self.until(cell, |directory| directory.writer.clone()).await,
+                self.until(cell, Pause::Passes, |directory| directory.writer.clone())
+                    .await,
                 Instant::now(),
             );
             if let Some(Ok(Answer::Position(position))) = node_pools

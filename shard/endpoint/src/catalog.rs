@@ -151,7 +151,7 @@ impl Session {
 pub(crate) async fn follow(endpoint: Arc<Endpoint>) {
     let (copy, mut changed) = (&endpoint.catalog, endpoint.changed.subscribe());
     while changed.changed().await.is_ok() {
-        let Some((contact, report)) = lock(&endpoint.cells).main().informant() else {
+        let Some((contact, report)) = lock(&endpoint.cells).informant() else {
             continue;
         };
         let (wanted, began) = (Some((lock(&copy.state).changes, report.catalog)), Instant::now());

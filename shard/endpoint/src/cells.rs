@@ -5,17 +5,28 @@ use std::sync::Arc;
 
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_shard_map::Map;
+use synapse_shard_gate::Report;
+use synapse_shard_map::{Map, ShardSet};
+use tokio::time::Instant;
 
 use crate::contact::Contact;
 use crate::directory::{Directory, Known};
 use crate::node_pools::{Access, NodePools, PoolName};
+
+/// After so many times `failover-after` without a writer, `main` is away. Clients rather wait for a failover: a transaction that
+/// has begun in another cell cannot always go on in `main`.
+const AWAY: u32 = 3;
 
 pub(crate) struct Cells {
     config: EndpointSection,
     directories: BTreeMap<CellName, Directory>,
     /// `None` until a node has reported a second cell.
     pub(crate) map: Option<Arc<Map>>,
+    /// The cell for what needs no certain one: logins, the catalogue, and statements without rows of their own. All cells have
+    /// the same roles, schema and reference rows. It is `main`, unless that is away.
+    pub(crate) any: CellName,
+    /// When `main` last had a writer, or the endpoint has begun.
+    main_seen: Instant,
     /// Why there is no contact, by address.
     pub(crate) unreachable: BTreeMap<String, String>,
     pub(crate) paused: bool,
@@ -28,6 +39,8 @@ impl Cells {
             config,
             directories: BTreeMap::new(),
             map: None,
+            any: CellName::MAIN,
+            main_seen: Instant::now(),
             unreachable: BTreeMap::new(),
             paused: false,
             stopping: false,
@@ -46,9 +59,30 @@ impl Cells {
             .for_each(|it| it.config.clone_from(config));
     }
 
-    /// Roles and the catalogue are those of this cell.
-    pub(crate) fn main(&mut self) -> &mut Directory {
-        self.of(CellName::MAIN)
+    /// The node to ask about roles and the catalogue.
+    pub(crate) fn informant(&mut self) -> Option<(Arc<Contact>, Arc<Report>)> {
+        self.of(self.any).informant()
+    }
+
+    pub(crate) fn is_main_away(&self) -> bool {
+        self.main_seen.elapsed() > (self.config.failover_after * AWAY).min(self.config.wait_timeout / 2)
+    }
+
+    /// Returns whether [`Cells::any`] has changed.
+    pub(crate) fn review_any(&mut self) -> bool {
+        let main = self.of(CellName::MAIN);
+        if main.writer.is_some() || main.hands_over() {
+            self.main_seen = Instant::now();
+        }
+        // A cell without shards may not have been added, or no longer follows the others.
+        let added = self.map.iter().flat_map(|it| it.placements());
+        let added = added.filter(|it| it.serves != ShardSet::EMPTY).map(|it| it.cell);
+        let able = added.filter(|cell| self.directories.get(cell).is_some_and(|it| it.writer.is_some()));
+        let any = match self.is_main_away() {
+            true => able.min_by_key(|cell| *cell != self.any).unwrap_or(self.any),
+            false => CellName::MAIN,
+        };
+        std::mem::replace(&mut self.any, any) != any
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Directory> {

@@ -270,6 +270,11 @@ impl Directory {
         self.nodes.values().filter_map(|known| known.writer.clone())
     }
 
+    pub(crate) fn hands_over(&self) -> bool {
+        let mut gates = self.nodes.values().filter_map(|known| known.report.writer);
+        gates.any(|gate| gate.closing)
+    }
+
     pub(crate) fn writing(&self) -> Option<&Known> {
         self.nodes.get(&self.writer.as_ref()?.origin.node)
     }

@@ -63,7 +63,7 @@ pub struct Endpoint {
     pub(crate) configured: Mutex<Configured>,
     pub(crate) cluster: Cluster,
     pub(crate) cells: Mutex<Cells>,
-    /// Changes with their map; 0 without one.
+    /// Changes with their map, and with [`Cells::any`]; 0 without a map.
     pub(crate) map_version: AtomicU64,
     /// Changes with each report of a node.
     pub(crate) changed: watch::Sender<()>,
@@ -201,7 +201,7 @@ impl Endpoint {
     fn tell_load(&self) {
         let counts = Vec::from_iter(self.load.iter().map(|it| it.swap(0, Ordering::Relaxed)));
         if counts.iter().any(|it| *it > 0)
-            && let Some(writer) = lock(&self.cells).main().writing()
+            && let Some(writer) = lock(&self.cells).of(CellName::MAIN).writing()
         {
             writer.contact.tell(NodeRequest::Load(counts));
         }
@@ -227,11 +227,16 @@ impl Endpoint {
             self.catalog.want_routes();
             self.map_version.fetch_add(1, Ordering::Release);
         }
-        let main = cells.main();
-        if let Some((_, report)) = main.informant() {
+        let (has_changed, any) = (cells.review_any(), cells.any);
+        if has_changed {
+            tracing::info!(cell = %any, "the endpoint sends to this cell what needs no certain one");
+            self.map_version.fetch_add(1, Ordering::Release);
+        }
+        if let Some((_, report)) = cells.informant() {
             self.catalog.hear(&report);
         }
-        let mut announcements = main.nodes.values().filter_map(|known| known.report.announcement.0);
+        let nodes = cells.of(any).nodes.values();
+        let mut announcements = nodes.filter_map(|known| known.report.announcement.0);
         self.catalog.expect_code(announcements.any(|number| number != 0));
         self.changed.send_replace(());
     }
@@ -261,9 +266,14 @@ impl Endpoint {
         let paused = lock(&self.cells)
             .paused
             .then(|| "the endpoint is paused; hint: RESUME on its console".to_owned());
+        let any = Some(lock(&self.cells).any).filter(|it| !it.is_main());
+        let away = any.map(|cell| {
+            format!("the endpoint reaches no writer of cell main, and cell {cell} takes its logins; hint: start the nodes of main")
+        });
         let refusal = lock(&self.refusal).clone().filter(|(at, _)| at.elapsed() < TOLD_FOR);
         paused
             .into_iter()
+            .chain(away)
             .chain(self.reload_warning())
             .chain(refusal.map(|(at, what)| format!("{} s ago {what}", at.elapsed().as_secs())))
             .chain(lock(&self.tls).iter().flat_map(|tls| tls.warnings(SystemTime::now())))
@@ -294,6 +304,7 @@ impl Endpoint {
         } else {
             Access::Read
         };
-        (!cells.serves(CellName::MAIN, port) || cells.is_leaving()).then(|| cells.describe())
+        let any = cells.any;
+        (!cells.serves(any, port) || cells.is_leaving()).then(|| cells.describe())
     }
 }

@@ -208,7 +208,7 @@ impl Login<'_> {
         }
         let found = timeout(
             config.wait_timeout.min(config.failover_after * FAILOVER),
-            look_up(endpoint, cell, name, (!is_console && !records).then_some(port)),
+            look_up(endpoint, startup.cell, name, (!is_console && !records).then_some(port)),
         )
         .await;
         let (report, role) = found.map_err(|_| not_now("this endpoint reaches no node that can serve it"))?;
@@ -303,18 +303,22 @@ pub(crate) fn permitted(name: &str, role: Option<Role>, database: &str) -> Resul
 }
 
 /// The role and the node that has told of it, once `port` has a node. Nothing is cached, so a changed password counts at once.
-/// The node is one of `main`, so a role is the same for all its clients.
-async fn look_up(endpoint: &Endpoint, cell: CellName, name: &str, port: Option<Access>) -> (Arc<Report>, Option<Role>) {
+/// All clients ask the same cell, so a role is the same for them. Only while that has no node does a client's own cell answer.
+async fn look_up(
+    endpoint: &Endpoint,
+    own: Option<CellName>,
+    name: &str,
+    port: Option<Access>,
+) -> (Arc<Report>, Option<Role>) {
     loop {
         let informant = {
             let mut cells = lock(&endpoint.cells);
-            let is_ready = cells.paused || port.is_none_or(|port| cells.serves(cell, port));
-            let directory = cells.main();
-            let moves = directory
-                .nodes
-                .values()
-                .any(|known| known.report.writer.is_some_and(|gate| gate.closing));
-            directory.informant().filter(|_| is_ready || moves)
+            let (any, own_answers) = (cells.any, cells.is_main_away());
+            let is_ready = cells.paused || port.is_none_or(|port| cells.serves(own.unwrap_or(any), port));
+            let is_ready = is_ready || cells.of(any).hands_over();
+            let informant = cells.informant();
+            let informant = informant.or_else(|| cells.of(own.filter(|_| own_answers)?).informant());
+            informant.filter(|_| is_ready)
         };
         if let Some((contact, report)) = informant
             && let Ok(Ok(Answer::Role(role))) = timeout(

@@ -20,17 +20,19 @@ impl Session {
     #[inline]
     pub(crate) fn follow_map(&mut self) {
         let version = self.endpoint.map_version.load(Ordering::Acquire);
-        if std::mem::replace(&mut self.map_version, version) != version
-            && let Some(map) = lock(&self.endpoint.cells).map.clone().filter(|_| self.cell.is_none())
-        {
-            self.relay.follow_map(map);
+        if std::mem::replace(&mut self.map_version, version) != version {
+            let cells = lock(&self.endpoint.cells);
+            self.any_cell = cells.any;
+            if let Some(map) = cells.map.clone().filter(|_| self.cell.is_none()) {
+                self.relay.follow_map(map);
+            }
         }
     }
 
     /// `None` while no cell is known to take its transaction.
     pub(crate) fn next_cell(&mut self) -> Option<CellName> {
         self.follow_map();
-        self.cell.or_else(|| self.relay.cell())
+        self.cell.or_else(|| self.relay.cell(self.any_cell))
     }
 
     pub(crate) async fn await_cell(&mut self, asked: Instant) -> Result<CellName, Problem> {

@@ -50,6 +50,8 @@ pub(crate) struct Session {
     pub(crate) seats: BTreeMap<CellName, Option<Seat>>,
     /// The cell that it has asked for. It then routes nothing.
     pub(crate) cell: Option<CellName>,
+    /// Where its transactions begin that need no certain cell.
+    pub(crate) any_cell: CellName,
     /// That of the map that its relay has.
     pub(crate) map_version: u64,
     /// Those of the node of its last transaction.
@@ -157,6 +159,7 @@ impl Session {
             route: None,
             seats: BTreeMap::new(),
             cell: startup.cell,
+            any_cell: CellName::MAIN,
             map_version: 0,
             types: None,
             span: None,
@@ -224,11 +227,13 @@ impl Session {
                 Event::Step(Step::Idle) => {
                     let now = now();
                     self.ended(&checkout, now - began);
-                    if self.pooling != Pooling::Session && !checkout.server.backend.is_pinned() {
+                    let is_lent = self.pooling != Pooling::Session || checkout.permit.is_for_login();
+                    if is_lent && !checkout.server.backend.is_pinned() {
                         checkout.permit.give_back(checkout.server, now);
                         self.is(Activity::Idle, now);
                         return Ok(());
                     }
+                    self.relay.forget_cancel();
                     self.follow_types(&checkout.node_pools);
                     self.is(checkout.activity(), now);
                     continue;

@@ -18,7 +18,7 @@ impl Endpoint {
         if let Some(client) = self.clients.find(pid, secret) {
             return client.cancel().await;
         }
-        let Some((contact, _)) = lock(&self.cells).main().informant() else {
+        let Some((contact, _)) = lock(&self.cells).informant() else {
             return;
         };
         let mut cancelled = self.cancelled.subscribe();

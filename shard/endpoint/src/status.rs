@@ -1,6 +1,5 @@
 //! What an endpoint tells load balancers and the status.
 
-use synapse_engine_identity::CellName;
 use synapse_engine_local::endpoint_status::{EndpointStatus, PortStatus};
 
 use crate::clients::{Activity, Seen};
@@ -64,7 +63,7 @@ impl Endpoint {
         it
     }
 
-    /// Only `main` counts: another cell that is down is down for all endpoints, and the rest can still be used.
+    /// Only the cell that takes logins counts: one that is down is down for all endpoints, and the rest can still be used.
     fn why_not_served(&self, port: Access) -> Option<String> {
         if !self.has_port(port) {
             return Some(format!("the endpoint has no {} port", port.name()));
@@ -76,7 +75,8 @@ impl Endpoint {
             port
         };
         let mut cells = lock(&self.cells);
-        let serves = cells.serves(CellName::MAIN, needed) && !cells.is_leaving();
+        let any = cells.any;
+        let serves = cells.serves(any, needed) && !cells.is_leaving();
         (!serves).then(|| format!("the endpoint has no node for its clients: {}", cells.describe()))
     }
 

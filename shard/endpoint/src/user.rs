@@ -74,7 +74,7 @@ impl Session {
     /// After a server has refused it: how its role has changed since it signed in, if it has.
     pub(crate) async fn change_of_role(&mut self) -> Option<Problem> {
         let (endpoint, name) = (&self.endpoint, &*self.client.who.role);
-        let (contact, report) = lock(&endpoint.cells).main().informant()?;
+        let (contact, report) = lock(&endpoint.cells).informant()?;
         let asked = contact.ask(NodeRequest::Role(name.to_owned()));
         let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config().failover_after, asked).await else {
             return None;

@@ -68,6 +68,14 @@ impl Pool {
         })
     }
 
+    /// Waits for the one that is kept for logins. Its connection is closed afterwards.
+    pub async fn permit_only_for_login(self: Arc<Self>) -> Option<Permit> {
+        Some(Permit {
+            permit: Arc::clone(&self.login).acquire_owned().await.ok()?,
+            pool: self,
+        })
+    }
+
     /// A place, if one is free and nobody waits.
     #[must_use]
     pub fn free_permit(self: &Arc<Self>) -> Option<Permit> {
@@ -123,7 +131,9 @@ impl Pool {
 }
 
 impl Permit {
-    fn is_for_login(&self) -> bool {
+    /// Whether its connection only checks a new client's parameters.
+    #[must_use]
+    pub fn is_for_login(&self) -> bool {
         Arc::ptr_eq(self.permit.semaphore(), &self.pool.login)
     }
 

@@ -60,6 +60,7 @@ mod statements;
 mod tenants;
 mod types;
 mod unroutable;
+mod waiting;
 pub mod wire;
 
 pub use across::{Across, Outcome, PLAN_FOR_ROWS, Rest};

@@ -1,6 +1,6 @@
 //! What becomes of a session when its server connection is lost.
 
-use synapse_shard_classify::{Cache, Effect, SessionEffect};
+use synapse_shard_classify::{Cache, Effect};
 
 use crate::commit::Commit;
 use crate::names::Names;
@@ -132,31 +132,6 @@ impl Relay {
     /// A cancel request of the client goes to the server.
     pub fn cancels(&mut self) {
         self.exchange.quorum = self.exchange.quorum.max(QuorumWait::Cancelled);
-    }
-
-    /// The client cancels while it waits for a connection. If it was opening a transaction block, the block is open and has
-    /// failed. Otherwise the statements that it has sent behind `BEGIN` would each commit.
-    pub fn cancel_waiting(&mut self, cache: &mut Cache) {
-        let mut begins = false;
-        for message in Request::all(&self.input[self.cursor..]).filter(|_| !self.output.is_repeating()) {
-            let verdict = verdict(message, &mut self.names, cache, self.lexing);
-            begins |= verdict.is_some_and(|it| it.session_effects.contains(&SessionEffect::Begins));
-            if begins && matches!(message.tag, FromClient::Query | FromClient::Execute) && self.status == Status::Idle {
-                self.status = Status::InBlock;
-            }
-            if matches!(message.tag, FromClient::Query | FromClient::Sync) {
-                break;
-            }
-        }
-        self.answer_lone_begin(cache);
-        self.fail(Problem::new("57014", "canceling statement due to user request"));
-    }
-
-    /// Drivers do not expect `BEGIN` to fail, and would not roll back. The next statement gets the error, as on a server.
-    fn answer_lone_begin(&mut self, cache: &mut Cache) {
-        if self.status == Status::InBlock && self.complete_lone_begin(cache) {
-            self.finish(Status::InBlock);
-        }
     }
 
     /// If the next message is only `BEGIN`, the client gets its command tag.

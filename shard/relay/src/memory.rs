@@ -13,26 +13,31 @@ const OWN_BYTES: usize = 16 << 10;
 const NAME_BYTES: usize = 128;
 
 impl Relay {
-    /// What it needs beyond its own memory, with so many bytes of messages.
-    fn needed(&self, input: usize) -> usize {
+    /// What it needs beyond its own memory: for its names and settings, and for so many bytes of messages.
+    fn needed(&self, input: usize) -> (usize, usize) {
         let kept = self.names.count() * NAME_BYTES + self.settings.bytes;
-        (input.max(self.names.unnamed_bytes()) + kept).saturating_sub(OWN_BYTES)
+        let messages = input.max(self.names.unnamed_bytes()) + kept.min(OWN_BYTES);
+        (kept.saturating_sub(OWN_BYTES), messages.saturating_sub(OWN_BYTES))
     }
 
     /// Makes room for the message at the cursor, of which only the header may have come.
     pub(crate) fn reserve(&mut self, size: usize) -> Result<(), Exhausted> {
-        self.memory.grow_to(self.needed(self.cursor + size))
+        let (kept, messages) = self.needed(self.cursor + size);
+        self.lasting_memory.grow_to(kept)?;
+        self.memory.grow_to(messages)
     }
 
     /// An exchange is over, and the server has taken its messages.
     pub(crate) fn release_memory(&mut self) {
-        self.memory.shrink_to(self.needed(self.input.len()));
+        let (kept, messages) = self.needed(self.input.len());
+        self.lasting_memory.shrink_to(kept);
+        self.memory.shrink_to(messages);
     }
 
     /// A statement counts once, however many clients have prepared it.
     pub(crate) fn reserve_for(&self, statement: &Statement) -> Result<(), Exhausted> {
         if statement.memory.get().is_none() {
-            let mut share = self.memory.another();
+            let mut share = self.memory.lasting();
             share.grow_to(statement.definition.len() + NAME_BYTES)?;
             statement.memory.get_or_init(|| Arc::new(share));
         }
@@ -50,5 +55,5 @@ pub(crate) fn out_of_memory(Exhausted { wanted, free }: Exhausted) -> Problem {
         wanted.div_ceil(1024),
         free / 1024
     ))
-    .hint("Try again, send large data with COPY, or raise [endpoint] client-memory.")
+    .hint("Try again, send large data with COPY, or raise [endpoint] client-memory. Prepared statements and settings have half of it.")
 }

@@ -67,6 +67,8 @@ pub struct Relay {
     pub(crate) interrupted: Option<Box<Interrupted>>,
     /// The answer to the next exchange.
     pub(crate) failure: Option<Box<Problem>>,
+    /// Whether a cancel request has passed over a `SET`, and is meant for the statement behind it.
+    pub(crate) is_cancel_due: bool,
     pub(crate) step: Option<Step>,
     pub(crate) exchanges: u64,
     /// How many of its statements may have drawn from a sequence.
@@ -74,6 +76,7 @@ pub struct Relay {
     pub(crate) last_values: LastValues,
     pub(crate) has_defined_code: bool,
     pub(crate) memory: Share,
+    pub(crate) lasting_memory: Share,
     /// `None` unless it routes its transactions to several cells.
     pub(crate) map: Option<Arc<Map>>,
     /// What the last transaction has needed that may have drawn from a sequence.
@@ -143,6 +146,7 @@ impl Relay {
             settings: startup.clone(),
             startup,
             exchange,
+            lasting_memory: memory.lasting(),
             memory,
             ..Relay::default()
         }
@@ -248,6 +252,7 @@ impl Relay {
                 return Need::End;
             }
             let Some(message) = Request::first(&self.input[self.cursor..]) else {
+                self.forget_cancel();
                 return Need::Input;
             };
             let (tag, size) = (message.tag, message.size());
@@ -260,6 +265,7 @@ impl Relay {
                 _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
                 FromClient::Parse if self.prepares_begin(cache) => {}
                 FromClient::Query if self.defers_begin(cache) => {}
+                _ if self.is_cancel_due && self.cancel_waiting(cache) => {}
                 _ => {
                     self.choose_cell(cache);
                     return Need::Server;

@@ -128,19 +128,20 @@ impl Relay {
         self.map = Some(map);
     }
 
-    /// The cell for its next turn. `None` until the map has changed.
-    pub fn cell(&mut self) -> Option<CellName> {
+    /// The cell for its next turn, which is `any` if all would do. `None` until the map has changed.
+    pub fn cell(&mut self, any: CellName) -> Option<CellName> {
         let (Some(map), Some(routing)) = (&self.map, &mut self.transaction.routing) else {
-            return Some(CellName::MAIN);
+            return Some(any);
         };
         match map.find(routing.needs) {
             _ if routing.refusal == Refusal::Known && routing.is_switching(map) => None,
             _ if map.find(routing.wanted) == Found::Unknown => None,
+            Found::Cell(_) if routing.needs.is_empty() => Some(any),
             Found::Cell(cell) => Some(cell),
             // A move has parted its keys. The repeat finds their cells one by one.
             Found::Several(..) => {
                 routing.needs = Needs::default();
-                Some(CellName::MAIN)
+                Some(any)
             }
             Found::Unknown => None,
         }
@@ -206,10 +207,9 @@ impl Relay {
         for (at, message) in Request::all(&self.input[self.cursor..]).enumerate() {
             let (first, rest) = text(message.body);
             let of = |verdict: &Verdict, arguments: Arguments<'_>| {
-                let needs = verdict
-                    .route
-                    .as_ref()
-                    .map(|it| arguments.needs(it, is_utf8).0 | path.needs(it))?;
+                // An outdated route names `main`, which may be away. The turn waits for the catalogue wherever it begins.
+                let route = verdict.route.as_ref().filter(|it| !it.is_outdated);
+                let needs = route.map(|it| arguments.needs(it, is_utf8).0 | path.needs(it))?;
                 Some(if reads_last_value(verdict) && needs.is_empty() {
                     drawn_with
                 } else {

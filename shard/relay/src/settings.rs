@@ -1,6 +1,6 @@
 //! Settings of a session, and the SQL that puts them in force or reads them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 
@@ -93,60 +93,65 @@ impl Settings {
 
     /// Puts these in force.
     pub(crate) fn calls(&self) -> String {
-        Setters::default().calls(self)
+        self.calls_for(false)
     }
 
     /// The same until the end of the transaction.
     pub(crate) fn local_calls(&self) -> String {
-        Setters::default().calls_for(self, true)
+        self.calls_for(true)
+    }
+
+    fn calls_for(&self, is_local: bool) -> String {
+        let mut ordered: Vec<_> = self.iter().collect();
+        ordered.sort_by_key(|(name, _)| ROLES.iter().position(|role| role == name));
+        let call = |(name, value): (&str, &[u8])| {
+            let [name, value] = [name.as_bytes(), value].map(literal);
+            format!("pg_catalog.set_config({name}, {value}, {is_local})")
+        };
+        format!("SELECT {}", Vec::from_iter(ordered.into_iter().map(call)).join(", "))
     }
 }
 
-/// The roles under which a client has changed its settings. Its login role may lack the right to some of them.
+/// The settings that a client has changed itself. It may have done so under another role, and its login role may lack the right.
 #[derive(Debug, Default)]
 pub(crate) struct Setters {
-    roles: BTreeMap<String, Vec<u8>>,
+    changed: BTreeSet<String>,
     are_needed: bool,
 }
 
 impl Setters {
-    pub(crate) fn note(&mut self, setting: &str, role: Option<&[u8]>) {
-        match role.filter(|_| !ROLES.contains(&setting)) {
-            Some(role) => self.roles.insert(setting.to_owned(), role.to_vec()),
-            None => self.roles.remove(setting),
-        };
+    pub(crate) fn note(&mut self, settings: &Settings, startup: &Settings) {
+        let names = settings.beyond(startup).map(|(name, _)| name);
+        self.changed = names.filter(|it| !ROLES.contains(it)).map(String::from).collect();
     }
 
     /// Returns whether [`Setters::calls`] tries something new from now on.
     pub(crate) fn begin_to_use(&mut self) -> bool {
-        !self.roles.is_empty() && !std::mem::replace(&mut self.are_needed, true)
+        !self.changed.is_empty() && !std::mem::replace(&mut self.are_needed, true)
     }
 
     /// Puts these settings in force.
     pub(crate) fn calls(&self, settings: &Settings) -> String {
-        self.calls_for(settings, false)
+        if !self.are_needed {
+            return settings.calls();
+        }
+        let (own, others): (Vec<_>, Vec<_>) = settings.iter().partition(|(name, _)| self.changed.contains(*name));
+        let own = own.into_iter().map(|(name, value)| set_as_any_role(name, value));
+        own.chain([Settings::from_iter(others).calls()]).collect()
     }
+}
 
-    fn calls_for(&self, settings: &Settings, is_local: bool) -> String {
-        let mut ordered: Vec<_> = settings.iter().collect();
-        ordered.sort_by_key(|(name, _)| ROLES.iter().position(|role| role == name));
-        let set = |name: &str, value: &str| {
-            format!(
-                "pg_catalog.set_config({}, {value}, {is_local})",
-                literal(name.as_bytes())
-            )
-        };
-        let call = |(name, value)| match self.roles.get(name).filter(|_| self.are_needed) {
-            Some(role) => [
-                set("role", &literal(role)),
-                set(name, &literal(value)),
-                set("role", "NULL"),
-            ]
-            .join(", "),
-            None => set(name, &literal(value)),
-        };
-        format!("SELECT {}", Vec::from_iter(ordered.into_iter().map(call)).join(", "))
-    }
+/// Tries each role that the client could take itself. If none may, the error is that of its login role.
+fn set_as_any_role(name: &str, value: &[u8]) -> String {
+    let [name, value] = [name.as_bytes(), value].map(encoded);
+    let set = format!("PERFORM pg_catalog.set_config({name}, {value}, false);");
+    format!(
+        "DO $$ DECLARE v_role pg_catalog.name; BEGIN \
+         FOR v_role IN SELECT rolname FROM pg_catalog.pg_roles WHERE pg_catalog.pg_has_role(session_user, oid, 'MEMBER') \
+                        ORDER BY rolname OPERATOR(pg_catalog.<>) session_user LOOP BEGIN \
+           PERFORM pg_catalog.set_config('role', v_role, false); {set} PERFORM pg_catalog.set_config('role', NULL, false); RETURN; \
+         EXCEPTION WHEN insufficient_privilege THEN NULL; END; END LOOP; {set} END $$; "
+    )
 }
 
 /// An expression for a text. It means the same in every encoding, and with every `standard_conforming_strings`.
@@ -157,6 +162,11 @@ pub(crate) fn literal(text: &[u8]) -> String {
     {
         return format!("'{}'", String::from_utf8_lossy(text));
     }
+    encoded(text)
+}
+
+/// The same without any character of the text.
+fn encoded(text: &[u8]) -> String {
     let hex: String = text.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("pg_catalog.convert_from(pg_catalog.decode('{hex}', 'hex'), 'UTF8')")
 }

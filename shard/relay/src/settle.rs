@@ -409,8 +409,6 @@ impl Binding<'_> {
             backend.pin = if holds == "t" { Pin::Held } else { Pin::Free };
         }
         backend.inspection.take_if(|_| backend.pin == Pin::Free);
-        let role = |settings: &Settings| settings.get("role").filter(|role| *role != b"none").map(<[u8]>::to_vec);
-        let role_before = role(&backend.settings);
         for ((name, change), value) in relay.transaction.changes.iter().zip(values) {
             match value.and_then(from_hex) {
                 Some(value) if *change != Change::Reset || relay.transaction.undone => {
@@ -419,15 +417,12 @@ impl Binding<'_> {
                 Some(_) | None => drop(backend.settings.take(name)),
             }
         }
-        let role = role(&backend.settings).or(role_before);
-        for name in relay.transaction.changes.keys() {
-            relay.setters.note(name, role.as_deref());
-        }
         relay.settings = relay.startup.clone();
         backend
             .settings
             .iter()
             .for_each(|(name, value)| relay.settings.set(name, value));
+        relay.setters.note(&relay.settings, &relay.startup);
     }
 
     pub(crate) fn finish_if_settled(&mut self) {

@@ -100,11 +100,19 @@ impl Console<'_> {
         pools
     }
 
+    /// PgBouncer's exporters tell rows apart by database and user alone.
+    fn database_of(&self, ports: &[Access]) -> String {
+        match ports {
+            [Access::Read] => format!("{}/reader", self.database),
+            _ => self.database.to_owned(),
+        }
+    }
+
     fn pools(&self) -> Table {
         let config = self.endpoint.config();
         let rows = self.uses().into_iter().map(|((port, role), it)| {
             row![
-                self.database,
+                self.database_of(&[port]),
                 role,
                 port.name(),
                 it.clients - it.waiting,
@@ -191,7 +199,7 @@ impl Console<'_> {
             let (queries, time) = (sum(|it| it.queries.get()), sum(|it| it.transactions.micros.get()));
             let name = if let [port] = ports { port.name() } else { "both" };
             row![
-                self.database,
+                self.database_of(ports),
                 name,
                 sum(|it| it.transactions.count()),
                 queries,
