@@ -1,6 +1,6 @@
 //! Tables whose definition changes while the daemons run and rows are being replicated.
 
-use crate::cluster::{Cluster, MIXED, Server};
+use crate::cluster::{Cluster, MIXED, Server, What};
 
 /// A cluster with a table `t` of this definition and one row. Every daemon knows the table.
 async fn replicating(definition: &str, row: &str) -> Cluster {
@@ -224,6 +224,53 @@ async fn a_policy_leaves_a_table_with_a_virtual_column_writable() {
             .await;
         cluster.equal(&["t"]).await;
     }
+}
+
+#[tokio::test]
+async fn rows_that_are_on_their_way_follow_a_renamed_column() {
+    let mut cluster = known("id int PRIMARY KEY, v int, w int", "1, 1, 1").await;
+    let rows = "SELECT string_agg(concat(t.*), ' ' ORDER BY k) FROM t";
+    cluster.hold_all().await;
+    // The later write wins, under whichever name each was made.
+    for (node, sql) in [
+        (
+            "n1",
+            "INSERT INTO t VALUES (2, 2, 2), (3, 3, 3); UPDATE t SET v = 10 WHERE id = 1",
+        ),
+        (
+            "n2",
+            "INSERT INTO t VALUES (2, 20, 20); ALTER TABLE t RENAME v TO x; INSERT INTO t VALUES (4, 4, 4)",
+        ),
+        ("n2", "UPDATE t SET x = 11 WHERE id = 1"),
+        ("n1", "INSERT INTO t VALUES (4, 40, 40)"),
+        ("n1", "ALTER TABLE t RENAME v TO x"),
+    ] {
+        cluster.sql(node, sql).await;
+    }
+    cluster
+        .sql_all("ALTER TABLE t RENAME x TO y; ALTER TABLE t RENAME id TO k")
+        .await;
+    cluster.resume_all().await;
+    cluster.equal(&["t"]).await;
+    assert_eq!(
+        cluster.value("n1", rows).await.unwrap(),
+        "(1,11,1) (2,20,20) (3,3,3) (4,40,40)"
+    );
+
+    // The same for a daemon that has not seen the rename, and a column that is dropped afterwards.
+    cluster.stop("n2", What::Engine).await;
+    cluster.sql("n2", "INSERT INTO t VALUES (5, 5, 5), (6, 6, 6)").await;
+    cluster.sql("n1", "INSERT INTO t VALUES (5, 50, 50)").await;
+    cluster.sql("n2", "UPDATE t SET y = 12 WHERE k = 1").await;
+    cluster
+        .sql_all("ALTER TABLE t RENAME y TO z; ALTER TABLE t RENAME w TO old; ALTER TABLE t DROP old")
+        .await;
+    cluster.start_again("n2", What::Engine).await;
+    cluster.equal(&["t"]).await;
+    assert_eq!(
+        cluster.value("n1", rows).await.unwrap(),
+        "(1,12) (2,20) (3,3) (4,40) (5,50) (6,6)"
+    );
 }
 
 #[tokio::test]

@@ -403,12 +403,20 @@ pub enum Among {
 /// A table, or a column of it, that was dropped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dropped {
-    /// `None` if the whole table was dropped.
+    /// `None` if the whole table was dropped. See also [`Dropped::rename`].
     pub column: Option<String>,
     /// Transactions of this node with an earlier position wrote to the table or column that was dropped.
     pub lsn: Lsn,
     /// The transaction that dropped it. Its own writes were to the dropped table or column too.
     pub xid: Xid,
+}
+
+impl Dropped {
+    /// The old and the new name, if the column was only renamed. A NUL stands between them, so an earlier version finds no
+    /// such column.
+    pub fn rename(&self) -> Option<(&str, &str)> {
+        self.column.as_deref()?.split_once('\0')
+    }
 }
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {

@@ -7,7 +7,9 @@ use futures_util::future::BoxFuture;
 use synapse_engine_change::Relation;
 use synapse_engine_identity::{ColumnId, TableId};
 use synapse_engine_plan::{Constrained, KeyClass, Owner, Table, TableColumn, Tables};
-use synapse_engine_setup::{Catalog, Fingerprint, Generated, IdentityColumn, Key, Pattern, ReplicaIdentity};
+use synapse_engine_setup::{
+    Catalog, Fingerprint, FormerNames, Generated, IdentityColumn, Key, Pattern, ReplicaIdentity,
+};
 use synapse_wal_types::PgTimestamp;
 use tokio_postgres::Client;
 
@@ -20,6 +22,8 @@ use crate::sql;
 #[derive(Debug, Default)]
 pub struct TableIds {
     tables: HashMap<(String, String), (TableId, Vec<String>)>,
+    /// The numbers of the columns that were renamed on this node alone, by their table and their `attnum`.
+    renamed: HashMap<(TableId, u32, i16), usize>,
 }
 
 impl TableIds {
@@ -28,6 +32,34 @@ impl TableIds {
         self.tables
             .entry((schema.to_owned(), name.to_owned()))
             .or_insert_with(|| (TableId(next), Vec::new()))
+    }
+
+    /// A renamed column keeps its number, so that writes under both names meet in the registers.
+    fn follow_renames(&mut self, table: &synapse_engine_setup::Table, former: &FormerNames) {
+        let mut renamed = std::mem::take(&mut self.renamed);
+        let (id, names) = self.table(&table.schema, &table.name);
+        for column in &table.columns {
+            let place = (*id, table.oid.0, column.attnum);
+            let number = match (renamed.get(&place), former.get(&(table.oid.0, column.attnum))) {
+                (Some(number), _) => *number,
+                (None, Some(before)) => {
+                    let own = before.iter().filter(|name| table.column(name).is_none());
+                    let mut own = own.chain([&column.name]);
+                    own.find_map(|name| names.iter().position(|it| it == name))
+                        .unwrap_or(names.len())
+                }
+                (None, None) => continue,
+            };
+            names.resize(names.len().max(number + 1), String::new());
+            // No column has the empty name.
+            names
+                .iter_mut()
+                .filter(|it| **it == column.name)
+                .for_each(String::clear);
+            names[number].clone_from(&column.name);
+            renamed.insert(place, number);
+        }
+        self.renamed = renamed;
     }
 }
 
@@ -77,9 +109,13 @@ pub struct TableCatalog {
 impl TableCatalog {
     /// The tables of a catalogue that was read.
     pub fn new(catalog: Catalog, numbers: &Mutex<TableIds>) -> Self {
+        TableCatalog::with(catalog, &FormerNames::new(), numbers)
+    }
+
+    fn with(catalog: Catalog, former: &FormerNames, numbers: &Mutex<TableIds>) -> Self {
         let mut numbers = numbers.lock().expect("nothing panics while it holds the numbers");
         let tables = catalog.tables.iter().map(|table| {
-            let known = Arc::new(known(table, &mut numbers));
+            let known = Arc::new(known(table, former, &mut numbers));
             ((table.schema.clone(), table.name.clone()), known)
         });
         let tables: HashMap<_, _> = tables.collect();
@@ -101,7 +137,8 @@ impl TableCatalog {
         Box::pin(async move {
             let catalog = synapse_engine_setup::catalog(client, exclude).await?;
             let dropped = synapse_engine_setup::dropped_tables(client).await?;
-            let mut directory = TableCatalog::new(catalog, numbers);
+            let former = synapse_engine_setup::former_names(client).await?;
+            let mut directory = TableCatalog::with(catalog, &former, numbers);
             let made_anew = dropped.into_iter().filter_map(|dropped| {
                 let table = (dropped.schema, dropped.name);
                 let made = MadeAnew {
@@ -197,6 +234,7 @@ pub fn from_relation(relation: &Relation, numbers: &Mutex<TableIds>) -> Table {
             identity_always: false,
             writable: found.is_some(),
             dropped: found.is_none(),
+            formerly: Vec::new(),
         }
     });
     let columns: Vec<TableColumn> = columns.collect();
@@ -216,14 +254,15 @@ pub fn from_relation(relation: &Relation, numbers: &Mutex<TableIds>) -> Table {
     }
 }
 
-fn known(table: &synapse_engine_setup::Table, numbers: &mut TableIds) -> Table {
+fn known(table: &synapse_engine_setup::Table, former: &FormerNames, numbers: &mut TableIds) -> Table {
+    numbers.follow_renames(table, former);
     let (id, names) = numbers.table(&table.schema, &table.name);
     for column in &table.columns {
         if !names.contains(&column.name) {
             names.push(column.name.clone());
         }
     }
-    let columns: Vec<TableColumn> = names.iter().map(|name| column_of(table, name)).collect();
+    let columns: Vec<TableColumn> = names.iter().map(|name| column_of(table, name, former)).collect();
     // A deferrable key does not identify a row: two rows may have the same one for a while.
     let primary_key = table.primary_key.as_ref().filter(|key| !key.deferrable);
     let key = match table.replica_identity {
@@ -275,8 +314,9 @@ fn constrained(table: &synapse_engine_setup::Table, key: Option<&Key>) -> Constr
     })
 }
 
-fn column_of(table: &synapse_engine_setup::Table, name: &str) -> TableColumn {
+fn column_of(table: &synapse_engine_setup::Table, name: &str, former: &FormerNames) -> TableColumn {
     let found = table.column(name);
+    let formerly = found.and_then(|column| former.get(&(table.oid.0, column.attnum)));
     TableColumn {
         name: name.to_owned(),
         type_sql: found.map_or_else(|| "text".to_owned(), |c| c.type_name.clone()),
@@ -284,6 +324,7 @@ fn column_of(table: &synapse_engine_setup::Table, name: &str) -> TableColumn {
         identity_always: found.is_some_and(|c| c.identity == IdentityColumn::Always),
         writable: found.is_some_and(|c| c.generated == Generated::No),
         dropped: found.is_none(),
+        formerly: formerly.cloned().unwrap_or_default(),
     }
 }
 

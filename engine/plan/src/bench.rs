@@ -36,6 +36,7 @@ pub(crate) fn table(id: u32, name: &str, columns: &[&str]) -> Table {
         identity_always: false,
         writable: true,
         dropped: false,
+        formerly: Vec::new(),
     };
     let key = columns
         .iter()

@@ -25,6 +25,11 @@ pub trait Tables {
         DroppedTable::No
     }
 
+    /// Whether the origin gave a column this new name after this transaction, as this node has.
+    fn renamed(&self, _relation: &Relation, _old_and_new: (&str, &str), _origin: Origin, _txn: &Transaction) -> bool {
+        false
+    }
+
     /// The conflict policy that a change sets, if it sets one.
     fn policy(&self, _change: &Change<'_>) -> Option<PolicySet> {
         None
@@ -227,15 +232,20 @@ impl<'a> Builder<'a> {
             let (schema, table, on) = names();
             return Err(Error::MissingTable { schema, table, on });
         };
-        let left_out = Cell::new(false);
-        let mapping = Mapping::without(relation, &table, |column| {
-            let dropped = tables.gone(relation, Some(column), origin, txn) == DroppedTable::Yes;
-            left_out.set(left_out.get() || dropped);
-            dropped
-        })?;
-        // A column that was dropped after this transaction may exist again in the next one, so this mapping is not
-        // kept.
-        if !left_out.get() {
+        let is_outdated = Cell::new(false);
+        let note = |has_changed: bool| {
+            is_outdated.set(is_outdated.get() || has_changed);
+            has_changed
+        };
+        let mapping = Mapping::without(
+            relation,
+            &table,
+            |column| note(tables.gone(relation, Some(column), origin, txn) == DroppedTable::Yes),
+            |old, new| note(tables.renamed(relation, (old, new), origin, txn)),
+        )?;
+        // A column that was dropped or renamed after this transaction may exist again in the next one, so this mapping
+        // is not kept.
+        if !is_outdated.get() {
             self.mappings.insert(Arc::as_ptr(relation).addr(), mapping.clone());
         }
         Ok(Some(mapping))

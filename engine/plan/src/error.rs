@@ -31,7 +31,9 @@ pub enum Error {
         on: String,
     },
     /// The table has no such column here.
-    #[error("table {schema}.{table} has no column {column:?} here; hint: add it; it is then retried automatically")]
+    #[error(
+        "table {schema}.{table} has no column {column:?} here; hint: add it, or make the rename on both nodes; it is then retried automatically"
+    )]
     MissingColumn {
         /// Schema of the table.
         schema: String,

@@ -23,28 +23,37 @@ impl Mapping {
     /// # Errors
     /// [`Error::MissingColumn`], [`Error::IdentityDiffers`].
     pub fn new(relation: &Relation, table: &Arc<Table>) -> Result<Self, Error> {
-        Self::without(relation, table, |_| false)
+        Self::without(relation, table, |_| false, |_, _| false)
     }
 
-    /// As [`Self::new`], for a change that was applied already: columns that the table does not have are left out.
+    /// As [`Self::new`], for a change that was applied already: renamed columns are found by their old names, and
+    /// others that the table does not have are left out.
     ///
     /// # Errors
     /// [`Error::IdentityDiffers`].
     pub fn of_applied(relation: &Relation, table: &Arc<Table>) -> Result<Self, Error> {
-        Self::without(relation, table, |_| true)
+        Self::without(relation, table, |_| true, |_, _| true)
     }
 
-    /// As [`Self::new`], without the missing columns that `dropped` names.
+    /// As [`Self::new`], without the missing columns that `dropped` names. `renamed` confirms an old and a new name.
     pub(crate) fn without(
         relation: &Relation,
         table: &Arc<Table>,
         dropped: impl Fn(&str) -> bool,
+        renamed: impl Fn(&str, &str) -> bool,
     ) -> Result<Self, Error> {
         let names = || (table.schema.clone(), table.name.clone());
         let mut columns = Vec::with_capacity(relation.columns.len());
+        let find = |name: &str| {
+            let is_its = |id: &ColumnId| {
+                let now = &table.at(*id).name;
+                relation.columns.iter().all(|it| it.name != *now) && renamed(name, now)
+            };
+            let known = table.column(name).filter(|id| !table.at(*id).dropped);
+            known.or_else(|| table.formerly(name).filter(is_its))
+        };
         for column in &relation.columns {
-            let known = table.column(&column.name).filter(|id| !table.at(*id).dropped);
-            let Some(id) = known else {
+            let Some(id) = find(&column.name) else {
                 if dropped(&column.name) {
                     columns.push(None);
                     continue;
@@ -58,7 +67,8 @@ impl Mapping {
             };
             columns.push(table.at(id).writable.then_some(id));
         }
-        let mut theirs: Vec<&str> = relation.key().map(|at| relation.columns[at].name.as_str()).collect();
+        let theirs = relation.key().map(|at| relation.columns[at].name.as_str());
+        let mut theirs = Vec::from_iter(theirs.map(|name| find(name).map_or(name, |id| &table.at(id).name)));
         let mut ours: Vec<&str> = table.key.iter().map(|id| table.at(*id).name.as_str()).collect();
         theirs.sort_unstable();
         ours.sort_unstable();

@@ -63,6 +63,8 @@ pub struct TableColumn {
     /// Whether the column was dropped. The values of a generated column are computed here; those of a dropped column
     /// have nowhere to go.
     pub dropped: bool,
+    /// The names that it had before it was renamed on this node alone.
+    pub formerly: Vec<String>,
 }
 
 impl Table {
@@ -86,6 +88,17 @@ impl Table {
     pub fn column(&self, name: &str) -> Option<ColumnId> {
         let at = self.columns.iter().position(|c| c.name == name)?;
         u16::try_from(at).ok().map(ColumnId)
+    }
+
+    /// The column that had this name.
+    pub(crate) fn formerly(&self, name: &str) -> Option<ColumnId> {
+        let had_it = |column: &TableColumn| column.formerly.iter().any(|it| it == name);
+        let mut found = (0..).zip(&self.columns).filter(|(_, column)| had_it(column));
+        // Of two, nobody knows which one a row means.
+        found
+            .next()
+            .filter(|_| found.next().is_none())
+            .map(|(at, _)| ColumnId(at))
     }
 
     /// The column with that number.

@@ -68,7 +68,7 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
         return Ok(detached);
     }
     let first = "DO $$ BEGIN IF to_regproc('synapse.show_in_dumps') IS NOT NULL THEN PERFORM synapse.show_in_dumps(); END IF; END $$; \
-                 DROP EVENT TRIGGER IF EXISTS synapse, synapse_drop, synapse_rename, synapse_code, synapse_shards, synapse_dump_1, synapse_dump_2; \
+                 DROP EVENT TRIGGER IF EXISTS synapse, synapse_drop, synapse_rename, synapse_column, synapse_code, synapse_shards, synapse_dump_1, synapse_dump_2; \
                  DROP EVENT TRIGGER IF EXISTS _synapse_2, _synapse_1, _synapse_0, zz_synapse_1, zz_synapse_2, zz_synapse_3, zz_synapse_4, zz_synapse_5; \
                  DROP PUBLICATION IF EXISTS synapse;";
     run(client, "drop publication and event trigger", &[first]).await?;

@@ -30,6 +30,7 @@ mod options;
 mod origin;
 mod parts;
 mod pattern;
+mod renamed;
 mod restored;
 mod role;
 mod sequences;
@@ -56,6 +57,7 @@ pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
 pub use parts::roll_back_parts;
 pub use pattern::{InvalidPattern, Pattern, excluded};
+pub use renamed::{FormerNames, former_names};
 pub use restored::{POINT, Promoted, Restored, RestoredCell, restore_cells, take_restored};
 pub use role::{backup_script, role_script};
 pub use sequences::{

@@ -32,7 +32,7 @@ pub(crate) const FUNCTIONS: &str = include_str!("../sql/functions.sql");
 pub(crate) const EVENT: &str = include_str!("../sql/event.sql");
 /// The table and the event trigger that note what is dropped.
 pub(crate) const DROP: &str = include_str!("../sql/drop.sql");
-/// The event trigger that tells the stream of a schema's new name.
+/// The event triggers that tell the stream of a schema's new name, and note that of a column.
 const RENAME: &str = include_str!("../sql/rename.sql");
 /// What only a table's owner may do.
 pub(crate) const TABLES: &str = include_str!("../sql/tables.sql");

@@ -46,6 +46,7 @@ fn described(table: Table, migrated: Migrated) -> synapse_engine_plan::Table {
         identity_always: false,
         writable: !migrated.computes(table, at),
         dropped: false,
+        formerly: Vec::new(),
     };
     synapse_engine_plan::Table {
         id: table_id(table),

@@ -1,5 +1,5 @@
 //! Changes that are left out: they are for a table or a column that is missing here, and that the origin has dropped
-//! since it wrote there.
+//! since it wrote there. The origin tells of renamed columns in the same way.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -72,7 +72,8 @@ impl Drops {
             .0
             .get(&(origin.node, relation.schema.clone(), relation.name.clone()));
         let after = |dropped: &&Dropped| dropped.lsn > txn.lsn || dropped.xid == txn.xid;
-        let gone = |dropped: &Dropped| dropped.column.is_none() || dropped.column.as_deref() == column;
+        let names = column.map_or(Vec::new(), |column| self.names(relation, column, (origin, txn)));
+        let gone = |dropped: &Dropped| dropped.column.as_deref().is_none_or(|it| names.last() == Some(&it));
         if said.is_some_and(|said| said.dropped.iter().filter(after).any(gone)) {
             return DroppedTable::Yes;
         }
@@ -81,6 +82,31 @@ impl Drops {
             Some(made) if said.and_then(|said| said.since) != Some(made) => DroppedTable::Unknown,
             Some(_) | None => DroppedTable::No,
         }
+    }
+
+    /// The names that a column has had at its origin since the transaction wrote there, in their order.
+    pub(super) fn names<'a>(
+        &'a self,
+        relation: &Relation,
+        column: &'a str,
+        (origin, txn): (Origin, &Transaction),
+    ) -> Vec<&'a str> {
+        let table = (origin.node, relation.schema.clone(), relation.name.clone());
+        let all = self.0.get(&table).into_iter().flat_map(|said| &said.dropped);
+        let mut later = Vec::from_iter(all.filter(|it| it.lsn > txn.lsn || it.xid == txn.xid));
+        later.sort_by_key(|it| it.lsn);
+        let (mut names, mut name) = (vec![column], column);
+        for change in later {
+            match change.rename() {
+                Some((old, new)) if old == name => {
+                    name = new;
+                    names.push(new);
+                }
+                None if change.column.as_deref() == Some(name) => break,
+                Some(_) | None => {}
+            }
+        }
+        names
     }
 }
 
@@ -128,7 +154,7 @@ impl Applier {
             return false;
         }
         if !said.dropped.is_empty() {
-            tracing::info!(%origin, schema, table, "skipping rows of tables or columns that their origin has dropped since");
+            tracing::info!(%origin, schema, table, "rows have tables or columns that their origin has dropped or renamed since");
         }
         Arc::make_mut(&mut self.drops).0.insert(known, said);
         true

@@ -50,6 +50,10 @@ impl Tables for Known {
         self.drops.gone(relation, column, (origin, txn), made_anew)
     }
 
+    fn renamed(&self, relation: &Relation, (old, new): (&str, &str), origin: Origin, txn: &Transaction) -> bool {
+        self.drops.names(relation, old, (origin, txn)).contains(&new)
+    }
+
     fn policy(&self, change: &Change<'_>) -> Option<PolicySet> {
         policy_rows::of_change(change, &self.numbers)
     }

@@ -6,27 +6,37 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_wal_types::Xid;
 
-/// When a table of that name, or columns of it, were dropped here. Empty if an earlier version set up the database,
-/// because it did not record drops.
+/// The tables of the schema `synapse`, each with its columns for the name and the new name.
+const NOTES: [(&str, &str); 2] = [
+    ("synapse.dropped", "column_name, NULL"),
+    ("synapse.renamed", "old_name, new_name"),
+];
+
+/// When a table of that name, or columns of it, were dropped or renamed here. An earlier version did not record that.
 pub(super) async fn drops(shared: &Shared, schema: &str, table: &str) -> Result<Vec<Dropped>, Error> {
-    let client = sql::connect(shared, "drops").await?;
-    let noted = client
-        .query_one("SELECT to_regclass('synapse.dropped') IS NOT NULL", &[])
-        .await?;
-    if !noted.try_get(0)? {
-        return Ok(Vec::new());
+    let (client, mut rows) = (sql::connect(shared, "drops").await?, Vec::new());
+    for (notes, names) in NOTES {
+        if client
+            .query_opt("SELECT WHERE to_regclass($1) IS NOT NULL", &[&notes])
+            .await?
+            .is_some()
+        {
+            let sql = format!(
+                "SELECT lsn::text, (xid & 4294967295)::oid, {names} FROM {notes} \
+                  WHERE schema_name = $1 AND table_name = $2 ORDER BY id"
+            );
+            rows.extend(client.query(&sql, &[&schema, &table]).await?);
+        }
     }
-    let sql = "SELECT column_name, lsn::text, (xid & 4294967295)::oid FROM synapse.dropped \
-                WHERE schema_name = $1 AND table_name = $2 ORDER BY id";
-    let rows = client.query(sql, &[&schema, &table]).await?;
     let dropped = rows.iter().map(|row| {
-        let lsn: String = row.try_get(1)?;
+        let lsn: String = row.try_get(0)?;
+        let (old, new): (Option<&str>, Option<&str>) = (row.try_get(2)?, row.try_get(3)?);
         Ok(Dropped {
-            column: row.try_get(0)?,
+            column: old.map(|old| new.map_or_else(|| old.to_owned(), |new| format!("{old}\0{new}"))),
             lsn: lsn
                 .parse()
                 .map_err(|_| Error::Broken(format!("{lsn:?} is not a WAL position")))?,
-            xid: Xid(row.try_get(2)?),
+            xid: Xid(row.try_get(1)?),
         })
     });
     dropped.collect()

@@ -12,6 +12,7 @@ fn column(name: &str, type_sql: &str, class: KeyClass) -> TableColumn {
         identity_always: name == "always",
         writable: true,
         dropped: false,
+        formerly: Vec::new(),
     }
 }
 

@@ -91,6 +91,7 @@ pub(crate) async fn table(client: &Client, id: u32, schema: &str, name: &str) ->
             identity_always: row.get::<_, String>(3) == "a",
             writable: row.get::<_, String>(4).is_empty(),
             dropped: false,
+            formerly: Vec::new(),
         });
     }
     client.batch_execute("RESET search_path").await.unwrap();

@@ -13,6 +13,7 @@ fn table(name: &str) -> Table {
         identity_always: false,
         writable,
         dropped: false,
+        formerly: Vec::new(),
     };
     Table {
         id: TableId(1),
