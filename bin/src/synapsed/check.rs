@@ -1,7 +1,7 @@
 use std::process::ExitCode;
 
 use synapse_bin_console::Output;
-use synapse_engine_node::{Config, Error, check, store_misfit};
+use synapse_engine_node::{Checked, Config, Error, check, endpoint_findings, store_misfit};
 use synapse_engine_setup::{Finding, Level};
 
 /// The longest fix that is printed in full. A longer one is the administrator's script, which has its own flag.
@@ -10,7 +10,7 @@ const LINES_MAX: usize = 40;
 /// Lists the requirements that the server does not meet. Exit codes: 0 all met, 1 unmet, 2 configuration, 3 cannot
 /// reach.
 pub(crate) async fn run(config: &Config, output: Output) -> ExitCode {
-    let mut checked = match check(config).await {
+    let mut checked = match check_all(config).await {
         Ok(checked) => checked,
         Err(error) => {
             eprintln!("error: {error}");
@@ -57,6 +57,12 @@ pub(crate) async fn run(config: &Config, output: Output) -> ExitCode {
     } else {
         ExitCode::FAILURE
     }
+}
+
+async fn check_all(config: &Config) -> Result<Checked, Error> {
+    let mut checked = check(config).await?;
+    checked.findings.extend(endpoint_findings(config).await?);
+    Ok(checked)
 }
 
 fn print(finding: &Finding) {

@@ -6,7 +6,7 @@ use synapse_engine_local::sql;
 use synapse_engine_setup as setup;
 use synapse_wal_client::Dsn;
 
-/// The script for this node: the daemon's role if there is none, the rights for backups if the node archives, and the
+/// The script for this node: the daemon's role or the rights that it lacks, the rights for backups if the node archives, and the
 /// schema `synapse`.
 #[must_use]
 pub fn admin_script(config: &Config) -> String {

@@ -41,7 +41,7 @@ const REGISTER_BYTES: u64 = 208;
 /// What the metadata log takes, whatever it holds. Most of it is for statistics of sled, which it reserves and never fills.
 const METADATA_BYTES: u64 = 24 << 20;
 /// The name under which the server knows this node's stream. `synchronous_standby_names` may contain it.
-const CAPTURE: &str = "synapsed capture";
+pub(crate) const CAPTURE: &str = "synapsed capture";
 /// How many bytes of transactions in progress the server may hold before it streams them.
 const DECODING_BYTES: u64 = 16 << 20;
 /// How often the log repeats that peers must bring what the journal lacks.

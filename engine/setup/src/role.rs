@@ -2,7 +2,8 @@
 
 use crate::sql;
 
-/// Creates `role` without a password unless it exists, and grants what replication needs in this database.
+/// Creates `role` without a password unless it exists, and grants what replication needs in this database. It fails for a
+/// role that lacks such rights, and seems to have another use.
 #[must_use]
 pub fn role_script(role: &str) -> String {
     for_role(role, sql::ROLE)

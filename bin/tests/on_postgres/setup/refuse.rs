@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::cluster::{Cluster, MIXED, What};
+use crate::cluster::{Cluster, MIXED, Server, What};
 
 fn synapsed(config: &Path, more: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_synapsed"));
@@ -54,6 +54,62 @@ async fn a_server_that_lacks_something_is_told_what_and_how_to_mend_it() {
         Some(3),
         "nobody is there"
     );
+}
+
+#[tokio::test]
+async fn a_set_up_by_hand_is_completed_or_told_what_it_lacks() {
+    let cluster = Cluster::start(&[Server::Eighteen]).await;
+    let check = |config: &Path| {
+        let said = synapsed(config, &["--check"]);
+        format!(
+            "exit {:?}: {}",
+            said.status.code(),
+            String::from_utf8_lossy(&said.stdout)
+        )
+    };
+    let endpoint =
+        "[endpoint]\nquorum = 'durable'\nroles = { reprot = { pool-size = 2 }, postgres = { pool-size = 1 } }\n[api]";
+    let config = changed(&cluster, "n1", "[api]", endpoint);
+    let said = check(&config);
+    for part in [
+        "exit Some(1)",
+        "SET synchronous_standby_names = '\"synapsed capture\"'",
+        "role reprot",
+    ] {
+        assert!(said.contains(part) && !said.contains("role postgres"), "{said}");
+    }
+    cluster.sql("n1", "ALTER SYSTEM SET synchronous_commit = local").await;
+    for (names, exit) in [
+        ("ANY 1 (\"synapsed capture\", other)", "exit Some(1)"),
+        ("other", "exit Some(1)"),
+        ("FIRST 2 (other, \"Synapsed capture\")", "exit Some(0)"),
+    ] {
+        cluster
+            .sql("n1", &format!("ALTER SYSTEM SET synchronous_standby_names = '{names}'"))
+            .await;
+        cluster.sql("n1", "SELECT pg_reload_conf()").await;
+        cluster.until_value("n1", "SHOW synchronous_standby_names", names).await;
+        assert!(check(&config).starts_with(exit), "{names}: {}", check(&config));
+    }
+
+    let roles =
+        "CREATE ROLE bare LOGIN; CREATE ROLE shop LOGIN; CREATE TABLE t (id int PRIMARY KEY); GRANT ALL ON t TO shop";
+    cluster.sql_alone("n1", roles).await;
+    let run_script = async |role: &str| {
+        let config = changed(&cluster, "n1", "user=synapse", &format!("user={role}"));
+        let script = String::from_utf8(synapsed(&config, &["--admin-script"]).stdout).unwrap();
+        cluster
+            .session("n1")
+            .await
+            .batch_execute(&script)
+            .await
+            .map(|()| check(&config))
+    };
+    let said = run_script("bare").await.unwrap();
+    assert!(said.starts_with("exit Some(0)"), "{said}");
+    let refused = run_script("shop").await.unwrap_err();
+    let hint = refused.as_db_error().and_then(|it| it.hint()).unwrap();
+    assert!(hint.contains("ALTER ROLE shop REPLICATION"), "{hint}");
 }
 
 #[tokio::test]

@@ -1,0 +1,63 @@
+//! What `[endpoint]` needs of the server, for `synapsed --check`. Replication runs without it.
+
+use synapse_engine_local::config::Config;
+use synapse_engine_local::config::endpoint::Quorum;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::sql;
+use synapse_engine_setup::{Finding, RestartNeeded, WAITS_FOR_ALL_STANDBYS};
+
+use crate::generation::CAPTURE;
+
+const UNKNOWN_ROLES: &str =
+    "SELECT name FROM unnest($1::text[]) AS name WHERE name NOT IN (SELECT rolname::text FROM pg_roles)";
+/// The server compares the names without regard to case.
+const STANDBYS: &str = r#"SELECT setting, EXISTS (
+        SELECT FROM regexp_matches(setting, '"((?:[^"]|"")*)"|([^\s,()"]+)', 'g') AS name
+         WHERE lower(coalesce(replace(name[1], '""', '"'), name[2])) = lower($1)) AND {waits for all},
+       format('ALTER SYSTEM SET synchronous_standby_names = %L;', '"' || replace($1, '"', '""') || '"')
+  FROM current_setting('synchronous_standby_names') AS setting"#;
+
+/// Lists what the server lacks for this node's `[endpoint]`. Changes nothing.
+///
+/// # Errors
+/// When the server cannot be reached.
+pub async fn endpoint_findings(config: &Config) -> Result<Vec<Finding>, Error> {
+    let Some(endpoint) = &config.endpoint else {
+        return Ok(Vec::new());
+    };
+    let (client, mut findings) = (sql::open(&config.postgres.dsn, "check").await?, Vec::new());
+    if endpoint.quorum != Quorum::Off {
+        let name = config.postgres.dsn.application_name().unwrap_or(CAPTURE);
+        let standbys = STANDBYS.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
+        let row = client.query_one(&standbys, &[&name]).await?;
+        if !row.try_get::<_, bool>(1)? {
+            findings.push(no_quorum(name, row.try_get(0)?, row.try_get(2)?));
+        }
+    }
+    for row in client
+        .query(UNKNOWN_ROLES, &[&Vec::from_iter(endpoint.roles.keys())])
+        .await?
+    {
+        let role: &str = row.try_get(0)?;
+        findings.push(Finding::warning(format!(
+            "[endpoint.roles] names the role {role}, which does not exist: its pool is not used"
+        )));
+    }
+    Ok(findings)
+}
+
+/// No statement is offered that would drop another standby.
+fn no_quorum(name: &str, now: &str, set: &str) -> Finding {
+    let what = format!(
+        "synchronous_standby_names is '{now}', and [endpoint] quorum needs it to name \"{name}\" and to wait for all its names: \
+         this node cannot be the writer"
+    );
+    Finding {
+        // Otherwise the commits of direct connections would wait for the daemon.
+        fix: now
+            .is_empty()
+            .then(|| format!("ALTER SYSTEM SET synchronous_commit = local;\n{set}")),
+        restart: RestartNeeded::Reload,
+        ..Finding::unmet(what)
+    }
+}
