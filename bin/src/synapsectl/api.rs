@@ -103,8 +103,7 @@ impl Reach {
     /// Sends a GET request. An answer with any status counts as success.
     pub(crate) fn get(&self, path: &str, patience: Duration) -> anyhow::Result<Reply> {
         let url = self.url(path)?;
-        let answer = agent(patience).get(&url).call();
-        reply(&url, answer)
+        reply(&url, get(&agent(patience), &url, self.token().ok().as_deref()))
     }
 
     /// Sends a GET request and parses the answer. An error status is an error.
@@ -116,7 +115,8 @@ impl Reach {
     pub(crate) fn question(&self, path: &str) -> anyhow::Result<Call> {
         Ok(Call {
             url: self.url(path)?,
-            change: None,
+            token: self.token().ok(),
+            body: None,
         })
     }
 
@@ -124,7 +124,8 @@ impl Reach {
     pub(crate) fn changing(&self, path: &str, body: &serde_json::Value) -> anyhow::Result<Call> {
         Ok(Call {
             url: self.url(path)?,
-            change: Some((self.token()?, body.to_string())),
+            token: Some(self.token()?),
+            body: Some(body.to_string()),
         })
     }
 
@@ -154,18 +155,19 @@ impl Reach {
 #[derive(Debug)]
 pub(crate) struct Call {
     url: String,
-    /// The token, and the body of the request, if it changes something.
-    change: Option<(String, String)>,
+    token: Option<String>,
+    /// That of a request which changes something.
+    body: Option<String>,
 }
 
 impl Call {
     /// Sends the request, and passes the answer's lines to `take` as they come, until `take` returns false.
     pub(crate) fn follow(self, patience: Duration, mut take: impl FnMut(String) -> bool) -> anyhow::Result<()> {
-        let Call { url, change } = self;
+        let Call { url, token, body } = self;
         let agent = agent(patience);
-        let answer = match change {
-            None => agent.get(&url).call(),
-            Some((token, body)) => post(&agent, &url, &token).send(body),
+        let answer = match body {
+            None => get(&agent, &url, token.as_deref()),
+            Some(body) => post(&agent, &url, &token.unwrap_or_default()).send(body),
         };
         let mut answer = answer.map_err(|error| lost(&url, error))?;
         let status = answer.status().as_u16();
@@ -185,6 +187,15 @@ impl Call {
                 Err(error) => return Err(Failure::new(Exit::Unreachable, format!("{url}: {error}")).into()),
             }
         }
+    }
+}
+
+/// The token goes only to a daemon that asks for it. Another one answers also if it is revoked, or of another node.
+fn get(agent: &ureq::Agent, url: &str, token: Option<&str>) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
+    let answer = agent.get(url).call()?;
+    match token.filter(|_| answer.status() == ureq::http::StatusCode::UNAUTHORIZED) {
+        Some(token) => agent.get(url).header("Authorization", format!("Bearer {token}")).call(),
+        None => Ok(answer),
     }
 }
 

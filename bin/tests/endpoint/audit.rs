@@ -108,6 +108,72 @@ async fn each_change_leaves_an_entry_and_each_token_keeps_to_its_scope() {
     tokens_keep_to_their_scopes(&cluster, other).await;
 }
 
+#[tokio::test]
+async fn the_log_has_each_endpoint_and_client_and_reading_can_need_a_token() {
+    let mut cluster = start(
+        &[Server::Own],
+        "pool-size = 1, roles = { ap = { pool-size = 2 }, app = { pool-size = 1 } }",
+    )
+    .await;
+    cluster.sql("n1", "ALTER ROLE app CREATEROLE").await;
+    let (_endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], "").await;
+    assert!(Raw::try_connect(port, &[("user", "nobody")]).await.is_err());
+    let refused = cluster.audit("login").await.pop().unwrap();
+    assert_eq!([&refused["node"], &refused["who"]], ["e1", "role:nobody"]);
+
+    for (port, script, what) in [
+        (port, "Q ALTER TABLE t ADD a int", "schema"),
+        (cluster.port("n1"), "Q CREATE INDEX CONCURRENTLY ON t (a)", "schema"),
+        (
+            cluster.port("n1"),
+            "Q BEGIN|Q SELECT 1|Q ALTER TABLE t ADD b int|Q END",
+            "schema",
+        ),
+        (cluster.port("n1"), "P ALTER TABLE t ADD c int|B|E|S", "schema"),
+        (cluster.port("n1"), "Q CREATE ROLE clerk", "role"),
+    ] {
+        let mut client = Raw::connect(port, &[]).await;
+        client.run(script).await;
+        assert_eq!(client.error, "");
+        assert_eq!(
+            cluster.audit(what).await.pop().unwrap()["from"],
+            client.address(),
+            "{script}"
+        );
+    }
+    // A client cannot name another address.
+    let other = "SELECT set_config('synapse.client', replace(current_setting('synapse.client'), '127.0.0.1', '10.0.0.1'), true)";
+    cluster
+        .client("n1")
+        .await
+        .value(&format!("{other}; ALTER TABLE t DROP c"))
+        .await;
+    let from = cluster.audit("schema").await.pop().unwrap()["from"].take();
+    assert!(from == "local" || from == "127.0.0.1", "{from}");
+    cluster
+        .until_status("n1", "warnings", "roles that do not exist: ap;")
+        .await;
+
+    let closes = |text: &str| text.replace("[api]", "[api]\nrequire-token = true");
+    cluster.reconfigure("n1", closes).await;
+    for path in ["/", "/v1/status", "/metrics", "/v1/conflicts"] {
+        has(&cluster.get("n1", path).await.unwrap().text, "needs a token");
+    }
+    assert!(!cluster.get("n1", "/healthz").await.unwrap().text.contains("token"));
+    for command in [&["conflict", "list"][..], &["wait"], &["verify"]] {
+        let works = async || cluster.ctl("n1", command).await.starts_with("exit 0").then_some(());
+        cluster.until(command[0], works).await;
+    }
+    let file = cluster.dir().join("wrong");
+    std::fs::write(&file, "wrong").unwrap();
+    has(
+        &cluster
+            .ctl("n1", &["conflict", "list", "--token-file", file.to_str().unwrap()])
+            .await,
+        "exit 2",
+    );
+}
+
 async fn tokens_keep_to_their_scopes(cluster: &Cluster, other: &str) {
     let file = cluster.dir().join("named");
     let with = async |node: &str, words: &str| {

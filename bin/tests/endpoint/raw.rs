@@ -168,6 +168,10 @@ impl Raw {
         answer.split(['(', ')']).nth(1).unwrap_or_default().to_owned()
     }
 
+    pub(crate) fn address(&self) -> String {
+        self.socket.get_ref().local_addr().unwrap().to_string()
+    }
+
     /// Sends a cancel request, and waits until its connection is closed.
     pub(crate) fn cancel(&self) -> impl Future<Output = ()> + use<> {
         self.cancel_at(self.socket.get_ref().peer_addr().unwrap().port())

@@ -13,7 +13,7 @@
 //! **Damage is named**: an entry that was changed or removed is found. **It is bounded**: in files, in memory, and in entries
 //! a minute for what strangers can cause.
 //!
-//! *What it is not.* It has no secret, so whoever rewrites all later hashes is found only by a [`Head`] that is kept
+//! *What it is not.* The chain has no secret, so whoever rewrites all later hashes is found only by a [`Head`] that is kept
 //! elsewhere. It does not know what an act means, nor which of its values are secret.
 //!
 //! *Where to start.* [`Audit`].
@@ -27,10 +27,13 @@ mod rate;
 mod read;
 mod verify;
 
+mod seal;
+
 pub use chain::Error;
 pub use entry::{Act, Entry, Head, Outcome};
 pub use log::Audit;
 pub use read::{Filter, Lines};
+pub use seal::Seal;
 pub use verify::Verdict;
 
 #[cfg(test)]

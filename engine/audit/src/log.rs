@@ -146,6 +146,12 @@ impl Audit {
     pub fn directory(&self) -> &Path {
         &self.inner.directory
     }
+
+    /// Whose log it is.
+    #[must_use]
+    pub fn node(&self) -> &str {
+        &self.inner.node
+    }
 }
 
 impl Inner {

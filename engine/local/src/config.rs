@@ -121,6 +121,9 @@ pub struct ApiSection {
     pub metrics_listen: Option<SocketAddr>,
     /// The file with the bearer token that requests need if they change something.
     pub token_file: PathBuf,
+    /// Whether requests to `listen` need a token also if they only read. Health checks never do.
+    #[serde(default)]
+    pub require_token: bool,
 }
 
 /// `[replication]`: limits.

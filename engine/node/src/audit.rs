@@ -17,7 +17,7 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::daemon::Daemon;
-pub(crate) use questions::Question;
+pub(crate) use questions::{PATIENCE, Question};
 
 /// How long a stop waits for the last entries.
 const STOP_MAX: Duration = Duration::from_secs(1);

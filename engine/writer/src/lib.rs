@@ -18,6 +18,7 @@
 
 mod alike;
 mod announce;
+mod audit;
 mod catalog;
 mod cells;
 mod deadlock;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use synapse_engine_audit::Seal;
 use synapse_engine_failover::{DISK_TIMEOUT, GIVE_UP, Journal, Server, quorum};
 use synapse_engine_local::config::endpoint::Writes;
 use synapse_engine_local::error::Error;
@@ -21,6 +22,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::Writer;
+use crate::audit::Log;
 use crate::cells::Listener;
 
 /// Questions of one endpoint that are answered at once.
@@ -117,7 +119,16 @@ impl Writer {
         let (is_subscribed, mut signals) = (&AtomicBool::new(false), self.signals.subscribe());
         let heard = &self.state().announcements.listener();
         let listener = &self.new_listener();
+        let (log, mut lists) = Log::new();
+        let log = &log;
         let answer = |(number, question)| async move {
+            if let NodeRequest::Entries(list, entries) = question {
+                log.hear(list, entries);
+                return Ok(None);
+            }
+            if let NodeRequest::KeepsLog(name, process) = question {
+                self.note_log((name, process), log);
+            }
             if let NodeRequest::Routes = question {
                 listener.begins_to_route();
                 self.changed.send_replace(());
@@ -140,6 +151,7 @@ impl Writer {
             let message = tokio::select! {
                 Some(answer) = answers.next() => answer?,
                 signal = signals.recv() => signal.ok().filter(|_| is_subscribed.load(Ordering::Relaxed)).map(FromNode::Signal),
+                list = lists.recv() => list,
                 _ = changed.changed() => Some(self.report(listener)),
                 _ = ticks.tick() => Some(self.report(listener)),
             };
@@ -190,6 +202,7 @@ impl Writer {
             announcement: Appended(Some(state.announcements.open())),
             cell: Appended(shared.cell()),
             cells: Appended(cells),
+            seal: Appended(Some(Seal::of(&shared.schema.key).0)),
             applied,
             durable,
             prepared: Appended(
@@ -211,7 +224,12 @@ impl Writer {
 
     async fn answer_endpoint(&self, question: NodeRequest) -> Result<Option<Answer>, Error> {
         Ok(Some(match question {
-            NodeRequest::Ping | NodeRequest::Subscribe | NodeRequest::Heard(_) | NodeRequest::Routes => {
+            NodeRequest::Ping
+            | NodeRequest::Subscribe
+            | NodeRequest::Heard(_)
+            | NodeRequest::Routes
+            | NodeRequest::KeepsLog(..)
+            | NodeRequest::Entries(..) => {
                 return Ok(None);
             }
             NodeRequest::Placement => {

@@ -79,6 +79,7 @@ pub(crate) struct State {
     pub(crate) vouched: BTreeMap<Origin, (u64, Lsn)>,
     /// Each is dropped when the control connection with that number ends.
     pub(crate) controls: HashMap<u64, watch::Sender<()>>,
+    pub(crate) logs: crate::audit::Logs,
     pub(crate) stall: Option<crate::stall::Stall>,
     pub(crate) intruder: Option<crate::intruders::Intruder>,
     pub(crate) is_read_only: bool,
@@ -115,6 +116,7 @@ impl Writer {
             reading: None,
             vouched: BTreeMap::new(),
             controls: HashMap::new(),
+            logs: HashMap::new(),
             stall: None,
             intruder: None,
             is_read_only: false,

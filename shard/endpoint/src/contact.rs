@@ -10,12 +10,12 @@ use synapse_engine_identity::{CellName, Origin};
 use synapse_engine_transport::{Keys, Tunnel};
 use synapse_shard_gate::{Answer, FromNode, Node, NodeRequest, Opening, receive, send};
 use synapse_wal_client::Duplex;
-use tokio::io::split;
+use tokio::io::{ReadHalf, split};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Endpoint, lock};
+use crate::{Endpoint, audit, lock};
 
 /// The pause between two pings, and between two attempts to connect.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -145,45 +145,65 @@ impl Contact {
             }
         };
         let (catalog, catalogs) = watch::channel(None);
-        let hearing = async {
-            let (mut confirmed, mut routes) = (None, false);
-            loop {
-                match timeout(silence, receive(&mut from))
-                    .await
-                    .map_err(|_| io::Error::other("it is silent"))??
-                {
-                    FromNode::Report(report) => {
-                        if report.passes_signals.0 && !self.is_subscribed() {
-                            self.is_subscribed
-                                .store(self.tell(NodeRequest::Subscribe), Ordering::Relaxed);
-                        }
-                        let now = report
-                            .general
-                            .or(report.writer)
-                            .map(|_| (report.cell.0, report.origin, report.catalog));
-                        catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
-                        let announcement = report.announcement.0.filter(|it| Some(*it) != confirmed);
-                        let has_cells = report.cells.0.is_some();
-                        endpoint.hear(self, *report);
-                        routes = routes || has_cells && self.tell(NodeRequest::Routes);
-                        if announcement.is_some_and(|number| self.tell(NodeRequest::Heard(number))) {
-                            confirmed = announcement;
-                        }
-                    }
-                    FromNode::Signal(signal) => endpoint.hear_signal(self, signal),
-                    // The asker may have given up.
-                    FromNode::Answer(number, answer) => {
-                        drop(lock(&self.asked).remove(&number).map(|asker| asker.send(answer)))
-                    }
-                }
-            }
-        };
         tokio::select! {
             biased;
             () = self.ended.cancelled() => Err(io::Error::other("it is silent, and the node answers at another address")),
             ended = asking => ended,
-            ended = hearing => ended,
+            ended = self.hear(endpoint, &mut from, catalog) => ended,
             ended = self.follow_types(endpoint, catalogs) => ended,
+        }
+    }
+
+    /// Takes what the node sends.
+    async fn hear(
+        self: &Arc<Self>,
+        endpoint: &Endpoint,
+        from: &mut ReadHalf<Box<dyn Duplex>>,
+        catalog: watch::Sender<Option<(CellName, Origin, u64)>>,
+    ) -> io::Result<std::convert::Infallible> {
+        let silence = endpoint.config().failover_after * GIVE_UP;
+        let (mut confirmed, mut routes) = (None, false);
+        let name = endpoint.cluster.audit.node().parse().ok();
+        let mut untold = name.filter(|_| endpoint.cluster.own.is_none());
+        loop {
+            match timeout(silence, receive(from))
+                .await
+                .map_err(|_| io::Error::other("it is silent"))??
+            {
+                FromNode::Report(report) => {
+                    if report.passes_signals.0 && !self.is_subscribed() {
+                        self.is_subscribed
+                            .store(self.tell(NodeRequest::Subscribe), Ordering::Relaxed);
+                    }
+                    let now = report
+                        .general
+                        .or(report.writer)
+                        .map(|_| (report.cell.0, report.origin, report.catalog));
+                    catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
+                    let announcement = report.announcement.0.filter(|it| Some(*it) != confirmed);
+                    let tell = |name| self.tell(NodeRequest::KeepsLog(name, endpoint.number));
+                    untold.take_if(|name| report.seal.0.is_some() && tell(*name));
+                    let has_cells = report.cells.0.is_some();
+                    endpoint.hear(self, *report);
+                    routes = routes || has_cells && self.tell(NodeRequest::Routes);
+                    if announcement.is_some_and(|number| self.tell(NodeRequest::Heard(number))) {
+                        confirmed = announcement;
+                    }
+                }
+                FromNode::Signal(signal) => endpoint.hear_signal(self, signal),
+                FromNode::List(number, filter) => {
+                    tokio::spawn(audit::list(
+                        endpoint.cluster.audit.clone(),
+                        Arc::clone(self),
+                        number,
+                        filter,
+                    ));
+                }
+                // The asker may have given up.
+                FromNode::Answer(number, answer) => {
+                    drop(lock(&self.asked).remove(&number).map(|asker| asker.send(answer)))
+                }
+            }
         }
     }
 

@@ -31,7 +31,7 @@ use crate::reload::Configured;
 use crate::span::Plans;
 use crate::tls::Tls;
 use crate::user::User;
-use crate::{contact, listen, lock};
+use crate::{contact, listen, lock, named_roles};
 
 /// PostgreSQL's grammar recurses in places, and the library has no guard against that. Pages that are not used cost nothing.
 const STACK_BYTES: usize = 128 << 20;
@@ -82,7 +82,11 @@ pub struct Endpoint {
     pub(crate) leaving: AtomicBool,
     /// When a server has last refused a role that had signed in here, and why.
     pub(crate) refusal: Mutex<Option<(Instant, String)>>,
+    /// The warning of names in `[endpoint.roles]` that are no roles.
+    pub(crate) unknown_roles: Mutex<Option<String>>,
     pub(crate) metrics: Metrics,
+    /// Tells it from other endpoints with the same name.
+    pub(crate) number: u64,
     pub(crate) seed: [u8; 32],
 }
 
@@ -113,7 +117,9 @@ impl Endpoint {
             tls: Mutex::default(),
             leaving: AtomicBool::new(false),
             refusal: Mutex::default(),
+            unknown_roles: Mutex::default(),
             metrics: Metrics::default(),
+            number: rand::random(),
             seed: rand::random(),
             configured: Mutex::new(Configured::new(config)),
             cluster,
@@ -180,6 +186,7 @@ impl Endpoint {
         tokio::spawn(contact::keep_all(Arc::clone(self)));
         tokio::spawn(catalog::follow(Arc::clone(self)));
         tokio::spawn(deadlocks::watch(Arc::clone(self)));
+        tokio::spawn(named_roles::watch(Arc::clone(self)));
         loop {
             sleep(TIDY_EVERY).await;
             self.clients.doubt_holders();
@@ -275,6 +282,7 @@ impl Endpoint {
             .into_iter()
             .chain(away)
             .chain(self.reload_warning())
+            .chain(lock(&self.unknown_roles).clone())
             .chain(refusal.map(|(at, what)| format!("{} s ago {what}", at.elapsed().as_secs())))
             .chain(lock(&self.tls).iter().flat_map(|tls| tls.warnings(SystemTime::now())))
             .collect()

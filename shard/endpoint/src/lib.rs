@@ -18,6 +18,7 @@
 //! *Where to start.* `session`.
 
 mod agent;
+mod audit;
 mod balance;
 mod borrow;
 mod catalog;
@@ -31,6 +32,7 @@ mod endpoint;
 mod listen;
 mod login;
 mod metrics;
+mod named_roles;
 mod node_pools;
 mod open;
 mod other_database;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
+use synapse_engine_audit::Seal;
 use synapse_engine_identity::{CellName, Origin};
 use synapse_shard_gate::{GateState, Report};
 use synapse_shard_pool::Pool;
@@ -40,6 +41,7 @@ pub(crate) struct NodePools {
     pub(crate) gate: GateState,
     pub(crate) contact: Arc<Contact>,
     pub(crate) types: Arc<NodeTypes>,
+    pub(crate) seal: Option<Seal>,
     /// Whether commits behind it are to be provisional.
     pub(crate) provisional: AtomicBool,
     /// Whether its node is one of several.
@@ -62,6 +64,7 @@ impl NodePools {
             gate,
             contact,
             types,
+            seal: report.seal.0.map(Seal),
             provisional: AtomicBool::new(false),
             has_peers: AtomicBool::new(report.has_peers()),
             reserves: AtomicBool::new(false),

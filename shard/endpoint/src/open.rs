@@ -8,6 +8,7 @@ use synapse_shard_pool::{Error, Server};
 use synapse_shard_relay::{Problem, Settings};
 use tokio::time::{Instant, sleep};
 
+use crate::audit::Voucher;
 use crate::balance::Breaker;
 use crate::borrow::{FULL, RETRY_DELAY};
 use crate::lock;
@@ -50,6 +51,8 @@ impl Session {
                 (server.startup, server.slot) = (opening, slot);
                 server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node_pools));
                 server.backend.cell = node_pools.cell;
+                let (seal, process) = (node_pools.seal.filter(|_| access == Access::Write), server.pid());
+                server.backend.vouch = seal.map(|seal| Box::new(Voucher { seal, process }) as _);
                 if access == Access::Read {
                     // For `target_session_attrs=standby`.
                     server.backend.reported.set("in_hot_standby", b"on");

@@ -141,6 +141,7 @@ impl Session {
             .cloned();
         let ([opening, settings], reported) = known.map_or((key, None), |(key, reported)| (key, Some(reported)));
         let mut relay = Relay::new(client.id, pooling, settings.clone(), endpoint.memory.share());
+        relay.address = Some(client.who.address);
         let ungreeted = reported
             .inspect(|reported| relay.greet(reported))
             .is_none()

@@ -35,6 +35,8 @@ pub enum FromNode {
     Answer(u64, Result<Answer, String>),
     /// What an endpoint tells all endpoints, after [`NodeRequest::Subscribe`].
     Signal(Signal),
+    /// After [`NodeRequest::KeepsLog`]: which entries of that log pass this filter, which is JSON? The answer has this number.
+    List(u64, Vec<u8>),
 }
 
 /// What endpoints tell each other through a node. A signal may be lost.
@@ -101,6 +103,8 @@ pub struct Report {
     pub cell: Appended<CellName>,
     /// `None` in a cluster that has never had a second cell. Otherwise the node wants [`NodeRequest::Routes`].
     pub cells: Appended<Option<CellsReport>>,
+    /// The secret by which an endpoint vouches for its clients' addresses. A node that has one takes [`NodeRequest::KeepsLog`].
+    pub seal: Appended<Option<[u8; 32]>>,
 }
 
 /// What a node knows of a cluster of several cells.
@@ -168,6 +172,10 @@ pub enum NodeRequest {
     Deadlock(Vec<Wait>),
     /// For the writer of `main`: each shard has had so many more transactions. It gets no answer.
     Load(Vec<u64>),
+    /// The endpoint has no server, and so an audit log of its own. This is its name, with a random number. It gets no answer.
+    KeepsLog(NodeId, u64),
+    /// The answer to [`FromNode::List`], in JSON. It gets no answer.
+    Entries(u64, Result<Vec<u8>, String>),
 }
 
 /// What an endpoint asks about the parts of its commits.

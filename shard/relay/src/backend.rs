@@ -9,7 +9,7 @@ use crate::inspect::Inspection;
 use crate::names::{Description, Shape};
 use crate::types::Rows;
 use crate::wire::{FromClient, put};
-use crate::{Problem, Settings};
+use crate::{Problem, Settings, Vouch};
 
 /// Knows the prepared transactions of the other nodes.
 pub trait FindPrepared: std::fmt::Debug + Send + Sync {
@@ -35,6 +35,10 @@ pub struct Backend {
     pub reserves: bool,
     /// Where else a prepared transaction may be.
     pub other_nodes: Option<Box<dyn FindPrepared>>,
+    /// `None` if its node takes no client's address.
+    pub vouch: Option<Box<dyn Vouch>>,
+    /// Whether it has been told that of its present client.
+    pub(crate) is_vouched: bool,
     /// What it had reported when `settings` was last known to be complete.
     pub(crate) baseline: Settings,
     /// What was set since it was opened.

@@ -84,6 +84,7 @@ impl Binding<'_> {
         if backend.baseline != backend.reported {
             backend.baseline = backend.reported.clone();
         }
+        backend.is_vouched = false;
         (backend.was_used, backend.has_run_opaque_code) = (backend.last_client != 0, false);
         (backend.last_client, backend.migration) = (relay.id, Migration::None);
         fits

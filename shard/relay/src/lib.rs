@@ -60,6 +60,7 @@ mod statements;
 mod tenants;
 mod types;
 mod unroutable;
+mod vouch;
 mod waiting;
 pub mod wire;
 
@@ -72,6 +73,7 @@ pub use loss::{Loss, rolled_back};
 pub use relay::{Binding, Need, Pooling, Relay, Step};
 pub use settings::Settings;
 pub use span::{End, Isolation, Task};
+pub use vouch::Vouch;
 pub use wire::Problem;
 
 #[cfg(test)]

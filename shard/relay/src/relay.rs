@@ -41,6 +41,8 @@ pub enum Pooling {
 #[derive(Debug, Default)]
 pub struct Relay {
     pub(crate) id: u64,
+    /// That of the client, for the audit log.
+    pub address: Option<std::net::SocketAddr>,
     pub(crate) pooling: Pooling,
     /// The client's messages from the start of its transaction, unless the record was given up.
     pub(crate) input: Vec<u8>,

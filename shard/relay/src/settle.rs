@@ -82,6 +82,7 @@ impl Binding<'_> {
                 | SessionEffect::Deallocate(_)
                 | SessionEffect::DeallocateAll
                 | SessionEffect::Unparsed => {
+                    self.backend.is_vouched &= *session_effect != SessionEffect::ResetAll;
                     self.relay.exchange.session_effects.push(session_effect.clone());
                 }
             }
@@ -427,6 +428,7 @@ impl Binding<'_> {
 
     pub(crate) fn finish_if_settled(&mut self) {
         if self.relay.exchange.phase == Phase::Settling && !self.backend.is_busy() {
+            self.backend.is_vouched &= self.backend.is_pinned() && !self.relay.transaction.undone;
             self.relay.tell(&self.backend.reported);
             self.relay.finish(Status::Idle);
             self.relay.step = Some(Step::Idle);

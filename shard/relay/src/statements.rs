@@ -283,7 +283,7 @@ impl Binding<'_> {
                 self.own_sequences(verdict.effect)?;
             }
         }
-        Ok(())
+        self.vouch_for(verdict)
     }
 
     /// Has the server know a name of the client, so that it can be deallocated, or be found taken.

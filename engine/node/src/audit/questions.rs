@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::{Auditor, heads, reading, schema};
 
 /// A node reads 256 MB in that time.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// The log is read also while the server does not answer.
 const SERVER_PATIENCE: Duration = Duration::from_secs(5);
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use synapse_engine_audit::{Act, Outcome};
+use synapse_engine_audit::{Act, Outcome, Seal};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 
@@ -13,10 +13,11 @@ use super::Auditor;
 /// Each look costs the server a connection. `audit list` does not wait for the next.
 pub(super) const TAKE_EVERY: Duration = Duration::from_secs(15);
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.unaudited') IS NOT NULL";
-/// Without the key the rows could not be deleted.
+/// Without the key the rows could not be deleted. An earlier version has no `client` and no `process`.
 const OLDEST: &str = "SELECT id::text, role::text, coalesce(host(address), 'local'), what, \
-    (detail || jsonb_build_object('at', to_char(at AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')))::text \
-    FROM synapse.unaudited WHERE (SELECT synapse.accepts_key($1)) ORDER BY at LIMIT 200";
+    (detail || jsonb_build_object('at', to_char(at AT TIME ZONE 'UTC', 'YYYY-MM-DD\"T\"HH24:MI:SS.US\"Z\"')))::text, \
+    to_jsonb(it) ->> 'client', (to_jsonb(it) ->> 'process')::oid \
+    FROM synapse.unaudited it WHERE (SELECT synapse.accepts_key($1)) ORDER BY at LIMIT 200";
 
 pub(super) async fn take(auditor: &Auditor) -> Result<(), String> {
     take_all(auditor).await.map_err(|error| error.to_string())
@@ -31,15 +32,18 @@ async fn take_all(auditor: &Auditor) -> Result<(), Error> {
     if client.query_opt(IS_INSTALLED, &[]).await?.is_none() {
         return Ok(());
     }
+    let seal = Seal::of(&auditor.shared.schema.key);
     loop {
         let rows = client.query(OLDEST, &[&key]).await?;
         if rows.is_empty() {
             return Ok(());
         }
         let recorded = rows.iter().map(|row| {
+            let stamp = row.get::<_, Option<&str>>(5).zip(row.get(6));
+            let client = stamp.and_then(|(stamp, process)| seal.address(stamp, process));
             auditor.log.record(Act {
                 who: format!("role:{}", row.get::<_, &str>(1)),
-                from: row.get(2),
+                from: client.or(row.get(2)).map(String::from),
                 what: row.get(3),
                 detail: row.get::<_, &str>(4).parse().unwrap_or_default(),
                 outcome: Outcome::Done,

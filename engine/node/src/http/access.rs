@@ -32,12 +32,20 @@ const OPERATE: [&str; 13] = [
     "/v1/shards/rebalance",
     "/v1/writer/move",
 ];
-/// The only questions that need a token.
+/// The questions that always need a token.
 const GUARDED: [(&str, Scope); 4] = [
     ("/v1/token", Scope::Read),
     ("/v1/audit", Scope::Read),
     ("/v1/audit/verify", Scope::Read),
     ("/v1/tokens", Scope::Admin),
+];
+/// Those that never do. Probes and load balancers have none.
+const OPEN: [&str; 5] = [
+    "/healthz",
+    "/readyz",
+    "/check/writer-port",
+    "/check/reader-port",
+    "/check/writer",
 ];
 /// The fields of requests that are recorded. Others may be a key or a row.
 const RECORDED: &str = "at capacity cell certificate change commit confirm force foreign_keys from full function id name node nodes \
@@ -61,8 +69,14 @@ pub(super) async fn question(
     next: Next,
 ) -> Result<Response, Failure> {
     let needed = needed(request.uri().path(), false);
-    if needed.is_some() || token::given(request.headers()).starts_with(PREFIX) {
+    let is_closed = api.daemon.shared.config.api.require_token && !OPEN.contains(&request.uri().path());
+    let given = token::given(request.headers());
+    if needed.is_some() || given.starts_with(PREFIX) || is_closed && !given.is_empty() {
         admit(&api, &mut request, needed).await?;
+    } else if is_closed {
+        // This is not recorded, because `synapsectl` first asks without its token.
+        let failure = Failure::token("this node's API needs a token for reading too");
+        return Err(failure.hint("give --token-file, or set $SYNAPSE_TOKEN_FILE"));
     }
     Ok(next.run(request).await)
 }

@@ -13,7 +13,7 @@ use synapse_engine_identity::NodeId;
 
 use super::Api;
 use super::failure::Failure;
-use crate::audit::Question;
+use crate::audit::{PATIENCE, Question};
 
 const LIMIT: usize = 100;
 /// So many of the largest entries fit into one message between nodes.
@@ -74,8 +74,20 @@ pub(crate) async fn list(
         what: wanted.what,
         limit: limit + 1,
     };
-    let (nodes, unread) = split::<Vec<Entry>>(api.daemon.auditor.ask_all(Question::List(filter)).await);
+    let as_json = serde_json::to_vec(&filter).expect("plain data");
+    let (nodes, endpoints) = tokio::join!(
+        api.daemon.auditor.ask_all(Question::List(filter)),
+        api.daemon.writer.list_of_endpoints(as_json, PATIENCE)
+    );
+    let (nodes, mut unread) = split::<Vec<Entry>>(nodes);
     let mut entries = Vec::from_iter(nodes.into_values().flatten());
+    for (endpoint, answer) in endpoints {
+        let read = |it: Vec<u8>| serde_json::from_slice::<Vec<Entry>>(&it).map_err(|error| error.to_string());
+        match answer.and_then(read) {
+            Ok(more) => entries.extend(more),
+            Err(why) => unread.extend([(endpoint, why)]),
+        }
+    }
     entries.sort_by(|a, b| (&a.time, a.number).cmp(&(&b.time, b.number)));
     let more = entries.drain(..entries.len().saturating_sub(limit)).len() > 0;
     Ok(Json(AuditEntries { entries, more, unread }))

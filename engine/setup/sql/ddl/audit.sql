@@ -7,6 +7,10 @@ CREATE TABLE IF NOT EXISTS synapse.unaudited (
     what    text NOT NULL,
     detail  jsonb NOT NULL
 );
+-- What an endpoint says of its client. Anybody can set it, so the daemon checks its seal (engine/audit/src/seal.rs).
+ALTER TABLE synapse.unaudited
+    ADD COLUMN IF NOT EXISTS client text DEFAULT pg_catalog.left(pg_catalog.current_setting('synapse.client', true), 200),
+    ADD COLUMN IF NOT EXISTS process integer DEFAULT pg_catalog.pg_backend_pid();
 DO $$ BEGIN PERFORM synapse.keep_to_owners('synapse.unaudited'); END $$;
 
 -- For a row of the outbox.

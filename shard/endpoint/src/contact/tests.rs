@@ -53,6 +53,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         removed: synapse_shard_gate::Appended(Vec::new()),
         cell: synapse_shard_gate::Appended::default(),
         cells: synapse_shard_gate::Appended(None),
+        seal: synapse_shard_gate::Appended(None),
     };
     directory.hear(contact, report, at);
     directory.review();

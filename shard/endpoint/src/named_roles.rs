@@ -1,0 +1,43 @@
+//! Finds the names in `[endpoint.roles]` that are no roles. They are no error, because a role may be created later.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synapse_shard_gate::{Answer, NodeRequest};
+use tokio::time::{sleep, timeout};
+
+use crate::{Endpoint, lock};
+
+const LOOK_EVERY: Duration = Duration::from_secs(5);
+
+/// A role that was found once is not asked for again.
+pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
+    let mut found = BTreeSet::new();
+    loop {
+        sleep(LOOK_EVERY).await;
+        let (config, informant) = (endpoint.config(), lock(&endpoint.cells).informant());
+        let Some((node, _)) = informant else { continue };
+        found.retain(|name| config.roles.contains_key(name));
+        let mut unknown = Vec::new();
+        for name in config.roles.keys() {
+            if found.contains(name) {
+                continue;
+            }
+            match timeout(LOOK_EVERY, node.ask(NodeRequest::Role(name.clone()))).await {
+                Ok(Ok(Answer::Role(Some(_)))) => drop(found.insert(name.clone())),
+                Ok(Ok(Answer::Role(None))) => unknown.push(name.as_str()),
+                // The status has its own words for a node that does not answer.
+                Ok(_) | Err(_) => break,
+            }
+        }
+        let warning = (!unknown.is_empty()).then(|| {
+            let names = unknown.join(", ");
+            format!("[endpoint.roles] names roles that do not exist: {names}; hint: correct these names, or create the roles")
+        });
+        let before = std::mem::replace(&mut *lock(&endpoint.unknown_roles), warning.clone());
+        if let Some(warning) = warning.filter(|it| Some(it) != before.as_ref()) {
+            tracing::warn!("{warning}");
+        }
+    }
+}
