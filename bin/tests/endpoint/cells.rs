@@ -10,6 +10,7 @@ mod broadcasts;
 mod commits;
 mod failures;
 mod ids;
+mod migrations;
 mod moves;
 mod points;
 mod queries;

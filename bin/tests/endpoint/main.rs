@@ -34,6 +34,7 @@ mod rounds;
 mod sequences;
 mod sessions;
 mod state;
+mod turns;
 mod twin;
 mod types;
 mod unwell;

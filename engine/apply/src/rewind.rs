@@ -88,9 +88,16 @@ impl Applier {
     async fn end_term(&mut self, epoch: u64, end: Lsn) -> Result<bool, Failure> {
         let shared = Arc::clone(&self.shared);
         self.until_journalled().await?;
-        self.applying.refresh(&mut self.catalog).await?;
-        let tail = Tail::read(&shared, &self.kernel, epoch, end).await?;
         // The last member has the only rows that there are.
+        let stands_until = if shared.members().count() > 1 { end } else { Lsn::MAX };
+        parts::end_carried(
+            &shared,
+            &self.catalog,
+            &tail::void_ids(&shared, epoch, stands_until).await?,
+        )
+        .await?;
+        self.applying.refresh(&mut self.catalog).await?;
+        let tail = self.tail(epoch, end).await?;
         let (Some(first), Some(last), true) = (tail.void.first(), tail.void.last(), shared.members().count() > 1)
         else {
             shared.change_state(|state| state.term = None)?;
@@ -119,6 +126,11 @@ impl Applier {
             "undid commits that had reached no quorum; synapse.voided has them"
         );
         Ok(true)
+    }
+
+    async fn tail(&self, epoch: u64, end: Lsn) -> Result<Tail, Failure> {
+        let carried = parts::carried(&self.catalog).await?.into_values().collect();
+        Tail::read(&self.shared, &self.kernel, (epoch, end), &carried).await
     }
 
     /// The gate is shut, but a commit may have passed it before.
@@ -188,7 +200,7 @@ impl Applier {
         transaction.lock_tables(&tables).await?;
         // Others may have written these rows until now.
         self.until_journalled().await?;
-        let mut tail = Tail::read(shared, &self.kernel, void.epoch, end).await?;
+        let mut tail = self.tail(void.epoch, end).await?;
         self.require_nothing_discarded(&tail).await?;
         let position = lock(&self.kernel).position_for_undo();
         tail.complete(shared, &position).await?;

@@ -1,5 +1,6 @@
 //! capture -> stamp -> journal: reads this node's own stream in commit order.
 
+mod carrier;
 mod contention;
 mod heard;
 mod large;
@@ -21,9 +22,9 @@ use synapse_engine_change::{ChangeSet, Relation, Transaction};
 use synapse_engine_identity::Stamp;
 use synapse_engine_journal::BlockBuilder;
 use synapse_engine_local::error::Error;
-use synapse_engine_local::policy_rows;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::stream::{NodeKernel, lock};
+use synapse_engine_local::{parts, policy_rows};
 use synapse_engine_plan::PolicySet;
 use synapse_engine_replication::{DisplacementChange, Message, Stamped};
 use synapse_wal_client::{Event, StreamReader};
@@ -48,6 +49,7 @@ pub struct Capture {
     heard: Arc<Heard>,
     kernel: Arc<Mutex<NodeKernel>>,
     relations: Relations,
+    carrier_prefix: String,
     /// The changes of the committed transaction that is being read.
     open: ChangeSet,
     streams: Streams,
@@ -83,6 +85,7 @@ impl Capture {
     ) -> Self {
         Capture {
             relations: Relations::new(Arc::clone(&shared), sql),
+            carrier_prefix: parts::carrier_prefix(&shared),
             builder: BlockBuilder::new(shared.me),
             streams: Streams::new(Arc::clone(&shared)),
             contentions: Contentions::default(),
@@ -163,21 +166,19 @@ impl Capture {
                 self.begin(begin.commit_ts);
                 Ok(())
             }
-            Step::Change(Change::Message { prefix, .. }) => {
-                self.streams.hear(Streams::COMMITTED, prefix);
+            Step::Change(Change::Message { prefix, content, .. }) => {
                 self.ours = self.ours || assembler.first().and_then(|first| self.our_message(first)).is_some();
-                Ok(())
+                self.hear(Streams::COMMITTED, prefix, content).await
             }
             Step::ChunkChange {
                 xid,
-                change: Change::Message { prefix, .. },
+                change: Change::Message { prefix, content, .. },
                 ..
             } => {
-                self.streams.hear(xid.0, prefix);
                 if assembler.first().and_then(|first| self.our_message(first)).is_some() {
                     self.streams.set_ours(xid.0);
                 }
-                Ok(())
+                self.hear(xid.0, prefix, content).await
             }
             // The changes of our applier are already in their origin's log.
             Step::Change(_) if self.ours => {
@@ -213,9 +214,17 @@ impl Capture {
                     self.pace = Pace::Wait;
                 }
                 self.last_read.one_more(Instant::now());
-                self.commit(&committed).await
+                self.commit(committed).await
             }
         }
+    }
+
+    async fn hear(&mut self, key: u32, prefix: &str, content: &[u8]) -> Result<(), Error> {
+        if prefix == self.carrier_prefix {
+            return self.unpack(key, content).await;
+        }
+        self.streams.hear(key, prefix);
+        Ok(())
     }
 
     fn begin(&mut self, commit_ts: PgTimestamp) {
@@ -226,7 +235,7 @@ impl Capture {
         self.pace = Pace::of(pace::age(commit_ts), &self.last_read, Instant::now()).hurried_if(awaited);
     }
 
-    async fn commit(&mut self, committed: &Committed) -> Result<(), Error> {
+    async fn commit(&mut self, mut committed: Committed) -> Result<(), Error> {
         let key = if committed.streamed {
             committed.xid.0
         } else {
@@ -247,6 +256,12 @@ impl Capture {
             self.settle().await?;
             return self.take_ours(committed.end_lsn, &message, &contentions);
         }
+        if stream.is_carried && self.was_carried(committed.xid).await? {
+            stream.remove()?;
+            return self.pass(&committed).await;
+        }
+        committed.xid = stream.carrier.as_ref().map_or(committed.xid, |it| it.xid);
+        let committed = &committed;
         for contention in &contentions {
             lock(&self.kernel).contention(contention);
         }
@@ -259,9 +274,7 @@ impl Capture {
         if stream.spool.is_none() {
             stream.drop_aborted(&mut rest)?;
             if rest.is_empty() {
-                self.settle().await?;
-                lock(&self.kernel).nothing_up_to(committed.end_lsn);
-                return Ok(());
+                return self.pass(committed).await;
             }
             return self.small(committed, term, rest).await;
         }
@@ -269,6 +282,13 @@ impl Capture {
             stream.append(&rest)?;
         }
         self.large(committed, term, stream).await
+    }
+
+    /// A commit that leaves nothing in the journal.
+    async fn pass(&mut self, committed: &Committed) -> Result<(), Error> {
+        self.settle().await?;
+        lock(&self.kernel).nothing_up_to(committed.end_lsn);
+        Ok(())
     }
 
     /// Handles a transaction of our applier, or a barrier.

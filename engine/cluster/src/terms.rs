@@ -106,6 +106,12 @@ impl Terms {
         self.0.back()
     }
 
+    /// The same, unless it has ended.
+    #[must_use]
+    pub fn open(&self) -> Option<&Term> {
+        self.last().filter(|it| it.end.is_none())
+    }
+
     /// Where a term has ended, if it has.
     #[must_use]
     pub fn end(&self, writer: Origin, epoch: u64) -> Option<Lsn> {

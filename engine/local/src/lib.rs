@@ -46,5 +46,6 @@ pub mod schema;
 pub mod sent_again;
 pub mod server;
 pub mod stream;
+pub mod turns;
 
 pub mod shared;

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_change::Change;
 use synapse_engine_identity::{Origin, TableId, TxnId, VersionVector};
 use synapse_engine_setup::{OUTBOX, SCHEMA};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use crate::error::Error;
 use crate::lock_order::UNPOISONED;
@@ -57,6 +57,8 @@ pub struct Schema {
     pub work: watch::Sender<Work>,
     /// Whether the schema has changed since the applier read the catalogue.
     pub changed: AtomicBool,
+    /// A fence has been raised here.
+    pub fenced: Notify,
     /// The tables as the applier's open transaction sees them, once it has changed the schema.
     pub uncommitted: RwLock<Option<Arc<TableCatalog>>>,
 }
@@ -131,6 +133,7 @@ impl Schema {
             mode: watch::Sender::default(),
             work: watch::Sender::default(),
             changed: AtomicBool::new(false),
+            fenced: Notify::new(),
             uncommitted: RwLock::default(),
         })
     }

@@ -1,7 +1,9 @@
 //! Settings that all nodes have in common.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
-use synapse_engine_cluster::Command;
+use synapse_engine_cluster::{Command, State};
 use synapse_engine_local::error::Error;
 
 use crate::membership::{Membership, PATIENCE};
@@ -12,14 +14,17 @@ impl Membership {
     /// # Errors
     /// When no majority answers.
     pub fn setting<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<String>, Error>> {
+        Box::pin(async move { Ok(self.latest().await?.setting(name).map(str::to_owned)) })
+    }
+
+    /// The state with every command that was agreed before this call.
+    ///
+    /// # Errors
+    /// When no majority answers.
+    pub fn latest(&self) -> BoxFuture<'_, Result<Arc<State>, Error>> {
         Box::pin(async move {
-            let state = self
-                .open_log()
-                .ok_or(Error::Stopping)?
-                .read(PATIENCE)
-                .await
-                .map_err(failed)?;
-            Ok(state.setting(name).map(str::to_owned))
+            let log = self.open_log().ok_or(Error::Stopping)?;
+            log.read(PATIENCE).await.map_err(failed)
         })
     }
 

@@ -36,6 +36,8 @@ pub async fn run_admin_script(config: &Config, admin: Dsn) -> Result<(), Error> 
             admin.user()
         )));
     }
-    setup::roll_back_parts(&client).await?;
-    Ok(client.batch_execute(&admin_script(config)).await?)
+    if setup::make_way_for_script(&client).await? {
+        client.batch_execute(&admin_script(config)).await?;
+    }
+    Ok(())
 }

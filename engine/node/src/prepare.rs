@@ -54,13 +54,11 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
     }
     // The locks of a schema change would stop all that follows.
     parts::roll_back_all(shared, &client).await?;
-    let installed = synapse_engine_setup::install(
-        &mut client,
-        &wanted(&shared.config, shared.me.incarnation, state.ordinal)?,
-    )
-    .await?;
-    for change in &installed.changes {
-        tracing::info!(?change, "changed the database during set-up");
+    if synapse_engine_setup::parts_in_doubt(&client).await?.is_empty() {
+        let wanted = wanted(&shared.config, shared.me.incarnation, state.ordinal)?;
+        for change in synapse_engine_setup::install(&mut client, &wanted).await?.changes {
+            tracing::info!(?change, "changed the database during set-up");
+        }
     }
     synapse_shard_tables::record_cell(&client, shared.cell()).await?;
     synapse_engine_setup::take_restored(&client).await?;

@@ -24,7 +24,9 @@ END $$;";
 
 /// Makes the role, and runs the script that the daemon prints for the administrator. It can be repeated.
 pub(crate) async fn make(client: &Client, admin_script: &str) -> Result<(), tokio_postgres::Error> {
-    synapse_engine_setup::roll_back_parts(client).await?;
+    if !synapse_engine_setup::make_way_for_script(client).await? {
+        return Ok(());
+    }
     client.batch_execute("SET synapse.ddl = 'alone'").await?;
     client.batch_execute(SQL).await?;
     client.batch_execute(admin_script).await

@@ -5,12 +5,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::{TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::captured;
 use synapse_engine_local::error::{AskError, Error};
 use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_local::schema::{Question, Reply, Role, Turn};
 use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::lock;
+use synapse_engine_local::{captured, parts};
 use synapse_engine_setup::HAS_KINDS;
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +25,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(2);
 /// How long one answer waits for capture.
 const CAPTURE_MAX: Duration = Duration::from_secs(3);
 /// How often a node looks whether its transaction has ended, for a peer that has fenced tables for it.
-const OVER_EVERY: Duration = Duration::from_millis(10);
+pub(crate) const OVER_EVERY: Duration = Duration::from_millis(10);
 
 impl Changes {
     /// Answers a node, which may be this one.
@@ -121,8 +121,11 @@ impl Changes {
         }
         let own = asker.filter(|turn| turn.holder == me).map(|turn| turn.xid);
         let sql = "SELECT FROM synapse.ddl_state WHERE claim IS DISTINCT FROM $1 AND synapse.is_open(claim)";
-        if self.session().await?.query_opt(sql, &[&own]).await?.is_some() {
+        let client = self.session().await?;
+        if client.query_opt(sql, &[&own]).await?.is_some() {
             return Ok(Reply::Later(obstacle::taken(Some(me.node))));
+        } else if parts::stores_carried(&client).await? {
+            return Ok(Reply::Later(obstacle::taken_by_part()));
         }
         self.last_transaction().await
     }

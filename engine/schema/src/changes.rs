@@ -30,6 +30,9 @@ pub struct Changes {
     pub(crate) fences: Fences,
     /// A peer has asked about its claim.
     pub(crate) claimed: Notify,
+    /// Locked while this node's record of its turn is changed.
+    pub(crate) recording: tokio::sync::Mutex<()>,
+    pub(crate) asked_to_commit: Notify,
     notes: Mutex<Notes>,
     /// The session for short statements.
     session: Mutex<Option<Arc<Client>>>,
@@ -69,6 +72,8 @@ impl Changes {
             membership,
             fences: Fences::default(),
             claimed: Notify::new(),
+            recording: tokio::sync::Mutex::default(),
+            asked_to_commit: Notify::new(),
             notes: Mutex::default(),
             session: Mutex::default(),
         }
@@ -83,6 +88,7 @@ impl Changes {
                 () = again("leave the key", || self.leave_key()) => {}
                 () = again("serve requests", || self.serve()) => {}
                 () = again("settle the turns of peers", || self.settle_turns()) => {}
+                () = again("record the end of a turn", || self.end_records()) => {}
                 () = again("lower fences", || self.lower_fences()) => {}
                 () = again("check the event triggers", || self.watch_triggers()) => {}
                 () = again("run jobs", || self.run_jobs()) => {}

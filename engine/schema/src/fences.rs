@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use synapse_engine_identity::TxnId;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::parts;
 use synapse_engine_local::schema::{Fenced, Question, Reply, Turn};
 use synapse_engine_local::stream::lock;
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
@@ -29,7 +30,6 @@ const USER: &str = "SELECT l.relation::regclass::text, coalesce('process ' || l.
 pub(crate) struct Fences {
     /// Locked while fences are raised or lowered.
     raised: Mutex<Option<(Turn, Gates)>>,
-    news: Notify,
     spare: Spare,
 }
 
@@ -54,7 +54,7 @@ impl Changes {
         let (me, client) = (self.shared.me.node, self.session().await?);
         let mut raised = self.fences.raised.lock().await;
         let earlier = stored_turn(&client).await?.or(raised.as_ref().map(|(turn, _)| *turn));
-        self.fences.news.notify_one();
+        self.shared.schema.fenced.notify_one();
         if let Some(earlier) = earlier.filter(|earlier| *earlier != turn) {
             return Ok(Reply::Later(obstacle::taken(Some(earlier.holder.node))));
         }
@@ -104,7 +104,7 @@ impl Changes {
         let raised = self.fences.raised.lock().await;
         let again = raised.is_none() && self.drop_fences().await?;
         drop(raised);
-        while timeout(DROP_EVERY, self.fences.news.notified()).await.is_err() {
+        while timeout(DROP_EVERY, self.shared.schema.fenced.notified()).await.is_err() {
             self.fences.spare.close();
             if again {
                 break;
@@ -143,6 +143,33 @@ impl Changes {
         Ok(any)
     }
 
+    /// The holder's last transaction, once that of the turn has ended. A former writer's record may tell that without it.
+    async fn ask_for_end(&self, turn: Turn) -> Result<Option<TxnId>, Error> {
+        let node = turn.holder.node;
+        let told = async {
+            loop {
+                match self.ask_patiently(node, Question::Over(turn)).await {
+                    Reply::Done(last) => return last,
+                    Reply::Later(obstacle) if obstacle == obstacle::behind(node) => {}
+                    Reply::Later(_) | Reply::Never(_) | Reply::Working | Reply::Joining | Reply::Able { .. } => {
+                        sleep(PAUSE).await;
+                        return None;
+                    }
+                }
+            }
+        };
+        let recorded = async {
+            while self.recorded_end(turn).await?.is_none() {
+                sleep(PAUSE).await;
+            }
+            Ok(None)
+        };
+        tokio::select! {
+            last = told => Ok(last),
+            recorded = recorded => recorded,
+        }
+    }
+
     /// Returns when the turn's transaction has ended, and is applied here if it has committed. No timeout ends this: a
     /// silent node may have committed.
     async fn await_outcome(&self, turn: Turn) -> Result<(), Error> {
@@ -150,22 +177,26 @@ impl Changes {
         let mut wakeup = self.shared.applier_wakeup.subscribe();
         loop {
             wakeup.mark_unchanged();
-            if last.is_none() {
-                match self.ask_patiently(node, Question::Over(turn)).await {
-                    Reply::Done(txn) => last = txn,
-                    Reply::Later(obstacle) if obstacle == obstacle::behind(node) => continue,
-                    Reply::Later(_) | Reply::Never(_) | Reply::Working | Reply::Joining | Reply::Able { .. } => {
-                        sleep(PAUSE).await
-                    }
-                }
+            if last.is_none() && turn.holder != self.shared.me {
+                last = self.ask_for_end(turn).await?;
             }
-            let is_over = self.shared.stream.kernel().is_some_and(|kernel| {
+            let recorded = self.recorded_end(turn).await?;
+            let is_removed = self.shared.stream.kernel().is_some_and(|kernel| {
                 let kernel = lock(&kernel);
                 let removed = self.shared.members_are_agreed() && !kernel.stability().members().contains(turn.holder);
-                last.is_some_and(|last| kernel.frontier().covers(last)) || removed && kernel.stability().is_complete()
+                removed && kernel.stability().is_complete()
             });
-            if is_over || turn.holder == self.shared.me {
-                return Ok(());
+            let is_applied = last.into_iter().chain(recorded).any(|it| self.shared.has_applied(it));
+            if is_applied || is_removed || turn.holder == self.shared.me {
+                if !parts::stores_carried(&*self.session().await?).await? {
+                    return Ok(());
+                }
+                // The writer may make that change again, and must not queue at a gate.
+                self.fences.open_gates().await;
+                self.notes().stuck = (stalled.get_or_insert_with(Instant::now).elapsed() > STALLED_MAX)
+                    .then(|| "a change of all cells has not ended; hint: `synapsectl cell settle` shows it".to_owned());
+                sleep(PAUSE / 5).await;
+                continue;
             }
             let comes = self.shared.peers().get(&node).is_some_and(|peer| {
                 peer.link.is_some()
@@ -181,7 +212,7 @@ impl Changes {
                 if stored_turn(&*self.session().await?).await?.is_none() {
                     return Ok(());
                 }
-                self.notes().stuck = Some(match last {
+                self.notes().stuck = Some(match last.or(recorded) {
                     Some(_) => format!("the change is not applied here yet; hint: fix or resume the link from {node}"),
                     None => format!(
                         "{node} does not say whether it has committed; hint: bring {node} back, or `synapsectl node remove {node}`"

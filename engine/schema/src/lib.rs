@@ -18,6 +18,7 @@ mod mode;
 
 mod serve;
 
+mod record;
 mod triggers;
 mod turn;
 

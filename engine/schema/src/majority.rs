@@ -50,7 +50,11 @@ impl Changes {
 
     pub(crate) async fn vouch(&self, origin: Origin) -> Result<Reply, Error> {
         let Some(row) = self.on_turns(VOUCH, &[&origin.to_string()]).await?.pop() else {
-            return Ok(Reply::Never(obstacle::unsettled(origin.node)));
+            let end = self.end_of_turns(origin).await?;
+            return Ok(end.map_or_else(
+                || Reply::Never(obstacle::unsettled(origin.node)),
+                |end| Reply::Done(Some(end)),
+            ));
         };
         let lsn = row.try_get::<_, i64>(0)?.cast_unsigned();
         Ok(Reply::Done(Some(TxnId {

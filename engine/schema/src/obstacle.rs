@@ -92,3 +92,16 @@ pub(crate) fn in_its_own_way() -> Obstacle {
         "Run it again. If it writes a table before it alters one, begin with SELECT synapse.fence('that table').",
     )
 }
+
+pub(crate) fn term_ended(node: NodeId) -> Obstacle {
+    Obstacle {
+        code: "40001".to_owned(),
+        why: format!("the term of {node} as the writer has ended since this transaction began to change the schema"),
+        hint: "Retry the transaction.".to_owned(),
+    }
+}
+
+pub(crate) fn taken_by_part() -> Obstacle {
+    let hint = "Run this one again. `synapsectl cell settle` shows the other one.";
+    new(BUSY, "an earlier change of all cells has not ended".to_owned(), hint)
+}

@@ -23,7 +23,8 @@ const REQUEST: &str = "SELECT digest, pid, xid, first, \
     (SELECT coalesce(json_agg(json_build_object('digest', role::int8, 'name', rolname, \
                      'statement', 'CREATE ROLE ' || quote_ident(rolname) || CASE WHEN rolcanlogin THEN ' LOGIN;' ELSE ';' END)), '[]')::text \
        FROM unnest(roles) AS role LEFT JOIN pg_roles ON synapse.role_digest(rolname) = role), \
-    to_regclass('synapse.kinds') = ANY (writers) IS TRUE FROM synapse.ddl_request() WHERE xid IS NOT NULL";
+    to_regclass('synapse.kinds') = ANY (writers) IS TRUE, 'synapse.ddl_count'::regclass = ANY (writers) IS TRUE \
+    FROM synapse.ddl_request() WHERE xid IS NOT NULL";
 /// Whether the request still waits, and whether a session of the daemon waits for it, also by way of others.
 /// Two waits mean nothing: a gate's anchor waits for all sessions of the daemon, and a turn does not wait for a job's last step.
 const WATCH: &str = "WITH RECURSIVE waiting AS ( \
@@ -51,6 +52,8 @@ pub(crate) struct Wanted {
     pub(crate) roles: Vec<Role>,
     /// Whether it changes the kind of a table.
     pub(crate) shards: bool,
+    /// Whether it asks to commit. The tables are those that it has written.
+    pub(crate) commits: bool,
 }
 
 impl Changes {
@@ -121,6 +124,7 @@ impl Changes {
             tables: serde_json::from_str(row.try_get(4)?).map_err(unreadable)?,
             roles: serde_json::from_str(row.try_get(5)?).map_err(unreadable)?,
             shards: row.try_get(6)?,
+            commits: row.try_get(7)?,
         })
     }
 
@@ -132,6 +136,10 @@ impl Changes {
             let Some(row) = client.query_opt(WATCH, &[&wanted.digest]).await? else {
                 return Ok(obstacle::unfit(self.shared.me.node, "the statement was cancelled"));
             };
+            if wanted.commits {
+                // That needs the metadata log only.
+                continue;
+            }
             if row.try_get(0)? {
                 blocking += WATCH_EVERY;
             }

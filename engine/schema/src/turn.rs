@@ -59,6 +59,9 @@ impl Patience {
 
 impl Changes {
     pub(crate) async fn negotiate(&self, wanted: &Wanted, lease: &mut Option<Held>) -> Result<(), Obstacle> {
+        if wanted.commits {
+            return self.ask_to_commit(wanted).await;
+        }
         if wanted.first {
             // Other nodes get their chance between two turns of this one.
             *lease = None;
@@ -73,7 +76,12 @@ impl Changes {
             limit,
         };
         if wanted.first {
+            let failed = |error: Error| obstacle::unfit(self.shared.me.node, &error.to_string());
+            let term = self.term_for_turn().await.map_err(failed)?;
             self.open(wanted, &mut patience).await?;
+            if let Some(epoch) = term {
+                self.record(wanted.turn, epoch).await.map_err(failed)?;
+            }
         }
         let (me, present) = (self.shared.me.node, self.present(wanted.turn).await);
         let present = present.map_err(|error| obstacle::unfit(me, &error.to_string()))?;

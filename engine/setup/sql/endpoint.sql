@@ -28,6 +28,9 @@ CREATE OR REPLACE FUNCTION synapse.provisional(p_look boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
+    IF current_setting('synapse.ddl_replicates', true) <> '' THEN
+        PERFORM synapse.ask_to_commit();
+    END IF;
     IF pg_current_xact_id_if_assigned() IS NULL OR current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
         RETURN false;
     ELSIF current_setting('synchronous_standby_names') <> '"synapsed capture"' THEN

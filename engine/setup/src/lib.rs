@@ -55,7 +55,7 @@ pub use identity::{DatabaseIdentity, Recorded, Refusal, identity_check, recorded
 pub use install::{Installed, admin_script, install};
 pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
-pub use parts::roll_back_parts;
+pub use parts::{make_way_for_script, parts_in_doubt, roll_back_parts};
 pub use pattern::{InvalidPattern, Pattern, excluded};
 pub use renamed::{FormerNames, former_names};
 pub use restored::{POINT, Promoted, Restored, RestoredCell, restore_cells, take_restored};

@@ -51,12 +51,14 @@ pub const WAITS_FOR_ALL_STANDBYS: &str = include_str!("../sql/standbys.sql");
 const UNLOGGED: &str = include_str!("../sql/unlogged.sql");
 /// Functions that run at a commit.
 const COMMIT: &str = include_str!("../sql/commit.sql");
+/// A writer's turn ends with its term.
+const TERM: &str = include_str!("../sql/ddl/term.sql");
 /// How endpoints learn of new code before it can run.
 const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 14] = [
+const SHARDS: [&str; 15] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -67,6 +69,7 @@ const SHARDS: [&str; 14] = [
     include_str!("../sql/shard/broadcast.sql"),
     include_str!("../sql/shard/reference.sql"),
     include_str!("../sql/shard/follow.sql"),
+    include_str!("../sql/shard/carry.sql"),
     include_str!("../sql/shard/guard.sql"),
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
@@ -131,6 +134,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
+    synapse.carry, synapse.inherit_turn, synapse.pause_triggers, \
     synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \
@@ -162,6 +166,7 @@ pub(crate) fn objects() -> String {
         FUNCTIONS,
         &ddl,
         COMMIT,
+        TERM,
         &SHARDS.join("\n"),
         GUARD,
         UNLOGGED,

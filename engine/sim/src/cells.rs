@@ -37,7 +37,7 @@ use std::rc::Rc;
 
 pub use counts::{Counts, Event};
 pub use laws::{Broken, Law};
-pub use setup::{KnownFault, Mutant, Setup};
+pub use setup::{Mutant, Setup};
 use world::{Workload, World};
 
 /// Runs one seed.

@@ -225,6 +225,11 @@ impl Writer {
             ),
             (is_stalled, "its commits wait for capture, which does not move"),
         ];
-        why.into_iter().find_map(|(holds, why)| holds.then(|| why.to_owned()))
+        let gave_way = state
+            .gave_way
+            .as_ref()
+            .filter(|(at, _)| at.elapsed() < limit.max(STANDBY_TIMEOUT));
+        let found = why.into_iter().find_map(|(holds, why)| holds.then(|| why.to_owned()));
+        found.or_else(|| gave_way.map(|(_, why)| why.clone()))
     }
 }

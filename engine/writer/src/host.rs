@@ -171,6 +171,7 @@ impl Journal for Writer {
     }
 
     async fn mark_commits(&self, epoch: u64) -> Result<(), Error> {
+        self.fence_late_commits(epoch).await.map_err(failed)?;
         self.begin_marks(epoch).await.map_err(failed)
     }
 

@@ -16,9 +16,13 @@ use crate::Writer;
 const NAMED_FOR: Duration = Duration::from_secs(2);
 /// So many deadlocks are remembered for operators.
 const DEADLOCKS_MAX: usize = 16;
+/// A prepared transaction is process 0. The last two say whether the waiter is an applier, and whether a final part is prepared.
 const WAITS: &str = "WITH a AS MATERIALIZED (\
-        SELECT pid, leader_pid, wait_event_type, coalesce(extract(epoch FROM xact_start) * 1000000, 0)::int8 AS began FROM pg_stat_activity) \
-    SELECT l.pid::oid, l.began, (extract(epoch FROM waitstart) * 1000000)::int8, b.pid::oid, b.began \
+        SELECT pid, leader_pid, wait_event_type, coalesce(extract(epoch FROM xact_start) * 1000000, 0)::int8 AS began, \
+               usename = session_user AND application_name LIKE 'synapsed apply %' AS applies FROM pg_stat_activity \
+        UNION ALL SELECT 0, NULL, NULL, 0, false) \
+    SELECT DISTINCT l.pid::oid, l.began, (extract(epoch FROM waitstart) * 1000000)::int8, b.pid::oid, b.began, l.applies IS TRUE, \
+           EXISTS (SELECT FROM pg_prepared_xacts WHERE gid ~ '^synapse part .* (final|carried)$') \
       FROM a w JOIN pg_locks USING (pid) JOIN a l ON l.pid = coalesce(w.leader_pid, w.pid), unnest(pg_blocking_pids(l.pid)) AS blocker \
       JOIN a b ON b.pid = blocker WHERE w.wait_event_type = 'Lock' AND waitstart IS NOT NULL AND NOT granted LIMIT 100000";
 
@@ -72,19 +76,22 @@ impl Writer {
             names.extend(named.into_iter().map(|(backend, name)| (backend, (name, now))));
         }
         let rows = self.session().await?.query_typed(WAITS, &[]).await?;
+        let agreed = self.membership.state().unwrap_or_default();
+        let is_late = rows.iter().any(|row| row.get(5)) && !self.shared.late_turns(&agreed).await?.is_empty();
         let state = self.state();
         let wait = |row: &tokio_postgres::Row| {
-            let process = |at: usize| {
+            let process = |at: usize, is_of_late_commit: bool| {
                 let (pid, began) = (row.try_get(at)?, row.try_get(at + 1)?);
                 let backend = Backend { pid, began };
                 let of = state.parts.names.get(&backend).map(|(name, _)| *name);
+                let of = of.or(is_of_late_commit.then_some(Name::LATE));
                 Ok::<_, Error>(Process { backend, of })
             };
             Ok(Wait {
                 cell: self.shared.cell(),
-                waiter: process(0)?,
+                waiter: process(0, is_late && row.try_get(5)?)?,
                 since: row.try_get(2)?,
-                blocker: process(3)?,
+                blocker: process(3, row.try_get::<_, u32>(3)? == 0 && row.try_get(6)?)?,
             })
         };
         rows.iter().map(wait).collect()

@@ -171,6 +171,7 @@ impl Writer {
         let (unfit, quorum) = (self.fitness().why(), quorum::size(self));
         let applied = self.without_past(self.applied().iter());
         let durable = shared.logs.durable.borrow().clone();
+        let carries = has_cells && self.membership.state().is_some_and(|it| it.carries(shared.cell()));
         let memory = self.memory.lock();
         let state = self.state();
         let writer = memory.fence().and_then(|fence| fence.gate.state());
@@ -203,6 +204,7 @@ impl Writer {
             cell: Appended(shared.cell()),
             cells: Appended(cells),
             seal: Appended(Some(Seal::of(&shared.schema.key).0)),
+            carries: Appended(carries),
             applied,
             durable,
             prepared: Appended(

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_failover::Server;
 use synapse_engine_local::error::Error;
 use synapse_shard_gate::Gate;
+use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use crate::Writer;
@@ -35,6 +36,16 @@ impl Writer {
             changed.changed().await.expect("the writer has the sender");
         }
     }
+
+    /// Waits until a quorum has all that this node has committed.
+    ///
+    /// # Errors
+    /// When the server cannot be read.
+    pub async fn until_quorum_has_all(&self) -> Result<(), Error> {
+        let (last, mut held) = (self.committed().await?.get(self.shared.me), self.held.subscribe());
+        let reached = held.wait_for(|held| *held >= last).await.map(drop);
+        reached.map_err(|_| Error::Stopping)
+    }
 }
 
 impl Tenure {
@@ -54,6 +65,17 @@ impl Tenure {
     pub fn open(&self) {
         self.writer.state().parts.settled = self.gate.state().map(|it| it.id);
         self.writer.announce();
+    }
+
+    /// Ends this term. The next one, of whichever node, begins from what stands.
+    pub fn end(&self, why: &str) {
+        tracing::warn!(why, "this node ends its term as the writer");
+        self.gate.shut();
+    }
+
+    /// Has the writer move soon, if another node is fit for it.
+    pub fn give_way(&self, why: String) {
+        self.writer.state().gave_way = Some((Instant::now(), why));
     }
 
     /// Waits until [`Tenure::open`] was called.
@@ -108,9 +130,7 @@ impl Tenure {
         }
         session.batch_execute("COMMIT").await?;
         // The server's own wait proves nothing: a cancel ends it with a mere warning.
-        let (last, mut held) = (writer.committed().await?.get(writer.shared.me), writer.held.subscribe());
-        let reached = held.wait_for(|held| *held >= last).await.map(drop);
-        reached.map_err(|_| Error::Stopping)
+        writer.until_quorum_has_all().await
     }
 
     fn over(&self) -> Error {

@@ -7,6 +7,7 @@ use synapse_engine_failover::{Journal, Network, witness};
 use synapse_engine_identity::Origin;
 use synapse_engine_local::config::endpoint::{Quorum, Writes};
 use synapse_engine_local::error::Error;
+use synapse_engine_local::schema::Turn;
 use synapse_wal_types::Lsn;
 use tokio::time::sleep;
 
@@ -60,6 +61,18 @@ impl Writer {
             .get(&writer)
             .copied()
             .unwrap_or_default()
+    }
+
+    /// The law **no write meets a late commit**.
+    pub(crate) async fn fence_late_commits(&self, epoch: u64) -> Result<(), Error> {
+        let agreed = self.membership.latest().await?;
+        for record in self.shared.late_turns(&agreed).await? {
+            let (holder, xid, tables) = (record.holder, record.xid, record.commit.map(|it| it.tables));
+            tracing::warn!(epoch, %holder, xid, ?tables, "a former writer may have committed a schema change; its tables take no writes until that is known");
+            let (turn, tables) = (Turn { holder, xid }, tables.unwrap_or_default());
+            self.shared.fence(&*self.session().await?, turn, &tables).await?;
+        }
+        Ok(())
     }
 
     /// Makes the commits of this term provisional, if no client can be told of one that no quorum has.

@@ -72,6 +72,8 @@ pub(crate) struct State {
     pub(crate) code: u64,
     pub(crate) announcements: Announcements,
     pub(crate) cells: crate::cells::Cells,
+    /// When and why this node has last found that it cannot do a writer's work.
+    pub(crate) gave_way: Option<(Instant, String)>,
     pub(crate) parts: crate::parts::Parts,
     /// With the versions that it was begun for.
     pub(crate) reading: Option<([u64; 2], crate::catalog::Reading)>,
@@ -103,6 +105,7 @@ impl Writer {
     pub fn new(shared: Arc<Shared>, membership: Arc<Membership>) -> Arc<Self> {
         let config = shared.config.endpoint.clone().unwrap_or_default();
         let state = State {
+            gave_way: None,
             shown: (0, SystemTime::now()),
             general: None,
             health: Health::Down("it starts".to_owned()),

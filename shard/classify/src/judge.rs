@@ -27,6 +27,7 @@ pub(crate) fn judge(text: &str, catalog: &Catalog, freshness: Freshness) -> Verd
             has_parameters: false,
             route: None,
             controls: Vec::new(),
+            takes_lock: false,
             literals_matter: false,
         };
         let mut judge = Judge {
@@ -81,6 +82,7 @@ pub(crate) fn unparsed(text: &[u8], catalog: &Catalog) -> Verdict {
         has_parameters: false,
         route: catalog.tables.as_ref().map(|_| Arc::new(Route::unparsed())),
         controls: Vec::new(),
+        takes_lock: false,
         literals_matter: true,
     }
 }

@@ -165,6 +165,7 @@ impl Judge<'_> {
         let is_advisory = name.starts_with("pg_advisory_") || name.starts_with("pg_try_advisory_");
         let of_node = ["pg_", "txid_", "to_reg"].iter().any(|start| name.starts_with(start));
         self.uses(Use::Call, name);
+        self.verdict.takes_lock |= is_advisory;
         // A migration may have created it a moment ago.
         let is_ours = call.funcname().iter().next().and_then(Node::as_str) == Some("synapse");
         if self.catalog.leaves(Use::Call, name).is_none() && !is_ours {

@@ -153,6 +153,8 @@ pub struct Verdict {
     pub route: Option<Arc<Route>>,
     /// In the order of its statements. Empty in a cluster of one cell.
     pub controls: Vec<Control>,
+    /// Whether it may take an advisory lock.
+    pub takes_lock: bool,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,
 }

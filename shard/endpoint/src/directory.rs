@@ -216,6 +216,9 @@ impl Directory {
                     .reserves
                     .store(known.report.reserves.0, std::sync::atomic::Ordering::Relaxed);
                 node_pools
+                    .carries
+                    .store(known.report.carries.0, std::sync::atomic::Ordering::Relaxed);
+                node_pools
                     .provisional
                     .store(known.report.provisional, std::sync::atomic::Ordering::Relaxed);
             }

@@ -44,6 +44,8 @@ pub(crate) struct NodePools {
     pub(crate) seal: Option<Seal>,
     /// Whether commits behind it are to be provisional.
     pub(crate) provisional: AtomicBool,
+    /// Whether all members of its cell know carriers.
+    pub(crate) carries: AtomicBool,
     /// Whether its node is one of several.
     pub(crate) has_peers: AtomicBool,
     /// Whether the numbers of sequences have to be reserved there.
@@ -66,6 +68,7 @@ impl NodePools {
             types,
             seal: report.seal.0.map(Seal),
             provisional: AtomicBool::new(false),
+            carries: AtomicBool::new(false),
             has_peers: AtomicBool::new(report.has_peers()),
             reserves: AtomicBool::new(false),
             closing: AtomicBool::new(gate.closing),

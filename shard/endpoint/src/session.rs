@@ -58,6 +58,8 @@ pub(crate) struct Session {
     pub(crate) types: Option<Arc<NodeTypes>>,
     /// The other connections of a transaction in several cells.
     pub(crate) span: Option<Box<Span>>,
+    /// Whether the decider of its last change of all cells has failed, and could not be prepared.
+    pub(crate) was_unpreparable: bool,
     pub(crate) reserved: Option<Box<Reserved>>,
     pub(crate) discords: Option<Box<Discords>>,
     /// `None` if there was no timeout when it signed in.
@@ -164,6 +166,7 @@ impl Session {
             map_version: 0,
             types: None,
             span: None,
+            was_unpreparable: false,
             reserved: None,
             discords: None,
         })

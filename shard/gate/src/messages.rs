@@ -5,7 +5,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_classify::Catalog;
 use synapse_shard_map::Placement;
 use synapse_shard_oids::Types;
-use synapse_shard_span::{Backend, Id, Name, Wait};
+use synapse_shard_span::{Backend, Id, Name, Part, Wait};
 use synapse_wal_types::Lsn;
 
 use crate::Appended;
@@ -105,6 +105,8 @@ pub struct Report {
     pub cells: Appended<Option<CellsReport>>,
     /// The secret by which an endpoint vouches for its clients' addresses. A node that has one takes [`NodeRequest::KeepsLog`].
     pub seal: Appended<Option<[u8; 32]>>,
+    /// Whether all members of its cell know carriers. Only then may it get the requests about those.
+    pub carries: Appended<bool>,
 }
 
 /// What a node knows of a cluster of several cells.
@@ -197,6 +199,10 @@ pub enum PartRequest {
     Resume(u64),
     /// The writer of `main` is to find the digests that differ for good, and to make them equal.
     Even,
+    /// As [`PartRequest::Ready`], and the writer is to write a carrier for the next part with this id.
+    ReadyToCarry(Id),
+    /// The writer is to commit that carrier. Does it stand? Otherwise it never will.
+    Carry(Part),
 }
 
 /// What a node answers.

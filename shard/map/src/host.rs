@@ -24,6 +24,8 @@ pub trait Host {
     /// Returns when this writer has ended the parts of transactions that it has inherited. These hold no locks, so no other wait
     /// finds them. It fails soon: such a part may itself wait until [`Mover::recover`](crate::Mover::recover) has run.
     fn await_inherited_parts(&self) -> impl Future<Output = Result<(), Error>>;
+    /// Returns when the parts have ended that this cell has now. It fails soon.
+    fn await_open_parts(&self) -> impl Future<Output = Result<(), Error>>;
     /// Returns when each member has applied the placement, and has ended the transactions that saw an earlier one.
     fn await_readers(&self) -> impl Future<Output = Result<(), Error>>;
     /// Has each member apply the placement, refuse writes under earlier versions, and end its open writes of these shards.

@@ -75,7 +75,7 @@ impl<'h, H: Host> Mover<'h, H> {
                 Some(_) => Ok(()),
             },
             Stage::Receiving => match host.ask(it.id.source, Request::Stage(it.id)).await? {
-                Some(Stage::Given) => step(host, &now, None).await.map(drop),
+                Some(Stage::Given) => crate::target::take(host, &now).await,
                 // The source may also have ended the move after a `Take`. The placement has another version then.
                 None => self.delete(&step(host, &now, Some(Stage::Discarding)).await?).await,
                 Some(_) => Ok(()),

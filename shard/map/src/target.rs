@@ -1,7 +1,7 @@
 //! A writer answers the other cell of a move. A request may come long after its sender has given up.
 
 use crate::host::step;
-use crate::{Error, Host, Reply, Request, Stage};
+use crate::{Error, Host, Placement, Reply, Request, Stage};
 
 /// Answers one request. Several may run at once, beside the cell's own [`Mover`](crate::Mover).
 ///
@@ -27,8 +27,10 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
             if host.digest(receiving(id)?).await? != digest {
                 return Err(Error::Differs(now.cell));
             }
+            // A part that cannot end would hold up `take`, when the move can no longer be undone.
+            host.await_open_parts().await?;
         }
-        Request::Take(id) if receiving(id).is_ok() => return step(host, &now, None).await.map(|_| None),
+        Request::Take(id) if receiving(id).is_ok() => return take(host, &now).await.map(|()| None),
         Request::Take(id) | Request::Stage(id) => {
             // A plain read could show a void commit, or be that of a former writer.
             host.replace(now.version, &now).await?;
@@ -36,4 +38,10 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
         }
     }
     Ok(Some(Stage::Receiving))
+}
+
+/// Serves the shards that the source has given. Their rows may have half of a transaction whose other half is a part here.
+pub(crate) async fn take(host: &impl Host, now: &Placement) -> Result<(), Error> {
+    host.await_open_parts().await?;
+    step(host, now, None).await.map(drop)
 }

@@ -85,6 +85,8 @@ struct Net {
 
 pub(crate) struct Changes {
     shards: ShardSet,
+    /// Whether it has left out a row of another shard.
+    pub(crate) has_others: bool,
     rows: Rows,
     open: BTreeMap<String, BTreeMap<Vec<Bytes>, Net>>,
 }
@@ -93,6 +95,7 @@ impl Changes {
     pub(crate) fn new(shards: ShardSet) -> Self {
         Changes {
             shards,
+            has_others: false,
             rows: Rows::default(),
             open: BTreeMap::new(),
         }
@@ -108,6 +111,7 @@ impl Changes {
     pub(crate) fn push(&mut self, table: &Layout, old: Option<&[Value]>, new: Option<&[Value]>) -> Result<(), String> {
         let named = old.filter(|_| table.shard_key.is_none_or(|(at, _)| table.key.contains(&at)));
         let (moved, moves) = (self.has(table, named)?, self.has(table, new)?);
+        self.has_others |= [moved, moves].contains(&Some(false));
         let old = old
             .filter(|_| moved != Some(false))
             .map(|old| key(table, old))

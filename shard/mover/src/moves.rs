@@ -98,9 +98,15 @@ impl Moves {
         let why = writing.term.progress.borrow().problem.clone();
         let of_move =
             why.map(|why| format!("a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"));
+        let hung = (self.node.hangs() > 0).then(|| {
+            "a process of the server has not answered the daemon, and commits in several cells may have waited; hint: look for \
+             stopped processes named `synapsed move` or `synapsed parts` in pg_stat_activity"
+                .to_owned()
+        });
         of_move
             .into_iter()
             .chain(writing.parts.problem())
+            .chain(hung)
             .chain(alone)
             .collect()
     }
@@ -141,6 +147,7 @@ impl Moves {
                 () = sessions => {}
                 () = self.keep_overview() => {}
                 () = self.watch_ids() => {}
+                () = self.offer_carriers() => {}
                 () = self.write() => {}
             }
             Ok(())
@@ -160,6 +167,18 @@ impl Moves {
                     rebalancing,
                     point_failed: self.point_failure().is_some(),
                 });
+            }
+        }
+    }
+
+    async fn offer_carriers(&self) {
+        loop {
+            sleep(RECOVER_EVERY / 4).await;
+            if self.knows_cells()
+                && let Err(error) = parts::offer_carriers(&self.node).await
+            {
+                tracing::debug!(%error, "cannot say that this node knows carriers; retrying");
+                sleep(RECOVER_EVERY * 5).await;
             }
         }
     }

@@ -13,8 +13,9 @@ use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
 use synapse_engine_writer::Writer;
 use synapse_wal_client::{Connection, Kind, Session};
-use tokio::time::Instant;
-use tokio_postgres::Client;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::{Client, Row};
 
 use crate::failure;
 use crate::messages::{OfWriter, PART_BYTES, Question};
@@ -23,6 +24,12 @@ use crate::messages::{OfWriter, PART_BYTES, Question};
 const SETTINGS: &str = "SET lock_timeout = '30s'; SET jit = off";
 /// Sessions are kept because a new one would take longer than the rest of a pause.
 const IDLE_MAX: Duration = Duration::from_secs(5);
+/// A process that takes longer for a short statement counts as hung. Waits for the quorum do not count.
+const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// `status` names a hung process for so long.
+const HUNG_SHOWN_FOR: Duration = Duration::from_secs(60);
+
+pub(crate) type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 
 #[derive(Debug)]
 pub(crate) struct Node {
@@ -30,6 +37,8 @@ pub(crate) struct Node {
     pub(crate) membership: Arc<Membership>,
     pub(crate) writer: Arc<Writer>,
     idle: Mutex<Vec<(Client, Instant)>>,
+    /// When a process was last found hung, and how often that has happened in turn.
+    hung: Mutex<Option<(Instant, u32)>>,
 }
 
 impl Node {
@@ -39,19 +48,71 @@ impl Node {
             membership,
             writer,
             idle: Mutex::default(),
+            hung: Mutex::default(),
         }
     }
 
     /// A session in which no trigger fires. If it is dropped, that ends its transaction.
     pub(crate) async fn session(&self) -> Result<Client, Error> {
         let kept = self.idle.lock().expect(UNPOISONED).pop();
-        if let Some((session, _)) = kept.filter(|(session, _)| !session.is_closed()) {
-            return Ok(session);
+        if let Some((session, _)) = kept {
+            let began = Instant::now();
+            match timeout(ANSWER_MAX, session.check_connection()).await {
+                Ok(Ok(())) => return Ok(session),
+                Ok(Err(error)) => tracing::debug!(%error, "an idle session has ended"),
+                Err(_) => drop(self.has_hung(began)),
+            }
         }
         let session = sql::connect(&self.shared, "move").await?;
         let settings = format!("{}; {SETTINGS}", sql::WITHOUT_TRIGGERS);
         session.batch_execute(&settings).await?;
         Ok(session)
+    }
+
+    /// The law **nothing waits in silence**, for short statements and their commit. Their sessions are dropped if they hang.
+    pub(crate) async fn briefly<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        let began = Instant::now();
+        let hangs = async {
+            sleep(ANSWER_MAX).await;
+            self.writer.until_quorum_has_all().await?;
+            sleep(ANSWER_MAX).await;
+            Err(self.has_hung(began))
+        };
+        tokio::select! {
+            biased;
+            done = work => done,
+            hung = hangs => hung,
+        }
+    }
+
+    /// What has begun before the last such finding says nothing of the new sessions.
+    pub(crate) fn has_hung(&self, began: Instant) -> Error {
+        self.idle.lock().expect(UNPOISONED).clear();
+        let mut hung = self.hung.lock().expect(UNPOISONED);
+        let (at, times) = hung
+            .filter(|(at, _)| at.elapsed() < HUNG_SHOWN_FOR)
+            .unwrap_or((began, 0));
+        *hung = Some((Instant::now(), times + u32::from(began >= at)));
+        tracing::warn!("a process of the server does not answer the daemon, which opens new sessions");
+        failure("a process of its server does not answer")
+    }
+
+    /// How often in turn processes have hung lately.
+    pub(crate) fn hangs(&self) -> u32 {
+        let hung = *self.hung.lock().expect(UNPOISONED);
+        hung.filter(|(at, _)| at.elapsed() < HUNG_SHOWN_FOR)
+            .map_or(0, |(_, times)| times)
+    }
+
+    /// The rows of one short statement.
+    pub(crate) async fn read(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
+        self.briefly(async {
+            let session = self.session().await?;
+            let rows = session.query_typed(sql, parameters).await?;
+            self.keep(session);
+            Ok(rows)
+        })
+        .await
     }
 
     /// A connection for a temporary slot, in the encoding of this session. It need not be read for a long time.

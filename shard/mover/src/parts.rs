@@ -1,8 +1,10 @@
 //! Gives the rules of `shard/span` this cell's server, for one term of its writer. Nothing is decided here.
 
+mod carrier;
 mod host;
 mod member;
 mod pause;
+mod reader;
 mod redo;
 mod store;
 
@@ -18,6 +20,7 @@ use synapse_shard_span::{Decision, Id, Part, Settler, forget};
 use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
+pub(crate) use carrier::offer_carriers;
 pub(crate) use member::{admit_here, open_here};
 use pause::Pauses;
 use store::Store;
@@ -28,6 +31,9 @@ const SETTLE_EVERY: Duration = Duration::from_millis(500);
 const OPEN_EVERY: Duration = Duration::from_millis(50);
 /// Failures for a shorter time are no problem: the other cell may fail over.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// A writer gives way when its sessions have hung so often in turn, or a part could not be written for so long.
+const HANGS_MAX: u32 = 3;
+const UNWRITTEN_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(crate) struct Parts {
@@ -45,6 +51,8 @@ struct Seen {
     is_open: bool,
     /// Since when attempts fail, and why the last one has.
     failing: Option<(Instant, String)>,
+    /// Since when a stored part cannot be written here.
+    unwritten: Option<Instant>,
 }
 
 impl Parts {
@@ -60,6 +68,11 @@ impl Parts {
     }
 
     pub(crate) async fn run(&self) {
+        // An inherited part may need a carrier.
+        tokio::join!(self.open_and_settle(), self.store.run());
+    }
+
+    async fn open_and_settle(&self) {
         while !self.attempt(self.inherit().await) {
             sleep(OPEN_EVERY).await;
         }
@@ -82,7 +95,7 @@ impl Parts {
                 }
             }
         };
-        tokio::join!(settling, forgetting, self.store.run(), self.pauses.run(&self.node));
+        tokio::join!(settling, forgetting, self.pauses.run(&self.node));
     }
 
     /// Returns whether no part of an earlier term is left.
@@ -95,12 +108,24 @@ impl Parts {
     }
 
     fn attempt(&self, outcome: Result<bool, Error>) -> bool {
+        if self.node.hangs() >= HANGS_MAX {
+            self.tenure.give_way("the processes of its server hang".to_owned());
+        }
         let failing = &mut self.seen.lock().expect(UNPOISONED).failing;
         let since = failing.take().map_or_else(Instant::now, |(since, _)| since);
         outcome.unwrap_or_else(|error| {
             *failing = Some((since, error.to_string()));
             false
         })
+    }
+
+    /// Another member may be able to write what this one cannot.
+    fn note_written(&self, part: Part, is_written: bool) {
+        let unwritten = &mut self.seen.lock().expect(UNPOISONED).unwritten;
+        *unwritten = (!is_written).then(|| unwritten.unwrap_or_else(Instant::now));
+        if unwritten.is_some_and(|since| since.elapsed() > UNWRITTEN_MAX) {
+            self.tenure.give_way(format!("it cannot write {part}"));
+        }
     }
 
     pub(crate) fn problem(&self) -> Option<String> {
@@ -129,6 +154,11 @@ impl Parts {
     pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
         match request {
             PartRequest::Ready => Ok(self.store.ready().await),
+            PartRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
+            PartRequest::Carry(part) => match self.carry(part).await? {
+                Some(stands) => Ok(Answer::Whether(stands)),
+                None => Err(crate::failure("its changes are still being read")),
+            },
             PartRequest::Stored(stream, id) => self.store.has(stream, id).await,
             PartRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
                 .await

@@ -45,3 +45,11 @@ pub(crate) async fn hold(session: &Client, version: Version) -> Result<Option<Sh
         .map(|row| Ok(ShardSet::of_bits(row.try_get(0)?)))
         .transpose()
 }
+
+/// The shards that this cell serves.
+pub(crate) async fn served(session: &Client) -> Result<ShardSet, Error> {
+    let row = session
+        .query_typed_one("SELECT serves::text FROM synapse.present_placement", &[])
+        .await?;
+    Ok(ShardSet::of_bits(row.try_get(0)?))
+}

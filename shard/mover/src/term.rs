@@ -9,8 +9,9 @@ use synapse_engine_local::error::Error;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::{Error as MoveError, Host, Placement, Reply, Request, ShardSet, Stage, Version};
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
+use tokio_postgres::types::Type;
 
 use crate::changes::Rows;
 use crate::members::{Awaited, settle};
@@ -31,8 +32,10 @@ const WAITS_MAX: Duration = Duration::from_secs(300);
 const STEP_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the other cell may take to say how far it has come.
 const STAGE_MAX: Duration = Duration::from_secs(10);
-/// How long a move waits for a new writer to end its parts. That takes milliseconds if their deciders answer.
+/// How long a move waits for a writer to end its parts. That takes milliseconds if their deciders answer.
 const INHERITED_MAX: Duration = Duration::from_secs(5);
+const PART_EVERY: Duration = Duration::from_millis(1);
+const OPEN_PARTS: &str = "SELECT id FROM synapse.distributed_transactions WHERE coalesce(id = ANY ($1), true)";
 /// One transaction deletes the strays of so many pages. The cell's other commits wait while capture reads it.
 const DELETE_PAGES: u32 = 32;
 /// After so many transactions of a copy or a deletion, peers get this long to apply them.
@@ -260,6 +263,29 @@ impl Host for Term {
             hint: `synapsectl cell settle` shows it";
         let opened = timeout(INHERITED_MAX, self.tenure.until_open()).await;
         self.here(opened.map_err(|_| failure(why)))
+    }
+
+    async fn await_open_parts(&self) -> Result<(), MoveError> {
+        let ended = async {
+            let mut open = None::<Vec<i64>>;
+            while open.as_ref().is_none_or(|it| !it.is_empty()) {
+                if open.is_some() {
+                    sleep(PART_EVERY).await;
+                }
+                let rows = self.node.read(OPEN_PARTS, &[(&open, Type::INT8_ARRAY)]).await?;
+                if open.is_none() && !rows.is_empty() {
+                    tracing::info!(parts = rows.len(), "a move waits for an open part");
+                }
+                open = Some(rows.iter().map(|row| row.get(0)).collect());
+            }
+            Ok(())
+        };
+        let why = "a transaction in several cells does not end there; hint: `synapsectl cell settle` shows it";
+        self.here(
+            timeout(INHERITED_MAX, ended)
+                .await
+                .unwrap_or_else(|_| Err(failure(why))),
+        )
     }
 
     async fn await_readers(&self) -> Result<(), MoveError> {

@@ -2,11 +2,11 @@
 
 use synapse_shard_classify::Effect;
 
-use crate::Binding;
 use crate::backend::Answer;
 use crate::requests::{Sent, Stalled};
 use crate::state::Status;
 use crate::wire::Response;
+use crate::{Binding, Relay};
 
 /// No setting of the session changes the form of these values.
 pub(crate) const COMMIT_ID: &str =
@@ -65,6 +65,15 @@ impl Commit {
 
     pub(crate) fn may_have_happened(self) -> bool {
         matches!(self, Commit::Sent(_) | Commit::Blind | Commit::Done)
+    }
+}
+
+impl Relay {
+    /// Whether the client's own texts of this transaction may have done what cannot be prepared. The server knows the rest.
+    #[must_use]
+    pub fn may_notify(&self) -> bool {
+        let is_word = |it: &[u8]| it.eq_ignore_ascii_case(b"notify") || it.eq_ignore_ascii_case(b"listen");
+        self.output.unrecorded.is_some() || self.input.windows(6).any(is_word)
     }
 }
 

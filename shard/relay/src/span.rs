@@ -115,6 +115,8 @@ pub(crate) struct Span {
     cursors: BTreeSet<String>,
     /// Whether it has declared a cursor `WITH HOLD`, which the commit runs to its end.
     holds_cursor: bool,
+    /// Whether it may have an advisory lock. Those are in `main`.
+    holds_lock: bool,
     pub(crate) broadcasting: Broadcasting,
     /// The portals whose statements are split. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
@@ -294,6 +296,7 @@ impl Binding<'_> {
         let Some(span) = relay.transaction.routing.as_mut().map(|it| &mut it.span) else {
             return;
         };
+        span.holds_lock |= verdict.takes_lock;
         for control in &verdict.controls {
             match control {
                 Control::Sets(name) if span.names.len() < FOLLOWED_MAX => drop(span.names.insert(name.clone())),

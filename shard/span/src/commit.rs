@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
 
-use crate::{Id, Part};
+use crate::{Id, Kind, Part};
 
 /// The open transaction in one cell, on a connection that can be lost at any moment.
 pub trait Branch {
@@ -15,10 +15,12 @@ pub trait Branch {
     /// Runs what the transaction has deferred, and says what its commit would be. From now on its server finds it open by
     /// this id.
     fn vote(&mut self, id: Id) -> impl Future<Output = Result<Vote, Self::Error>>;
+    /// Whether all members of its cell know carriers.
+    fn carries(&self) -> bool;
     /// Prepares it. Returns when a quorum of its cell has its rows.
     fn prepare(&mut self, part: Part) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Commits it, together with the decision for these cells.
-    fn decide(&mut self, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
+    /// Commits it, together with the decision for the parts of these cells.
+    fn decide(&mut self, parts: Part, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
     /// Commits the prepared part. Returns when clients of its cell see it.
     fn finish(&mut self, part: Part) -> impl Future<Output = ()>;
     /// Commits a branch that has only read.
@@ -34,7 +36,7 @@ pub enum Vote {
     Nothing,
     /// It is void unless it reaches a quorum.
     Provisional,
-    /// It cannot be undone, as a schema change cannot. Without a quorum it arrives when its node is back.
+    /// It cannot be undone, as a schema change cannot.
     Final,
 }
 
@@ -69,10 +71,15 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
         }
         .push(branch);
     }
+    let kind = match (is_final, writers.iter().all(|it| it.carries())) {
+        (false, _) => Kind::Rows,
+        (true, true) => Kind::Carried,
+        (true, false) => Kind::Final,
+    };
     // Only `main` has what cannot be prepared, such as notifications and temporary tables.
     writers.sort_by_key(|it| !it.cell().is_main());
     let outcome = match writers.split_first_mut() {
-        Some((decider, others)) => two_phases(id, is_final, *decider, others).await,
+        Some((decider, others)) => two_phases(id, kind, *decider, others).await,
         None => Outcome::Committed,
     };
     // They end last. Otherwise an advisory lock would be free before the rows that it guards are visible.
@@ -84,18 +91,18 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
     outcome
 }
 
-async fn two_phases<B: Branch>(id: Id, is_final: bool, decider: &mut B, others: &mut [&mut B]) -> Outcome<B::Error> {
+async fn two_phases<B: Branch>(id: Id, kind: Kind, decider: &mut B, others: &mut [&mut B]) -> Outcome<B::Error> {
     let part = Part {
         id,
         decider: decider.cell(),
-        is_final,
+        kind,
     };
     let prepared = join_all(others.iter_mut().map(|it| it.prepare(part))).await;
     if let Some(why) = prepared.into_iter().find_map(Result::err) {
         return Outcome::Aborted(why);
     }
     let cells = Vec::from_iter(others.iter().map(|it| it.cell()));
-    let outcome = decider.decide(&cells).await;
+    let outcome = decider.decide(part, &cells).await;
     if matches!(outcome, Outcome::Committed) {
         join_all(others.iter_mut().map(|it| it.finish(part))).await;
     }

@@ -15,7 +15,8 @@
 //! - **One commit decides.** A transaction commits if and only if its decider's commit stands. A quorum has each part before.
 //! - **Settle before opening.** A new writer ends all stored parts before it takes a client.
 //! - **Only the present writer answers.** It proves that by a commit with a quorum, after it has read its answer.
-//! - **A final commit may be anywhere.** Before a writer says that one has not happened, it hears every member of its cell.
+//! - **Peers first.** What cannot be undone commits after a quorum has its changes. See [`Kind::Carried`].
+//! - **A late commit is known.** Before a writer says that a final commit has not happened, it hears each member that may have made it.
 //! - **A decision outlives its parts.** It is forgotten when no part of it is stored any more.
 //! - **Whole at the point.** A restore point of all cells has a transaction in each of its cells, or in none. See [`mark_all`].
 //!
@@ -30,7 +31,7 @@ mod settle;
 mod waits;
 
 pub use commit::{Branch, Outcome, Vote, commit};
-pub use part::{Id, Part};
+pub use part::{Id, Kind, Part};
 pub use point::{Point, mark_all};
 pub use settle::{Decision, Host, Question, Reply, Settler, Stored, answer, forget};
 pub use waits::{Backend, Graph, Name, Process, Wait};

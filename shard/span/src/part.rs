@@ -5,21 +5,48 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 
-const FINAL: &str = " final";
-
 /// A commit in several cells. It is random, and each attempt has another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Id(pub i64);
 
-/// What a transaction has written in a cell that does not decide. It is shown as the name for `PREPARE TRANSACTION`.
+/// What a transaction has written in a cell that does not decide. It is shown as the name for `PREPARE TRANSACTION`. One that is
+/// prepared in its decider's own cell is to commit, and is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Part {
     /// Its commit.
     pub id: Id,
     /// The cell whose commit decides.
     pub decider: CellName,
-    /// Whether a branch of its transaction has voted [`Vote::Final`](crate::Vote::Final).
-    pub is_final: bool,
+    /// What its commit is.
+    pub kind: Kind,
+}
+
+/// How the parts of a transaction commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Kind {
+    /// Provisionally. A former writer undoes the rows of a void commit.
+    Rows,
+    /// A branch has voted [`Vote::Final`](crate::Vote::Final). The writer sends a part's changes to its peers in a provisional
+    /// commit, the *carrier*, and the part commits when that stands. The decider is prepared too, if it can be.
+    Carried,
+    /// The same vote, with a node of version 0.2.0. A commit may reach its cell late.
+    Final,
+}
+
+impl Kind {
+    /// Whether a server cannot undo the commit.
+    #[must_use]
+    pub const fn is_final(self) -> bool {
+        !matches!(self, Kind::Rows)
+    }
+
+    const fn suffix(self) -> &'static str {
+        match self {
+            Kind::Rows => "",
+            Kind::Carried => " carried",
+            Kind::Final => " final",
+        }
+    }
 }
 
 impl Part {
@@ -27,16 +54,22 @@ impl Part {
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let (id, rest) = name.strip_prefix("synapse part ")?.split_once(" for ")?;
-        let (decider, is_final) = rest.strip_suffix(FINAL).map_or((rest, false), |it| (it, true));
+        let spelled = |kind: Kind| Some((rest.strip_suffix(kind.suffix())?, kind));
+        let (decider, kind) = [Kind::Carried, Kind::Final, Kind::Rows].into_iter().find_map(spelled)?;
         let (id, decider) = (Id(id.parse().ok()?), decider.parse().ok()?);
-        Some(Part { id, decider, is_final }).filter(|part| part.to_string() == name)
+        Some(Part { id, decider, kind }).filter(|part| part.to_string() == name)
     }
 }
 
 impl fmt::Display for Part {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let suffix = if self.is_final { FINAL } else { "" };
-        write!(f, "synapse part {} for {}{suffix}", self.id.0, self.decider)
+        write!(
+            f,
+            "synapse part {} for {}{}",
+            self.id.0,
+            self.decider,
+            self.kind.suffix()
+        )
     }
 }
 

@@ -5,25 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 
-use crate::{Id, Part};
+use crate::{Id, Kind, Part};
 
 /// A cell's writer in one term. It has all that stands of earlier terms, and none of their prepared parts.
 ///
-/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional, but that of a final part.
+/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional, but that of a part of
+/// [`Kind::Final`].
 pub trait Host {
     /// Why a call has failed.
     type Error;
 
+    /// Its cell.
+    fn cell(&self) -> CellName;
     /// The parts whose rows this cell stores.
     fn stored(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
     /// The parts that this server has prepared.
     fn prepared(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
     /// Deletes the stored rows of the parts that have committed here, and returns those.
     fn sweep(&self) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
-    /// Commits a prepared part, or rolls it back, unless it has ended.
+    /// Commits a prepared part, or rolls it back, unless it has ended. One that this cell decides is rolled back if it will never
+    /// have a carrier.
     fn end(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Deletes a part's stored rows. If it commits, the same transaction writes them into their tables. For a final part
-    /// it first has every member's transactions, and keeps other such commits out.
+    /// Deletes a part's stored rows. If it commits, the same transaction writes them into their tables. For a part of
+    /// [`Kind::Final`] it first has every member's transactions, and keeps other such commits out.
     fn take(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
 
     /// Those of these transactions that have voted on this server, and have not ended.
@@ -31,6 +35,8 @@ pub trait Host {
     /// The same on any member, prepared ones too. Afterwards this writer has all that these have committed, and those that were
     /// removed.
     fn open_anywhere(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
+    /// Fails while a former writer has asked to make a commit that cannot become void, and its outcome is not applied here.
+    fn require_no_late_commit(&self) -> impl Future<Output = Result<(), Self::Error>>;
     /// The commits that this cell has decided, for each other cell that has a part of them.
     fn decisions(&self) -> impl Future<Output = Result<BTreeSet<(CellName, Id)>, Self::Error>>;
     /// Deletes these decisions.
@@ -49,8 +55,10 @@ pub enum Question {
     Decisions(Vec<Id>),
     /// Does it still store its parts?
     Parts(Vec<Id>),
-    /// What has it decided of commits that are final?
+    /// What has it decided of commits of [`Kind::Final`]?
     FinalDecisions(Vec<Id>),
+    /// The same for [`Kind::Carried`].
+    CarriedDecisions(Vec<Id>),
 }
 
 /// What a decider knows of a commit.
@@ -74,7 +82,7 @@ pub enum Stored {
 /// It has an entry for each commit of the question, but for those that are still open.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Reply {
-    /// For [`Question::Decisions`] and [`Question::FinalDecisions`].
+    /// For all questions but [`Question::Parts`].
     pub decisions: BTreeMap<Id, Decision>,
     /// For [`Question::Parts`].
     pub parts: BTreeMap<Id, Stored>,
@@ -97,6 +105,11 @@ pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> R
                 true => BTreeSet::new(),
                 false => host.open_anywhere(&ids).await?,
             };
+            reply.decisions = decisions(host, asker, ids, &open).await?;
+        }
+        Question::CarriedDecisions(ids) => {
+            host.require_no_late_commit().await?;
+            let open = host.open(&ids).await?;
             reply.decisions = decisions(host, asker, ids, &open).await?;
         }
         Question::Parts(ids) => {
@@ -161,16 +174,20 @@ impl Settler {
         let seen = std::mem::replace(&mut self.seen, prepared.clone());
         let is_due = |it: &&Part| !prepared.contains(it) || seen.contains(it) || Some(it.id) == urgent;
         let mut outcome = Ok(());
-        let due = left.iter().filter(is_due).map(|it| ((it.decider, it.is_final), it.id));
-        for ((decider, is_final), ids) in grouped(due) {
+        let due = left.iter().filter(is_due).map(|it| ((it.decider, it.kind), it.id));
+        for ((decider, kind), ids) in grouped(due) {
             let ended = async {
-                let question = if is_final {
-                    Question::FinalDecisions
-                } else {
-                    Question::Decisions
+                let decisions = match kind {
+                    // Its endpoint has prepared it after all other parts were stored.
+                    Kind::Carried if decider == host.cell() => {
+                        ids.into_iter().map(|id| (id, Decision::Committed)).collect()
+                    }
+                    Kind::Carried => host.ask(decider, Question::CarriedDecisions(ids)).await?.decisions,
+                    Kind::Final => host.ask(decider, Question::FinalDecisions(ids)).await?.decisions,
+                    Kind::Rows => host.ask(decider, Question::Decisions(ids)).await?.decisions,
                 };
-                for (id, decision) in host.ask(decider, question(ids)).await?.decisions {
-                    let part = Part { id, decider, is_final };
+                for (id, decision) in decisions {
+                    let part = Part { id, decider, kind };
                     if Self::end(host, part, prepared.contains(&part), decision).await? {
                         left.remove(&part);
                     }
@@ -210,7 +227,7 @@ impl Settler {
                 host.end(part, false).await?;
                 host.take(part, false).await?;
             }
-            (false, Decision::Committed) if part.is_final => {
+            (false, Decision::Committed) if part.kind == Kind::Final => {
                 if !host.open_anywhere(&[part.id]).await?.is_empty() {
                     return Ok(false);
                 } else if !host.sweep().await?.contains(&part.id) {

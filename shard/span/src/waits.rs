@@ -14,6 +14,12 @@ pub struct Name {
     pub number: u64,
 }
 
+impl Name {
+    /// A change of all cells that is on its way: its prepared parts, and the applier that is to write its late decision. It is older
+    /// than all others, so it is never the victim.
+    pub const LATE: Name = Name { began: 0, number: 0 };
+}
+
 /// A server process in one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Backend {

@@ -249,14 +249,9 @@ async fn a_migration_stays_whole_when_a_writer_is_lost_between_its_phases() {
         let (mut client, lock) = held(&cluster, name).await;
         cluster.kill(&lost, what).await;
         drop(lock);
+        assert_eq!(client.read("Z").await, "COMMIT ZI", "{}", cluster.report().await);
+        has_committed(&cluster, name, total).await;
         let rest = without(&B, &lost);
-        let is_shown = async || {
-            let both = [cluster.status(rest[0]).await, cluster.status(rest[1]).await];
-            both.iter()
-                .any(|it| it.to_string().contains(&format!("only {lost} knows")))
-                .then_some(())
-        };
-        cluster.until("the next writer waits for the lost one", is_shown).await;
         match comes_back {
             true => cluster.start_again(&lost, what).await,
             false => has(
@@ -264,8 +259,6 @@ async fn a_migration_stays_whole_when_a_writer_is_lost_between_its_phases() {
                 "exit 0",
             ),
         }
-        assert_eq!(client.read("Z").await, "COMMIT ZI", "{}", cluster.report().await);
-        has_committed(&cluster, name, total).await;
         all_are_equal(&cluster, &[&["n1"][..], if comes_back { &B } else { &rest }].concat()).await;
     }
 }

@@ -258,3 +258,35 @@ async fn a_void_second_phase_is_done_again(cluster: &mut Cluster, told: &mut Tol
     let voided = "SELECT count(*) > 0 FROM synapse.voided WHERE changes::text LIKE '%entries%'";
     cluster.until_value(&lost, voided, "t").await;
 }
+
+/// The laws **a lock outlasts what it guards** and **seen once, seen everywhere**.
+#[tokio::test]
+async fn an_advisory_lock_guards_the_rows_of_another_cell() {
+    let cluster = start_cells(&[Server::Own], &[Server::Own], "wait-timeout = '3m'").await;
+    bank::open(&cluster, &["n1", "b1"]).await;
+    let (endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], "").await;
+    let (mut first, mut second) = (Raw::connect(port, &[]).await, cluster.client("n1").await);
+    let (lock, read) = (
+        "SELECT pg_advisory_xact_lock(7)",
+        "SELECT balance FROM accounts WHERE k = 1",
+    );
+    for sql in ["BEGIN", lock, read, "UPDATE accounts SET balance = 1 WHERE k = 1"] {
+        first.value(sql).await;
+    }
+    // The branch with the lock decides, so the commit would fail without it.
+    let held = cluster.open("n1", "LOCK TABLE synapse.commits IN SHARE MODE").await;
+    first.send("Q COMMIT").await;
+    cluster.until_value("n1", DECIDES, "t").await;
+    assert_eq!(second.value("SELECT balance FROM accounts WHERE k = 4").await, "0");
+
+    // That frees the lock. Neither the endpoint nor the writer of b can commit the part now.
+    signal(endpoint.id().unwrap().into(), Signal::STOP);
+    let settler = cluster.open("b1", "LOCK TABLE synapse.parts").await;
+    drop(held);
+    second.value("BEGIN").await;
+    second.value(lock).await;
+    second.send(&format!("Q {read}")).await;
+    cluster.until_waiting("b1", "advisory").await;
+    drop(settler);
+    has(&second.read("Z").await, "(1)");
+}

@@ -30,7 +30,7 @@ impl Cluster {
     }
 
     /// A transaction on a server's own port that stays open.
-    pub(super) async fn open(&self, node: &str, sql: &str) -> Client {
+    pub(crate) async fn open(&self, node: &str, sql: &str) -> Client {
         let session = self.session(node).await;
         session.batch_execute(&format!("BEGIN; {sql}")).await.unwrap();
         session

@@ -1,5 +1,6 @@
 //! Reads this node's stream behind the end of its term, and asks a peer for what the stream lacks.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Change, Part};
@@ -14,7 +15,7 @@ use synapse_engine_plan::Mapping;
 use synapse_engine_plan::undo::{Touched, Undo, Without};
 use synapse_engine_session::Whole;
 use synapse_engine_setup::{OF_CELLS, SCHEMA};
-use synapse_wal_types::Lsn;
+use synapse_wal_types::{Lsn, Xid};
 
 use crate::batch::Failure;
 use crate::feed::Next;
@@ -39,20 +40,46 @@ pub(super) fn impossible(why: &str) -> Error {
     Error::Refused(format!("{why}; hint: resync this node: {RESYNC}"))
 }
 
+/// The ids of the void commits of a term.
+pub(super) async fn void_ids(shared: &Shared, epoch: u64, end: Lsn) -> Result<BTreeSet<Xid>, Error> {
+    let (log, mut ids) = (shared.logs.own()?, BTreeSet::new());
+    let mut reader = log.read_after(end.min(log.end()).max(log.begin()))?;
+    while let Some(block) = damage::next_block(shared, &mut reader).await? {
+        let transactions = block.decode()?.transactions.into_iter();
+        ids.extend(
+            transactions
+                .filter(|it| it.term == Some(epoch) && it.lsn > end)
+                .map(|it| it.xid),
+        );
+        tokio::task::consume_budget().await;
+    }
+    Ok(ids)
+}
+
 impl Tail {
+    /// A void carrier of one of the transactions in `carried` needs no undo: that transaction is rolled back.
     pub(super) async fn read(
         shared: &Shared,
         kernel: &Mutex<NodeKernel>,
-        epoch: u64,
-        end: Lsn,
+        (epoch, end): (u64, Lsn),
+        carried: &BTreeSet<Xid>,
     ) -> Result<Tail, Failure> {
         let (log, mut tail) = (shared.logs.own()?, Tail::default());
         let mut reader = log.read_after(end.max(log.begin())).map_err(Error::from)?;
         while let Some(block) = damage::next_block(shared, &mut reader).await? {
-            let block = Arc::new(shared.decode(&block)?);
+            let mut block = shared.decode(&block)?;
+            for txn in &mut block.transactions {
+                if txn.term == Some(epoch) && carried.contains(&txn.xid) {
+                    txn.changes.end = txn.changes.start;
+                }
+            }
+            let block = Arc::new(block);
             let is_void = |at: &usize| block.transactions[*at].term == Some(epoch);
             let behind = (0..block.transactions.len()).filter(|at| block.transactions[*at].lsn > end);
-            if behind.clone().any(|at| is_void(&at)) {
+            if behind
+                .clone()
+                .any(|at| is_void(&at) && !block.transactions[at].changes.is_empty())
+            {
                 tail.spend(
                     shared,
                     block.changes.bytes() as u64 + COLUMN_BYTES * block.changes.parts().2.len() as u64,

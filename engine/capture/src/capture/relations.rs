@@ -17,7 +17,7 @@ use super::contention::{GivenUp, is, text};
 /// Relations of the stream. Each is converted once.
 pub(super) struct Relations {
     pub(super) shared: Arc<Shared>,
-    sql: tokio_postgres::Client,
+    pub(super) sql: tokio_postgres::Client,
     versions: Versions,
     exclude: Vec<Pattern>,
     /// The converted relations by the table's OID. The stream describes a table again after each change of it, with a

@@ -6,8 +6,11 @@ use std::sync::Arc;
 use synapse_engine_change::ChangeSet;
 use synapse_engine_journal::Spool;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::parts::CARRIED;
 use synapse_engine_local::provisional::MARK;
 use synapse_engine_local::shared::Shared;
+
+use super::carrier::Carrier;
 
 /// Chunks in the spool have about this many bytes.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -21,6 +24,9 @@ pub(super) struct Stream {
     ours: bool,
     /// Whether it has asked to be provisional.
     pub(super) marked: bool,
+    /// Whether it says that a carrier has its changes.
+    pub(super) is_carried: bool,
+    pub(super) carrier: Option<Box<Carrier>>,
     aborted: HashSet<u32>,
 }
 
@@ -52,7 +58,13 @@ impl Streams {
     pub(super) fn hear(&mut self, xid: u32, prefix: &str) {
         if prefix == MARK {
             self.streams.entry(xid).or_default().marked = true;
+        } else if prefix == CARRIED {
+            self.streams.entry(xid).or_default().is_carried = true;
         }
+    }
+
+    pub(super) fn carrier(&mut self, xid: u32) -> &mut Option<Box<Carrier>> {
+        &mut self.streams.entry(xid).or_default().carrier
     }
 
     pub(super) fn is_ours(&self, xid: u32) -> bool {

@@ -80,7 +80,7 @@ pub(super) async fn open(
     send_kinds(daemon, joiner, parts).await?;
     let id: u64 = rand::random();
     let voided = shared.state().voided.clone();
-    let (at, sources) = snapshot(shared, id).await?;
+    let (at, sources) = synapse_engine_local::parts::without_carrier(shared, snapshot(shared, id)).await?;
     daemon.copies.lock().expect(UNPOISONED).insert(
         id,
         Arc::new(OpenCopy {

@@ -101,6 +101,19 @@ EXCEPTION WHEN serialization_failure THEN
                                'Retry the transaction, or run it at READ COMMITTED.', '40001');
 END $$;
 
+-- Spells a request, and waits for its answer.
+CREATE OR REPLACE FUNCTION synapse.request(p_items bigint[], p_has_turn boolean) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    p_items := p_items || synapse.ddl_items(1 + p_has_turn::integer, ARRAY[uuid_hash(gen_random_uuid())::oid]);
+    PERFORM pg_advisory_xact_lock_shared(1400456200 + (i >> 32)::integer, (i & 4294967295)::oid::integer) FROM unnest(p_items) AS i;
+    PERFORM synapse.await_answer(setval('synapse.ddl_asked', synapse.ddl_digest(p_items)));
+    RAISE SQLSTATE 'SY000';
+EXCEPTION WHEN SQLSTATE 'SY000' THEN
+    -- The rollback has released the locks.
+END $$;
+
 -- Returns when this transaction has the turn, and the peers have done their part for these tables and roles.
 CREATE OR REPLACE FUNCTION synapse.ask(p_writers oid[], p_readers oid[], p_roles oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -117,22 +130,16 @@ BEGIN
         PERFORM synapse.refuse_during_move();
     END IF;
     PERFORM synapse.require_all_nodes(p_writers || p_readers);
-    IF v_had AND v_items = '{}' THEN
+    IF v_had AND (v_items = '{}' OR synapse.has_inherited_turn()) THEN
         RETURN;
     ELSIF NOT v_had THEN
         PERFORM synapse.queue_for_turn();
     END IF;
     PERFORM pg_current_xact_id(), synapse.note('granted', (v_done || v_items)::text);
-    v_items := v_items || synapse.ddl_items(1 + v_had::integer, ARRAY[uuid_hash(gen_random_uuid())::oid]);
-    BEGIN
-        PERFORM pg_advisory_xact_lock_shared(1400456200 + (i >> 32)::integer, (i & 4294967295)::oid::integer) FROM unnest(v_items) AS i;
-        PERFORM synapse.await_answer(setval('synapse.ddl_asked', synapse.ddl_digest(v_items)));
-        RAISE SQLSTATE 'SY000';
-    EXCEPTION WHEN SQLSTATE 'SY000' THEN
-        -- The rollback has released the locks.
-    END;
+    PERFORM synapse.request(v_items, v_had);
     IF NOT v_had THEN
         PERFORM synapse.count_change(), synapse.require_all_nodes(p_writers || p_readers);
+        PERFORM synapse.at_commit('ask_at_commit') WHERE synapse.ends_with_term();
     END IF;
 END $$;
 

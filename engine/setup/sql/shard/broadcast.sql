@@ -205,6 +205,7 @@ BEGIN
     IF p_last THEN
         PERFORM synapse.note('broadcasts', NULL);
         PERFORM synapse.at_commit('announce_code') WHERE synapse.noted('announces_later', NULL) IS NOT NULL;
+        PERFORM synapse.at_commit('ask_at_commit') WHERE synapse.ends_with_term();
     END IF;
     more := false;
     FOR r IN SELECT ctid, item FROM synapse.broadcasts WHERE synapse.noted('kept', NULL) IS NOT NULL ORDER BY number LOOP

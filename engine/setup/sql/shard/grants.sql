@@ -1,6 +1,7 @@
 GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions TO PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text), synapse.shard_of(uuid), synapse.may_write, synapse.lock_shard,
     synapse.may_write_key(bigint), synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,
+    synapse.hold_readers, synapse.may_prepare, synapse.decide_unprepared,
     synapse.other_cells, synapse.begin_broadcast, synapse.take_broadcast, synapse.follow, synapse.next_key, synapse.key_of, synapse.next_identity,
     synapse.place_row, synapse.try_constraints, synapse.enter, synapse.shard_table, synapse.reference_table, synapse.unshard_table, synapse.change_own_kind,
     synapse.last_draw, synapse.key_length, synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants TO PUBLIC;

@@ -33,12 +33,13 @@ BEGIN
 END $$;
 
 -- A copy has one definition of its tables, and strays would miss what a migration does to the rows. A move waits for a transaction
--- that has passed this.
+-- that has passed this. So none has come further for a part that is made again, and its undo could need the lost node.
 CREATE OR REPLACE FUNCTION synapse.refuse_during_move() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF (SELECT stage IS NOT NULL OR version < pg_sequence_last_value('synapse.awaited') FROM synapse.present_placement) THEN
+    IF (SELECT stage IS NOT NULL OR version < pg_sequence_last_value('synapse.awaited') FROM synapse.present_placement)
+       AND NOT synapse.has_inherited_turn() THEN
         PERFORM synapse.refuse_ddl('shards are moving', 'Try again when synapsectl cell list shows no move, or run synapsectl shard pause.', '55000');
     END IF;
 END $$;

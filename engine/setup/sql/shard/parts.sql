@@ -24,7 +24,7 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.digests', $view$
 $view$); END $$;
 
 -- What a prepared part has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its transaction cannot
--- become void.
+-- be undone. A part that commits through a carrier has an empty piece -1.
 CREATE TABLE IF NOT EXISTS synapse.parts (
     id       bigint  NOT NULL,
     piece    integer NOT NULL,
@@ -37,11 +37,42 @@ CREATE TABLE IF NOT EXISTS synapse.parts (
 DO $$ BEGIN PERFORM synapse.define_view('synapse.distributed_transactions', $view$
     SELECT id, decider, CASE WHEN prepared IS NULL THEN 'stored' ELSE 'prepared' END AS state, prepared, owner
       FROM (SELECT it[1]::bigint AS id, it[2] AS decider, prepared, owner
-              FROM pg_catalog.pg_prepared_xacts, pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for ([^ ]+)( final)?$') AS it
+              FROM pg_catalog.pg_prepared_xacts, pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for ([^ ]+)( final| carried)?$') AS it
              WHERE database = pg_catalog.current_database() AND it[1]::numeric BETWEEN -9223372036854775808 AND 9223372036854775807) p
       FULL JOIN (SELECT id, decider FROM synapse.parts WHERE piece = 0) s USING (id, decider)
      WHERE NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = coalesce(p.id, s.id))
 $view$); END $$;
+
+-- The decider's commit is visible before that of a part. So a part has a lock for each shard that it has written, or one for all, and
+-- statements that come to these shards wait for it. Its key is the commit's id with some bits changed. Main is never a part.
+CREATE OR REPLACE FUNCTION synapse.hold_readers(p_id bigint) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_shards text := current_setting(synapse.writable_setting(), true);
+    v_shard  integer := 0;
+BEGIN
+    IF bit_count(v_shards::bit(256)) > 16 THEN
+        PERFORM pg_advisory_xact_lock(p_id # 257);
+        RETURN;
+    END IF;
+    WHILE strpos(substr(v_shards, v_shard + 1), '1') > 0 LOOP
+        v_shard := v_shard + strpos(substr(v_shards, v_shard + 1), '1');
+        PERFORM pg_advisory_xact_lock(p_id # v_shard);
+    END LOOP;
+END $$;
+
+-- Under REPEATABLE READ the snapshot is older than this wait.
+CREATE OR REPLACE FUNCTION synapse.await_parts(p_shards integer[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM pg_advisory_lock_shared(key), pg_advisory_unlock_shared(key)
+       FROM (SELECT split_part(gid, ' ', 3)::numeric AS id FROM pg_prepared_xact() WHERE gid ~ '^synapse part -?[0-9]{1,19} ' OFFSET 0) AS parts,
+            unnest(p_shards || 256) AS shard,
+            LATERAL (SELECT least(greatest(id, -9223372036854775808), 9223372036854775807)::bigint # (shard + 1)) AS locks (key)
+      WHERE cardinality(p_shards) > 0 AND current_setting('transaction_isolation') LIKE 'read %';
+END $$;
 
 -- True if the transaction has written, and its commit is provisional now. By the lock the daemon sees that it is open.
 CREATE OR REPLACE FUNCTION synapse.vote(p_id bigint, p_look boolean) RETURNS boolean
@@ -53,7 +84,7 @@ BEGIN
     ELSIF current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
         PERFORM set_config('synchronous_commit', 'remote_write', true);
     END IF;
-    PERFORM pg_advisory_xact_lock(p_id);
+    PERFORM pg_advisory_xact_lock(p_id), synapse.hold_readers(p_id);
     RETURN synapse.provisional(p_look);
 END $$;
 

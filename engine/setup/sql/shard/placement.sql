@@ -106,6 +106,11 @@ BEGIN
             RAISE SQLSTATE '57P99' USING MESSAGE = format('cell %s does not serve shard %s', p.cell, v_shard), HINT = 'Connect through an endpoint.';
         END IF;
     END LOOP;
+    IF p.cell <> 'main' THEN
+        IF EXISTS (SELECT FROM pg_prepared_xact()) THEN
+            PERFORM synapse.await_parts(shards);
+        END IF;
+    END IF;
     IF current_setting('synapse.ddl_meanings', true) <> '' AND bit_count(p.serves) < 256 THEN
         RAISE feature_not_supported USING MESSAGE = 'the transaction has changed names or code by which statements find their cell',
             HINT = 'Commit the schema change first, and use sharded rows in the next transaction. For a new tenant, call synapse.shard_schema() before you create its tables.';

@@ -3,13 +3,13 @@
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_span::{Branch, Id, Outcome, Part, Vote};
+use synapse_shard_span::{Branch, Id, Kind, Outcome, Part, Vote};
 
 use super::cell::Term;
 use super::database::{Commit, Database, Role, Writes, bit};
 use super::faults::Step;
 use super::server::{Mode, Object, Session};
-use super::world::World;
+use super::world::{Workload, World};
 use super::{Mutant, parts};
 
 pub(super) struct Connection {
@@ -19,7 +19,11 @@ pub(super) struct Connection {
     /// The server rolls back when the endpoint and its last statement have let go of this.
     pub(super) session: Option<Rc<Session>>,
     pub(super) writes: Writes,
+    /// Whether it has a lock of the application.
+    pub(super) holds_lock: bool,
     id: Id,
+    /// Whether its commit can reach the next writer late.
+    is_final: bool,
     /// False if the client is warned that the cell does not show its part yet.
     pub(super) is_seen: bool,
 }
@@ -31,7 +35,9 @@ impl Connection {
             world: Rc::clone(world),
             session: Some(Rc::new(world.connect(&term.node))),
             writes: Writes::default(),
+            holds_lock: false,
             id: Id(0),
+            is_final: false,
             is_seen: true,
             number,
             term,
@@ -67,6 +73,50 @@ impl Connection {
         }
     }
 
+    /// `synapse.ask_to_commit`.
+    async fn ask_to_commit(&mut self) -> Result<(), ()> {
+        let (number, writes_rows) = (self.number, self.writes.keys().next().is_some());
+        self.is_final = true;
+        let ask = async move |world: &World, term: &Term, session: &Session| {
+            let fences = writes_rows && !world.has(Mutant::LateRowsConflict);
+            (world.cells[number].ask_to_commit(term, session, fences) || world.has(Mutant::AskedAfterTerm))
+                .then_some(())
+        };
+        self.run(ask).await
+    }
+
+    /// Has the writer commit the carrier, and then commits what is prepared. Returns whether it knows that both have happened.
+    async fn commit_carried(&mut self) -> bool {
+        let (number, id) = (self.number, self.id);
+        let carry = async move |world: &World, term: &Term, _: &Session| parts::carry(world, number, term, id).await;
+        self.run(carry).await == Ok(true) && self.commit_prepared().await
+    }
+
+    async fn commit_prepared(&mut self) -> bool {
+        let (number, id) = (self.number, self.id);
+        let finish = async move |world: &World, term: &Term, _: &Session| {
+            parts::end(world, number, term, (id, true), Mutant::LateCommitStands).then_some(())
+        };
+        self.run(finish).await.is_ok()
+    }
+
+    /// The decider's answer was lost.
+    async fn ask_outcome(&mut self, others: &[CellName]) -> Outcome<()> {
+        let (world, number, id) = (Rc::clone(&self.world), self.number, self.id);
+        self.session = None;
+        world.pause(300).await;
+        let decisions = || world.cells[number].term().newest().decisions;
+        let has_row = || others.is_empty() || decisions().iter().any(|it| it & bit(id) != 0);
+        world.soon(|| self.outcome().is_some()).await;
+        match self.outcome() {
+            Some(true) if world.has(Mutant::EndpointAsksForRow) && !has_row() => Outcome::Aborted(()),
+            Some(true) => Outcome::Committed,
+            Some(false) => Outcome::Aborted(()),
+            None if world.has(Mutant::UnknownIsAbort) => Outcome::Aborted(()),
+            None => Outcome::Unknown(()),
+        }
+    }
+
     /// What the nodes can say of the decider's commit.
     fn outcome(&self) -> Option<bool> {
         let (term, has) = (&self.term, |database: Rc<Database>| {
@@ -74,7 +124,7 @@ impl Connection {
         });
         let is_denied = term.node.is_up() && !term.node.has_voted(self.id) && !has(term.newest());
         match term.ended.get() {
-            Some(end) if self.writes.ddl.is_none() => Some(has(term.at(end))),
+            Some(end) if !self.is_final => Some(has(term.at(end))),
             _ if has(self.world.cells[self.number].term().standing()) => Some(true),
             Some(_) | None => is_denied.then_some(false),
         }
@@ -97,7 +147,7 @@ impl Branch for Connection {
     async fn vote(&mut self, id: Id) -> Result<Vote, ()> {
         self.id = id;
         let vote = match self.writes.ddl {
-            None if self.writes.is_empty() => Vote::Nothing,
+            None if self.writes.is_empty() && !self.holds_lock => Vote::Nothing,
             None => Vote::Provisional,
             Some(_) => Vote::Final,
         };
@@ -108,15 +158,22 @@ impl Branch for Connection {
         (!self.world.strikes(50)).then_some(vote).ok_or(())
     }
 
-    async fn prepare(&mut self, part @ Part { id, .. }: Part) -> Result<(), ()> {
+    fn carries(&self) -> bool {
+        !self.world.runs(Workload::MixedVersions)
+    }
+
+    async fn prepare(&mut self, part @ Part { id, kind, .. }: Part) -> Result<(), ()> {
         let (world, number) = (Rc::clone(&self.world), self.number);
+        if kind == Kind::Final && self.writes.ddl.is_some() {
+            self.ask_to_commit().await?;
+        }
         world.with_attempt(id, |it| it.part = Some(part));
         for node in world.cells[number].members.borrow().iter().filter(|it| it.is_up()) {
             node.admitted.update(|before| before | bit(id));
         }
         let commit = self.commit_as(Role::Part(world.number(part.decider)));
         let prepare = async move |world: &World, _: &Term, session: &Session| {
-            if part.is_final && !world.has(Mutant::FinalPartAtPoint) {
+            if kind.is_final() && !world.has(Mutant::FinalPartAtPoint) {
                 pass_hold(world, session).await?;
             }
             world.trace(number, format_args!("node {} prepares {id:?}", session.node.number));
@@ -126,21 +183,33 @@ impl Branch for Connection {
         };
         self.run(prepare).await?;
         let term = Rc::clone(&self.term);
-        let store = async move { (!term.is_shut()).then(|| term.commit(|database| database.stored |= bit(id))) };
+        let store = move |database: &mut Database| {
+            database.stored |= bit(id);
+            database.carried |= if kind == Kind::Carried { bit(id) } else { 0 };
+        };
+        let store = async move { (!term.is_shut()).then(|| term.commit(store)) };
         let commit = world.elsewhere(store).await.flatten().ok_or(())?;
         let is_certain = || self.term.certain.get() >= commit || world.has(Mutant::PreparedWithoutQuorum);
         world.soon(is_certain).await.then_some(()).ok_or(())
     }
 
-    async fn decide(&mut self, others: &[CellName]) -> Outcome<()> {
+    async fn decide(&mut self, parts: Part, others: &[CellName]) -> Outcome<()> {
         let (world, number, id) = (Rc::clone(&self.world), self.number, self.id);
         let has_part = std::array::from_fn(|at| world.cells.get(at).is_some_and(|it| others.contains(&it.id)));
         let commit = self.commit_as(Role::Decides(has_part));
+        let notifies = world.runs(Workload::Notifications) && world.choose(3) > 0;
+        let is_carried = parts.kind == Kind::Carried && !others.is_empty() && !notifies;
+        if commit.writes.ddl.is_some() && !is_carried && self.ask_to_commit().await.is_err() {
+            return Outcome::Aborted(());
+        }
         let decide = async move |world: &World, term: &Term, session: &Session| {
             if has_part.contains(&true) && !world.has(Mutant::DecidedWhileHeld) {
                 pass_hold(world, session).await?;
             }
-            if commit.writes.ddl.is_some() {
+            if is_carried {
+                session.prepare(commit);
+                return Some(0);
+            } else if commit.writes.ddl.is_some() {
                 world.begin_final_commit(session).await?;
             }
             world.trace(number, format_args!("term {} commits {id:?}", term.number));
@@ -151,33 +220,26 @@ impl Branch for Connection {
             Some(world.cells[number].commit(term, commit))
         };
         let is_early = world.has(Mutant::SecondPhaseEarly) && !others.is_empty();
-        if let Ok(commit) = self.run(decide).await
-            && world.soon(|| is_early || self.term.certain.get() >= commit).await
-        {
-            return Outcome::Committed;
-        }
-        self.session = None;
-        world.pause(300).await;
-        let decisions = || world.cells[number].term().newest().decisions;
-        let has_row = || others.is_empty() || decisions().iter().any(|it| it & bit(id) != 0);
-        world.soon(|| self.outcome().is_some()).await;
-        match self.outcome() {
-            Some(true) if world.has(Mutant::EndpointAsksForRow) && !has_row() => Outcome::Aborted(()),
-            Some(true) => Outcome::Committed,
-            Some(false) => Outcome::Aborted(()),
-            None if world.has(Mutant::UnknownIsAbort) => Outcome::Aborted(()),
-            None => Outcome::Unknown(()),
+        let has_committed = match self.run(decide).await {
+            Ok(_) if is_carried => self.commit_carried().await,
+            Ok(commit) => world.soon(|| is_early || self.term.certain.get() >= commit).await,
+            Err(()) => false,
+        };
+        match has_committed {
+            true => Outcome::Committed,
+            false => self.ask_outcome(others).await,
         }
     }
 
-    async fn finish(&mut self, Part { id, .. }: Part) {
-        let number = self.number;
-        let finish = async move |world: &World, term: &Term, _: &Session| {
-            parts::end(world, number, term, (id, true), Mutant::LateCommitStands).then_some(())
+    async fn finish(&mut self, Part { id, kind, .. }: Part) {
+        let is_done = match kind {
+            Kind::Carried => self.commit_carried().await,
+            Kind::Rows | Kind::Final => self.commit_prepared().await,
         };
-        if self.run(finish).await.is_ok() || self.world.has(Mutant::ToldBeforeFinished) {
+        if is_done || self.world.has(Mutant::ToldBeforeFinished) {
             return;
         }
+        let number = self.number;
         let has_ended = || {
             let term = self.world.cells[number].term();
             term.urgent.set(Some(id));

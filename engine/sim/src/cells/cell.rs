@@ -7,7 +7,7 @@ use synapse_engine_cluster::succession::majority;
 use synapse_engine_identity::CellName;
 use synapse_shard_span::Id;
 
-use super::database::{Commit, Database, Ddl};
+use super::database::{Commit, Database, Ddl, Writes};
 use super::server::{Health, Mode, Node, Object, Session};
 use crate::tasks::Waiting;
 
@@ -56,6 +56,10 @@ struct Turn {
     node: Rc<Node>,
     pid: u32,
     ddl: Ddl,
+    /// The term with which it ends, unless it asks to commit.
+    term: Option<usize>,
+    /// Once it has asked: whether the next writer has to fence the sharded table.
+    asked: Option<bool>,
 }
 
 pub(super) struct Cell {
@@ -161,7 +165,7 @@ impl Cell {
         self.members.borrow().iter().all(|it| it.is_up())
     }
 
-    /// A client's commit on a writer.
+    /// A client's commit on a writer, without a carrier.
     pub(super) fn commit(&self, term: &Term, commit: Commit) -> usize {
         let (place, node) = (term.commit(|database| database.apply(&commit)), Rc::clone(&term.node));
         match (commit.writes.ddl, term.is_present()) {
@@ -196,6 +200,21 @@ impl Cell {
         })
     }
 
+    /// The processes for whose locks the writer's applier waits with a late schema change.
+    pub(super) fn block_applier(&self) -> Vec<u32> {
+        let (late, term) = (self.late.borrow(), self.term());
+        let changes = late
+            .iter()
+            .filter(|it| it.node.is_up())
+            .filter_map(|it| Some((it.commit.writes, it.commit.writes.ddl?)));
+        let holders = |(writes, ddl): (Writes, Ddl)| {
+            let is_needed =
+                |it| it == Object::Table && ddl == Ddl::Rewrites || writes.keys().any(|key| it == Object::Row(key));
+            term.node.holders(is_needed)
+        };
+        changes.flat_map(holders).collect()
+    }
+
     pub(super) fn apply_late(&self, at: usize) -> Commit {
         let (late, term) = (self.late.borrow_mut().remove(at), self.term());
         let (commit, place) = (late.commit, term.commit(|database| database.apply_late(&late.commit)));
@@ -204,32 +223,70 @@ impl Cell {
     }
 
     /// Gives a writer's transaction the DDL lock and its fences, or refuses them. `schema` simulates the rounds behind that.
-    pub(super) fn take_turn(&self, term: &Term, session: &Session, ddl: Ddl) -> bool {
+    pub(super) fn take_turn(&self, term: &Term, session: &Session, ddl: Ddl, ends_with_term: bool) -> bool {
         let have_answered = self.has_all_members() || ddl == Ddl::Adds && self.has_majority();
         let is_granted = have_answered && !term.is_lost.get() && !self.has_turn();
         if is_granted {
-            let (node, pid) = (Rc::clone(&session.node), session.pid);
-            self.turn.replace(Some(Turn { node, pid, ddl }));
+            self.turn.replace(Some(Turn {
+                node: Rc::clone(&session.node),
+                pid: session.pid,
+                ddl,
+                term: ends_with_term.then_some(term.number),
+                asked: None,
+            }));
         }
         is_granted
     }
 
-    /// A turn ends when its commit stands, or when its node says that there is none.
-    pub(super) fn has_turn(&self) -> bool {
-        let is_over = |Turn { node, pid, .. }: &mut Turn| {
-            let term = self.term();
-            let may_come = term.newest().turn == *pid || self.late.borrow().iter().any(|it| it.commit.pid == *pid);
-            let has_ended = node.health.get() == Health::Removed || node.is_up() && !node.has(*pid);
-            term.standing().turn == *pid || has_ended && !may_come
-        };
+    /// The metadata log orders this request and the end of the term. Returns whether it has come first.
+    pub(super) fn ask_to_commit(&self, term: &Term, session: &Session, fences: bool) -> bool {
         let mut turn = self.turn.borrow_mut();
-        turn.take_if(is_over);
-        turn.is_some()
+        let own = turn.as_mut().filter(|it| it.pid == session.pid && term.is_present());
+        own.map(|it| it.asked = Some(fences)).is_some()
+    }
+
+    fn has_ended(&self, term: Option<usize>) -> bool {
+        term.is_some_and(|it| !self.terms.borrow()[it].is_present())
+    }
+
+    /// A turn ends when its commit stands, when its node says that there is none, or with its term. A stored part keeps it.
+    pub(super) fn has_turn(&self) -> bool {
+        let (term, mut turn) = (self.term(), self.turn.borrow_mut());
+        let is_over = |it: &mut Turn| {
+            let (node, pid) = (&it.node, it.pid);
+            let may_come = term.newest().turn == pid || self.late.borrow().iter().any(|it| it.commit.pid == pid);
+            let has_ended = node.health.get() == Health::Removed || node.is_up() && !node.has(pid);
+            let is_revoked = it.asked.is_none() && self.has_ended(it.term);
+            term.standing().turn == pid || has_ended && !may_come || is_revoked
+        };
+        let now = term.standing();
+        let stores_carried = now.stored & now.carried & !now.committed != 0;
+        turn.take_if(|it| !stores_carried && is_over(it));
+        turn.is_some() || stores_carried
+    }
+
+    /// The node of a turn that has asked to commit, and whose outcome is not known.
+    pub(super) fn late_turn(&self) -> Option<u32> {
+        let turn = self.has_turn().then(|| self.turn.borrow())?;
+        turn.as_ref().filter(|it| it.asked.is_some()).map(|it| it.node.number)
+    }
+
+    /// Whether that is of an earlier term.
+    pub(super) fn awaits_late_commit(&self) -> bool {
+        self.has_turn()
+            && self
+                .turn
+                .borrow()
+                .as_ref()
+                .is_some_and(|it| it.asked.is_some() && self.has_ended(it.term))
     }
 
     /// Whether only appliers may write the sharded table on this node.
     pub(super) fn is_fenced(&self, node: &Node) -> bool {
-        let fences = |it: &Turn| it.ddl == Ddl::Rewrites && it.node.number != node.number;
+        let fences = |it: &Turn| {
+            it.ddl == Ddl::Rewrites && it.node.number != node.number
+                || it.asked == Some(true) && self.has_ended(it.term)
+        };
         self.has_turn() && self.turn.borrow().as_ref().is_some_and(fences)
     }
 }

@@ -9,7 +9,7 @@ use super::database::{ATTEMPTS_MAX, CELLS_MAX, Commit, Ddl, KEYS, Role, Set, Wri
 use super::server::{Mode, Object, Session};
 use super::transaction::Transaction;
 use super::world::{Workload, World};
-use super::{KnownFault, Law, Mutant};
+use super::{Law, Mutant};
 use crate::tasks::Owner;
 
 /// Each has one client.
@@ -32,20 +32,24 @@ pub(super) fn start(world: &Rc<World>, endpoint: usize) {
 
 async fn work(world: &Rc<World>) -> Option<()> {
     let (mut transaction, _under_way) = (Transaction::begin(world), world.under_way());
-    let has_guard = world.provokes(KnownFault::LockLostWithBranch) || world.provokes(KnownFault::LockFreedBeforePart);
+    let has_guard = world.runs(Workload::Locks);
     let key = || KEYS - 1 - world.choose(KEYS - usize::from(has_guard));
     match world.choose(12) {
         0 => transaction.update_reference().await?,
-        1 | 2 if world.runs(Workload::Schema) => transaction.change_schema(Ddl::Rewrites).await?,
-        3 if world.runs(Workload::Schema) => {
-            transaction.change_schema(Ddl::Adds).await?;
-            if world.provokes(KnownFault::LateRowsConflict) {
+        number @ 1..4 if world.runs(Workload::Schema) => {
+            let ddl = if number + world.choose(2) > 2 {
+                Ddl::Adds
+            } else {
+                Ddl::Rewrites
+            };
+            transaction.change_schema(ddl).await?;
+            for _ in 0..world.choose(3) {
                 transaction.update(key()).await?;
             }
         }
         4..8 if has_guard => {
             transaction.update_under_advisory_lock(GUARDED).await?;
-            if world.provokes(KnownFault::LockFreedBeforePart) {
+            if world.choose(2) == 0 {
                 transaction.update(key()).await?;
             }
         }

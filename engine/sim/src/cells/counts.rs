@@ -21,6 +21,9 @@ pub enum Event {
     /// A client's commit was behind the end of its term.
     #[error("void commits")]
     Void,
+    /// So was the carrier of a schema change.
+    #[error("void carriers")]
+    VoidCarrier,
     /// A final commit has reached a later writer.
     #[error("late commits")]
     Late,

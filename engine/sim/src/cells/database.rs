@@ -40,7 +40,7 @@ pub(super) fn keys_of(shards: ShardSet) -> impl Iterator<Item = usize> {
     (0..KEYS).filter(move |key| shards.contains(shard_of(*key)))
 }
 
-/// A schema change. Its commit is final.
+/// A schema change. No server can undo it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ddl {
     /// It creates a table, for which a majority suffices.
@@ -103,6 +103,8 @@ pub(super) struct Database {
     pub(super) turn: u32,
     /// `synapse.parts`.
     pub(super) stored: Set,
+    /// Those that were ever stored with a carrier.
+    pub(super) carried: Set,
     /// `synapse.commits`: the parts that have committed, and the decisions for each other cell.
     pub(super) committed: Set,
     pub(super) decisions: [Set; CELLS_MAX],
@@ -121,6 +123,7 @@ impl Database {
             rewrites: 0,
             turn: 0,
             stored: 0,
+            carried: 0,
             committed: 0,
             decisions: [0; CELLS_MAX],
             digests: [0; CELLS_MAX],

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::cell::{Cell, Gate, Term};
 use super::server::{Health, Node};
 use super::world::World;
-use super::{Event, writer};
+use super::{Event, Law, Mutant, writer};
 
 /// Lets a cell's commits reach its quorum and its peers, and late commits its writer.
 pub(super) async fn replicate(world: Rc<World>, number: usize) {
@@ -70,6 +70,7 @@ pub(super) async fn elect(world: Rc<World>, number: usize) {
             number,
             format_args!("node {} writes, without {dropped} commits", successor.number),
         );
+        end_carried(&world, successor, end);
         cell.fail_over(successor, end);
         world.count(Event::Failover, true);
         writer::begin(&world, number);
@@ -88,13 +89,24 @@ pub(super) async fn come_back(world: &World, cell: usize, node: &Node) {
     world.pause([10, 100][world.choose(2)]).await;
     world.trace(cell, format_args!("node {} closes its term", node.number));
     term.gate.set(Gate::Closed);
-    node.roll_back_all();
+    node.roll_back_all(|id| node.carrier(id).is_some() && !world.has(Mutant::RolledBackInDoubt));
     world.changed.wake();
     let end = world.changed.until(|| term.ended.get()).await;
     world.pause(20).await;
     if node.own_term.get() == Some(number) {
+        end_carried(world, node, end);
         node.own_term.set(None);
         node.applied.set(end);
     }
     world.changed.wake();
+}
+
+/// A prepared transaction commits if its carrier stands. One that has ended otherwise leaves its node with another schema.
+fn end_carried(world: &World, node: &Node, end: usize) {
+    for carrier in node.carriers.take() {
+        let stands = carrier.place <= end;
+        node.take_prepared(carrier.id, stands);
+        world.require(Law::OneSchema, carrier.has_committed.is_none_or(|it| it == stands));
+        world.count(Event::VoidCarrier, !stands);
+    }
 }

@@ -9,7 +9,7 @@ use super::cell::{Cell, Gate};
 use super::database::{CELLS_MAX, shards};
 use super::server::{Health, Node};
 use super::world::{Workload, World};
-use super::{Event, KnownFault, Law, clients, failover};
+use super::{Event, Law, clients, failover};
 use crate::tasks::{Owner, Waiting};
 
 /// A writer's commit or `PREPARE`. In each run, writers are often lost right after one kind of these.
@@ -160,7 +160,7 @@ async fn recover(world: Rc<World>, number: usize, node: Rc<Node>) {
     }
     node.health.set(Health::Removed);
     node.crash();
-    node.roll_back_all();
+    node.roll_back_all(|_| false);
     cell.members.borrow_mut().retain(|it| it.number != node.number);
     cell.late.borrow_mut().retain(|it| it.node.number != node.number);
     world.pause(300).await;
@@ -176,31 +176,31 @@ async fn recover(world: Rc<World>, number: usize, node: Rc<Node>) {
 
 /// The storm ends with the loss of some endpoints, and of one node in each cell that can bear that.
 async fn do_without_minorities(world: &Rc<World>) {
-    let (law, takes_writers) = match world.setup.fault {
-        Some(KnownFault::DecisionNeedsEveryNode) => (Law::MajorityGoesOn, false),
-        Some(KnownFault::FenceOutlivesTerm) => (Law::FenceEndsWithTerm, true),
-        _ if world.runs(Workload::Schema) => return,
-        Some(_) | None => (Law::MajorityGoesOn, true),
+    if world.runs(Workload::Schema) && world.runs(Workload::MixedVersions) {
+        return;
+    }
+    // Only its own node knows the outcome of a commit that could not be prepared.
+    let may_be_late = |cell: &Cell, node: &Node| {
+        let has_asked = node.own_term.get().is_some() || cell.late_turn() == Some(node.number);
+        has_asked && cell.id.is_main() && world.runs(Workload::Schema) && world.runs(Workload::Notifications)
     };
     (0..world.choose(clients::ENDPOINTS + 1)).for_each(|endpoint| clients::start(world, endpoint));
     let mut away = Vec::new();
     for (number, cell) in world.cells.iter().enumerate() {
         let mut members = cell.members.borrow().clone();
         if members.len() > 2 && members.iter().all(|it| is_well(cell, it)) {
-            members.retain(|it| takes_writers || it.own_term.get().is_none());
+            members.retain(|it| !may_be_late(cell, it));
             let node = members.swap_remove(world.choose(members.len()));
             lose(world, number, &node);
             away.push((number, node));
         }
     }
-    let holds = || match law == Law::FenceEndsWithTerm {
-        true => world
-            .cells
-            .iter()
-            .all(|it| is_open(it) && !it.is_fenced(&it.term().node)),
-        false => world.cells.iter().all(|it| is_open(it) && has_no_parts(it)) && takes_all_writes(world),
-    };
-    world.require(law, world.comes_true(holds).await);
+    let goes_on = || world.cells.iter().all(|it| is_open(it) && has_no_parts(it)) && takes_all_writes(world);
+    let is_unfenced = || world.cells.iter().all(|it| !it.is_fenced(&it.term().node));
+    if !world.comes_true(|| goes_on() && is_unfenced()).await {
+        world.require(Law::MajorityGoesOn, goes_on());
+        world.require(Law::FenceEndsWithTerm, is_unfenced());
+    }
     for (cell, node) in away {
         failover::come_back(world, cell, &node).await;
     }

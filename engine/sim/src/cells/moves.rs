@@ -161,6 +161,20 @@ impl Host for Writer {
             .await
     }
 
+    async fn await_open_parts(&self) -> Result<(), Error> {
+        let open = || {
+            let now = self.term.newest();
+            now.stored & !now.committed | self.term.node.prepared()
+        };
+        let awaited = if self.world.has(Mutant::HalfMeetsMovedHalf) {
+            0
+        } else {
+            open()
+        };
+        self.world.count(Event::MoveMetPart, awaited != 0);
+        self.until(|| open() & awaited == 0).await
+    }
+
     async fn await_readers(&self) -> Result<(), Error> {
         if self.world.has(Mutant::ReadersNotAwaited) {
             return Ok(());

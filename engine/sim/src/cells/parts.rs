@@ -4,19 +4,47 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_span::{Decision, Host, Id, Part, Question, Reply, answer};
+use synapse_shard_span::{Decision, Host, Id, Kind, Part, Question, Reply, answer};
 
 use super::cell::Term;
 use super::database::{Commit, Database, Ddl, REFERENCE, Role, Set, bit, ids};
 use super::faults::Step;
-use super::server::{Mode, Object};
+use super::server::{Carrier, Mode, Object};
 use super::world::World;
 use super::writer::Writer;
-use super::{Event, KnownFault, Mutant};
+use super::{Event, Mutant};
+
+/// Commits the carrier of a prepared transaction, unless it has one. Returns whether that stands, if that is known soon.
+pub(super) async fn carry(world: &World, cell: usize, term: &Term, id: Id) -> Option<bool> {
+    (!term.is_shut()).then_some(())?;
+    let (node, prepared) = (&term.node, term.node.find_prepared(|it| it.id == id));
+    let place = match (node.carrier(id), prepared) {
+        (Some(carrier), _) => carrier.place,
+        (None, None) => return Some(false),
+        (None, Some(commit)) => {
+            world.trace(cell, format_args!("term {} carries {id:?}", term.number));
+            world.aim.note(Step::ChangedSchema, cell);
+            let (place, has_committed) = (term.commit(|database| database.apply(&commit)), None);
+            node.carriers.borrow_mut().push(Carrier {
+                id,
+                place,
+                has_committed,
+            });
+            place
+        }
+    };
+    let stands = || term.certain.get() >= place || world.has(Mutant::CommittedBeforeCarrier);
+    world.soon(stands).await.then_some(true)
+}
 
 /// Ends a prepared part, and returns whether it was one. With `careless`, a former writer's commit is not void.
 pub(super) fn end(world: &World, cell: usize, term: &Term, (id, commits): (Id, bool), careless: Mutant) -> bool {
-    let Some(commit) = (!term.is_shut()).then(|| term.node.take_prepared(id)).flatten() else {
+    // A former writer may hear of an abort, because the decision was forgotten when its successor had the part.
+    let may_end = commits || term.node.carrier(id).is_none() || world.has(Mutant::RolledBackWithCarrier);
+    let Some(commit) = (may_end && !term.is_shut())
+        .then(|| term.node.take_prepared(id, commits))
+        .flatten()
+    else {
         return false;
     };
     world.trace(
@@ -24,7 +52,7 @@ pub(super) fn end(world: &World, cell: usize, term: &Term, (id, commits): (Id, b
         format_args!("term {} ends {id:?}, commits: {commits}", term.number),
     );
     let present = world.cells[cell].term();
-    if commits {
+    if commits && term.node.carrier(id).is_none() {
         world.aim.note(Step::Finished, cell);
         world.cells[cell].commit(if world.has(careless) { &present } else { term }, commit);
     }
@@ -56,20 +84,27 @@ impl Writer {
     }
 
     /// Runs on the writer's server, and returns the place of its commit. It passes no guard of shards.
-    async fn redo(&self, Part { id, decider, is_final }: Part) -> Option<usize> {
+    async fn redo(&self, Part { id, decider, kind }: Part) -> Option<usize> {
         let (world, term, cell) = (&self.world, &self.term, self.cell());
         let (session, writes) = (
             world.connect(&term.node),
             world.with_attempt(id, |it| it.writes[self.number]),
         );
-        let is_admitted = term.node.admitted.get() & bit(id) != 0 || !world.provokes(KnownFault::PartNotAdmitted);
-        let is_fenced = writes.keys().any(|key| key != REFERENCE) && cell.is_fenced(&term.node);
-        let meets_move = writes.ddl == Some(Ddl::Rewrites) && term.newest().placement.moving.is_some();
-        if term.is_shut() || is_final && !is_admitted || is_fenced || meets_move {
+        let is_admitted = term.node.admitted.get() & bit(id) != 0 || !world.has(Mutant::PartNotAdmitted);
+        // It lowers the fences of the turn that it inherits.
+        let is_fenced =
+            kind != Kind::Carried && writes.keys().any(|key| key != REFERENCE) && cell.is_fenced(&term.node);
+        let meets_move = (kind == Kind::Final || world.has(Mutant::RedoWaitsForMove))
+            && writes.ddl == Some(Ddl::Rewrites)
+            && term.newest().placement.moving.is_some();
+        if term.is_shut() || kind.is_final() && !is_admitted || is_fenced || meets_move {
             return None;
         }
-        let has_turn =
-            |ddl| session.try_lock(Object::Broadcast, Mode::Exclusive) && cell.take_turn(term, &session, ddl);
+        let has_turn = |ddl| {
+            session.try_lock(Object::Broadcast, Mode::Exclusive)
+                && (kind == Kind::Carried
+                    || cell.take_turn(term, &session, ddl, true) && cell.ask_to_commit(term, &session, false))
+        };
         (world.has(Mutant::RedoneWithoutTurn) || writes.ddl.is_none_or(has_turn)).then_some(())?;
         // The stored rows are locked, so an earlier attempt on this server ends first.
         session.try_lock(Object::Stored(id), Mode::Exclusive).then_some(())?;
@@ -77,7 +112,7 @@ impl Writer {
             return Some(term.end());
         }
         world.aim.note(Step::Redid, self.number);
-        if is_final {
+        if kind == Kind::Final {
             world.begin_final_commit(&session).await?;
         }
         world.trace(self.number, format_args!("term {} redoes {id:?}", term.number));
@@ -93,13 +128,20 @@ impl Writer {
                 world.note(id)
             },
         };
-        Some(cell.commit(term, commit))
+        match kind {
+            Kind::Carried => Some(term.commit(|database| database.apply(&commit))),
+            Kind::Rows | Kind::Final => Some(cell.commit(term, commit)),
+        }
     }
 
     async fn hear_question(mut self, asker: CellName, question: Question) -> Result<Reply, ()> {
         self.is_careless = self.world.has(match (&question, self.term.is_present()) {
-            (Question::Decisions(_) | Question::FinalDecisions(_), true) => Mutant::UncertainRowAnswers,
-            (Question::Decisions(_) | Question::FinalDecisions(_), false) => Mutant::AnyWriterAnswers,
+            (Question::Decisions(_) | Question::FinalDecisions(_) | Question::CarriedDecisions(_), true) => {
+                Mutant::UncertainRowAnswers
+            }
+            (Question::Decisions(_) | Question::FinalDecisions(_) | Question::CarriedDecisions(_), false) => {
+                Mutant::AnyWriterAnswers
+            }
             (Question::Parts(_), true) => Mutant::ForgottenBeforeCertain,
             (Question::Parts(_), false) => Mutant::ForgottenOnOldWord,
         });
@@ -109,6 +151,10 @@ impl Writer {
 
 impl Host for Writer {
     type Error = ();
+
+    fn cell(&self) -> CellName {
+        Writer::cell(self).id
+    }
 
     async fn stored(&self) -> Result<BTreeSet<Part>, ()> {
         let before = self
@@ -126,19 +172,23 @@ impl Host for Writer {
     }
 
     async fn sweep(&self) -> Result<BTreeSet<Id>, ()> {
-        if self.look(|term| term.newest().committed == 0).await? {
+        // The log has a carrier at once. The server shows its changes when their transaction has committed.
+        if self
+            .look(|term| term.newest().committed & !term.node.prepared() == 0)
+            .await?
+        {
             return Ok(BTreeSet::new());
         }
         let writer = self.clone();
         let sweep = move |database: &mut Database| {
-            let world = &writer.world;
+            let (world, ended) = (&writer.world, database.committed & !writer.term.node.prepared());
             if world.has(Mutant::SweepDropsDigest) {
-                for Part { id, decider, .. } in writer.parts(database.committed) {
+                for Part { id, decider, .. } in writer.parts(ended) {
                     database.note(world.number(decider), world.note(id).wrapping_neg());
                 }
             }
-            database.stored &= !database.committed;
-            ids(std::mem::take(&mut database.committed)).collect()
+            (database.stored, database.committed) = (database.stored & !ended, database.committed & !ended);
+            ids(ended).collect()
         };
         self.change(sweep).await
     }
@@ -148,6 +198,7 @@ impl Host for Writer {
             world, term, number, ..
         } = self.clone();
         let ended = async move {
+            let commits = commits && (part.kind != Kind::Carried || carry(&world, number, &term, part.id).await?);
             end(&world, number, &term, (part.id, commits), Mutant::OldWriterCommits);
             (!term.is_shut()).then_some(())
         };
@@ -197,6 +248,16 @@ impl Host for Writer {
         (has_all && self.term.is_present()).then_some(open).ok_or(())
     }
 
+    async fn require_no_late_commit(&self) -> Result<(), ()> {
+        if self.world.has(Mutant::DecisionNeedsEveryNode) {
+            self.open_anywhere(&[]).await?;
+        }
+        let is_late = self.look(|_| self.cell().awaits_late_commit()).await?;
+        (!is_late || self.world.has(Mutant::LateCommitDenied))
+            .then_some(())
+            .ok_or(())
+    }
+
     async fn decisions(&self) -> Result<BTreeSet<(CellName, Id)>, ()> {
         let decisions = self.look(|term| term.newest().decisions).await?;
         let cells = self.world.cells.iter().zip(decisions);
@@ -228,7 +289,10 @@ impl Host for Writer {
                 decisions: ids.iter().map(|id| (*id, Decision::Aborted)).collect(),
                 ..Reply::default()
             }),
-            Question::Decisions(_) | Question::FinalDecisions(_) | Question::Parts(_) => Err(()),
+            Question::Decisions(_)
+            | Question::FinalDecisions(_)
+            | Question::CarriedDecisions(_)
+            | Question::Parts(_) => Err(()),
         };
         let (world, asker) = (Rc::clone(&self.world), self.cell().id);
         let heard = async move { Some(Writer::asked(&world, cell)?.hear_question(asker, question).await) };

@@ -83,7 +83,7 @@ impl Point for Attempt {
                 .then_some(())?;
             session.try_lock(Object::Placement, Mode::Shared).then_some(())?;
             let now = term.newest();
-            let is_final = |id| world.with_attempt(id, |it| it.part.is_some_and(|it| it.is_final));
+            let is_final = |id| world.with_attempt(id, |it| it.part.is_some_and(|it| it.kind.is_final()));
             if ids(now.stored & !now.committed).any(is_final) && !world.has(Mutant::FinalPartAtPoint) {
                 return None;
             }

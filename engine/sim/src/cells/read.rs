@@ -10,7 +10,7 @@ use super::server::{Mode, Object};
 use super::verdict::Seen;
 use super::world::World;
 use super::writer::Writer;
-use super::{Event, KnownFault, Law, Mutant};
+use super::{Event, Law, Mutant};
 
 /// Once in so many attempts, one cell is asked long after the others.
 const ATTEMPTS_PER_STALL: usize = 8;
@@ -132,14 +132,9 @@ async fn attempt_with(
         );
     }
     let databases = Vec::from_iter(answers.iter().map(|it| (it.cell, Rc::clone(&it.database))));
-    let judged = match cells.len() > 1 || world.provokes(KnownFault::HalfMeetsMovedHalf) {
-        true => vec![needed],
-        false => shards().map(|it| ShardSet::from_iter([it]) & needed).collect(),
-    };
-    for seen in judged.into_iter().map(|shards| Seen::of(&databases, shards)) {
-        world.require(Law::EachShardOnce, seen.is_some());
-        world.reads.borrow_mut().extend(seen);
-    }
+    let seen = Seen::of(&databases, needed);
+    world.require(Law::EachShardOnce, seen.is_some());
+    world.reads.borrow_mut().extend(seen);
     true
 }
 

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use synapse_shard_map::{Shard, Version};
 use synapse_shard_span::Id;
 
-use super::database::{Commit, Set, bit};
+use super::database::{Commit, Set, bit, ids};
 
 /// What can be locked. `engine/setup/sql/shard` has the real ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,8 @@ pub(super) enum Object {
     Broadcast,
     /// `synapse.vote`.
     Vote(Id),
+    /// `synapse.hold_readers`.
+    Part(Id),
     /// The rows of a part in `synapse.parts`.
     Stored(Id),
     /// A final commit has passed the gate. Nothing waits for it when the term is closed.
@@ -63,6 +65,16 @@ pub(super) enum Health {
     Removed,
 }
 
+/// The provisional commit that has the changes of a prepared transaction.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Carrier {
+    pub(super) id: Id,
+    /// In the log of its term.
+    pub(super) place: usize,
+    /// How that transaction has ended on this server. That cannot be undone.
+    pub(super) has_committed: Option<bool>,
+}
+
 #[derive(Default)]
 pub(super) struct Node {
     /// It is unique among all cells.
@@ -76,6 +88,8 @@ pub(super) struct Node {
     pub(super) drained: Shared<Version>,
     /// `synapse.admitted`.
     pub(super) admitted: Shared<Set>,
+    /// `synapse.carried`, in its own term.
+    pub(super) carriers: RefCell<Vec<Carrier>>,
     /// It grows when all sessions end.
     run: Shared<usize>,
     /// Waits have no queue, so a later request can get a lock first.
@@ -126,13 +140,11 @@ impl Node {
         !self.wanted.borrow().is_empty()
     }
 
-    /// Who waits, since when, and for whom. As in `pg_blocking_pids`, a prepared transaction is nobody.
+    /// Who waits, since when, and for whom.
     pub(super) fn waits(&self) -> Vec<(u32, u64, u32)> {
         let (locks, mut waits) = (self.locks.borrow(), Vec::new());
         for (wanted, since) in self.wanted.borrow().iter() {
-            let blockers = locks
-                .iter()
-                .filter(|it| it.excludes(wanted) && !self.is_prepared(it.pid));
+            let blockers = locks.iter().filter(|it| it.excludes(wanted));
             waits.extend(blockers.map(|it| (wanted.pid, *since, it.pid)));
         }
         waits
@@ -146,9 +158,21 @@ impl Node {
         self.prepared.borrow().iter().any(|it| it.pid == pid)
     }
 
+    /// What the commit of a prepared transaction would be.
+    pub(super) fn find_prepared(&self, is_meant: impl Fn(&Commit) -> bool) -> Option<Commit> {
+        self.prepared.borrow().iter().copied().find(is_meant)
+    }
+
+    pub(super) fn carrier(&self, id: Id) -> Option<Carrier> {
+        self.carriers.borrow().iter().copied().find(|it| it.id == id)
+    }
+
     /// Ends a prepared transaction, and returns what its commit would be.
-    pub(super) fn take_prepared(&self, id: Id) -> Option<Commit> {
+    pub(super) fn take_prepared(&self, id: Id, commits: bool) -> Option<Commit> {
         let at = self.prepared.borrow().iter().position(|it| it.id == id)?;
+        for carrier in self.carriers.borrow_mut().iter_mut().filter(|it| it.id == id) {
+            carrier.has_committed = Some(commits);
+        }
         let commit = self.prepared.borrow_mut().remove(at);
         self.release(commit.pid);
         Some(commit)
@@ -158,11 +182,13 @@ impl Node {
         self.end_sessions(|pid| self.is_prepared(pid));
     }
 
-    /// What a former writer does.
-    pub(super) fn roll_back_all(&self) {
+    /// What a former writer does, with the prepared transactions that are not in doubt.
+    pub(super) fn roll_back_all(&self, is_in_doubt: impl Fn(Id) -> bool) {
         let committing = self.holders(|it| it == Object::Committing);
-        self.prepared.take();
-        self.end_sessions(|pid| committing.contains(&pid));
+        for id in ids(self.prepared()).filter(|id| !is_in_doubt(*id)) {
+            self.take_prepared(id, false);
+        }
+        self.end_sessions(|pid| committing.contains(&pid) || self.is_prepared(pid));
     }
 
     fn end_sessions(&self, keeps_locks: impl Fn(u32) -> bool) {
@@ -229,6 +255,7 @@ impl Session {
     }
 
     pub(super) fn prepare(&self, commit: Commit) {
+        self.try_lock(Object::Part(commit.id), Mode::Exclusive);
         self.node.prepared.borrow_mut().push(commit);
     }
 

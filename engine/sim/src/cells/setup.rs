@@ -1,36 +1,12 @@
 //! What a run does wrong on purpose.
 
-/// The default is the daemon as it is, without the causes of its known faults.
+/// The default is the daemon as it is.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Setup {
     /// A promise that is broken.
     pub mutant: Option<Mutant>,
-    /// A fault whose cause is left in.
-    pub fault: Option<KnownFault>,
     /// Whether each step is printed.
     pub trace: bool,
-}
-
-/// A fault that the daemon has. Its mend makes its cause part of every run, and the old behaviour a [`Mutant`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KnownFault {
-    /// A schema change carries rows. Its commit arrives late, and the rows lose against the next writer's.
-    LateRowsConflict,
-    /// An advisory lock is in a branch that has only read. It is lost with its writer or its connection, before the rows that it
-    /// guards have committed.
-    LockLostWithBranch,
-    /// That branch decides. Its commit frees the lock while the guarded rows are only prepared.
-    LockFreedBeforePart,
-    /// A shard moves to a cell that has not committed its own part of a transfer yet. One statement there reads both rows.
-    HalfMeetsMovedHalf,
-    /// A member was down when a final part was admitted, or has joined since. It becomes the writer, and cannot redo that part.
-    PartNotAdmitted,
-    /// Clients have no `lock_timeout`. One waits for a final part, whose late decision waits for that client.
-    LateCommitDeadlocks,
-    /// A follower stays away while a final part has no endpoint.
-    DecisionNeedsEveryNode,
-    /// A writer stays away that was lost in an open schema change.
-    FenceOutlivesTerm,
 }
 
 /// A promise that a host breaks. The mutants are in the hosts, so the protocols have no switch for them.
@@ -68,7 +44,33 @@ pub enum Mutant {
     ForgottenOnOldWord,
     /// No endpoint looks for deadlocks.
     DeadlocksUnseen,
+    /// A branch that has only taken an advisory lock votes as a reader, as in version 0.2.0.
+    LockLostWithBranch,
+    /// No statement waits for a prepared part, as in that version. The decider's commit frees a lock before the part is visible.
+    LockFreedBeforePart,
 
+    /// A prepared schema change commits before its carrier stands.
+    CommittedBeforeCarrier,
+    /// A former writer rolls it back before it knows the fate of that carrier.
+    RolledBackInDoubt,
+    /// It does so when the decider no longer knows the commit.
+    RolledBackWithCarrier,
+    /// A turn may ask to commit after its term has ended.
+    AskedAfterTerm,
+    /// The next writer does not fence the tables of a turn that has asked. Its late rows lose against newer ones.
+    LateRowsConflict,
+    /// A writer says that a commit has not happened, although its turn has asked.
+    LateCommitDenied,
+    /// Only the members that were up can write a stored schema change, as in version 0.2.0.
+    PartNotAdmitted,
+    /// It is not written before a move is undone, which needs every member.
+    RedoWaitsForMove,
+    /// No edge leads from a prepared part to the applier of its late decision, as in that version.
+    LateCommitDeadlocks,
+    /// A writer hears every member before it says that a schema change has not committed, as in that version.
+    DecisionNeedsEveryNode,
+    /// A fence stays until its node is back, as in that version.
+    FenceOutlivesTerm,
     /// A writer looks for a final transaction on its own server only.
     OwnServerOnly,
     /// It hears all members, and does not wait for their commits.
@@ -90,6 +92,8 @@ pub enum Mutant {
     PartsNotDrained,
     /// It moves shards before it has ended the parts that it has inherited, as version 0.2.0 does.
     MovedBeforeParts,
+    /// A target serves rows with half of a transaction, while its own half is only prepared, as in that version.
+    HalfMeetsMovedHalf,
     /// An old snapshot's placement admits a write.
     OldSnapshotWrites,
     /// The target acknowledges rows before its quorum has them.

@@ -1,4 +1,4 @@
-use super::{Counts, Event, KnownFault, Law, Mutant, Setup, run};
+use super::{Counts, Event, Law, Mutant, Setup, run};
 
 const SEEDS: u64 = 2_000;
 
@@ -50,36 +50,14 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Rejected,
     ];
     assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");
-    assert!(all.of(Event::Late).min(all.of(Event::Deadlock)) > SEEDS / 25, "{all}");
+    let rare = [Event::Late, Event::VoidCarrier, Event::Deadlock];
+    assert!(rare.iter().all(|it| all.of(*it) > SEEDS / 50), "{all}");
     assert!(!all.starves_reads(), "{all}");
 }
 
 #[test]
 fn a_seed_determines_its_run() {
     assert_eq!(run(7, Setup::default()), run(7, Setup::default()));
-}
-
-#[test]
-fn the_world_finds_each_fault_that_the_daemon_has() {
-    for (fault, law) in [
-        (KnownFault::LateRowsConflict, Law::NothingIsLost),
-        (KnownFault::LockLostWithBranch, Law::NothingIsLost),
-        (KnownFault::LockFreedBeforePart, Law::NothingIsLost),
-        (KnownFault::HalfMeetsMovedHalf, Law::WholeOrNotAtAll),
-        (KnownFault::PartNotAdmitted, Law::CellsOpen),
-        (KnownFault::LateCommitDeadlocks, Law::WaitsEnd),
-        (KnownFault::DecisionNeedsEveryNode, Law::MajorityGoesOn),
-        (KnownFault::FenceOutlivesTerm, Law::FenceEndsWithTerm),
-    ] {
-        let fault = Some(fault);
-        find(
-            Setup {
-                fault,
-                ..Setup::default()
-            },
-            law,
-        );
-    }
 }
 
 #[test]
@@ -101,6 +79,25 @@ fn each_promise_in_a_commit_is_needed() {
         (Mutant::ForgottenBeforeCertain, Law::AllOrNothing),
         (Mutant::ForgottenOnOldWord, Law::AllOrNothing),
         (Mutant::DeadlocksUnseen, Law::WaitsEnd),
+        (Mutant::LockLostWithBranch, Law::NothingIsLost),
+        (Mutant::LockFreedBeforePart, Law::NothingIsLost),
+    ]);
+}
+
+#[test]
+fn each_promise_in_a_schema_change_is_needed() {
+    find_each(&[
+        (Mutant::CommittedBeforeCarrier, Law::OneSchema),
+        (Mutant::RolledBackInDoubt, Law::OneSchema),
+        (Mutant::RolledBackWithCarrier, Law::OneSchema),
+        (Mutant::AskedAfterTerm, Law::AllOrNothing),
+        (Mutant::LateRowsConflict, Law::NothingIsLost),
+        (Mutant::LateCommitDenied, Law::AllOrNothing),
+        (Mutant::PartNotAdmitted, Law::MajorityGoesOn),
+        (Mutant::RedoWaitsForMove, Law::MajorityGoesOn),
+        (Mutant::LateCommitDeadlocks, Law::WaitsEnd),
+        (Mutant::DecisionNeedsEveryNode, Law::MajorityGoesOn),
+        (Mutant::FenceOutlivesTerm, Law::FenceEndsWithTerm),
         (Mutant::OwnServerOnly, Law::AllOrNothing),
         (Mutant::LateCommitNotAwaited, Law::AllOrNothing),
         (Mutant::RedoneWithoutTurn, Law::AllOrNothing),
@@ -117,6 +114,7 @@ fn each_promise_in_a_move_is_needed() {
         (Mutant::PeerNotDrained, Law::NothingIsLost),
         (Mutant::PartsNotDrained, Law::NothingIsLost),
         (Mutant::MovedBeforeParts, Law::NothingIsLost),
+        (Mutant::HalfMeetsMovedHalf, Law::WholeOrNotAtAll),
         (Mutant::OldSnapshotWrites, Law::NothingIsLost),
         (Mutant::GivenEarly, Law::NothingIsLost),
         (Mutant::StepOfAnotherMove, Law::OneOwner),

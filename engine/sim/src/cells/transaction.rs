@@ -7,15 +7,15 @@ use synapse_shard_span::{Backend, Graph, Id, Name, Outcome, Process, Wait, commi
 
 use super::branch::Connection;
 use super::clients::{admits_write, read_twice};
-use super::database::{ATTEMPTS_MAX, Database, Ddl, REFERENCE, Set, Writes, bit, keys_of, shard_of};
+use super::database::{ATTEMPTS_MAX, Commit, Database, Ddl, REFERENCE, Set, Writes, bit, ids, keys_of, shard_of};
 use super::server::{Mode, Object, Session};
-use super::world::{Attempt, Workload, World};
-use super::{Event, KnownFault, Law, Mutant};
+use super::world::{Attempt, World};
+use super::{Event, Law, Mutant};
 
 /// How often a statement that waits looks for a deadlock.
 const LOOK_EVERY: Duration = Duration::from_micros(300);
-/// `lock_timeout`, in such looks.
-const LOOKS_MAX: usize = 8;
+/// No other process has this number.
+const APPLIER: u32 = 0;
 
 pub(super) struct Transaction {
     world: Rc<World>,
@@ -60,6 +60,7 @@ impl Transaction {
     /// Reads a row without a lock, and writes it in a second statement. An advisory lock in `main` keeps others out.
     pub(super) async fn update_under_advisory_lock(&mut self, key: usize) -> Option<()> {
         self.lock(0, Object::Advisory, Mode::Exclusive).await?;
+        self.join(0)?.holds_lock = !self.world.has(Mutant::LockLostWithBranch);
         let cell = self.enter(key).await?;
         let read = self.snapshot(cell)?.rows[key]?;
         self.lock(cell, Object::Row(key), Mode::Exclusive).await?;
@@ -90,7 +91,12 @@ impl Transaction {
                     .then_some(())?;
             }
             world.cells[cell]
-                .take_turn(&self.join(cell)?.term, &session, ddl)
+                .take_turn(
+                    &self.join(cell)?.term,
+                    &session,
+                    ddl,
+                    !world.has(Mutant::FenceOutlivesTerm),
+                )
                 .then_some(())?;
             if ddl == Ddl::Rewrites {
                 self.lock(cell, Object::Table, Mode::Exclusive).await?;
@@ -160,7 +166,18 @@ impl Transaction {
         let cell = (0..world.cells.len()).find(serves).filter(|_| world.choose(16) > 0);
         let cell = cell.unwrap_or_else(|| world.choose(world.cells.len()));
         let session = self.lock(cell, Object::Table, Mode::Shared).await?;
-        admits_write(&world, cell, &session, key).await.then_some(cell)
+        admits_write(&world, cell, &session, key).await.then_some(())?;
+        let has_shard = |it: &Commit| {
+            it.writes
+                .keys()
+                .any(|it| it != REFERENCE && shard_of(it) == shard_of(key))
+        };
+        for id in ids(session.node.prepared()).filter(|_| !world.has(Mutant::LockFreedBeforePart)) {
+            if session.node.find_prepared(|it| it.id == id && has_shard(it)).is_some() {
+                self.lock(cell, Object::Part(id), Mode::Shared).await?;
+            }
+        }
+        Some(cell)
     }
 
     /// A statement that takes a lock. It waits until its writer is replaced, or a deadlock is found.
@@ -173,8 +190,7 @@ impl Transaction {
         }
         world.trace(cell, format_args!("process {} waits for {object:?}", session.pid));
         session.wants(object, mode, world.tasks.now());
-        let has_limit = world.runs(Workload::Schema) && !world.provokes(KnownFault::LateCommitDeadlocks);
-        for _ in 0..if has_limit { LOOKS_MAX } else { usize::MAX } {
+        loop {
             let is_lost = || !session.is_alive() || !term.is_present();
             let end = || (session.try_lock(object, mode).then_some(true)).or(is_lost().then_some(false));
             match world.tasks.within(LOOK_EVERY, &world.changed, end).await {
@@ -183,7 +199,6 @@ impl Transaction {
                 None => {}
             }
         }
-        None
     }
 
     /// The endpoint's search, for a transaction with several cells.
@@ -208,20 +223,31 @@ impl Transaction {
 
 /// Each writer answers at a moment of its own.
 async fn graph(world: &World) -> Graph {
-    let process = |pid| Process {
-        backend: Backend { pid, began: 0 },
-        of: world.names.borrow().get(&pid).copied(),
-    };
     let mut waits = Vec::new();
     for cell in &world.cells {
         world.pause(5).await;
+        let (node, has_edges) = (&cell.term().node, !world.has(Mutant::LateCommitDeadlocks));
+        let is_late = |pid| {
+            pid == APPLIER
+                || node
+                    .find_prepared(|it| it.pid == pid && it.writes.ddl.is_some())
+                    .is_some()
+        };
+        let process = |pid| Process {
+            backend: Backend { pid, began: 0 },
+            of: match node.is_prepared(pid) || pid == APPLIER {
+                true => (is_late(pid) && has_edges).then_some(Name::LATE),
+                false => world.names.borrow().get(&pid).copied(),
+            },
+        };
         let wait = |(waiter, since, blocker): (u32, u64, u32)| Wait {
             cell: cell.id,
             waiter: process(waiter),
             since: since.cast_signed(),
             blocker: process(blocker),
         };
-        waits.extend(cell.term().node.waits().into_iter().map(wait));
+        let of_applier = cell.block_applier().into_iter().map(|pid| (APPLIER, 0, pid));
+        waits.extend(node.waits().into_iter().chain(of_applier).map(wait));
     }
     waits.into_iter().collect()
 }

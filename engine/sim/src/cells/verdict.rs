@@ -136,7 +136,7 @@ fn judge_rows(world: &World, database: &Database, tried: &Tried, committed: Set)
         let (row, is_served) = (database.rows[key], database.placement.serves.contains(shard_of(key)));
         world.require(
             Law::NothingIsLost,
-            row.map(|it| it & !free[key]) == is_served.then_some(wanted[key]),
+            row.map(|it| it & !free[key]) == is_served.then_some(wanted[key] & !free[key]),
         );
         world.require(
             Law::OneSchema,

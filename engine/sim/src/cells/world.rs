@@ -15,7 +15,7 @@ use super::faults::Aim;
 use super::server::{Mode, Node, Object, Session};
 use super::storm::Storm;
 use super::verdict::Seen;
-use super::{Broken, Counts, Event, KnownFault, Law, Mutant, Setup};
+use super::{Broken, Counts, Event, Law, Mutant, Setup};
 use crate::rng::Rng;
 use crate::tasks::Owner;
 
@@ -24,6 +24,12 @@ use crate::tasks::Owner;
 pub(super) enum Workload {
     Moves,
     Schema,
+    /// Some schema changes cannot be prepared in `main`.
+    Notifications,
+    /// A member of each cell knows no carriers.
+    MixedVersions,
+    /// An advisory lock guards one row.
+    Locks,
     Reads,
     Points,
     OwnPorts,
@@ -71,7 +77,7 @@ impl std::ops::Deref for World {
 
 impl World {
     pub(super) fn new(seed: u64, setup: Setup) -> Self {
-        use Workload::{Moves, OwnPorts, Points, Reads, Schema};
+        use Workload::{Locks, MixedVersions, Moves, Notifications, OwnPorts, Points, Reads, Schema};
         let (mut rng, mut numbers) = (Rng::new(seed), 1..);
         let count = 2 + rng.index(CELLS_MAX - 1);
         let owners = Vec::from_iter(shards().map(|shard| (shard, rng.index(count))));
@@ -91,7 +97,16 @@ impl World {
             .enumerate()
             .map(cell)
             .collect();
-        let shares = [(Moves, 75), (Schema, 50), (Reads, 60), (Points, 60), (OwnPorts, 50)];
+        let shares = [
+            (Moves, 75),
+            (Schema, 60),
+            (Notifications, 40),
+            (MixedVersions, 20),
+            (Locks, 30),
+            (Reads, 60),
+            (Points, 60),
+            (OwnPorts, 50),
+        ];
         World {
             workloads: shares.iter().filter(|it| rng.percent(it.1)).map(|it| it.0).collect(),
             storm: Storm::new(rng),
@@ -118,10 +133,6 @@ impl World {
 
     pub(super) fn has(&self, mutant: Mutant) -> bool {
         self.setup.mutant == Some(mutant)
-    }
-
-    pub(super) fn provokes(&self, fault: KnownFault) -> bool {
-        self.setup.fault == Some(fault)
     }
 
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + 'static) {

@@ -54,6 +54,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         cell: synapse_shard_gate::Appended::default(),
         cells: synapse_shard_gate::Appended(None),
         seal: synapse_shard_gate::Appended(None),
+        carries: synapse_shard_gate::Appended(false),
     };
     directory.hear(contact, report, at);
     directory.review();

@@ -1,5 +1,7 @@
 //! Gives the commit of `shard/span` the connections of a transaction. Nothing is decided here.
 
+mod decider;
+
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 
@@ -7,17 +9,25 @@ use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
 use synapse_shard_gate::{Answer, NodeRequest, PartRequest};
 use synapse_shard_relay::{CommitId, End, Problem, rolled_back};
-use synapse_shard_span::{Branch, Id, Outcome, Part, Vote, commit};
+use synapse_shard_span::{Branch, Id, Kind, Outcome, Part, Vote, commit};
 use tokio::time::{sleep, timeout};
 
 use super::Span;
 use super::ask::{Asker, Failure};
 use crate::borrow::RETRY_DELAY;
+use crate::node_pools::NodePools;
 use crate::session::{Checkout, Session};
 use crate::{Endpoint, lock};
 
 /// No restore point is made while a final part is prepared (`synapse.hold_for_point`).
 const BARS_POINTS: &str = ", pg_catalog.pg_advisory_xact_lock_shared(1400456200, 9)";
+/// Before the vote of a change of all cells: its turn need not ask to commit (`synapse.ask_to_commit`).
+const EXPECTS_CARRIER: &str = "SELECT pg_catalog.set_config('synapse.ddl_carried', 'on', true); ";
+/// It has to after all.
+const HAS_NO_CARRIER: &str =
+    "SELECT pg_catalog.set_config('synapse.ddl_carried', '', true); SELECT synapse.provisional(true)";
+/// By this message capture knows to look for the carrier.
+const HAS_CARRIER: &str = ", pg_catalog.pg_logical_emit_message(true, 'synapse-carried', '')";
 
 /// What all branches of one commit share.
 struct Commit<'a> {
@@ -35,6 +45,8 @@ struct Commit<'a> {
     has_writer: bool,
     /// See [`Span`].
     batches: &'a [[u8; 32]],
+    /// Whether the decider is known to have done what cannot be prepared.
+    is_unpreparable: AtomicBool,
 }
 
 struct Connection<'a> {
@@ -84,30 +96,15 @@ impl Session {
                 .chain(&span.parked)
                 .any(|it| self.relay.wrote_in(it.node_pools.cell)),
             batches: &span.batches,
+            is_unpreparable: AtomicBool::new(
+                !span.batches.is_empty() && (self.was_unpreparable || self.relay.may_notify()),
+            ),
         };
-        let all = Vec::from_iter(std::iter::once(&mut *active).chain(&mut span.parked));
-        let writers = Vec::from_iter(
-            all.iter()
-                .map(|it| it.node_pools.cell)
-                .filter(|it| self.relay.wrote_in(*it)),
-        );
-        let (id, decider) = (shared.id(), writers.iter().min_by_key(|it| !it.is_main()));
-        let mut connections = Vec::new();
-        for checkout in all {
-            let cell = checkout.node_pools.cell;
-            connections.push(Connection {
-                vote: self.binding(checkout).vote((writers.len() > 1).then_some(id.0)),
-                may_prepare: writers.contains(&cell) && decider != Some(&cell),
-                may_have_written: writers.contains(&cell),
-                commit: &shared,
-                commit_id: None,
-                stream: None,
-                state: State::Open,
-                checkout,
-            });
-        }
-        let outcome = commit(id, &mut connections).await;
+        let mut connections =
+            self.connections(&shared, std::iter::once(&mut *active).chain(&mut span.parked).collect());
+        let outcome = commit(shared.id(), &mut connections).await;
         drop(connections);
+        self.was_unpreparable = shared.is_unpreparable.load(Relaxed) && !matches!(outcome, Outcome::Committed);
         let (has_parts, warning) = (shared.has_parts.load(Relaxed), lock(&shared.warning).take());
         shared.asker.finish(&mut self.relay);
         let end = match outcome {
@@ -129,6 +126,37 @@ impl Session {
         self.end_span(span, active, end, warning);
         Ok(())
     }
+
+    fn connections<'a>(&mut self, shared: &'a Commit<'a>, all: Vec<&'a mut Checkout>) -> Vec<Connection<'a>> {
+        let writers = Vec::from_iter(
+            all.iter()
+                .map(|it| it.node_pools.cell)
+                .filter(|it| self.relay.wrote_in(*it)),
+        );
+        let (id, decider) = (shared.id(), writers.iter().min_by_key(|it| !it.is_main()));
+        let before_vote = if shared.batches.is_empty() { "" } else { EXPECTS_CARRIER };
+        let mut connections = Vec::new();
+        for checkout in all {
+            let cell = checkout.node_pools.cell;
+            connections.push(Connection {
+                vote: before_vote.to_owned() + &self.binding(checkout).vote((writers.len() > 1).then_some(id.0)),
+                may_prepare: writers.contains(&cell) && decider != Some(&cell),
+                may_have_written: writers.contains(&cell),
+                commit: shared,
+                commit_id: None,
+                stream: None,
+                state: State::Open,
+                checkout,
+            });
+        }
+        connections
+    }
+}
+
+/// `None` if the writer has failed, or is gone.
+async fn ask(node_pools: &NodePools, request: PartRequest) -> Option<Answer> {
+    let asked = node_pools.contact.ask(NodeRequest::Part(request));
+    node_pools.gone.run_until_cancelled(asked).await?.ok()
 }
 
 fn unfinished() -> Problem {
@@ -175,26 +203,77 @@ impl Connection<'_> {
         is_allowed.then_some(()).ok_or_else(|| Failure::Refused(problem()))
     }
 
-    async fn until_stored(&mut self, stream: u64, id: Id) -> Result<(), Failure> {
-        let (node_pools, limit) = (
-            Arc::clone(&self.checkout.node_pools),
-            self.commit.endpoint.config().wait_timeout,
+    fn ask_writer(&self, request: PartRequest) -> impl Future<Output = Option<Answer>> + use<> {
+        let node_pools = Arc::clone(&self.checkout.node_pools);
+        async move { ask(&node_pools, request).await }
+    }
+
+    fn stream_of(&self, answer: Option<Answer>) -> Result<u64, Failure> {
+        match answer {
+            Some(Answer::Stream(number)) => Ok(number),
+            Some(Answer::Refused(why)) => Err(Failure::Refused(
+                self.refused("55000", &format!("Its writer says: {why}.")),
+            )),
+            Some(_) | None => Err(Failure::Lost),
+        }
+    }
+
+    async fn send_prepare(&mut self, part: Part, note: &str) -> Result<(), Failure> {
+        // The store waits for the quorum instead.
+        let sql = format!(
+            "{note}{}{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
+            if part.kind.is_final() { BARS_POINTS } else { "" },
+            if part.kind == Kind::Carried { HAS_CARRIER } else { "" },
+            self.commit.role
         );
-        let stored = async {
-            loop {
-                match node_pools
-                    .contact
-                    .ask(NodeRequest::Part(PartRequest::Stored(stream, id)))
-                    .await
-                {
-                    Ok(Answer::Whether(false)) => {}
-                    answer => return answer,
-                }
-            }
+        // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
+        let queries = [&*sql, &format!("PREPARE TRANSACTION '{part}'")];
+        self.state = State::Ended;
+        self.commit.asker.ask(self.checkout, &queries).await?;
+        self.state = State::Prepared(part);
+        Ok(())
+    }
+
+    async fn commit_prepared(&mut self, part: Part, may_commit: bool) {
+        let sql = format!("COMMIT PREPARED '{part}'");
+        let queries = match self.commit.is_quick && part.kind != Kind::Final {
+            true => &["SET synchronous_commit = local", &sql, "RESET synchronous_commit"][..],
+            false => &[&*sql],
         };
-        let problem = match timeout(limit, node_pools.gone.run_until_cancelled(stored)).await {
-            Ok(Some(Ok(Answer::Whether(true)))) => return Ok(()),
-            Ok(Some(Ok(Answer::Refused(why)))) => self.refused("0A000", &format!("There {why}.")),
+        // Its writer may have been faster, or the session may have another role now.
+        let is_done = may_commit && self.commit.asker.ask(self.checkout, queries).await.is_ok();
+        if !is_done && !self.until_settled(part.id).await {
+            *lock(&self.commit.warning) = Some(unfinished());
+        }
+    }
+
+    async fn ask_outcome(&mut self, commit_id: CommitId) -> Outcome<Failure> {
+        let node_pools = Arc::clone(&self.checkout.node_pools);
+        match self.commit.endpoint.ask_outcome(&node_pools, commit_id).await {
+            Ok(Some(late)) => {
+                *lock(&self.commit.warning) = late;
+                Outcome::Committed
+            }
+            Ok(None) => Outcome::Aborted(Failure::Lost),
+            Err(problem) => Outcome::Unknown(Failure::Refused(problem)),
+        }
+    }
+
+    /// The writer's answer, once that stream has read a part.
+    async fn ask_until_read(&mut self, stream: u64, id: Id) -> Option<Answer> {
+        loop {
+            match self.ask_writer(PartRequest::Stored(stream, id)).await {
+                Some(Answer::Whether(false)) => {}
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn until_stored(&mut self, stream: u64, id: Id) -> Result<(), Failure> {
+        let limit = self.commit.endpoint.config().wait_timeout;
+        let problem = match timeout(limit, self.ask_until_read(stream, id)).await {
+            Ok(Some(Answer::Whether(true))) => return Ok(()),
+            Ok(Some(Answer::Refused(why))) => self.refused("0A000", &format!("There {why}.")),
             Ok(_) => return Err(Failure::Lost),
             Err(_) => self.refused("40001", &format!("No quorum has got its rows within {limit:?}.")),
         };
@@ -231,19 +310,10 @@ impl Branch for Connection<'_> {
             return Ok(Vote::Nothing);
         }
         let (node_pools, may_prepare) = (Arc::clone(&self.checkout.node_pools), self.may_prepare);
-        let ready = async {
-            let asked = may_prepare.then(|| node_pools.contact.ask(NodeRequest::Part(PartRequest::Ready)))?;
-            Some(node_pools.gone.run_until_cancelled(asked).await.and_then(Result::ok))
-        };
+        let ready = async { Some(may_prepare.then(|| ask(&node_pools, PartRequest::Ready))?.await) };
         let queries = [&*self.vote];
         let (rows, ready) = tokio::join!(self.commit.asker.ask_or_cancel(self.checkout, &queries), ready);
-        self.stream = ready.map(|answer| match answer {
-            Some(Answer::Stream(number)) => Ok(number),
-            Some(Answer::Refused(why)) => Err(Failure::Refused(
-                self.refused("55000", &format!("Its writer says: {why}.")),
-            )),
-            Some(_) | None => Err(Failure::Lost),
-        });
+        self.stream = ready.map(|answer| self.stream_of(answer));
         let last = rows?.pop().filter(|_| self.may_have_written);
         self.commit_id = last.and_then(|row| CommitId::read(row.iter().map(Option::as_deref)));
         Ok(match self.commit_id {
@@ -253,76 +323,59 @@ impl Branch for Connection<'_> {
         })
     }
 
+    fn carries(&self) -> bool {
+        self.checkout.node_pools.carries.load(Relaxed)
+    }
+
     async fn prepare(&mut self, part: Part) -> Result<(), Failure> {
-        let stream = self.stream.take().unwrap_or(Err(Failure::Lost))?;
+        let mut stream = self.stream.take().unwrap_or(Err(Failure::Lost))?;
         self.require_provisional()?;
-        if part.is_final {
-            let (node_pools, batches) = (&self.checkout.node_pools, self.commit.batches.to_vec());
-            let admitted = node_pools
-                .contact
-                .ask(NodeRequest::Part(PartRequest::AdmitStored(batches)));
-            node_pools
-                .gone
-                .run_until_cancelled(admitted)
-                .await
-                .and_then(Result::ok)
-                .ok_or(Failure::Lost)?;
+        if part.kind.is_final() {
+            let admitted = self.ask_writer(PartRequest::AdmitStored(self.commit.batches.to_vec()));
+            admitted.await.ok_or(Failure::Lost)?;
         }
-        // The store waits for the quorum instead.
-        let sql = format!(
-            "{}{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
-            self.commit.note(&[part.decider], false),
-            if part.is_final { BARS_POINTS } else { "" },
-            self.commit.role
-        );
-        // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
-        let queries = [&*sql, &format!("PREPARE TRANSACTION '{part}'")];
-        self.state = State::Ended;
-        self.commit.asker.ask(self.checkout, &queries).await?;
-        self.state = State::Prepared(part);
+        match part.kind {
+            Kind::Rows => {}
+            Kind::Carried => {
+                let ready = self.ask_writer(PartRequest::ReadyToCarry(part.id)).await;
+                stream = self.stream_of(ready)?;
+            }
+            Kind::Final => self.go_without_carrier().await?,
+        }
+        self.send_prepare(part, &self.commit.note(&[part.decider], false))
+            .await?;
         self.until_stored(stream, part.id).await
     }
 
-    async fn decide(&mut self, others: &[CellName]) -> Outcome<Failure> {
+    async fn decide(&mut self, parts: Part, others: &[CellName]) -> Outcome<Failure> {
         let note = self.commit.note(others, true);
-        let queries = match others {
-            [] => &["COMMIT"][..],
-            [_, ..] => match self.require_provisional() {
-                Ok(()) => &[&*note, "COMMIT"],
-                Err(failure) => return Outcome::Aborted(failure),
-            },
+        match self.make_ready(parts, others).await {
+            Ok(Some(stream)) => return self.decide_with_carrier(parts, &note, stream).await,
+            Ok(None) => {}
+            Err(failure) => return Outcome::Aborted(failure),
+        }
+        let queries = if others.is_empty() {
+            &["COMMIT"][..]
+        } else {
+            &[&*note, "COMMIT"]
         };
-        self.commit.has_parts.store(!others.is_empty(), Relaxed);
         self.state = State::Ended;
         match (self.commit.asker.ask(self.checkout, queries).await, self.commit_id) {
             (Ok(_), _) => Outcome::Committed,
-            (Err(Failure::Lost), Some(commit_id)) => match self
-                .commit
-                .endpoint
-                .ask_outcome(&self.checkout.node_pools, commit_id)
-                .await
-            {
-                Ok(Some(late)) => {
-                    *lock(&self.commit.warning) = late;
-                    Outcome::Committed
-                }
-                Ok(None) => Outcome::Aborted(Failure::Lost),
-                Err(problem) => Outcome::Unknown(Failure::Refused(problem)),
-            },
+            (Err(Failure::Lost), Some(commit_id)) => self.ask_outcome(commit_id).await,
             (Err(failure), _) => Outcome::Aborted(failure),
         }
     }
 
     async fn finish(&mut self, part: Part) {
-        let sql = format!("COMMIT PREPARED '{part}'");
-        let queries = match self.commit.is_quick && !part.is_final {
-            true => &["SET synchronous_commit = local", &sql, "RESET synchronous_commit"][..],
-            false => &[&*sql],
+        let may_commit = match part.kind {
+            Kind::Carried => matches!(
+                self.ask_writer(PartRequest::Carry(part)).await,
+                Some(Answer::Whether(true))
+            ),
+            Kind::Rows | Kind::Final => true,
         };
-        // Its writer may have been faster, or the session may have another role now.
-        if self.commit.asker.ask(self.checkout, queries).await.is_err() && !self.until_settled(part.id).await {
-            *lock(&self.commit.warning) = Some(unfinished());
-        }
+        self.commit_prepared(part, may_commit).await;
     }
 
     async fn release(&mut self) {

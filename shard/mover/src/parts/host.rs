@@ -6,18 +6,20 @@ use std::time::Duration;
 use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::parts;
-use synapse_shard_span::{Host, Id, Part, Question, Reply, Stored};
+use synapse_shard_span::{Host, Id, Kind, Part, Question, Reply, Stored};
 use tokio_postgres::Row;
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::Type;
 
-use super::{Parts, member, redo};
+use super::{Parts, member};
 use crate::messages::OfWriter;
+use crate::node::Parameters;
 use crate::{OpenPart, failure};
 
 /// How long the other cell may take for a commit.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 /// A database that version 0.1.0 has set up lacks the tables.
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.parts') IS NOT NULL";
+const STORED: &str = "SELECT id, decider, is_final, min(piece) < 0 FROM synapse.parts GROUP BY 1, 2, 3";
 const SWEEP: &str = "WITH ended AS (DELETE FROM synapse.commits WHERE NOT decides RETURNING id, cell), \
     gone AS (DELETE FROM synapse.parts WHERE id IN (SELECT id FROM ended)), ";
 const FORGET: &str =
@@ -30,8 +32,6 @@ const EVEN: &str = "INSERT INTO synapse.past_commits (cell, digest) VALUES ($1, 
 /// Peers are asked only for a commit that changes a row. The next sweep deletes it.
 const CONFIRM: &str = "INSERT INTO synapse.commits VALUES ($1, '', false) RETURNING id";
 const OPEN_PARTS: &str = "SELECT id, decider, state, extract(epoch FROM now() - prepared)::float8 FROM synapse.distributed_transactions ORDER BY prepared";
-
-type Parameters<'a> = [(&'a (dyn ToSql + Sync), Type)];
 
 fn numbers(ids: &[Id]) -> Vec<i64> {
     ids.iter().map(|id| id.0).collect()
@@ -48,32 +48,29 @@ fn with_cells(rows: &[Row]) -> impl Iterator<Item = (CellName, Id)> {
 }
 
 impl Parts {
-    async fn read(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
-        let session = self.node.session().await?;
-        let rows = session.query_typed(sql, parameters).await?;
-        self.node.keep(session);
-        Ok(rows)
-    }
-
     /// The statement returns a row if it has written.
     async fn write(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
-        let session = self.node.session().await?;
-        session.batch_execute("BEGIN").await?;
-        let rows = session.query_typed(sql, parameters).await?;
-        match rows.is_empty() {
-            true => session.batch_execute("ROLLBACK").await?,
-            false => self.tenure.commit(&session).await?,
-        }
-        self.node.keep(session);
-        Ok(rows)
+        let written = async {
+            let session = self.node.session().await?;
+            // A wait for a lock is not taken for a hung process.
+            session.batch_execute("BEGIN; SET LOCAL lock_timeout = '4s'").await?;
+            let rows = session.query_typed(sql, parameters).await?;
+            match rows.is_empty() {
+                true => session.batch_execute("ROLLBACK").await?,
+                false => self.tenure.commit(&session).await?,
+            }
+            self.node.keep(session);
+            Ok(rows)
+        };
+        self.node.briefly(written).await
     }
 
     pub(super) async fn is_installed(&self) -> Result<bool, Error> {
-        Ok(!self.read(IS_INSTALLED, &[]).await?.is_empty())
+        Ok(!self.node.read(IS_INSTALLED, &[]).await?.is_empty())
     }
 
     pub(crate) async fn digests(&self) -> Result<Vec<(CellName, Id)>, Error> {
-        Ok(with_cells(&self.read("SELECT digest, cell FROM synapse.digests", &[]).await?).collect())
+        Ok(with_cells(&self.node.read("SELECT digest, cell FROM synapse.digests", &[]).await?).collect())
     }
 
     /// Changes this cell's digest for another one by these bits.
@@ -94,32 +91,41 @@ impl Parts {
                 seconds: row.try_get(3)?,
             })
         };
-        self.read(OPEN_PARTS, &[]).await?.iter().map(part).collect()
+        self.node.read(OPEN_PARTS, &[]).await?.iter().map(part).collect()
     }
 }
 
 impl Host for Parts {
     type Error = Error;
 
+    fn cell(&self) -> CellName {
+        self.node.shared.cell()
+    }
+
     async fn stored(&self) -> Result<BTreeSet<Part>, Error> {
-        let rows = self
-            .read("SELECT DISTINCT id, decider, is_final FROM synapse.parts", &[])
-            .await?;
+        let rows = self.node.read(STORED, &[]).await?;
         let part = |row: &Row| {
             Some(Part {
                 id: Id(row.get(0)),
                 decider: row.get::<_, &str>(1).parse().ok()?,
-                is_final: row.get(2),
+                kind: match (row.get(2), row.get(3)) {
+                    (false, _) => Kind::Rows,
+                    (true, true) => Kind::Carried,
+                    (true, false) => Kind::Final,
+                },
             })
         };
         Ok(rows.iter().filter_map(part).collect())
     }
 
     async fn prepared(&self) -> Result<BTreeSet<Part>, Error> {
-        let session = self.node.session().await?;
-        let prepared = parts::prepared(&session).await?;
-        self.node.keep(session);
-        Ok(prepared)
+        let prepared = async {
+            let session = self.node.session().await?;
+            let prepared = parts::prepared(&session).await?;
+            self.node.keep(session);
+            Ok(prepared)
+        };
+        self.node.briefly(prepared).await
     }
 
     async fn sweep(&self) -> Result<BTreeSet<Id>, Error> {
@@ -128,18 +134,24 @@ impl Host for Parts {
 
     async fn end(&self, part: Part, commits: bool) -> Result<(), Error> {
         tracing::info!(%part, commits, "the writer ends a prepared part that its endpoint has left");
-        parts::end(&self.node.shared, part, commits).await
+        match (part.kind, commits) {
+            (Kind::Carried, true) => self.commit_carried(part).await.map(drop),
+            (Kind::Carried, false) => self.roll_back_carried(part).await,
+            (Kind::Rows | Kind::Final, _) => parts::end(&self.node.shared, part, commits).await,
+        }
     }
 
     async fn take(&self, part: Part, commits: bool) -> Result<(), Error> {
         if !commits {
+            self.store.carriers.forget(part.id).await;
             let discard = "DELETE FROM synapse.parts WHERE id = $1 RETURNING id";
             return self.write(discard, &[(&part.id.0, Type::INT8)]).await.map(drop);
         }
-        tracing::info!(%part, "the writer commits a part from its stored rows");
-        let written = redo::write(&self.node, &self.tenure, part).await;
+        let written = self.redo(part).await;
+        self.note_written(part, written.is_ok());
         written.map_err(|error| failure(format!("{part} cannot be written: {error}")))?;
-        if part.is_final { self.confirm().await } else { Ok(()) }
+        tracing::info!(%part, "the writer has committed a part from its stored rows");
+        Ok(())
     }
 
     async fn open(&self, all: &[Id]) -> Result<BTreeSet<Id>, Error> {
@@ -150,8 +162,17 @@ impl Host for Parts {
         member::open_anywhere(&self.node, all).await
     }
 
+    async fn require_no_late_commit(&self) -> Result<(), Error> {
+        let agreed = self.node.membership.latest().await?;
+        let late = self.node.shared.late_turns(&agreed).await?;
+        late.first().map_or(Ok(()), |it| {
+            Err(member::only_it_knows(it.holder, &"its outcome has not arrived"))
+        })
+    }
+
     async fn decisions(&self) -> Result<BTreeSet<(CellName, Id)>, Error> {
         let rows = self
+            .node
             .read("SELECT id, cell FROM synapse.commits WHERE decides", &[])
             .await?;
         Ok(with_cells(&rows).collect())

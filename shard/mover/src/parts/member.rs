@@ -1,6 +1,7 @@
 //! What a writer needs of all members of its cell for a final part: one that changes the schema or the roles.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
@@ -17,13 +18,14 @@ use crate::node::Node;
 
 /// For a member's answer, and for the writer to apply what that names.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
+/// So many digests take a megabyte of the metadata log, and stand for 8 GB of changes. Of more, only members hear that run.
+const RECORDED_MAX: usize = 8_192;
 /// A transaction holds this lock from its vote on, also when it is prepared.
 const OPEN: &str = "SELECT id FROM unnest($1) AS id WHERE NOT pg_try_advisory_xact_lock_shared(id)";
 
 pub(super) async fn open_on_server(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id>, Error> {
-    let (session, ids) = (node.session().await?, Vec::from_iter(ids.iter().map(|id| id.0)));
-    let rows = session.query_typed(OPEN, &[(&ids, Type::INT8_ARRAY)]).await?;
-    node.keep(session);
+    let ids = Vec::from_iter(ids.iter().map(|id| id.0));
+    let rows = node.read(OPEN, &[(&ids, Type::INT8_ARRAY)]).await?;
     rows.iter().map(|row| Ok(Id(row.try_get(0)?))).collect()
 }
 
@@ -48,10 +50,7 @@ pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id
             true => open_here(node, ids).await,
             false => node.ask(member, &Question::Open(ids.to_vec()), ANSWER_MAX).await,
         };
-        let name = member.node;
-        answer.map_err(|error| {
-            failure(format!("only {name} knows whether it has committed a change of the schema, so start it again or remove it ({error})"))
-        })
+        answer.map_err(|error| only_it_knows(member, &error))
     };
     let (mut open, mut committed) = (BTreeSet::new(), VersionVector::new());
     for (theirs, position) in try_join_all(members.origins().map(ask)).await? {
@@ -69,9 +68,15 @@ pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id
     Ok(open)
 }
 
+pub(super) fn only_it_knows(Origin { node, .. }: Origin, why: &dyn Display) -> Error {
+    failure(format!(
+        "only {node} knows whether it has committed a change of the schema, so start it again or remove it ({why})"
+    ))
+}
+
 /// `pid` is 0 for the daemon itself.
 pub(crate) async fn admit_here(node: &Node, digests: &[[u8; 32]], pid: u32) -> Result<(), Error> {
-    let (session, digests) = (node.session().await?, Vec::from_iter(digests.iter().map(|it| &it[..])));
+    let digests = Vec::from_iter(digests.iter().map(|it| &it[..]));
     let parameters = [
         (&&node.shared.schema.key[..] as _, Type::BYTEA),
         (&digests as _, Type::BYTEA_ARRAY),
@@ -79,13 +84,32 @@ pub(crate) async fn admit_here(node: &Node, digests: &[[u8; 32]], pid: u32) -> R
     ];
     // The transaction of a process does not outlast a crash.
     let sql = "SELECT synapse.admit($1, $2, $3), set_config('synchronous_commit', CASE $3 WHEN 0 THEN 'local' ELSE 'off' END, true)";
-    session.execute_typed(sql, &parameters).await?;
-    node.keep(session);
-    Ok(())
+    node.read(sql, &parameters).await.map(drop)
 }
 
-/// Roles change while a member is down. That one is not the next writer: it lacks the part too.
+/// The settings that have the digests of each writer's last batches. No role of the database can write those.
+fn admitted(node: &Node) -> String {
+    format!("admitted/{}/", node.shared.cell())
+}
+
+/// Lets this daemon follow what the writers of its cell have admitted, also while it was away.
+pub(super) async fn admit_recorded(node: &Node) -> Result<(), Error> {
+    let (agreed, prefix, mut digests) = (node.membership.latest().await?, admitted(node), Vec::new());
+    for (_, text) in agreed.settings_below(&prefix) {
+        digests.extend(serde_json::from_str::<Vec<[u8; 32]>>(text).map_err(failure)?);
+    }
+    admit_here(node, &digests, 0).await
+}
+
+/// Members of version 0.2.0 do not read the metadata log for that, so each is told too.
 pub(super) async fn admit(node: &Node, digests: Vec<[u8; 32]>) -> Result<(), Error> {
+    if digests.len() <= RECORDED_MAX {
+        let (name, text) = (
+            admitted(node) + node.shared.me.node.as_str(),
+            serde_json::to_string(&digests),
+        );
+        node.membership.put(&name, Some(&text.map_err(failure)?)).await?;
+    }
     let (members, question) = (node.shared.members(), &Question::Admit(digests.clone()));
     let tell = async |peer: Origin| {
         if let Err(error) = node.ask::<()>(peer, question, ANSWER_MAX).await {

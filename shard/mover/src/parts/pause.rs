@@ -55,7 +55,7 @@ impl Pauses {
 
     async fn hold(&self, node: &Node) -> Result<(), Error> {
         let session = node.session().await?;
-        session.batch_execute(HOLD).await?;
+        node.briefly(async { Ok(session.batch_execute(HOLD).await?) }).await?;
         self.0.send_modify(|it| it.holding = std::mem::take(&mut it.waiting));
         if timeout(PAUSE_MAX, self.until(|it| it.holding.is_empty()))
             .await
@@ -63,7 +63,8 @@ impl Pauses {
         {
             tracing::debug!("a read of several cells has not ended its pause");
         }
-        session.batch_execute("ROLLBACK").await?;
+        node.briefly(async { Ok(session.batch_execute("ROLLBACK").await?) })
+            .await?;
         node.keep(session);
         Ok(())
     }

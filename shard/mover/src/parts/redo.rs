@@ -1,68 +1,133 @@
 //! Commits a part from its stored rows, on a server that has not prepared it.
 
 use synapse_engine_local::error::Error;
-use synapse_engine_writer::Tenure;
+use synapse_engine_local::parts::{self, CARRIED};
+use synapse_shard_gate::Answer;
 use synapse_shard_map::ShardSet;
-use synapse_shard_span::{Id, Part};
+use synapse_shard_span::{Host, Id, Kind, Part};
 use synapse_wal_pgoutput::{InStream, Message, decode};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
+use super::{Parts, member};
 use crate::decoder::Decoder;
 use crate::node::Node;
 use crate::tables::Tables;
-use crate::{failure, rows};
+use crate::{failure, placement, rows};
 
 /// An earlier attempt may still commit. This one then waits for it, and finds nothing.
 const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";
 const TAKE: &str = "DELETE FROM synapse.parts WHERE (id, piece) = ($1, $2) RETURNING changes";
 /// As the prepared part has, for the cell's digest.
 const NOTE: &str = "INSERT INTO synapse.commits VALUES ($1, $2, false) ON CONFLICT DO NOTHING";
+/// The schema of version 0.2.0 lacks the function.
+const CAN_PAUSE: &str = "SELECT WHERE to_regproc('synapse.pause_triggers') IS NOT NULL";
+const PAUSE: &str = "SELECT synapse.pause_triggers($1, $2::jsonb)::text";
 
-/// The caller waits for the quorum of a final part.
-pub(super) async fn write(node: &Node, tenure: &Tenure, part: Part) -> Result<(), Error> {
-    let (session, Id(id)) = (node.session().await?, part.id);
+impl Parts {
+    /// Returns when a quorum has it.
+    pub(super) async fn redo(&self, part: Part) -> Result<(), Error> {
+        let (node, turn) = (&*self.node, self.prepare_redo(part).await?);
+        let session = node.session().await?;
+        session.batch_execute("BEGIN").await?;
+        if let Some(sql) = turn {
+            session
+                .execute_typed(sql, &[(&&node.shared.schema.key[..], Type::BYTEA)])
+                .await?;
+        }
+        if !write(node, &session, part).await? {
+            return Ok(());
+        }
+        match part.kind {
+            Kind::Rows => self.tenure.commit(&session).await,
+            Kind::Carried => self.commit_with_carrier(&session).await,
+            Kind::Final => {
+                session.batch_execute("COMMIT").await?;
+                self.confirm().await
+            }
+        }
+    }
+
+    /// Returns the statement that gets the turn, if it needs one.
+    async fn prepare_redo(&self, part: Part) -> Result<Option<&'static str>, Error> {
+        if part.kind == Kind::Rows {
+            return Ok(None);
+        }
+        member::admit_recorded(&self.node).await?;
+        if part.kind == Kind::Final {
+            return Ok(Some("SELECT synapse.hold_schema($1)"));
+        }
+        for earlier in self
+            .prepared()
+            .await?
+            .into_iter()
+            .filter(|it| it.decider == self.cell())
+        {
+            self.end(earlier, true).await?;
+        }
+        Ok(Some("SELECT synapse.inherit_turn($1)"))
+    }
+
+    /// As a decider does.
+    async fn commit_with_carrier(&self, session: &Client) -> Result<(), Error> {
+        let (id, decider, kind) = (Id(rand::random()), self.cell(), Kind::Carried);
+        let (own, ready) = (Part { id, decider, kind }, self.store.ready_to_carry(id).await);
+        let Answer::Stream(stream) = ready else {
+            return Err(failure(format!("its changes cannot be read: {ready:?}")));
+        };
+        let prepare = format!("SELECT pg_logical_emit_message(true, '{CARRIED}', ''); PREPARE TRANSACTION '{own}'");
+        session.batch_execute(&prepare).await?;
+        while matches!(self.store.has(stream, id).await?, Answer::Whether(false)) {}
+        let has_committed = self.commit_carried(own).await?;
+        has_committed
+            .then_some(())
+            .ok_or_else(|| failure("it has got no carrier"))
+    }
+}
+
+/// In the session's open transaction. Returns false if the part has ended.
+async fn write(
+    node: &Node,
+    session: &Client,
+    Part {
+        id: Id(id), decider, ..
+    }: Part,
+) -> Result<bool, Error> {
+    let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
+    if pieces.is_empty() {
+        return Ok(false);
+    }
+    let decider = decider.as_str();
+    session
+        .execute_typed(NOTE, &[(&id, Type::INT8), (&decider, Type::TEXT)])
+        .await?;
+    let serves = placement::served(session).await?;
     let mut redo = Redo {
         node,
-        session: &session,
+        session,
+        serves,
+        can_pause: !session.query_typed(CAN_PAUSE, &[]).await?.is_empty(),
         tables: None,
-        decoder: Decoder::new(ShardSet::ALL),
+        decoder: Decoder::new(serves),
     };
-    session.batch_execute("BEGIN").await?;
-    if part.is_final {
-        let key = [(&&node.shared.schema.key[..] as _, Type::BYTEA)];
-        session.execute_typed("SELECT synapse.hold_schema($1)", &key).await?;
-    }
-    let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
-    if !pieces.is_empty() {
-        let decider = part.decider.as_str();
-        session
-            .execute_typed(NOTE, &[(&id, Type::INT8), (&decider, Type::TEXT)])
-            .await?;
-    }
     for piece in &pieces {
         let number: i32 = piece.try_get(0)?;
         let row = session
             .query_typed_one(TAKE, &[(&id, Type::INT8), (&number, Type::INT4)])
             .await?;
-        let mut rest: &[u8] = row.try_get(0)?;
-        while !rest.is_empty() {
-            let message;
-            (message, rest) = split(rest).ok_or_else(|| failure("its stored rows are cut short"))?;
-            redo.take(&decode(message, InStream::No)?).await?;
+        for message in parts::messages(row.try_get(0)?) {
+            redo.take(&decode(message?, InStream::No)?).await?;
         }
         redo.flush().await?;
     }
-    match (pieces.is_empty(), part.is_final) {
-        (true, _) => Ok(()),
-        (false, true) => Ok(session.batch_execute("COMMIT").await?),
-        (false, false) => tenure.commit(&session).await,
-    }
+    Ok(true)
 }
 
 struct Redo<'a> {
     node: &'a Node,
     session: &'a Client,
+    serves: ShardSet,
+    can_pause: bool,
     /// `None` until rows come, and after each change of the schema.
     tables: Option<Tables>,
     decoder: Decoder,
@@ -72,7 +137,7 @@ impl Redo<'_> {
     async fn take(&mut self, message: &Message<'_>) -> Result<(), Error> {
         if let Message::Message(it) = message {
             self.flush().await?;
-            (self.tables, self.decoder) = (None, Decoder::new(ShardSet::ALL));
+            (self.tables, self.decoder) = (None, Decoder::new(self.serves));
             let batch = str::from_utf8(it.content).map_err(failure)?;
             let parameters = [
                 (&batch as _, Type::TEXT),
@@ -100,14 +165,29 @@ impl Redo<'_> {
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
-        match self.decoder.changes.take().zip(self.tables.as_ref()) {
-            Some((changes, tables)) => rows::write(self.session, tables, changes).await,
-            None => Ok(()),
+        if self.decoder.changes.has_others {
+            return Err(failure("it has rows of shards that this cell does not serve"));
         }
+        let Some((changes, tables)) = self.decoder.changes.take().zip(self.tables.as_ref()) else {
+            return Ok(());
+        };
+        let paused = if self.can_pause {
+            self.pause_triggers(None).await?
+        } else {
+            None
+        };
+        rows::write(self.session, tables, changes).await?;
+        if paused.is_some() {
+            self.pause_triggers(paused.as_deref()).await?;
+        }
+        Ok(())
     }
-}
 
-fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = bytes.split_first_chunk()?;
-    rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
+    async fn pause_triggers(&self, paused: Option<&str>) -> Result<Option<String>, Error> {
+        let parameters = [
+            (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
+            (&paused as _, Type::TEXT),
+        ];
+        Ok(self.session.query_typed_one(PAUSE, &parameters).await?.try_get(0)?)
+    }
 }

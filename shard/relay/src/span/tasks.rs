@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
+use synapse_shard_map::ShardSet;
 
 use super::{Branch, Isolation, Span};
 use crate::commit::{COMMIT_ID, Commit, WARNED};
@@ -13,6 +14,14 @@ use crate::settle::NOT_KEPT;
 use crate::state::{Phase, Status};
 use crate::wire::{FromClient, FromServer, Request};
 use crate::{Binding, Pooling, Problem, Relay, Row, Settings};
+
+/// The law **a lock outlasts what it guards**: a branch with a lock of the application takes part as one that has written. So the
+/// commit fails if that lock is lost.
+const HOLDS_LOCK: &str = "SELECT CASE WHEN pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL \
+    OR pg_catalog.current_setting('transaction_read_only')::pg_catalog.bool THEN NULL WHEN EXISTS (SELECT FROM pg_catalog.pg_locks \
+    WHERE pid OPERATOR(pg_catalog.=) pg_catalog.pg_backend_pid() AND pg_catalog.concat(locktype, ' ', classid, ' ', mode) \
+    OPERATOR(pg_catalog.~) '^(advisory (?!14004562)|relation  (Share|ShareRowExclusive|Exclusive)Lock)') \
+    THEN pg_catalog.pg_current_xact_id() END";
 
 /// The first row of a home's answer.
 const TRANSACTION: &str = "SELECT extract(epoch FROM pg_catalog.transaction_timestamp()), \
@@ -118,10 +127,12 @@ impl Binding<'_> {
         let routing = self.relay.routing();
         let span = &mut routing.span;
         let wrote = *span.home.get_or_insert(cell) == cell && span.holds_cursor || wrote;
+        let wrote = wrote || cell.is_main() && span.holds_lock;
         span.is_home_bound = is_bound;
         let branch = span.branches.entry(cell).or_default();
         (branch.follower, branch.wrote) = (span.marks.follower(), wrote);
-        branch.checked = (routing.entered, routing.locked);
+        // It may see a commit in another cell, and has to wait for the part here when it returns.
+        branch.checked = (ShardSet::EMPTY, routing.locked);
     }
 
     /// What the home has to be asked before another branch goes on. Its first value is when the transaction began.
@@ -254,6 +265,7 @@ impl Binding<'_> {
             if span.holds_cursor && span.home == Some(self.backend.cell) {
                 statements.push("SELECT pg_catalog.pg_current_xact_id()".to_owned());
             }
+            statements.extend(id.map(|_| HOLDS_LOCK.to_owned()));
             statements.extend(self.told_with_commit());
             statements.push([COMMIT_ID, &mark, WARNED].concat());
         }

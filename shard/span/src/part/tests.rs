@@ -1,11 +1,11 @@
 use proptest::prelude::*;
 
-use super::{Id, Part};
+use super::{Id, Kind, Part};
 
 proptest! {
     #[test]
-    fn a_part_is_found_by_its_name(id: i64, is_final: bool, cell in "main|[a-z][a-z0-9]{0,8}") {
-        let part = Part { id: Id(id), decider: cell.parse().unwrap(), is_final };
+    fn a_part_is_found_by_its_name(id: i64, kind in 0..3_usize, cell in "main|[a-z][a-z0-9]{0,8}") {
+        let part = Part { id: Id(id), decider: cell.parse().unwrap(), kind: [Kind::Rows, Kind::Carried, Kind::Final][kind] };
         prop_assert_eq!(Part::named(&part.to_string()), Some(part));
     }
 

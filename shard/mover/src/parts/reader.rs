@@ -1,0 +1,304 @@
+//! Cuts the prepared parts of a stream into pieces, and writes their carriers.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use bytes::Bytes;
+use synapse_engine_local::clock;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::parts::{self, CARRIED};
+use synapse_engine_setup::{COMMITS, SCHEMA};
+use synapse_shard_span::{Kind, Part};
+use synapse_wal_client::{Event, Feedback, Reply, Stream};
+use synapse_wal_pgoutput::{InStream, Message, decode};
+use synapse_wal_types::{Lsn, Oid};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+use tokio_postgres::types::Type;
+
+use super::carrier::{Carrier, Carriers};
+use crate::failure;
+use crate::node::Node;
+
+/// How often the server hears that it may remove its WAL.
+const RELEASE_EVERY: Duration = Duration::from_secs(1);
+/// A WAL sender that is asked for an answer and stays silent for so long counts as hung. It may have to read a large transaction
+/// back from its disk.
+const SILENCE_MAX: Duration = Duration::from_secs(20);
+pub(super) const PIECE_BYTES: usize = 128 << 10;
+/// A row is stored whole. As text a much larger one would exceed what the server can allocate.
+const MESSAGE_BYTES_MAX: usize = 64 << 20;
+/// The prefix of the messages of `synapse.follow`.
+const FOLLOW: &str = "synapse-follow";
+/// A schema change may have created the table itself. Outside of `main` only a table with a kind takes rows.
+const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1 \
+    UNION ALL SELECT WHERE $2 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = $1)";
+
+/// The next changes of a part.
+pub(super) struct Piece {
+    pub(super) part: Part,
+    pub(super) number: i32,
+    pub(super) changes: Vec<u8>,
+    /// Only the last one has it.
+    pub(super) outcome: Option<Result<(), String>>,
+}
+
+/// A table, as the stream has last described it.
+struct Relation {
+    message: Bytes,
+    name: String,
+    /// `None` until a part has changed it.
+    has_kind: Option<bool>,
+}
+
+/// The part that is being read.
+struct Open {
+    piece: Piece,
+    /// The tables that its pieces have the description of.
+    described: BTreeSet<u32>,
+    /// Whether its present changes come from a batch of `main`. A final part stores that in their place.
+    follows: bool,
+    carrier: Option<Carrier>,
+}
+
+pub(super) struct Reader<'a> {
+    node: &'a Node,
+    carriers: &'a Carriers,
+    /// The server sends an earlier `PREPARE` with its commit. Another stream has stored that part, and it must not come back.
+    floor: Lsn,
+    relations: HashMap<u32, Relation>,
+    open: Option<Open>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(node: &'a Node, carriers: &'a Carriers, floor: Lsn) -> Self {
+        Reader {
+            node,
+            carriers,
+            floor,
+            relations: HashMap::new(),
+            open: None,
+        }
+    }
+
+    pub(super) async fn run(mut self, mut stream: Stream, pieces: mpsc::Sender<Piece>) -> Result<(), Error> {
+        let (mut released, mut heard, mut read) = (Instant::now(), Instant::now(), self.floor);
+        loop {
+            let Ok(event) = timeout(SILENCE_MAX / 4, stream.next()).await else {
+                if heard.elapsed() > SILENCE_MAX {
+                    return Err(self.node.has_hung(heard));
+                }
+                stream.status(Feedback::all(read), clock::now(), Reply::Wanted).await?;
+                continue;
+            };
+            let at = match event?.ok_or_else(|| failure("the server has ended the stream"))? {
+                Event::Keepalive { wal_end, .. } => wal_end,
+                Event::XLogData { data, start, .. } => {
+                    if let Some(piece) = self.take(&data).await? {
+                        pieces.send(piece).await.map_err(|_| Error::Stopping)?;
+                    }
+                    start
+                }
+            };
+            (heard, read) = (Instant::now(), read.max(at));
+            if released.elapsed() > RELEASE_EVERY {
+                stream
+                    .status(Feedback::all(read), clock::now(), Reply::NotNeeded)
+                    .await?;
+                released = Instant::now();
+            }
+        }
+    }
+
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the others carry no rows")]
+    async fn take(&mut self, data: &Bytes) -> Result<Option<Piece>, Error> {
+        let table = match decode(data, InStream::No)? {
+            Message::Relation(it) => {
+                let relation = Relation {
+                    message: Bytes::copy_from_slice(data),
+                    name: format!("{}.{}", it.schema, it.name),
+                    has_kind: None,
+                };
+                self.relations.insert(it.oid.0, relation);
+                if let Some(open) = &mut self.open {
+                    open.described.remove(&it.oid.0);
+                    open.carrier.iter_mut().for_each(|carrier| carrier.forget(it.oid));
+                }
+                return Ok(None);
+            }
+            Message::BeginPrepare(it) if it.prepare_lsn >= self.floor => return self.begin(it.gid, data).await,
+            Message::Message(it) if it.transactional => return Ok(self.hear(it.prefix, it.content, data)),
+            Message::Prepare(_) => return self.end().await,
+            Message::RollbackPrepared(it) => {
+                if let Some(part) = Part::named(it.gid).filter(|it| it.kind == Kind::Carried) {
+                    self.carriers.forget(part.id).await;
+                }
+                return Ok(None);
+            }
+            Message::Insert(it) => it.relation,
+            Message::Update(it) => it.relation,
+            Message::Delete(it) => it.relation,
+            Message::Truncate(it) => {
+                self.carry(&it.relations, data).await?;
+                return Ok(match self.stores() {
+                    true => self.refuse("it has truncated a table".to_owned()).await,
+                    false => None,
+                });
+            }
+            _ => return Ok(None),
+        };
+        self.carry(&[table], data).await?;
+        match self.stores() {
+            true => self.change(table.0, data).await,
+            false => Ok(None),
+        }
+    }
+
+    /// A part with a carrier begins with an empty piece, by which later writers know it.
+    async fn begin(&mut self, name: &str, data: &[u8]) -> Result<Option<Piece>, Error> {
+        self.open = None;
+        let Some(part) = Part::named(name) else {
+            return Ok(None);
+        };
+        let carrier = match part.kind {
+            Kind::Carried if self.carriers.is_wanted(part.id).await => Some(Carrier::begin(self.node, data).await?),
+            Kind::Carried => {
+                return Ok(Some(Piece::last(
+                    part,
+                    0,
+                    Err("its writer has not expected it".to_owned()),
+                )));
+            }
+            Kind::Rows | Kind::Final => None,
+        };
+        let mark = carrier.as_ref().map(|_| Piece::empty(part, -1));
+        self.open = Some(Open {
+            piece: Piece::empty(part, 0),
+            described: BTreeSet::new(),
+            follows: false,
+            carrier,
+        });
+        Ok(mark)
+    }
+
+    async fn end(&mut self) -> Result<Option<Piece>, Error> {
+        if self
+            .open
+            .as_ref()
+            .and_then(|it| it.carrier.as_ref())
+            .is_some_and(|it| !it.is_marked)
+        {
+            return Ok(self
+                .refuse("capture would not know that it has a carrier".to_owned())
+                .await);
+        }
+        let Some(Open { piece, carrier, .. }) = self.open.take() else {
+            return Ok(None);
+        };
+        if let Some(carrier) = carrier {
+            self.carriers.keep(piece.part.id, carrier.end(self.node).await?).await;
+        }
+        let outcome = Some(Ok(()));
+        Ok(Some(Piece { outcome, ..piece }))
+    }
+
+    /// Whether the present change belongs into the pieces.
+    fn stores(&self) -> bool {
+        let is_stored = |it: &Open| !it.follows && it.piece.part.decider != self.node.shared.cell();
+        self.open.as_ref().is_some_and(is_stored)
+    }
+
+    async fn carry(&mut self, tables: &[Oid], data: &[u8]) -> Result<(), Error> {
+        let Some(carrier) = self.open.as_mut().and_then(|it| it.carrier.as_mut()) else {
+            return Ok(());
+        };
+        for table in tables {
+            let relation = self.relations.get(&table.0).ok_or_else(undescribed)?;
+            carrier.describe(*table, &relation.message);
+        }
+        carrier.append(self.node, data).await
+    }
+
+    /// An empty batch ends the one before it.
+    fn hear(&mut self, prefix: &str, content: &[u8], data: &[u8]) -> Option<Piece> {
+        let open = self.open.as_mut().filter(|it| it.piece.part.kind.is_final())?;
+        open.carrier.iter_mut().for_each(|it| it.is_marked |= prefix == CARRIED);
+        if prefix != FOLLOW || open.piece.part.decider == self.node.shared.cell() {
+            return None;
+        }
+        open.follows = !content.is_empty();
+        open.described.clear();
+        open.piece.append(open.follows.then_some(data))
+    }
+
+    async fn change(&mut self, table: u32, data: &[u8]) -> Result<Option<Piece>, Error> {
+        let Some(Open { piece, described, .. }) = &mut self.open else {
+            return Ok(None);
+        };
+        let (relation, is_final) = (
+            self.relations.get_mut(&table).ok_or_else(undescribed)?,
+            piece.part.kind.is_final(),
+        );
+        let ours = relation.name.strip_prefix(SCHEMA).and_then(|it| it.strip_prefix('.'));
+        if ours.is_some_and(|it| it == COMMITS || is_final) {
+            return Ok(None);
+        }
+        if relation.has_kind.is_none() {
+            let found = self
+                .node
+                .read(HAS_KIND, &[(&table, Type::OID), (&is_final, Type::BOOL)])
+                .await?;
+            relation.has_kind = Some(!found.is_empty());
+        }
+        if relation.has_kind != Some(true) {
+            let why = format!("it has changed {}, which is not sharded", relation.name);
+            return Ok(self.refuse(why).await);
+        }
+        if data.len() > MESSAGE_BYTES_MAX {
+            let why = format!(
+                "it has changed a row of {} that is larger than 64 MB as text",
+                relation.name
+            );
+            return Ok(self.refuse(why).await);
+        }
+        let description = described.insert(table).then_some(&relation.message[..]);
+        Ok(piece.append(description.into_iter().chain([data])))
+    }
+
+    async fn refuse(&mut self, why: String) -> Option<Piece> {
+        let Open { piece, carrier, .. } = self.open.take()?;
+        if carrier.is_some() {
+            self.carriers.forget(piece.part.id).await;
+        }
+        Some(Piece::last(piece.part, piece.number, Err(why)))
+    }
+}
+
+fn undescribed() -> Error {
+    failure("the stream has not described a table")
+}
+
+impl Piece {
+    /// Returns itself when it is full, and is the next one then.
+    fn append<'a>(&mut self, messages: impl IntoIterator<Item = &'a [u8]>) -> Option<Piece> {
+        messages.into_iter().for_each(|it| parts::append(&mut self.changes, it));
+        let next = Piece::empty(self.part, self.number + 1);
+        (self.changes.len() >= PIECE_BYTES).then(|| std::mem::replace(self, next))
+    }
+
+    fn last(part: Part, number: i32, outcome: Result<(), String>) -> Self {
+        Piece {
+            outcome: Some(outcome),
+            ..Piece::empty(part, number)
+        }
+    }
+
+    fn empty(part: Part, number: i32) -> Self {
+        Piece {
+            part,
+            number,
+            changes: Vec::new(),
+            outcome: None,
+        }
+    }
+}
