@@ -16,6 +16,7 @@ mod doctored;
 mod faketime;
 mod faults;
 mod on_postgres;
+mod paths;
 mod points;
 #[path = "../faults_on_postgres/proxy.rs"]
 #[expect(dead_code, reason = "other tests use the rest of it")]

@@ -2,6 +2,7 @@
 
 use crate::faults::disks;
 use crate::faults::plan::Fault;
+use crate::paths::Paths;
 use crate::round;
 use crate::settings::Settings;
 
@@ -20,14 +21,15 @@ async fn run(settings: Settings) {
     if settings.faults.contains(&Fault::FullDisk) && !disks::are_private() {
         return disks::run_privately();
     }
-    let (mut transactions, mut faults) = (0, 0);
+    let (mut transactions, mut faults, mut paths) = (0, 0, Paths::default());
     for settings in settings.rounds() {
         println!("round: {settings}");
         let round = round::run(&settings).await;
         transactions += round.transactions;
         faults += round.faults;
+        paths += round.paths;
         println!(
-            "in all: {transactions} transactions, {faults} faults, {} violations",
+            "in all: {transactions} transactions, {faults} faults, {paths}, {} violations",
             round.violations
         );
         assert_eq!(round.violations, 0, "replay: {settings}");

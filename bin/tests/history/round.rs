@@ -10,6 +10,7 @@ use crate::cells::{self, Cell, Mover};
 use crate::checks::ending::{self, Ending};
 use crate::checks::{Kind, Violation};
 use crate::faults::Faults;
+use crate::paths::Paths;
 use crate::points;
 use crate::settings::Settings;
 use crate::stage::{Diary, PATIENCE, Stage, patiently};
@@ -22,6 +23,7 @@ pub(crate) struct Counts {
     /// Those that were acknowledged.
     pub(crate) transactions: u64,
     pub(crate) faults: u32,
+    pub(crate) paths: Paths,
     pub(crate) violations: usize,
 }
 
@@ -76,6 +78,7 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
         transactions / took.as_secs().max(1)
     );
     mover.print();
+    let paths = Paths::of(&stage);
     let mut violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
     if violations == 0 && settings.cells > 1 {
         violations = show("restore points", &points::check(&mut stage).await);
@@ -86,6 +89,7 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
     Counts {
         transactions,
         faults: struck.values().sum(),
+        paths,
         violations,
     }
 }
@@ -118,7 +122,7 @@ async fn disturb(
 async fn compare(stage: &Stage, cell: &Cell, ending: &mut Ending) {
     let (cluster, names) = (&stage.cluster, &cell.nodes);
     // The tables that schema changes make are empty, and have a check of their own.
-    let tables = "SELECT 'app.' || tablename FROM pg_tables WHERE schemaname = 'app' AND tablename !~ '^made_'";
+    let tables = "SELECT 'app.' || tablename FROM pg_tables WHERE schemaname = 'app' AND tablename !~ '^(made|paid)_'";
     for table in cluster.query(&names[0], tables).await.into_iter().flatten().flatten() {
         for node in names {
             let digest = format!("{:?}", cluster.digest(node, &table).await);

@@ -16,6 +16,10 @@ pub(crate) enum Way {
     Subquery,
     /// By one statement for each account, under `REPEATABLE READ`.
     Keyed,
+    /// By what an `INSERT … SELECT` stores.
+    Copied,
+    /// By what a joined `UPDATE` stores.
+    Mirrored,
 }
 
 /// What one read of all accounts has got.

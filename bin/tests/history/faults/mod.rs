@@ -6,6 +6,7 @@ mod operator;
 pub(crate) mod plan;
 mod power;
 mod processes;
+mod steps;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,6 +21,7 @@ use operator::Operator;
 use plan::{Fault, Strike};
 use power::Journals;
 use processes::{Process, Supervisor};
+use steps::Step;
 
 /// How often faults are ended, and processes are started that should run.
 const TICK: Duration = Duration::from_millis(100);
@@ -138,6 +140,7 @@ impl Faults<'_> {
                 self.supervisor.end(cluster, &node, what, signals);
                 Harm::Down(what)
             }
+            Fault::Step => self.kill_at_step(&node, strike).await,
             Fault::Freeze => Harm::Frozen(processes::freeze(cluster, &node, what)),
             Fault::PowerLoss => self.lose_power(&node).await,
             Fault::Cut | Fault::OneWay => self.cut(strike, &node, &peers),
@@ -172,7 +175,11 @@ impl Faults<'_> {
     async fn aim(&self, strike: Strike) -> (String, Vec<String>) {
         let count = self.stage.cells[0].nodes.len();
         let cell = &self.stage.cells[strike.node / count];
-        let writer = self.stage.writer(cell).await.filter(|_| strike.seeks_writer);
+        let writer = self
+            .stage
+            .writer(cell)
+            .await
+            .filter(|_| strike.seeks_writer || strike.fault == Fault::Step);
         let mut names = cell.nodes.clone();
         let place = names.iter().position(|name| Some(name) == writer.as_ref());
         names.rotate_left(place.unwrap_or(strike.node % count));
@@ -201,6 +208,20 @@ impl Faults<'_> {
             }
         }
         Harm::Cut(pairs)
+    }
+
+    async fn kill_at_step(&mut self, node: &str, strike: Strike) -> Harm {
+        let step = Step::of(strike.seconds, self.stage.cells[0].nodes.iter().any(|it| it == node));
+        let (_hold, met) = step.meet(self.stage, node).await;
+        // With its daemon, so that nothing more leaves the node.
+        let what = if strike.what == What::Engine {
+            What::Engine
+        } else {
+            What::Both
+        };
+        self.supervisor.end(&self.stage.cluster, node, what, [Signal::KILL; 2]);
+        self.diary.note(&format!("  at the step {step:?}: {met:?}"));
+        Harm::Down(what)
     }
 
     async fn lose_power(&mut self, node: &str) -> Harm {

@@ -28,10 +28,12 @@ pub(crate) enum Fault {
     Drain,
     /// A member is removed, and joins again as a copy of another one.
     Leave,
+    /// With cells: a writer is killed at a step of a commit, a move or a schema change.
+    Step,
 }
 
 /// The faults, by their names in `FAULTS`.
-pub(crate) const FAULTS: [(&str, Fault); 11] = [
+pub(crate) const FAULTS: [(&str, Fault); 12] = [
     ("kill", Fault::Kill),
     ("stop", Fault::Stop),
     ("freeze", Fault::Freeze),
@@ -43,6 +45,7 @@ pub(crate) const FAULTS: [(&str, Fault); 11] = [
     ("move", Fault::Move),
     ("drain", Fault::Drain),
     ("leave", Fault::Leave),
+    ("step", Fault::Step),
 ];
 
 impl Fault {
@@ -70,11 +73,19 @@ pub(super) struct Strike {
     pub(super) seconds: i32,
 }
 
-/// Strikes without end, in bursts that overlap. Every fault comes before any comes again, but kills come three times.
+/// Strikes without end, in bursts that overlap. Every fault comes before any comes again, but kills come three times,
+/// and those at a step six times.
 pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize, cells: usize) -> impl Iterator<Item = Strike> + use<> {
     let mut random = StdRng::seed_from_u64(seed);
-    let kills = faults.iter().filter(|fault| **fault == Fault::Kill);
-    let all: Vec<Fault> = faults.iter().chain(kills.clone()).chain(kills).copied().collect();
+    let more = |fault: Fault, times: usize| std::iter::repeat_n(fault, if faults.contains(&fault) { times } else { 0 });
+    let mut all = Vec::from_iter(
+        faults
+            .iter()
+            .copied()
+            .chain(more(Fault::Kill, 2))
+            .chain(more(Fault::Step, 5)),
+    );
+    all.retain(|fault| *fault != Fault::Step || cells > 1);
     let mut deck = Vec::new();
     std::iter::from_fn(move || {
         if deck.is_empty() {

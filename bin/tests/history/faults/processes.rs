@@ -37,6 +37,10 @@ impl Process {
         .filter(Process::is_alive)
     }
 
+    pub(super) fn with_id(pid: i32) -> Option<Process> {
+        Process::read(pid).map(|(process, _)| process)
+    }
+
     /// The living process with this id, and the id of its parent (proc(5)).
     fn read(pid: i32) -> Option<(Process, i32)> {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;

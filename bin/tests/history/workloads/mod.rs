@@ -6,6 +6,7 @@
 mod bank;
 mod claims;
 pub(crate) mod client;
+mod counters;
 mod documents;
 mod families;
 mod lists;
@@ -57,8 +58,9 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         Box::new(schema::Changes::new(schema.clone(), has_cells)),
     ];
     if has_cells {
-        all.push(Box::new(payments::Payments::default()));
+        all.push(Box::new(payments::Payments::new(schema.clone())));
         all.push(Box::new(payments::Notices::default()));
+        all.push(Box::new(counters::Counters::default()));
         all.push(Box::new(sums::Sums::default()));
     }
     all

@@ -11,12 +11,15 @@ use super::session::{Rows, Session};
 use super::{Client, Port, Workload};
 use crate::checks::payments::{self, ACCOUNTS, Books, Entry, History};
 use crate::checks::receipts::{self, Receipt};
-use crate::checks::{Token, Violation};
-use crate::stage::Stage;
+use crate::checks::{Outcome, Token, Violation};
+use crate::stage::{SchemaLock, Stage};
 
 const BOOK: &str = "UPDATE accounts SET balance = balance + $2 WHERE account = $1";
 const READ: &str = "SELECT balance - (SELECT coalesce(sum(amount), 0)::bigint FROM entries WHERE account = $1)
     FROM accounts WHERE account = $1";
+/// One in so many payments is a migration.
+const MIGRATION_EVERY: u32 = 20;
+const PAID: &str = "SELECT substr(relname, 6), substr(relname, 6) FROM pg_class WHERE relname ~ '^paid_[0-9]+$'";
 
 #[derive(Clone, Copy)]
 enum Way {
@@ -25,17 +28,40 @@ enum Way {
     Divided,
     /// The balances change without a wait for answers.
     Pipeline,
+    /// It also makes a table that is named after its token. With a notification it cannot be prepared.
+    Migration {
+        notifies: bool,
+    },
 }
 
 /// Clients lock their accounts in any order, so some deadlock.
-#[derive(Default)]
-pub(super) struct Payments(RefCell<History>);
+pub(super) struct Payments {
+    history: RefCell<History>,
+    schema: SchemaLock,
+    migrations: RefCell<Vec<Receipt>>,
+}
+
+impl Payments {
+    pub(super) fn new(schema: SchemaLock) -> Self {
+        Payments {
+            history: RefCell::default(),
+            schema,
+            migrations: RefCell::default(),
+        }
+    }
+}
 
 async fn pay(session: &mut Session, way: Way, token: Token, sides: [[i64; 2]; 2]) -> Result<(), Error> {
     session.send("BEGIN").await?;
     let note = "INSERT INTO entries (token, account, amount) VALUES ($1, $2, $3)";
+    if let Way::Migration { notifies } = way {
+        session.send(&format!("CREATE TABLE paid_{token} (id int)")).await?;
+        if notifies {
+            session.send("NOTIFY schema").await?;
+        }
+    }
     match way {
-        Way::Steps | Way::Pipeline => {
+        Way::Steps | Way::Pipeline | Way::Migration { .. } => {
             for [account, amount] in sides {
                 session.query(note, &[token, account, amount]).await?;
             }
@@ -81,7 +107,10 @@ impl Workload for Payments {
             let from = client.random.random_range(0..ACCOUNTS);
             if client.port == Port::Reader || client.random.random_ratio(1, 8) {
                 let (call, rows) = client.call(async |session, _| session.query(READ, &[from]).await).await;
-                self.0.borrow_mut().reads.extend(rows.map(|rows| (call, rows.concat())));
+                self.history
+                    .borrow_mut()
+                    .reads
+                    .extend(rows.map(|rows| (call, rows.concat())));
                 return;
             }
             let to = (from + client.random.random_range(1..ACCOUNTS)) % ACCOUNTS;
@@ -89,17 +118,49 @@ impl Workload for Payments {
             let way = *[Way::Steps, Way::Divided, Way::Pipeline]
                 .choose(&mut client.random)
                 .unwrap();
+            let schema = self
+                .schema
+                .try_lock()
+                .ok()
+                .filter(|_| client.random.random_ratio(1, MIGRATION_EVERY));
+            let notifies = client.random.random_ratio(1, 4);
+            let way = if schema.is_some() {
+                Way::Migration { notifies }
+            } else {
+                way
+            };
             let (call, _) = client
                 .call(async |session, token| pay(session, way, token, [[from, -amount], [to, amount]]).await)
                 .await;
-            self.0.borrow_mut().payments.push(call);
+            self.history.borrow_mut().payments.push(call);
+            self.migrations
+                .borrow_mut()
+                .extend(schema.map(|_| Receipt::plain(call)));
         })
     }
 
     fn check<'a>(&'a self, stage: &'a Stage) -> LocalBoxFuture<'a, Vec<Violation>> {
         Box::pin(async move {
             let books = stored(stage).await;
-            payments::check(&self.0.borrow(), &books)
+            let mut found = payments::check(&self.history.borrow(), &books);
+            // The entries say what has become of a migration whose client does not know.
+            let is_stored = |it: &Receipt| books.entries.iter().any(|entry| entry.token == it.call.token);
+            let mut migrations = self.migrations.borrow().clone();
+            for it in &mut migrations {
+                it.call.outcome = if is_stored(it) {
+                    Outcome::Committed
+                } else {
+                    Outcome::Failed
+                };
+            }
+            for node in stage.cluster.names() {
+                let tables = stage.rows_on(&node, PAID).await;
+                found.extend(receipts::check(
+                    &migrations,
+                    &Vec::from_iter(tables.iter().map(|row| (row[0], row[1]))),
+                ));
+            }
+            found
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Reads of all the accounts of `payments`, in all cells, by each route.
+//! Reads of all the accounts of `payments`, in all cells, by each route. Some statements store what they read.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -33,6 +33,12 @@ fn statement(way: Way) -> String {
             "SELECT ({total} + (SELECT coalesce(sum(amount), 0) FROM entries))::bigint, count(*) FROM accounts a"
         ),
         Way::Keyed => format!("{each} WHERE account = $1"),
+        Way::Copied => {
+            "INSERT INTO copies SELECT account, balance FROM accounts RETURNING balance, 1::bigint".to_owned()
+        }
+        Way::Mirrored => "UPDATE mirrors m SET balance = a.balance FROM accounts a WHERE a.account = m.account
+            RETURNING m.balance, 1::bigint"
+            .to_owned(),
     }
 }
 
@@ -58,7 +64,14 @@ impl Workload for Sums {
     }
 
     fn tables(&self) -> String {
-        String::new()
+        "CREATE TABLE copies (account bigint, balance bigint, id bigserial PRIMARY KEY);
+         CREATE TABLE mirrors (account bigint PRIMARY KEY, balance bigint);"
+            .to_owned()
+            + &format!("INSERT INTO mirrors SELECT n, 0 FROM generate_series(0, {ACCOUNTS} - 1) n;")
+    }
+
+    fn kinds(&self) -> &'static str {
+        "SELECT synapse.shard_table('copies', 'account'), synapse.shard_table('mirrors', 'account');"
     }
 
     fn clients(&self) -> &'static [Port] {
@@ -70,9 +83,20 @@ impl Workload for Sums {
             let begin = *[None, None, Some("BEGIN"), Some(SNAPSHOT)]
                 .choose(&mut client.random)
                 .unwrap();
-            let way = *[Way::Pushed, Way::Spread, Way::Gathered, Way::Subquery]
-                .choose(&mut client.random)
-                .unwrap();
+            let all = [
+                Way::Pushed,
+                Way::Spread,
+                Way::Gathered,
+                Way::Subquery,
+                Way::Copied,
+                Way::Mirrored,
+            ];
+            let known = if client.port == Port::Writer {
+                &all[..]
+            } else {
+                &all[..4]
+            };
+            let way = *known.choose(&mut client.random).unwrap();
             let (mut ways, mut answers) = (vec![way], Vec::new());
             if begin == Some(SNAPSHOT) {
                 // If it is the first, the cells join the transaction one by one.
