@@ -30,6 +30,9 @@ pub(crate) const RECOVER_EVERY: Duration = Duration::from_secs(1);
 const OVERVIEW_EVERY: Duration = Duration::from_secs(2);
 /// A question in parts has a row of PostgreSQL's largest size at most, and little else.
 const QUESTION_BYTES_MAX: usize = 5 << 28;
+/// It is a problem if new sessions have hung too.
+const HUNG: &str = "a process of the server has not answered the daemon, and commits in several cells may have waited; \
+    hint: look for stopped processes named `synapsed move` or `synapsed parts` in pg_stat_activity";
 
 /// This node's part in the moves of shards.
 #[derive(Debug)]
@@ -98,11 +101,7 @@ impl Moves {
         let why = writing.term.progress.borrow().problem.clone();
         let of_move =
             why.map(|why| format!("a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"));
-        let hung = (self.node.hangs() > 0).then(|| {
-            "a process of the server has not answered the daemon, and commits in several cells may have waited; hint: look for \
-             stopped processes named `synapsed move` or `synapsed parts` in pg_stat_activity"
-                .to_owned()
-        });
+        let hung = (self.node.hangs() > 1).then(|| HUNG.to_owned());
         of_move
             .into_iter()
             .chain(writing.parts.problem())
@@ -111,10 +110,13 @@ impl Moves {
             .collect()
     }
 
-    /// Why rebalancing does not go on, or why a cell lacks a policy. Only a writer knows.
+    /// Why commits have waited, why rebalancing does not go on, or why a cell lacks a policy. Only a writer knows.
     #[must_use]
     pub fn warning(&self) -> Option<String> {
         let writing = self.writing().ok()?;
+        if self.node.hangs() == 1 {
+            return Some(HUNG.to_owned());
+        }
         if let Some(why) = &*writing.policy_failure.lock().expect(UNPOISONED) {
             return Some(format!(
                 "this cell does not have a policy of main yet, and tries again: {why}"
@@ -186,6 +188,7 @@ impl Moves {
     async fn write(&self) {
         loop {
             let tenure = self.node.writer.tenure().await;
+            self.node.forget_hangs();
             let writing = Arc::new(Writing::new(&self.node, tenure));
             *self.writing.lock().expect(UNPOISONED) = Some(Arc::clone(&writing));
             // It answers other nodes from the moment that there is a second cell.

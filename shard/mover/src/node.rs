@@ -97,6 +97,11 @@ impl Node {
         failure("a process of its server does not answer")
     }
 
+    /// The server may have been frozen as a whole, and that has ended the last term.
+    pub(crate) fn forget_hangs(&self) {
+        *self.hung.lock().expect(UNPOISONED) = None;
+    }
+
     /// How often in turn processes have hung lately.
     pub(crate) fn hangs(&self) -> u32 {
         let hung = *self.hung.lock().expect(UNPOISONED);
