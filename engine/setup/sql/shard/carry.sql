@@ -22,11 +22,16 @@ BEGIN
 END $$;
 
 -- Whether PREPARE TRANSACTION would take the open transaction. No function shows its notifications, so code that may send one counts.
+-- Nor could its rows be read while it locks a catalogue, or a row type that a column has.
 CREATE OR REPLACE FUNCTION synapse.may_prepare() RETURNS boolean
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT current_setting('max_prepared_transactions')::integer > (SELECT count(*) FROM pg_prepared_xacts)
        AND pg_my_temp_schema() = 0
+       AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock'
+                          AND (c.oid < 16384 OR relkind = 'c' OR EXISTS (
+                               SELECT FROM pg_depend JOIN pg_type t ON refobjid IN (t.oid, typarray)
+                                WHERE t.oid = reltype AND refclassid = 'pg_type'::regclass AND deptype = 'n' AND classid <> 'pg_proc'::regclass)))
        AND NOT EXISTS (SELECT FROM pg_cursors WHERE is_holdable AND creation_time >= transaction_timestamp())
        AND NOT EXISTS (SELECT FROM pg_proc p WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
                           AND (prosrc ~* 'notif|listen' OR prosqlbody::text LIKE '%:funcid ' || 'pg_notify'::regproc::oid || ' %')

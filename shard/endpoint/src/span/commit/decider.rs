@@ -83,7 +83,10 @@ impl Connection<'_> {
                 self.commit_prepared(own, true).await;
                 Outcome::Committed
             }
-            (Some(Answer::Whether(false)), _) | (_, None) => Outcome::Aborted(Failure::Lost),
+            (Some(Answer::Whether(false)), _) | (_, None) => {
+                self.commit.is_unpreparable.store(true, Relaxed);
+                Outcome::Aborted(Failure::Lost)
+            }
             (Some(_) | None, Some(commit_id)) => {
                 self.state = State::Ended;
                 let provisional = true;
