@@ -131,8 +131,7 @@ impl Binding<'_> {
         span.is_home_bound = is_bound;
         let branch = span.branches.entry(cell).or_default();
         (branch.follower, branch.wrote) = (span.marks.follower(), wrote);
-        // It may see a commit in another cell, and has to wait for the part here when it returns.
-        branch.checked = (ShardSet::EMPTY, routing.locked);
+        branch.checked = (routing.entered, routing.locked);
     }
 
     /// What the home has to be asked before another branch goes on. Its first value is when the transaction began.
@@ -220,7 +219,8 @@ impl Binding<'_> {
         }
         let routing = self.relay.routing();
         let Branch { wrote, checked, .. } = *routing.span.branches.entry(self.backend.cell).or_default();
-        (routing.entered, routing.locked) = checked;
+        // It may have seen a commit in another cell, so it enters its shards again and waits for the part here.
+        (routing.entered, routing.locked) = (ShardSet::EMPTY, checked.1);
         self.relay.transaction.wrote = wrote;
     }
 
