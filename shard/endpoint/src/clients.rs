@@ -17,7 +17,7 @@ use crate::node_pools::Access;
 /// Above every process id of Linux: `pg_terminate_backend` with a client's number hits nobody.
 const PIDS: std::ops::Range<u32> = 1 << 23..1 << 31;
 /// A client that has closed only its sending side gets the answers that take less than this.
-const UNDOUBTED_MAX: Duration = Duration::from_secs(1);
+pub(crate) const UNDOUBTED_MAX: Duration = Duration::from_secs(1);
 /// How long a cancel request may take.
 pub(crate) const CANCEL_MAX: Duration = Duration::from_secs(5);
 

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
@@ -113,7 +114,8 @@ impl Session {
     /// Whether the client has left a query that is of no use without it.
     fn has_gone(&mut self, checkout: &mut Checkout, context: &mut Context<'_>) -> bool {
         self.client.is_doubted.store(false, Ordering::Relaxed);
-        while self.binding(checkout).needs_its_client() {
+        let endpoint = Arc::clone(&self.endpoint);
+        while endpoint.with_cache(|cache| self.binding(checkout).needs_its_client(cache)) {
             match read(&mut self.socket, context, |bytes| self.relay.receive(bytes)) {
                 Err(_) => return true,
                 Ok(0) => break,

@@ -5,9 +5,12 @@ mod ask;
 mod broadcast;
 mod commit;
 mod copy;
+mod departure;
 mod join;
 
 use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
@@ -21,6 +24,7 @@ use crate::session::{Checkout, Session};
 use across::{Branches, Spread};
 pub(crate) use across::{Discords, Plans};
 use ask::{Asker, Failure};
+use departure::Departure;
 pub(crate) use join::Reserved;
 
 pub(crate) struct Span {
@@ -79,7 +83,7 @@ impl Session {
                 watch: Watch::new(&self.endpoint, &self.client),
             })
         });
-        let done = self.task(task, &mut span, active).await;
+        let done = self.task_for_client(task, &mut span, active).await;
         match done {
             Ok(()) => {
                 self.span = self.relay.home().map(|_| span);
@@ -95,6 +99,28 @@ impl Session {
             Err(Failure::Left) => Next::Step(Step::End),
             Err(Failure::Lost) => Next::Step(Step::Lost(None)),
         }
+    }
+
+    /// If the client goes meanwhile, what waits is cancelled, and the session ends.
+    async fn task_for_client(&mut self, task: Task, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {
+        let (endpoint, client) = (Arc::clone(&self.endpoint), Arc::clone(&self.client));
+        let needs_client = endpoint.with_cache(|cache| self.binding(active).task_needs_its_client(task, cache));
+        let departure = Departure::watch(self);
+        let done = {
+            let mut work = pin!(self.task(task, span, active));
+            tokio::select! {
+                biased;
+                done = &mut work => done,
+                () = departure.happens(), if needs_client => {
+                    client.kill();
+                    let stopped = work.await;
+                    tracing::debug!(address = %client.who.address, ?task, ?stopped, "a client has gone during a task");
+                    Err(Failure::Left)
+                }
+            }
+        };
+        departure.end(self);
+        done
     }
 
     async fn task(&mut self, task: Task, span: &mut Span, active: &mut Checkout) -> Result<(), Failure> {

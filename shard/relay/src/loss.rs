@@ -1,6 +1,6 @@
 //! What becomes of a session when its server connection is lost.
 
-use synapse_shard_classify::{Cache, Effect};
+use synapse_shard_classify::{Cache, Effect, LongText};
 
 use crate::commit::Commit;
 use crate::names::Names;
@@ -8,7 +8,7 @@ use crate::relay::verdict;
 use crate::routing::Routing;
 use crate::state::{Exchange, Phase, QuorumWait, Status, Transaction};
 use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
-use crate::{Binding, CommitId, Pooling, Problem, Relay, Step};
+use crate::{Binding, CommitId, Pooling, Problem, Relay, Step, Task};
 
 /// A statement may be what brings its server down.
 pub(crate) const REPEATS_MAX: u8 = 2;
@@ -43,6 +43,30 @@ pub(crate) struct Interrupted {
     exchange: Exchange,
 }
 
+impl Relay {
+    /// Whether a commit was sent, or may be among the messages that wait. `is_alone`: a write commits with its exchange.
+    fn may_commit(&mut self, is_alone: bool, cache: &mut Cache) -> bool {
+        let (rest, mut has_bound) = (&self.input[self.cursor..], false);
+        let later = rest.len() - Request::first(rest).map_or(0, Request::size);
+        // No long text is parsed here.
+        if self.transaction.commit.may_have_happened() || later > LongText::BYTES_MIN || self.long_text(cache).is_some()
+        {
+            return true;
+        }
+        let mut effects = Request::all(rest).filter_map(|message| {
+            has_bound |= message.tag == FromClient::Bind;
+            match (message.tag, text(message.body).0) {
+                (FromClient::Execute, []) if has_bound => None,
+                (FromClient::Execute, portal) => self.transaction.portal(portal).map(|it| it.effect),
+                (FromClient::FunctionCall, _) => Some(Effect::Utility),
+                _ => verdict(message, &mut self.names, cache, self.lexing).map(|it| it.effect),
+            }
+        });
+        let harmless = if is_alone { Effect::Local } else { Effect::Utility };
+        effects.any(|it| it > harmless)
+    }
+}
+
 impl Binding<'_> {
     /// Whether the session cannot go on with another connection. Session pooling promises to keep what nobody can see, too.
     #[must_use]
@@ -62,15 +86,14 @@ impl Binding<'_> {
     }
 
     /// Whether the server's work would be in vain without the client: it only reads, or no commit has come for it.
-    #[must_use]
-    pub fn needs_its_client(&self) -> bool {
-        let Relay {
-            transaction, exchange, ..
-        } = &*self.relay;
-        let commits = transaction.commit.may_have_happened() || exchange.block == Status::Idle && transaction.wrote;
-        // `Terminate` may follow.
-        let rest = &self.relay.input[self.relay.cursor..];
-        self.is_running() && !commits && b"X\0\0\0\x04".starts_with(rest)
+    pub fn needs_its_client(&mut self, cache: &mut Cache) -> bool {
+        let is_alone = self.relay.exchange.block == Status::Idle;
+        self.is_running() && !(is_alone && self.relay.transaction.wrote) && !self.relay.may_commit(is_alone, cache)
+    }
+
+    /// The same for a task. What runs in several cells commits only for a client that is there, or has sent `COMMIT`.
+    pub fn task_needs_its_client(&mut self, task: Task, cache: &mut Cache) -> bool {
+        !matches!(task, Task::Commit | Task::EachCell) && !self.relay.may_commit(false, cache)
     }
 
     /// Whether a commit is on its way that a failover may still void.
