@@ -95,6 +95,9 @@ impl Router<'_> {
                 let name = it.names().iter().next_back().and_then(|it| it.sval());
                 self.runs_code_of(&self.tables.reads, name);
             }
+            Node::JsonFuncExpr(_) => self.may_be_own(&["json_value", "json_query", "json_exists"]),
+            Node::JsonScalarExpr(_) => self.may_be_own(&["json_scalar"]),
+            Node::JsonSerializeExpr(_) => self.may_be_own(&["json_serialize"]),
             Node::ParamRef(it) => self.route.parameters.extend(usize::try_from(it.number - 1)),
             _ => {}
         }
@@ -139,6 +142,18 @@ impl Router<'_> {
 
     pub(crate) fn runs_writes(&mut self, relation: Option<&RangeVar>) {
         self.runs_code_of(&self.tables.writes, relation.and_then(RangeVar::relname));
+    }
+
+    /// The grammar has key words that are names of functions for an older server. No cut would see these calls.
+    fn may_be_own(&mut self, names: &[&str]) {
+        let tables = self.tables;
+        self.has_names = true;
+        for (name, place) in names.iter().filter_map(|it| tables.calls.get_key_value(*it)) {
+            self.runs(name, *place);
+            self.route
+                .indivisible
+                .get_or_insert_with(|| Obstacle::Code(name.clone()));
+        }
     }
 
     fn may_call(&mut self, field: Node<'_>) {

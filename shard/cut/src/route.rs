@@ -1,7 +1,7 @@
 //! What each kind of statement needs.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
 use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar, TruncateStmt};
@@ -11,7 +11,7 @@ use pg_raw_parse::{Node, StmtList};
 use crate::broadcast::{body, is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
 use crate::tables::Meaning;
-use crate::{Broadcast, Key, Obstacle, Split, Tables, Text};
+use crate::{Broadcast, Key, Obstacle, Split, Tables, Text, Value};
 
 /// `AccessShareLock` of `lockdefs.h`.
 const ACCESS_SHARE: i32 = 1;
@@ -57,6 +57,8 @@ pub struct Route {
     pub releases: bool,
     /// Each use of a parameter, counted from 0.
     pub parameters: Vec<usize>,
+    /// Whether a parameter is a key, and is used otherwise too.
+    pub shares_keys: bool,
     /// Whether it has names that an outdated catalogue could not explain. It then needs all shards.
     pub is_outdated: bool,
     /// Whether a text with other literals or comments might have another route.
@@ -178,6 +180,7 @@ impl Route {
             needs_block: matches!(only, Some(Node::DeclareCursorStmt(it)) if it.options & WITH_HOLD == 0),
             body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),
             is_lone: only.is_some(),
+            shares_keys: shares_keys(&router.route),
             literals_matter: values.literals_matter.get(),
             ..router.route
         }
@@ -195,6 +198,23 @@ impl Route {
             ..Route::default()
         }
     }
+}
+
+fn shares_keys(route: &Route) -> bool {
+    let mut as_key = HashMap::<usize, usize>::new();
+    for key in &route.keys {
+        if let Value::Parameter(at) = key.value {
+            *as_key.entry(at).or_default() += 1;
+        }
+    }
+    route.parameters.iter().any(|at| match as_key.get_mut(at) {
+        Some(0) => true,
+        Some(left) => {
+            *left -= 1;
+            false
+        }
+        None => false,
+    })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -2,18 +2,30 @@
 //! endpoint commits. The other cells follow before the client has its answer, and before a statement needs one of them.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_classify::{Effect, SessionEffect, Verdict};
+use synapse_shard_classify::{Cache, Effect, SessionEffect, Verdict};
 use synapse_shard_cut::{Broadcast, Route};
-use synapse_shard_map::{Needs, ShardSet};
+use synapse_shard_map::{Found, Needs, ShardSet};
 
 use crate::backend::Answer;
 use crate::checks::Check;
 use crate::requests::{Sent, Stalled};
 use crate::state::{Flow, Phase, SimpleQuery, Status};
-use crate::wire::{FromClient, FromServer};
+use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use crate::{Binding, Problem, Relay, Step, Task};
+
+/// The lock of `synapse.begin_broadcast`.
+pub const LOCK_BROADCASTS: &str = "SELECT pg_catalog.pg_advisory_xact_lock(1400456200, 8) \
+    WHERE pg_catalog.cardinality(synapse.other_cells()) OPERATOR(pg_catalog.>) 0";
+
+/// Whether a statement changes all cells, and a server locks its tables as soon as it parses it.
+#[must_use]
+pub fn locks_when_parsed(verdict: &Verdict) -> bool {
+    let route = verdict.route.as_ref();
+    route.is_some_and(|it| it.broadcast > Broadcast::Code && it.crossing.is_some())
+}
 
 /// What a transaction has done to all cells.
 #[derive(Debug, Default)]
@@ -35,6 +47,7 @@ enum Due {
 
 /// What an exchange has to do about them.
 #[derive(Clone, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct Framing {
     /// The `BEGIN` that was cut from the text at the cursor, until it is sent.
     begin: Option<String>,
@@ -45,6 +58,8 @@ pub(crate) struct Framing {
     /// What the other cells have to run before `main`, until the endpoint takes it.
     elsewhere: Vec<String>,
     has_run_elsewhere: bool,
+    /// Whether [`LOCK_BROADCASTS`] has to come before a `Parse` for the message at the cursor.
+    locks: bool,
 }
 
 /// The command tag of such a statement waits for the other cells, so that their error can take its place.
@@ -149,6 +164,55 @@ impl Binding<'_> {
             (framing.begin, framing.commits) = ((body.start > 0).then(|| begin.into_owned()), body.end < sql.len());
         }
         [&blanks, &sql[body]].concat()
+    }
+
+    /// The law **our locks come first**. Such a statement is parsed in `main`, and after [`Binding::lock_before_parse`]. One that
+    /// is only prepared, outside of a transaction, has let go of its tables before anything waits.
+    pub(crate) fn before_parse(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+        self.relay.exchange.framing.locks = false;
+        let relay = &mut *self.relay;
+        let (first, rest) = text(message.body);
+        let mut named = |name: &[u8]| {
+            let named = relay.names.get(name)?;
+            cache.refresh(&mut named.statement, relay.lexing);
+            Some(Arc::clone(&named.statement))
+        };
+        let statement = match (message.tag, first) {
+            (FromClient::Bind, _) => named(text(rest).0),
+            (FromClient::Describe, [STATEMENT, name @ ..]) => named(name),
+            (FromClient::Parse, _) => Some(cache.statement(rest, relay.lexing)),
+            _ => None,
+        };
+        let is_outdated = |it: &Verdict| it.route.iter().any(|it| it.is_outdated && it.crossing.is_some());
+        let Some(statement) = statement.filter(|it| locks_when_parsed(&it.verdict) || is_outdated(&it.verdict)) else {
+            return Ok(());
+        };
+        let mut tags = std::iter::once(message).chain(Request::all(following)).map(|it| it.tag);
+        let next = tags.find(|it| matches!(it, FromClient::Sync | FromClient::Bind | FromClient::Query));
+        let block = relay.exchange.block;
+        let is_only_prepared = block == Status::Idle && next == Some(FromClient::Sync);
+        if block == Status::Failed || is_only_prepared || relay.exchange.across.is_some() || self.backend.is_reader() {
+            return Ok(());
+        } else if is_outdated(&statement.verdict) {
+            return self.usable_route(&statement.verdict).map(drop);
+        }
+        // If it cannot go there, its `Bind` says why.
+        if !self.backend.cell.is_main() {
+            let needs = Needs {
+                main: true,
+                shards: ShardSet::EMPTY,
+            };
+            self.place(needs, Found::Cell(CellName::MAIN), Some(&statement.verdict))?;
+        }
+        self.relay.exchange.framing.locks = self.backend.cell.is_main();
+        Ok(())
+    }
+
+    /// A statement is about to be parsed for the message at the cursor.
+    pub(crate) fn lock_before_parse(&mut self) {
+        if std::mem::take(&mut self.relay.exchange.framing.locks) {
+            self.insert(LOCK_BROADCASTS, Answer::Hidden);
+        }
     }
 
     /// Holds a statement back that may see another cell, until all have followed.

@@ -142,10 +142,12 @@ impl Binding<'_> {
     /// A transaction that has written may ask for a value that it has just drawn. It draws again, among its own values.
     pub(crate) fn reads_last_values(&mut self) -> Sent {
         if matches!(self.relay.last_values, LastValues::Mixed | LastValues::Discarded) {
-            self.backend.last_draw = Some(NO_CLIENT);
-            if self.relay.transaction.wrote && self.can_start_over() {
+            let starts_over = self.relay.transaction.wrote && self.can_start_over();
+            if starts_over {
                 self.drain()?;
-                self.relay.last_values = LastValues::Own;
+            }
+            (self.backend.last_draw, self.relay.last_values) = (Some(NO_CLIENT), LastValues::Own);
+            if starts_over {
                 return self.start_over();
             }
         }

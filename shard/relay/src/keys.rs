@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use synapse_shard_classify::literals;
+use synapse_shard_classify::{Statement, literals};
 use synapse_shard_cut::{Key, KeyType, Obstacle, Origin, Route, Source, Value};
 use synapse_shard_map::{Key as Hashed, Needs, Shard, ShardSet};
 use synapse_shard_oids::FIRST_USER_OID;
@@ -17,6 +17,18 @@ const UUIDS: [u32; 2] = [2950, 2951];
 const NUMERIC: u32 = 1700;
 /// The server infers the type of such a parameter.
 const INFERRED: [u32; 2] = [0, 705];
+
+/// Whether a key is a parameter without a type that the statement uses otherwise too. The first use gives it its type
+/// (`parse_param.c`), and as `char(5)` or `real` it has another value.
+pub(crate) fn has_key_of_other_use(statement: &Statement) -> bool {
+    let Some(route) = statement.verdict.route.as_ref().filter(|it| it.shares_keys) else {
+        return false;
+    };
+    let declared = Vec::from_iter(numbers(text(&statement.definition).1));
+    let is_inferred = |at: usize| declared.get(at).is_none_or(|it| INFERRED.contains(it));
+    let mut values = route.keys.iter().map(|it| &it.value);
+    values.any(|it| matches!(it, Value::Parameter(at) if is_inferred(*at)))
+}
 
 /// Where the values of a statement are.
 #[derive(Default)]

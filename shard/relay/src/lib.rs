@@ -19,6 +19,8 @@
 //!   move pins the session.
 //! - **Id first.** A commit that the grammar sees is sent only after the transaction's id has come back.
 //! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
+//! - **No message without end.** A message can ask for something and then wait for it only a limited number of times.
+//! - **Our locks come first.** A statement that changes all cells waits for its turn before a server parses it, and locks its tables.
 //! - **The cell checks the route.** With several cells, `synapse.enter` precedes a transaction's first use of a shard.
 //!
 //! *What it is not.* It chooses cells and no server, does not commit in several of them, and does not find out what became of a commit.
@@ -68,6 +70,7 @@ pub use across::{Across, Outcome, PLAN_FOR_ROWS, Rest};
 pub use aside::{Aside, Keep, Room, Row};
 pub use backend::{Backend, FindPrepared};
 pub use bound::{Bound, Results};
+pub use broadcast::{LOCK_BROADCASTS, locks_when_parsed};
 pub use commit::CommitId;
 pub use loss::{Loss, rolled_back};
 pub use relay::{Binding, Need, Pooling, Relay, Step};

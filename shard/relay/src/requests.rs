@@ -13,7 +13,7 @@ use crate::split::Splitting;
 use crate::state::{Flow, Phase, QuorumWait, SimpleQuery, Status};
 use crate::types::Rows;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
-use crate::{Binding, Step};
+use crate::{Binding, Problem, Step};
 
 /// No more messages are taken while the server has not taken this many bytes.
 const OUTGOING_BYTES_MAX: usize = 64 << 10;
@@ -25,7 +25,11 @@ pub(crate) const ALL_ROWS: &[u8] = &[0; 4];
 /// The OIDs of `set_config` and `setseed`.
 const SETTERS: [u32; 2] = [2078, 1599];
 
-/// The message waits for an answer of the server. It is tried again after each.
+/// An `INSERT` takes a few for each of its cells, and no other message needs as many.
+const DETOURS_MAX: u16 = 2_000;
+
+/// The message waits for an answer of the server. It is tried again after each, from its start. So a step notes what it has sent
+/// in a way that no later step takes back, and changes nothing else before it has passed its last wait.
 pub(crate) struct Stalled;
 
 pub(crate) type Sent = Result<(), Stalled>;
@@ -42,12 +46,16 @@ impl Binding<'_> {
             }
             let input = std::mem::take(&mut self.relay.input);
             let rest = &input[self.relay.cursor..];
+            let asked = self.backend.expected.len();
             let sent = Request::first(rest)
                 .filter(|message| self.request(*message, &rest[message.size()..], cache).is_ok())
                 .map(Request::size);
             self.relay.input = input;
-            let Some(size) = sent else { break };
-            self.relay.cursor += size;
+            let Some(size) = sent else {
+                self.count_detour(asked);
+                break;
+            };
+            (self.relay.cursor, self.relay.exchange.detours) = (self.relay.cursor + size, 0);
         }
         let relay = &mut *self.relay;
         if relay.output.diverged {
@@ -61,6 +69,18 @@ impl Binding<'_> {
             relay.names.settle(relay.exchange.mark);
         }
         relay.step.take().or_else(|| relay.span()?.take_task())
+    }
+
+    /// The law **no message without end**. The server owed so many answers before the attempt that has stalled.
+    fn count_detour(&mut self, asked: usize) {
+        let is_detour = self.backend.expected.len() > asked || matches!(self.relay.step, Some(Step::Span(_)));
+        self.relay.exchange.detours += u16::from(is_detour);
+        if self.relay.exchange.detours > DETOURS_MAX {
+            let what = "terminating connection because the endpoint keeps preparing a statement, and never runs it";
+            let hint = "The transaction is rolled back. This is a bug: report it with the session's statements.";
+            self.relay.end(&Problem::new("XX000", what).hint(hint));
+            self.relay.step = Some(Step::End);
+        }
     }
 
     fn takes_messages(&self) -> bool {
@@ -158,6 +178,9 @@ impl Binding<'_> {
         }
         if let Some(home) = self.relay.home().filter(|_| self.relay.exchange.across.is_none()) {
             self.find_branch(message, home, cache)?;
+        }
+        if self.relay.map.is_some() {
+            self.before_parse(message, following, cache)?;
         }
         let (first, rest) = text(message.body);
         let is_one_string = first.len() + 1 == message.body.len();

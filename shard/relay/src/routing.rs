@@ -19,7 +19,7 @@ use crate::names::Named;
 use crate::requests::{Sent, Stalled};
 use crate::span::{Isolation, Reads, Span, needs_home};
 use crate::state::Status;
-use crate::unroutable::{cannot_leave, several};
+use crate::unroutable::{cannot_leave, several, with_key_word};
 use crate::wire::{FromClient, FromServer, Request, text};
 use crate::{Binding, Pooling, Problem, Relay, Step};
 
@@ -277,6 +277,9 @@ impl Relay {
 impl Binding<'_> {
     /// The same as [`Binding::route`], for the statement of a `Bind`.
     pub(crate) fn route_bind(&mut self, name: &[u8], bound: &[u8]) -> Result<Option<Check>, Stalled> {
+        if self.relay.map.is_some() {
+            self.know_key_types(name)?;
+        }
         match self
             .relay
             .map
@@ -309,13 +312,21 @@ impl Binding<'_> {
 
     /// Lets a statement go on only in its cell. Returns what that cell has to check.
     pub(crate) fn route(&mut self, verdict: &Verdict, arguments: &Arguments<'_>) -> Result<Option<Check>, Stalled> {
+        match self.usable_route(verdict)? {
+            Some(route) => self.route_by(route, arguments, Some(verdict)),
+            None => Ok(None),
+        }
+    }
+
+    /// Holds a statement back while the catalogue cannot explain its names.
+    pub(crate) fn usable_route(&mut self, verdict: &Verdict) -> Result<Option<Arc<Route>>, Stalled> {
         let Some(map) = &self.relay.map else {
             return Ok(None);
         };
         let is_usable =
             |route: &Arc<Route>| !route.is_outdated || map.find(EVERYTHING) == Found::Cell(self.backend.cell);
         if let Some(route) = verdict.route.clone().filter(is_usable) {
-            return self.route_by(route, arguments, Some(verdict));
+            return Ok(Some(route));
         }
         self.drain()?;
         self.relay.step = Some(Step::Catalog);
@@ -357,6 +368,9 @@ impl Binding<'_> {
                     is_across: true,
                     ..Check::of(route, ShardSet::EMPTY)
                 }));
+            }
+            Some(Found::Several(one, other)) if obstacle == Some(&Obstacle::Unparsed) => {
+                Some(with_key_word(several(&route, obstacle, [one, other]), arguments.sql))
             }
             Some(Found::Several(one, other)) => Some(several(&route, obstacle, [one, other])),
             Some(found) if !needs.is_empty() => self.place(needs, found, verdict)?,

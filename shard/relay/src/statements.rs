@@ -6,6 +6,7 @@ use synapse_shard_classify::{Cache, SessionEffect, Statement, Suspicion, Verdict
 
 use crate::backend::{Answer, Prepared, Taint};
 use crate::handover::LastValues;
+use crate::keys::has_key_of_other_use;
 use crate::memory::out_of_memory;
 use crate::names::{Description, Named, Shape};
 use crate::requests::{Sent, Stalled};
@@ -100,6 +101,7 @@ impl Binding<'_> {
     }
 
     fn prepare(&mut self, name: &[u8], definition: &[u8], answer: Answer) -> Shape {
+        self.lock_before_parse();
         let definition = &*self.relay.for_node(definition);
         if name.is_empty() {
             self.backend.has_unnamed = true;
@@ -227,6 +229,21 @@ impl Binding<'_> {
             self.ask_for_shape(name, &shape, 0);
         }
         Ok(())
+    }
+
+    /// Holds a `Bind` back until the server has said which types the parameters have, if only it knows that of a shard key.
+    pub(crate) fn know_key_types(&mut self, name: &[u8]) -> Sent {
+        let is_in_doubt = |it: &&mut Named| it.shape.get().is_none() && has_key_of_other_use(&it.statement);
+        let Some(named) = self.relay.names.get(name).filter(is_in_doubt) else {
+            return Ok(());
+        };
+        // Each other shape has been asked for.
+        if NO_SHAPE.with(|none| Arc::ptr_eq(none, &named.shape)) {
+            let shape = Shape::default();
+            named.shape = Arc::clone(&shape);
+            self.ask_for_shape(name, &shape, 0);
+        }
+        self.drain()
     }
 
     /// A shared statement stays: the server closes the client's name, which it does not know, and gives the same answer.

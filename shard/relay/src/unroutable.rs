@@ -5,6 +5,39 @@ use synapse_shard_cut::{Obstacle, Route};
 
 use crate::Problem;
 
+/// The endpoint has the grammar of PostgreSQL 18. These are plain names in 15 (`kwlist.h`).
+const NEW_KEY_WORDS: [&str; 13] = [
+    "system_user",
+    "json_array",
+    "json_arrayagg",
+    "json_exists",
+    "json_object",
+    "json_objectagg",
+    "json_query",
+    "json_scalar",
+    "json_serialize",
+    "json_table",
+    "json_value",
+    "merge_action",
+    "json",
+];
+
+/// Adds to the error of a text that the grammar has not read, if a server has, and may have taken a key word for a name.
+pub(crate) fn with_key_word(problem: Problem, sql: &[u8]) -> Problem {
+    let tokens = synapse_shard_cut::tokens(sql).unwrap_or_default();
+    let is_there = |word: &&str| {
+        tokens
+            .iter()
+            .any(|it| sql[it.clone()].eq_ignore_ascii_case(word.as_bytes()))
+    };
+    match NEW_KEY_WORDS.into_iter().find(is_there) {
+        Some(word) => problem.hint(&format!(
+            "If {word} is a name here, write \"{word}\". The endpoint has the key words of PostgreSQL 18."
+        )),
+        None => problem,
+    }
+}
+
 pub(crate) fn cannot_leave(wanted: CellName, home: CellName) -> Problem {
     Problem::new(
         "0A000",
