@@ -17,6 +17,7 @@ mod queries;
 mod rights;
 mod routes;
 mod shop;
+mod statements;
 mod tenants;
 mod transactions;
 mod vectors;

@@ -25,11 +25,16 @@ pub struct Sources {
 struct Found {
     place: Place,
     key_types: u8,
+    /// Whether it may read a reference table. It then gets a place, although any cell suits it.
+    has_reference: bool,
 }
 
 impl Found {
     fn at(place: Place) -> Self {
-        Found { place, key_types: 0 }
+        Found {
+            place,
+            ..Found::default()
+        }
     }
 
     fn of_sharded(key_type: KeyType) -> Self {
@@ -40,6 +45,7 @@ impl Found {
         Found {
             place,
             key_types: 1 << key_type as u8,
+            has_reference: false,
         }
     }
 
@@ -47,6 +53,7 @@ impl Found {
         Found {
             place: self.place.and(other.place),
             key_types: self.key_types | other.key_types,
+            has_reference: self.has_reference || other.has_reference,
         }
     }
 }
@@ -116,7 +123,11 @@ fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
         let found = places.entry(key(name)).or_default();
         for relation in relations {
             *found = found.and(match &relation.kind {
-                Kind::View | Kind::Reference => Found::default(),
+                Kind::View => Found::default(),
+                Kind::Reference => Found {
+                    has_reference: true,
+                    ..Found::default()
+                },
                 Kind::Main => Found::at(Place::MAIN),
                 Kind::Tenant => Found::of_sharded(KeyType::Text),
                 Kind::Sharded(table) => Found::of_sharded(table.key_type),

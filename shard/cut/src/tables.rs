@@ -46,7 +46,7 @@ pub struct Tables {
     pub reads: HashMap<String, Place>,
     /// The same for a write.
     pub writes: HashMap<String, Place>,
-    /// The same for a function.
+    /// The same for a function. Each that may read a table is here.
     pub calls: HashMap<String, Place>,
     /// The same for operators and casts, which any query may have.
     pub implicit: Place,

@@ -4,6 +4,7 @@
 //! (`tables`). A way that fails leaves no edit and no part.
 
 mod groups;
+mod moment;
 mod spots;
 mod tables;
 mod whole;
@@ -19,7 +20,7 @@ use synapse_shard_cut::{KeyType, quoted};
 use crate::facts::function_name;
 use crate::model::{Column, ItemId, Model, QueryId, Role, Source, Trait, subquery_location};
 use crate::place::{Needs, Placer, Site, require_no_last_value};
-use crate::plan::{Depth, Part, Way};
+use crate::plan::{Depth, Part, Reading, Way};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::output_name;
 use crate::sql::{Bit, Edits, Sql, sql};
@@ -30,6 +31,7 @@ pub(crate) struct Cutter<'m, 'a> {
     pub(crate) placer: Placer<'m, 'a>,
     text: &'m Text<'a>,
     depth: Depth,
+    reading: Reading,
     edits: Edits,
     pub(crate) parts: Vec<Part>,
     done: Done,
@@ -96,12 +98,13 @@ fn has_collation(root: Node<'_>) -> bool {
 }
 
 impl<'m, 'a> Cutter<'m, 'a> {
-    pub(crate) fn new(placer: Placer<'m, 'a>, text: &'m Text<'a>, depth: Depth) -> Result<Self> {
+    pub(crate) fn new(placer: Placer<'m, 'a>, text: &'m Text<'a>, depth: Depth, reading: Reading) -> Result<Self> {
         let mut cutter = Cutter {
             model: placer.model,
             placer,
             text,
             depth,
+            reading,
             edits: Edits::default(),
             parts: Vec::new(),
             done: Done::default(),
@@ -220,7 +223,10 @@ impl<'m, 'a> Cutter<'m, 'a> {
                 false => self.query(subquery)?,
             }
         }
-        self.ctes(id, |cutter, cte| cutter.query(cte))
+        self.ctes(id, |cutter, cte| match cutter.done.fed.contains_key(&cte) {
+            true => Ok(()),
+            false => cutter.query(cte),
+        })
     }
 
     fn is_pushed(&self, id: QueryId) -> bool {
@@ -379,7 +385,8 @@ impl<'m, 'a> Cutter<'m, 'a> {
                 // The relay knows which cell has drawn last, and runs only the rest.
                 let mut calls = nodes(query.node, |_| true).filter_map(|it| <&FuncCall>::try_from(it).ok());
                 calls.try_for_each(require_no_last_value)?;
-                self.query(id).map(|()| (Site::Rest, Needs::default()))?
+                self.query(id)?;
+                (self.site_on_rows(&self.piece(span.clone()))?, Needs::default())
             }
         };
         let own = self.piece(span.clone());

@@ -68,6 +68,8 @@ pub(crate) struct Relation {
     pub(crate) kind: Kind,
     pub(crate) columns: Vec<Attribute>,
     pub(crate) is_partitioned: bool,
+    #[serde(default)]
+    pub(crate) has_row_security: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -96,6 +98,9 @@ pub(crate) struct Attribute {
     pub(crate) name: String,
     pub(crate) of_type: String,
     pub(crate) is_in_primary_key: bool,
+    /// Of the unique key that identifies the rows of a table without a primary one.
+    #[serde(default)]
+    pub(crate) is_in_unique_key: bool,
     pub(crate) is_generated: bool,
 }
 
@@ -256,6 +261,20 @@ impl Relation {
     /// Whether several cells have rows of it.
     pub(crate) fn is_divided(&self) -> bool {
         matches!(self.kind, Kind::Sharded { .. } | Kind::Reference)
+    }
+
+    /// Whether only this session has it.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.schema.starts_with("pg_temp_")
+    }
+
+    /// The places of the columns that identify a row among those of all cells. None if it has no key.
+    pub(crate) fn key_columns(&self) -> Vec<usize> {
+        let is_in_key = |it: &Attribute| it.is_in_primary_key || it.is_in_unique_key;
+        let is_shard_key = |it: &Attribute| matches!(&self.kind, Kind::Sharded { key, .. } if *key == it.name);
+        let has_key = self.columns.iter().any(is_in_key);
+        let counts = |at: &usize| has_key && (is_in_key(&self.columns[*at]) || is_shard_key(&self.columns[*at]));
+        (0..self.columns.len()).filter(counts).collect()
     }
 
     pub(crate) fn sql(&self) -> String {

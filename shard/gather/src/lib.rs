@@ -14,6 +14,7 @@
 //! - **Cut only what is proven.** `place` lists what a cell may answer alone. All else stays in the rest, which is slower and right.
 //! - **Pieces, not prints.** No tree is printed. A piece of the text is used only if it parses to the node that it stands for.
 //! - **One snapshot for each cell.** A cell answers all its parts in one statement, and the rest of a read has no table.
+//! - **One moment.** A write reads either all in its cells, or all by parts. No function reads tables later than the parts.
 //! - **No unseen reader.** Code that may use a sharded table is refused.
 //!
 //! *What it is not.* It computes no value, and knows no cell.
@@ -42,7 +43,7 @@ mod views;
 pub use explain::CellPlans;
 pub use facts::{Facts, Wanted};
 pub use place::Site;
-pub use plan::{Depth, Ending, Explain, Header, Limit, Part, Plan, Spreads, Way};
+pub use plan::{Depth, Ending, Explain, Header, Limit, Part, Plan, Reading, Spreads, Way};
 pub use print::{Form, Printed, Strays};
 pub use refusal::Refusal;
 pub use rows::{Gathered, PartColumn};

@@ -38,6 +38,17 @@ pub enum Spreads {
     QueriesAndCopies,
 }
 
+/// How a statement comes to read all at one moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reading {
+    /// Its transaction has one snapshot in each cell.
+    Isolated,
+    /// A write that needs no rows of other cells reads in its own, and is [`Plan::is_unproven`]. Any other is `Gathered`.
+    InCells,
+    /// Parts read all that a write reads, and find the rows that it changes.
+    Gathered,
+}
+
 /// The routes over several cells. Each costs more than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Way {
@@ -153,6 +164,8 @@ pub struct Plan {
     pub locks: bool,
     /// Whether it is an `INSERT`, `UPDATE`, `DELETE` or `MERGE`.
     pub is_write: bool,
+    /// Whether each cell takes its snapshot only when it writes. The caller has to prove that these agree.
+    pub is_unproven: bool,
     /// Whether it is an `EXECUTE`, whose own text says nothing of what it does.
     pub is_prepared: bool,
     /// If the client has asked for that.
@@ -173,7 +186,37 @@ impl Plan {
     ///
     /// # Errors
     /// If no cut at this depth is proven to give the answer of one server.
-    pub fn of(sql: &str, facts: &Facts, tables: &Tables, depth: Depth, spreads: Spreads) -> Result<Self> {
+    pub fn of(
+        sql: &str,
+        facts: &Facts,
+        tables: &Tables,
+        depth: Depth,
+        spreads: Spreads,
+        reading: Reading,
+    ) -> Result<Self> {
+        let first = Plan::cut(sql, facts, tables, depth, spreads, reading)?;
+        let has_read = first.parts.iter().any(|it| it.site != Site::Rest);
+        // `EXPLAIN ANALYZE` is not run a second time.
+        let analyzes = first.explain.as_ref().is_some_and(|it| it.analyzes);
+        if reading != Reading::InCells || !first.is_write || !(has_read || analyzes) {
+            return Ok(first);
+        }
+        let mut plan = Plan::cut(sql, facts, tables, depth, spreads, Reading::Gathered)?;
+        if plan.parts.len() > first.parts.len() {
+            plan.reasons
+                .push("under READ COMMITTED this write reads all by parts, which have one moment".to_owned());
+        }
+        Ok(plan)
+    }
+
+    fn cut(
+        sql: &str,
+        facts: &Facts,
+        tables: &Tables,
+        depth: Depth,
+        spreads: Spreads,
+        reading: Reading,
+    ) -> Result<Self> {
         let (explain, sql) = explained(sql)?;
         let (sql, is_prepared) = (spelled_out(sql, facts)?, facts.prepared.is_some());
         let query = {
@@ -187,7 +230,7 @@ impl Plan {
         require_temporary(statement)?;
         let model = resolve(inner(statement), facts, tables)?;
         require_equal_copies(&model)?;
-        let mut cutter = Cutter::new(Placer::new(&model, facts, tables), &text, depth)?;
+        let mut cutter = Cutter::new(Placer::new(&model, facts, tables), &text, depth, reading)?;
         let select = model[QueryId(0)].select();
         let spreads = if depth == Depth::Best {
             spreads
@@ -199,6 +242,7 @@ impl Plan {
             (Node::CopyStmt(_), None) => return Err(Refusal::new("COPY needs several cells, and its query writes")),
             (_, None) => cutter.write()?,
         };
+        cutter.leave_no_reader(ending)?;
         // The relay has not seen the text behind an `EXECUTE`.
         if is_prepared && ending == Ending::Write {
             let text = synapse_shard_cut::Text {
@@ -215,6 +259,7 @@ impl Plan {
             locks: ending == Ending::Write || select.is_some_and(|it| !it.locking_clause().is_empty()),
             is_copy: matches!(statement, Node::CopyStmt(_)),
             is_write: select.is_none(),
+            is_unproven: ending == Ending::Write && reading == Reading::InCells,
             divides_rows: cutter.divides_rows,
             route: Arc::default(),
             parts: cutter.parts,

@@ -13,6 +13,12 @@ use crate::refusal::{Refusal, Result, require};
 use crate::rows::PartColumn;
 use crate::sql::{Bit, Sql, column, literal};
 
+/// The OIDs of `bool`, the integers, the floats, `date`, the timestamps and `uuid`.
+const SHORT_TYPES: [u32; 10] = [16, 20, 21, 23, 700, 701, 1082, 1114, 1184, 2950];
+const FIRST_USER_TYPE: u32 = 16_384;
+/// The protocol counts them in 16 bits.
+const PARAMETERS_MAX: usize = 65_535;
+
 /// What `synapse.form_of` says of a column.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Form {
@@ -61,9 +67,9 @@ enum Source {
 }
 
 impl Form {
-    /// Reads it. `None` if the text is no such answer.
+    /// Reads those of a part. `None` if the text is no such answer.
     #[must_use]
-    pub fn of(json: &[u8]) -> Option<Self> {
+    pub fn all(json: &[u8]) -> Option<Vec<Self>> {
         serde_json::from_slice(json).ok()
     }
 
@@ -86,14 +92,28 @@ fn names(count: usize) -> String {
 }
 
 impl Plan {
-    /// The query for the forms of the next part that lacks them. Its row has each [`Form`], and then each column.
+    /// Whether the columns of its parts fit behind so many parameters of the client.
+    ///
+    /// # Errors
+    /// If they do not.
+    pub fn fits_behind(&self, parameters: usize) -> Result<()> {
+        let more = self.parts.iter().map(|it| it.columns).sum::<usize>();
+        let what = format!(
+            "the statement has {parameters} parameters, the rows of its cells need {more} more, and a server takes {PARAMETERS_MAX}"
+        );
+        require(parameters + more <= PARAMETERS_MAX, &what)
+            .map_err(|it| it.hint("Send a list as one array, as in id = ANY ($1)."))
+    }
+
+    /// The query for the forms of the next part that lacks them. Its row has [`Form::all`], and then each column.
     #[must_use]
     pub fn question(&self, parameters: usize) -> Option<Printed> {
         let part = self.parts.iter().find(|it| it.forms.is_empty())?;
         let mut printed = self.print(&part.sql, Source::Parameters(parameters), Strays::None);
         let forms = Vec::from_iter((0..part.columns).map(|at| format!("synapse.form_of(synapse_part.{})", column(at))));
         printed.sql = format!(
-            "SELECT {}, synapse_part.* FROM (SELECT) AS synapse_row LEFT JOIN ({}) AS synapse_part ({}) ON false",
+            "SELECT pg_catalog.array_to_json(ARRAY[{}]), synapse_part.* \
+             FROM (SELECT) AS synapse_row LEFT JOIN ({}) AS synapse_part ({}) ON false",
             forms.join(", "),
             printed.sql,
             names(part.columns)
@@ -275,6 +295,32 @@ impl Plan {
     }
 }
 
+/// The size of a column's text, if that can be far above what `pg_column_size` counts. Any other has 0.
+fn inflated((at, form): (usize, &Form)) -> Option<String> {
+    let name = column(at);
+    let size = format!("pg_catalog.octet_length(pg_catalog.concat({name}))");
+    match form.number {
+        number if SHORT_TYPES.contains(&number) => None,
+        // The fields of a row can be compressed one by one.
+        FIRST_USER_TYPE.. => Some(size),
+        _ => Some(format!(
+            "CASE WHEN pg_catalog.pg_column_compression({name}) IS NULL THEN 0 ELSE {size} END"
+        )),
+    }
+}
+
+/// In halves, so that the server does not recurse once for each.
+fn sum(terms: &[String]) -> String {
+    match terms {
+        [] => "0".to_owned(),
+        [only] => format!("CAST({only} AS pg_catalog.int8)"),
+        _ => {
+            let (left, right) = terms.split_at(terms.len() / 2);
+            format!("({} OPERATOR(pg_catalog.+) {})", sum(left), sum(right))
+        }
+    }
+}
+
 /// A row's header has 24 bytes.
 fn arrays(part: &Part, sql: &str, limit: usize) -> String {
     let array = |(at, form): (usize, &Form)| match form.element {
@@ -284,8 +330,9 @@ fn arrays(part: &Part, sql: &str, limit: usize) -> String {
             column(at)
         ),
     };
+    let inflated = sum(&Vec::from_iter(part.forms.iter().enumerate().filter_map(inflated)));
     format!(
-        "SELECT {} FROM (SELECT *, pg_catalog.sum(GREATEST(pg_catalog.pg_column_size(ROW(synapse_part.*)) OPERATOR(pg_catalog.-) 24, 2)) \
+        "SELECT {} FROM (SELECT *, pg_catalog.sum(GREATEST(pg_catalog.pg_column_size(ROW(synapse_part.*)) OPERATOR(pg_catalog.-) 24, {inflated}, 2)) \
          OVER (ROWS UNBOUNDED PRECEDING) AS synapse_bytes FROM ({sql}) AS synapse_part ({})) AS synapse_part \
          WHERE CASE WHEN synapse_bytes OPERATOR(pg_catalog.>) {limit} THEN synapse.refuse_rows({}, {limit}) ELSE true END",
         Vec::from_iter(part.forms.iter().enumerate().map(array)).join(", "),

@@ -65,6 +65,17 @@ impl Sql {
         }
     }
 
+    /// A text that parses as the printed one will.
+    pub(crate) fn outline(&self) -> String {
+        let texts = self.0.iter().map(|bit| match bit {
+            Bit::Text(it) => it.as_str(),
+            Bit::Rows(..) => "(SELECT)",
+            Bit::Type(..) => "int",
+            Bit::Strays(_) => "",
+        });
+        texts.collect()
+    }
+
     /// The parts whose rows it reads.
     pub(crate) fn parts(&self) -> impl Iterator<Item = usize> {
         self.0.iter().filter_map(|bit| match bit {

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use synapse_shard_cut::Tables;
 
 use crate::text::{Text, inner, nodes, parse, shape};
-use crate::{Depth, Facts, Gathered, PartColumn, Plan, Refusal, Spreads, Wanted, Way};
+use crate::{Depth, Facts, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Wanted, Way};
 
 /// `a` and `e` are sharded by `k`, `r` is a reference table, and `u` is unsharded. The first column is the primary key.
 fn relation(name: &str) -> Value {
@@ -51,7 +51,8 @@ fn facts(sql: &str) -> Result<Facts, Refusal> {
 }
 
 fn plan(sql: &str, depth: Depth) -> Result<Plan, Refusal> {
-    Plan::of(sql, &facts(sql)?, &Tables::default(), depth, Spreads::Queries)
+    let (tables, reading) = (Tables::default(), Reading::Isolated);
+    Plan::of(sql, &facts(sql)?, &tables, depth, Spreads::Queries, reading)
 }
 
 /// With the route, the number of parts, and the number of stages.
@@ -259,17 +260,6 @@ fn the_arrays_of_the_cells_become_one() {
     assert_eq!(gathered.get(column), b"{1,NULL,\"}\",3}");
 }
 
-/// The rest of a read, with a query without tables for each part.
-fn rest(plan: &Plan) -> String {
-    let text = |bit: &crate::sql::Bit| match bit {
-        crate::sql::Bit::Text(it) => it.clone(),
-        crate::sql::Bit::Rows(..) => "(SELECT)".to_owned(),
-        crate::sql::Bit::Type(..) => "int".to_owned(),
-        crate::sql::Bit::Strays(_) => String::new(),
-    };
-    plan.rest.0.iter().map(text).collect()
-}
-
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3_000, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
@@ -285,7 +275,7 @@ proptest! {
         let piece = other.iter().skip(from % other.len()).take(count);
         let sql = Vec::from_iter(before.iter().chain(piece).chain(after.iter().skip(count % 3)).copied()).join(" ");
         if let Ok(plan) = plan(&sql, depth) && !plan.is_write && !plan.parts.is_empty() && !sql.contains("INTO") {
-            let (rest, is_table) = (rest(&plan), |name| relation(name).is_object());
+            let (rest, is_table) = (plan.rest.outline(), |name| relation(name).is_object());
             let tree = parse(&rest).unwrap_or_else(|_| panic!("{sql}: {rest}"));
             let mut all = nodes(inner(tree.stmts().next().unwrap()), |_| true);
             let has_table = all.any(|it| matches!(it, pg_raw_parse::Node::RangeVar(it) if it.relname().is_some_and(is_table)));

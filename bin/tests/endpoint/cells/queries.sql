@@ -11,6 +11,8 @@ CREATE TABLE kept (k int PRIMARY KEY, name regclass);
 CREATE TABLE coded (k varchar(3) PRIMARY KEY, n int);
 CREATE TABLE r (g int PRIMARY KEY, label text);
 CREATE TABLE u (id int PRIMARY KEY, owner text);
+CREATE TABLE loose (n int);
+CREATE TABLE named (name text NOT NULL UNIQUE, n int);
 CREATE TABLE secret (k int PRIMARY KEY, tenant text, n int);
 ALTER TABLE secret ENABLE ROW LEVEL SECURITY;
 CREATE POLICY own ON secret USING (tenant = current_setting('app.tenant', true));
@@ -22,6 +24,7 @@ CREATE VIEW own_count WITH (security_invoker) AS SELECT count(*) FROM secret;
 CREATE FUNCTION count_events() RETURNS bigint LANGUAGE sql STABLE RETURN (SELECT count(*) FROM e);
 CREATE FUNCTION double(n int) RETURNS int LANGUAGE plpgsql AS 'BEGIN RETURN 2 * n; END';
 CREATE FUNCTION owner_of(n int) RETURNS text LANGUAGE sql STABLE RETURN (SELECT owner FROM u WHERE id = n);
+CREATE FUNCTION label_of(n int) RETURNS text LANGUAGE sql STABLE RETURN (SELECT label FROM r WHERE g = n);
 CREATE TABLE booked (k int PRIMARY KEY, n int);
 CREATE FUNCTION balances() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ASSERT (SELECT sum(n) FROM new_rows) = 0; RETURN NULL; END';
 CREATE FUNCTION has_rows() RETURNS trigger LANGUAGE plpgsql AS $$ -- synapse: one shard
@@ -39,4 +42,6 @@ INSERT INTO o SELECT 1000 + id, id % 6 + 1, 10 * id FROM generate_series(1, 12) 
 INSERT INTO r SELECT g, 'r' || g FROM generate_series(0, 12, 2) AS g;
 INSERT INTO kept VALUES (1, 'a'), (2, 'a');
 INSERT INTO u VALUES (1, 'ann'), (2, 'bob'), (3, NULL);
+INSERT INTO loose VALUES (1);
+INSERT INTO named VALUES ('one', 1);
 INSERT INTO secret SELECT k, (ARRAY['x', 'y', 'y'])[k % 3 + 1], k FROM generate_series(1, 9) AS k

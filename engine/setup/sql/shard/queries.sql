@@ -175,6 +175,7 @@ DECLARE
     v_all  jsonb := '[]';
     v_kind jsonb;
     v_oid  oid;
+    v_key  smallint[];
     c      pg_class;
 BEGIN
     FOREACH v_oid IN ARRAY p_relations LOOP
@@ -187,11 +188,15 @@ BEGIN
         ELSIF c.relkind = 'v' THEN
             v_kind := jsonb_build_object('kind', 'view', 'text', pg_get_viewdef(v_oid), 'is_transparent', synapse.is_transparent(c, p_role));
         END IF;
+        v_key := NULL;
+        IF c.relhasindex AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = v_oid AND indisprimary) THEN
+            SELECT indkey[:indnkeyatts - 1] INTO v_key FROM pg_index WHERE indexrelid = (SELECT synapse.unique_key(v_oid));
+        END IF;
         v_all := v_all || jsonb_build_array(CASE WHEN c.oid IS NOT NULL THEN coalesce(v_kind, '{"kind": "main"}') || jsonb_build_object(
             'schema', (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), 'name', c.relname, 'is_partitioned', c.relkind = 'p',
-            'columns', ARRAY(
+            'has_row_security', c.relrowsecurity, 'columns', ARRAY(
                 SELECT jsonb_build_object('name', attname, 'of_type', format_type(atttypid, -1), 'form', concat_ws(' ', atttypmod, attcollation),
-                           'is_generated', attgenerated <> '', 'is_in_primary_key',
+                           'is_generated', attgenerated <> '', 'is_in_unique_key', coalesce(attnum = ANY (v_key), false), 'is_in_primary_key',
                            EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (v_oid, 'p') AND attnum = ANY (conkey)))
                   FROM pg_attribute WHERE attrelid = v_oid AND attnum > 0 AND NOT attisdropped ORDER BY attnum)) END);
     END LOOP;

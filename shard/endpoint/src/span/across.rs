@@ -9,15 +9,17 @@ mod plans;
 mod snapshots;
 mod spread;
 mod stages;
+mod write;
 
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_gather::{Ending, Gathered, Plan, Printed, Strays};
+use synapse_shard_gather::{Ending, Gathered, Plan, Printed, Reading, Strays};
 use synapse_shard_relay::wire::{FromServer, Response, values};
 use synapse_shard_relay::{
-    Across, Aside, Binding, Bound, Isolation, Keep, Outcome, PLAN_FOR_ROWS, Problem, Rest, Results, Room,
+    Across, Aside, Binding, Bound, Isolation, Keep, LOCK_BROADCASTS, Outcome, PLAN_FOR_ROWS, Problem, Rest, Results,
+    Room, locks_when_parsed,
 };
 use tokio::time::Instant;
 
@@ -154,7 +156,17 @@ impl<'a> Branches<'a> {
             .relay
             .obstacle()
             .map_or(Ok(()), |it| Err(Failure::Refused(it)))?;
-        let mut run = self.plan(across).await?;
+        if locks_when_parsed(&across.verdict) && self.active.access == Access::Write {
+            self.join([CellName::MAIN]).await?;
+            self.binding(CellName::MAIN)?
+                .run_aside(&Bound::of(LOCK_BROADCASTS, &[]));
+            self.answer(CellName::MAIN, Keep::Nothing).await?;
+        }
+        let reading = match self.session.relay.isolation() {
+            Isolation::ReadCommitted => Reading::InCells,
+            Isolation::RepeatableRead | Isolation::Serializable => Reading::Isolated,
+        };
+        let mut run = self.plan(across, reading).await?;
         let plan = Arc::clone(&run.plan);
         if plan.ending != Ending::Statement && run.across.needs_home() {
             let what = "the statement runs in several cells, and it or its code changes the session";

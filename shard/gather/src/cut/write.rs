@@ -1,6 +1,7 @@
 //! `UPDATE`, `DELETE`, `MERGE` and `INSERT … SELECT`. The rest runs where the target is, and keeps what it can join there.
 //!
 //! Each cell runs that rest by itself. So a subquery that could give two answers is answered once, before.
+//! With [`Reading::Gathered`] it reads no table but its target.
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, MergeStmt};
@@ -11,7 +12,7 @@ use super::{Cutter, is_served, type_name};
 use crate::facts::{Kind, Relation};
 use crate::model::{Column, ItemId, QueryId, Source, Trait};
 use crate::place::{Freedom, Key, Meeting, Needs, Site, is_sorted, require_no_clock};
-use crate::plan::{Ending, Part, Way};
+use crate::plan::{Ending, Part, Reading, Way};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, column, literal, sql};
 use crate::text::own_nodes;
@@ -30,7 +31,13 @@ impl<'a> Cutter<'_, 'a> {
             .iter()
             .all(|it| self.model[*it].select().is_some_and(|it| !it.values_lists().is_empty()));
         let Kind::Sharded { key, key_type } = &table.kind else {
-            return self.in_one_cell(others);
+            let is_shared = !table.is_temporary() && !matches!(table.kind, Kind::Catalog);
+            if !self.gathers() || !is_shared || matches!(query.node, Node::InsertStmt(_)) {
+                return self.in_one_cell(others);
+            }
+            let others = self.settle(others)?;
+            self.in_one_cell(&others)?;
+            return self.keep_to_found_rows(target, table).map(|()| Ending::Statement);
         };
         let mut meeting = Meeting {
             site: Site::Split,
@@ -41,13 +48,51 @@ impl<'a> Cutter<'_, 'a> {
             Node::InsertStmt(_) if is_listed => return self.in_one_cell(others),
             Node::InsertStmt(it) => self.insert(it, table, (key, *key_type))?,
             Node::MergeStmt(it) => self.merge(it, target, &mut meeting)?,
+            _ if self.gathers() => self.beside_target(others, &mut meeting)?,
             _ => {
                 self.placer.tie(STATEMENT, &self.split_ones(others), &mut meeting)?;
                 meeting.needs.anchors.insert(target);
                 self.beside_target(others, &mut meeting)?;
             }
         }
-        self.in_each_cell(meeting).map(|()| Ending::Write)
+        self.in_each_cell(meeting)?;
+        if self.gathers() {
+            self.keep_to_found_rows(target, table)?;
+        }
+        Ok(Ending::Write)
+    }
+
+    fn gathers(&self) -> bool {
+        self.reading == Reading::Gathered
+    }
+
+    /// Whether an expression has a subquery that no cell may answer while it writes.
+    fn reads_late(&self, root: Node<'_>) -> bool {
+        let mut subqueries = own_nodes(root).filter_map(|it| self.model.subquery(it));
+        self.gathers() && subqueries.any(|it| self.model[it].is(Trait::Reads))
+    }
+
+    /// Has each subquery answered once that could give two answers, and can be. Returns the items that are none of these.
+    fn settle(&mut self, items: &[ItemId]) -> Result<Vec<ItemId>> {
+        let (model, mut left) = (self.model, Vec::new());
+        let is_due = |cutter: &Self, id: QueryId| {
+            let may_differ = model[id].is(Trait::Unsteady) && !cutter.is_pushed(id);
+            may_differ && model[id].outer_ctes.is_empty() && cutter.placer.can_feed(id)
+        };
+        for &item in items {
+            match model[item].source {
+                Source::Query(query) if is_due(self, query) => self.feed(query).map(drop)?,
+                Source::Query(_) | Source::Cte(_) | Source::Table(_) | Source::Function => left.push(item),
+            }
+        }
+        let tests = model[STATEMENT].conjuncts.iter().filter_map(|it| it.node());
+        let subqueries = tests.flat_map(own_nodes).filter_map(|it| model.subquery(it));
+        for id in subqueries.chain(model[STATEMENT].ctes.iter().copied()) {
+            if is_due(self, id) {
+                self.feed(id)?;
+            }
+        }
+        Ok(left)
     }
 
     /// The rest finds its cell as any statement does.
@@ -65,12 +110,24 @@ impl<'a> Cutter<'_, 'a> {
     fn beside_target(&mut self, items: &[ItemId], meeting: &mut Meeting) -> Result<()> {
         let mut others = Vec::new();
         for &item in items.iter().filter(|it| !meeting.tied.items.contains(it)) {
+            let reads = match self.model[item].source {
+                Source::Table(_) => true,
+                Source::Query(query) | Source::Cte(query) => self.model[query].is(Trait::Reads),
+                Source::Function => false,
+            };
             match self.placer.item(item) {
-                Ok(placed) if placed.site == Site::Anywhere => meeting.needs.add(placed.needs),
+                Ok(placed) if placed.site == Site::Anywhere && !(reads && self.gathers()) => {
+                    meeting.needs.add(placed.needs)
+                }
                 _ => others.push(item),
             }
         }
-        self.placer.items_run(STATEMENT, meeting)?;
+        let mut tried = meeting.clone();
+        self.placer.items_run(STATEMENT, &mut tried)?;
+        // Otherwise `in_each_cell` sees to their subqueries.
+        if !self.gathers() {
+            *meeting = tried;
+        }
         for item in self.tables(STATEMENT, &others)? {
             match self.model[item].source {
                 Source::Query(query) => self.once(query)?,
@@ -100,6 +157,8 @@ impl<'a> Cutter<'_, 'a> {
     fn in_each_cell(&mut self, mut meeting: Meeting) -> Result<()> {
         let (model, query, mut far) = (self.model, &self.model[STATEMENT], Vec::new());
         let mut roots = query.expressions.clone();
+        let arguments = query.items.iter().map(|it| model[*it].expression());
+        roots.extend(arguments.filter(|_| self.gathers()));
         for conjunct in &query.conjuncts {
             let (mut tried, first) = (meeting.clone(), conjunct.node().into_iter().flat_map(own_nodes));
             let is_moved = first
@@ -107,12 +166,13 @@ impl<'a> Cutter<'_, 'a> {
                 .any(|it| self.edits.is_replaced(it));
             match self.placer.conjunct_runs(conjunct, &mut tried, Freedom::Write) {
                 _ if is_moved => {}
-                Ok(()) => meeting = tried,
-                Err(_) => roots.extend(conjunct.node()),
+                Ok(()) if !conjunct.node().is_some_and(|it| self.reads_late(it)) => meeting = tried,
+                Ok(()) | Err(_) => roots.extend(conjunct.node()),
             }
         }
         for node in roots.into_iter().flat_map(own_nodes) {
             match (node, model.subquery(node)) {
+                (_, Some(id)) if self.gathers() && model[id].is(Trait::Reads) => far.push(id),
                 (_, Some(id)) if self.placer.subquery_runs(id, &mut meeting).is_err() => far.push(id),
                 (Node::FuncCall(call), _) => self.placer.call_runs(call, &mut meeting, Freedom::Write)?,
                 _ => require_no_clock(node)?,
@@ -203,6 +263,7 @@ impl<'a> Cutter<'_, 'a> {
     /// Each cell inserts its own rows, if their shard key is the column at this position.
     fn keep_key(&mut self, rows: QueryId, position: Option<usize>, key_type: KeyType) -> Result<()> {
         let placed = self.placer.unsorted(rows, Freedom::Write)?;
+        require(!self.gathers(), "the rows have to be read before any is written")?;
         let is_key = |(at, it): &(usize, Key)| Some(*at) == position && !it.is_weak && it.key_type == key_type;
         require(
             placed.site == Site::Split && placed.keys.iter().any(is_key),
@@ -259,7 +320,8 @@ impl<'a> Cutter<'_, 'a> {
                 .as_ref()
                 .is_some_and(|(it, _)| *it == Column { item: source, at: *at })
         };
-        let placed = self.placer.item(source).ok().filter(|it| it.keys.iter().any(is_key));
+        let placed = self.placer.item(source).ok();
+        let placed = placed.filter(|it| !self.gathers() && it.keys.iter().any(is_key));
         if let Some(placed) =
             placed.filter(|it| self.placer.is_joined(source, it, query.conjuncts.iter(), &meeting.tied))
         {

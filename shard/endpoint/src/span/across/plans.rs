@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use synapse_shard_classify::Catalog;
-use synapse_shard_gather::{Depth, Facts, Form, Gathered, Plan, Refusal, Spreads, Wanted};
+use synapse_shard_gather::{Depth, Facts, Form, Gathered, Plan, Reading, Refusal, Spreads, Wanted};
 use synapse_shard_relay::wire::{FromServer, values};
-use synapse_shard_relay::{Across, Aside, Bound, Isolation, Keep, Problem, Results};
+use synapse_shard_relay::{Across, Aside, Bound, Isolation, Keep, Problem, Relay, Results};
 
 use super::{Branches, Run, firsts, messages, refused};
 use crate::lock;
@@ -76,6 +76,18 @@ async fn off_thread<T: Send + 'static>(
     Ok(tokio::task::spawn_blocking(work).await.map_err(unread)??)
 }
 
+fn readable(sql: &[u8], relay: &Relay) -> Result<Arc<str>, Failure> {
+    let sql = str::from_utf8(sql)
+        .ok()
+        .filter(|it| it.is_ascii() || relay.reads_utf8());
+    sql.map(Arc::from).ok_or_else(|| {
+        refused(
+            "the statement needs several cells, and has characters outside of ASCII",
+            "Use the client encoding UTF8, or parameters.",
+        )
+    })
+}
+
 /// Names and types of the columns in a description.
 fn columns(answer: &Aside) -> Vec<Vec<(&[u8], u32)>> {
     let descriptions = synapse_shard_relay::wire::Response::all(&answer.messages);
@@ -86,21 +98,12 @@ fn columns(answer: &Aside) -> Vec<Vec<(&[u8], u32)>> {
 }
 
 impl Branches<'_> {
-    pub(super) async fn plan(&mut self, mut across: Across) -> Result<Run, Failure> {
+    pub(super) async fn plan(&mut self, mut across: Across, reading: Reading) -> Result<Run, Failure> {
         let (endpoint, home, relay) = (Arc::clone(&self.session.endpoint), self.home(), &self.session.relay);
-        let sql = str::from_utf8(&across.bound.sql)
-            .ok()
-            .filter(|it| it.is_ascii() || relay.reads_utf8());
-        let foreign = || {
-            refused(
-                "the statement needs several cells, and has characters outside of ASCII",
-                "Use the client encoding UTF8, or parameters.",
-            )
-        };
-        let sql: Arc<str> = sql.ok_or_else(foreign)?.into();
+        let sql = readable(&across.bound.sql, relay)?;
         let (version, catalog) = endpoint.catalog.copy();
         let key = format!(
-            "{version} {} {:?} {:?} {sql}",
+            "{version} {} {:?} {reading:?} {:?} {sql}",
             relay.way_of_reading(),
             relay.isolation(),
             across.bound.types
@@ -136,7 +139,10 @@ impl Branches<'_> {
             Some(known) => Arc::clone(&known.plan),
             None => {
                 let read = self.facts(&mut wanted, &mut facts).await?;
-                let plan = Arc::new(self.cut(&across, (Arc::clone(&sql), Arc::new(read), catalog)).await?);
+                let plan = Arc::new(
+                    self.cut(&across, reading, (Arc::clone(&sql), Arc::new(read), catalog))
+                        .await?,
+                );
                 let bytes = TEXTS_IN_PLAN * (sql.len() + plan.query.len()) + facts.len();
                 let known = Known {
                     wanted,
@@ -209,6 +215,7 @@ impl Branches<'_> {
     async fn cut(
         &mut self,
         across: &Across,
+        reading: Reading,
         (sql, facts, catalog): (Arc<str>, Arc<Facts>, Arc<Catalog>),
     ) -> Result<Plan, Failure> {
         let spreads = match self.session.relay.isolation() {
@@ -226,6 +233,7 @@ impl Branches<'_> {
                     own.tables.as_ref().unwrap_or(&Default::default()),
                     depth,
                     spreads,
+                    reading,
                 )
             };
             self.binding(home)?.backend.ask("SAVEPOINT synapse_cut");
@@ -276,6 +284,7 @@ impl Branches<'_> {
     /// Learns the types of all parts. The rest must then have the columns of the statement.
     async fn prove(&mut self, plan: &mut Plan, statement: &Bound) -> Result<(), Failure> {
         let (home, count) = (self.home(), statement.types.len());
+        plan.fits_behind(count)?;
         while let Some(question) = plan.question(count) {
             let empty = vec![&b"{}"[..]; question.parameters.len()];
             let answer = self
@@ -309,13 +318,17 @@ impl Branches<'_> {
         ) else {
             return Err(Failure::Lost);
         };
-        let mut forms = Vec::from_iter(values(row.body).map_while(|it| Form::of(it?)));
+        let mut forms = values(row.body)
+            .next()
+            .flatten()
+            .and_then(Form::all)
+            .unwrap_or_default();
         let modifier = |(.., form): (_, _, &[u8])| {
             form.get(2..)
                 .and_then(<[u8]>::first_chunk)
                 .map_or(-1, |it| i32::from_be_bytes(*it))
         };
-        let modifiers = Vec::from_iter(description.columns().skip(forms.len()).map(modifier));
+        let modifiers = Vec::from_iter(description.columns().skip(1).map(modifier));
         let mut modified = Vec::from_iter(
             forms
                 .iter_mut()

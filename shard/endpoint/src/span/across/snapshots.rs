@@ -20,7 +20,7 @@ use crate::contact::Contact;
 use crate::span::ask::{Failure, interrupted};
 use crate::{Endpoint, lock};
 
-const SNAPSHOT: &str = "SELECT synapse.snapshot()";
+pub(super) const SNAPSHOT: &str = "SELECT synapse.snapshot()";
 const LOCK: &str = "SELECT synapse.lock_served()";
 /// A part commits about a millisecond after its decider, and a switch of shards takes a hundred.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(10)];
@@ -43,6 +43,8 @@ pub(super) struct Places {
     pub(super) of_spread: Vec<CellName>,
     /// The statement with each cell's parts.
     pub(super) answers: BTreeMap<CellName, Printed>,
+    /// What the cells have shown before and after they bound their pieces.
+    pub(super) seen: Vec<[Snapshot; 2]>,
     believed: Believed,
     read: ShardSet,
     written: ShardSet,
@@ -89,7 +91,7 @@ fn belief(serves: ShardSet, holds: ShardSet) -> (ShardSet, Strays) {
     (serves, if holds == serves { Strays::None } else { Strays::Some })
 }
 
-fn snapshot(cell: CellName, text: &[u8]) -> Option<Snapshot> {
+pub(super) fn snapshot(cell: CellName, text: &[u8]) -> Option<Snapshot> {
     let [version, serves, writes, holds, digests, others] = Vec::from_iter(str::from_utf8(text).ok()?.split('|'))[..]
     else {
         return None;
@@ -164,6 +166,7 @@ impl Branches<'_> {
                 or_any(spread)
             },
             answers: BTreeMap::new(),
+            seen: Vec::new(),
             written: if !plan.locks {
                 ShardSet::EMPTY
             } else if plan.ending == Ending::Write {
@@ -196,7 +199,9 @@ impl Branches<'_> {
         loop {
             let places = self.places(run, believed);
             let mut cells = BTreeSet::from_iter(places.answers.keys().chain(&places.of_spread).copied());
-            let reads = !places.answers.is_empty() || matches!(run.plan.ending, Ending::Rows(_) | Ending::Copy(_));
+            let reads = !places.answers.is_empty()
+                || run.plan.is_unproven
+                || matches!(run.plan.ending, Ending::Rows(_) | Ending::Copy(_));
             if cells.len() > 1 && reads {
                 cells.extend(places.believed.keys());
             }
@@ -204,10 +209,10 @@ impl Branches<'_> {
             used.extend(places.of_parts.iter().flatten().chain([&places.of_rest]));
             self.join(used).await?;
             let seen = self.bind_between(&cells, Some((run, &places))).await?;
-            let agreed = if reads {
-                Snapshot::agree(&seen, places.read)
-            } else {
-                Ok(())
+            let agreed = match reads.then(|| Snapshot::agree(&seen, places.read)) {
+                // Commits that were held back for it would go on just as it runs. It takes its second way instead.
+                Some(Err(Discord::Commits(..))) if run.plan.is_unproven => Ok(()),
+                agreed => agreed.unwrap_or(Ok(())),
             };
             let agreed = agreed.and_then(|()| Snapshot::admit_write(&seen, places.written));
             let found = Vec::from_iter(seen.iter().map(|[_, it]| (it.cell, belief(it.serves, it.holds))));
@@ -215,7 +220,7 @@ impl Branches<'_> {
             believed = match agreed {
                 Ok(()) if is_as_believed => {
                     self.session.discords = None;
-                    return Ok(places);
+                    return Ok(Places { seen, ..places });
                 }
                 Err(Discord::Unasked(cell)) => places
                     .believed

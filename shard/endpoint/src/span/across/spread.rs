@@ -8,10 +8,11 @@ use std::task::Poll;
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Verdict;
 use synapse_shard_gather::{Ending, Header, Limit};
-use synapse_shard_relay::wire::{FromServer, Response, text};
+use synapse_shard_relay::wire::{FromServer, Response};
 use synapse_shard_relay::{Across, Aside, Keep, Outcome, Results, Room};
 
 use super::snapshots::Places;
+use super::write::Unproven;
 use super::{Branches, Run, refused};
 use crate::pump::write;
 use crate::span::ask::{Asker, Failure, Until};
@@ -24,27 +25,28 @@ const COPY_DONE: u8 = b'c';
 
 pub(in crate::span) struct Spread {
     ending: Ending,
-    verdict: Arc<Verdict>,
+    pub(super) verdict: Arc<Verdict>,
     /// Its name in the cells.
-    portal: Vec<u8>,
+    pub(super) portal: Vec<u8>,
     /// Those that may have more rows.
-    cells: VecDeque<CellName>,
+    pub(super) cells: VecDeque<CellName>,
     /// Whether a cell must not begin before the one before it has ended.
     is_in_turn: bool,
     /// How many rows its `LIMIT` still allows.
     left: u64,
     /// Rows that have come before the client has asked for them, and their memory.
-    waiting: (VecDeque<Vec<u8>>, Arc<Room>),
+    pub(super) waiting: (VecDeque<Vec<u8>>, Arc<Room>),
     /// Its command tag, up to the number.
-    verb: String,
+    pub(super) verb: String,
     /// That number, unless it is how many rows the client has got last.
-    number: Number,
+    pub(super) number: Number,
     /// Whether a cell's `COPY` has given its header.
     has_header: bool,
+    pub(super) unproven: Option<Box<Unproven>>,
 }
 
 #[derive(Clone, Copy)]
-enum Number {
+pub(super) enum Number {
     OfRows,
     Is(u64),
     None,
@@ -70,6 +72,7 @@ impl Spread {
             verb: "EXPLAIN".to_owned(),
             number: Number::None,
             has_header: false,
+            unproven: None,
         }
     }
 }
@@ -105,6 +108,10 @@ impl Branches<'_> {
                     self.answer(cell, Keep::Nothing).await?;
                 }
                 run.room.clear();
+                if run.plan.is_unproven && places.seen.len() > 1 {
+                    let (across, seen) = (run.across.clone(), places.seen.clone());
+                    spread.unproven = Some(Box::new(Unproven { across, seen }));
+                }
             }
             Ending::Statement | Ending::Rows(Limit::None) | Ending::Copy(_) => {}
         }
@@ -134,7 +141,7 @@ impl Branches<'_> {
     /// Gives the client so many rows, or all.
     pub(super) async fn rows(&mut self, spread: &mut Spread, limit: Option<u64>) -> Result<Outcome, Failure> {
         if spread.ending == Ending::Write && !spread.cells.is_empty() {
-            self.write(spread).await?;
+            Box::pin(self.write(spread)).await?;
         }
         let (wanted, mut count) = (
             limit
@@ -165,36 +172,6 @@ impl Branches<'_> {
         Ok(Outcome::Answered(
             (count < wanted).then(|| spread.verb.clone() + &number),
         ))
-    }
-
-    /// One cell after the other, so that two such writes do not wait for each other in a circle. No row is shown before all have
-    /// succeeded.
-    async fn write(&mut self, spread: &mut Spread) -> Result<(), Failure> {
-        let (mut count, mut verb) = (0, String::new());
-        while let Some(cell) = spread.cells.pop_front() {
-            let mut binding = self.binding(cell)?;
-            binding.runs_piece(&spread.verdict, true);
-            binding.execute_aside(&spread.portal, None);
-            let answer = self.answer(cell, Keep::Messages(Arc::clone(&spread.waiting.1))).await?;
-            for message in Response::all(&answer.messages) {
-                if message.tag == FromServer::RowDescription {
-                    self.session.relay.hear_columns(message);
-                } else if message.tag == FromServer::DataRow {
-                    spread.waiting.0.push_back(self.session.relay.translated(message));
-                } else if message.tag == FromServer::CommandComplete {
-                    verb = String::from_utf8_lossy(text(message.body).0).into_owned();
-                }
-            }
-            count += answer.count;
-        }
-        verb.trim_end_matches(|it: char| it.is_ascii_digit())
-            .clone_into(&mut spread.verb);
-        spread.number = if spread.waiting.0.is_empty() {
-            Number::Is(count)
-        } else {
-            Number::OfRows
-        };
-        Ok(())
     }
 
     /// Returns how many rows it has passed on. Where all are wanted, all cells begin at once, and wait until they are read.

@@ -1,0 +1,260 @@
+//! What a statement of several cells reads while others commit, which locks it takes first, and where its limits are.
+
+use futures_util::future::join_all;
+use synapse_shard_relay::wire::put;
+
+use super::{bank, start_cells};
+use crate::cluster::{Cluster, Server};
+use crate::has;
+use crate::raw::Raw;
+
+const SCHEMA: &str = "CREATE TABLE copies (k int PRIMARY KEY, balance int); CREATE TABLE rates (id int PRIMARY KEY, rate int);
+    CREATE TABLE codes (k text PRIMARY KEY, code char(5)); CREATE TABLE tasks (id bigserial PRIMARY KEY, k int NOT NULL);
+    SELECT synapse.shard_table(it::regclass, 'k') FROM unnest('{copies, codes, tasks}'::text[]) AS it;
+    SELECT synapse.reference_table('rates')";
+const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event_type = 'Lock'";
+
+async fn open() -> Cluster {
+    let cluster = start_cells(
+        &[Server::Own],
+        &[Server::Eighteen],
+        "failover-after = '1m', gather-limit = '128kB'",
+    )
+    .await;
+    bank::open(&cluster, &["n1", "b1"]).await;
+    let mut client = cluster.client("n1").await;
+    client.value(SCHEMA).await;
+    client.value("INSERT INTO copies SELECT k, 0 FROM accounts").await;
+    cluster
+}
+
+impl Cluster {
+    /// Waits until so many sessions of the application wait for a lock, in both cells together.
+    async fn until_locked_out(&self, count: i64) {
+        let look =
+            async || (self.number("n1", WAITING).await + self.number("b1", WAITING).await == count).then_some(());
+        self.until(&format!("{count} wait for a lock"), look).await;
+    }
+}
+
+/// A client whose transfer between the cells lacks only its commit.
+async fn open_transfer(cluster: &Cluster, number: u32) -> Raw {
+    let mut client = cluster.client("n1").await;
+    for sql in bank::transfer(number, 1, 2) {
+        client.value(&sql).await;
+    }
+    client
+}
+
+/// The law **one moment**.
+#[tokio::test]
+async fn a_write_sees_a_transfer_in_all_cells_or_in_none() {
+    let cluster = open().await;
+    let mut client = cluster.client("n1").await;
+    let sum = "SELECT sum(balance) FROM copies";
+    let writes = [
+        (
+            "UPDATE copies SET balance = a.balance FROM accounts a WHERE a.k = copies.k",
+            "UPDATE 9",
+            sum,
+        ),
+        (
+            "INSERT INTO copies SELECT k, balance FROM accounts ON CONFLICT (k) DO UPDATE SET balance = excluded.balance",
+            "INSERT 0 9",
+            sum,
+        ),
+        (
+            "MERGE INTO copies USING accounts a ON a.k = copies.k WHEN MATCHED THEN UPDATE SET balance = a.balance",
+            "MERGE 9",
+            sum,
+        ),
+        (
+            "UPDATE copies SET balance = (SELECT balance FROM accounts a WHERE a.k = copies.k) RETURNING 1",
+            "(1) UPDATE 9",
+            sum,
+        ),
+        ("DELETE FROM entries", "DELETE", "SELECT count(*) % 2 FROM entries"),
+    ];
+    for (number, (write, tag, zero)) in (1..).zip(writes) {
+        let mut other = open_transfer(&cluster, number).await;
+        other.value("UPDATE copies SET balance = balance").await;
+        other.value("UPDATE entries SET amount = amount").await;
+        let script = [format!("Q {write}"), format!("P {write}|B|E|S")];
+        client.send(&script[number as usize % 2]).await;
+        cluster.until_locked_out(1).await;
+        other.value("COMMIT").await;
+        let answer = client.read("Z").await;
+        assert!(answer.contains(tag), "{write}: {answer} {}", client.error);
+        assert_eq!(client.value(zero).await, "0", "{write}");
+    }
+    no_row_is_deleted_for_what_was_read_before_it_came(&cluster).await;
+    writes_of_all_cells_lose_no_update_and_meet_no_deadlock(&cluster).await;
+    a_write_that_is_too_large_to_gather_fails_if_it_meets_a_commit(&cluster).await;
+}
+
+async fn no_row_is_deleted_for_what_was_read_before_it_came(cluster: &Cluster) {
+    let mut client = cluster.client("n1").await;
+    client.value("DELETE FROM entries").await;
+    for (number, orphans) in [
+        (10, "DELETE FROM entries WHERE transfer NOT IN (SELECT id FROM jobs)"),
+        (11, "DELETE FROM jobs WHERE id NOT IN (SELECT transfer FROM entries)"),
+    ] {
+        client.send(&format!("P {orphans}|B|H")).await;
+        assert_eq!(client.read("2").await, "1 2");
+        let mut other = open_transfer(cluster, number).await;
+        other.value(&format!("INSERT INTO jobs VALUES ({number})")).await;
+        other.value("COMMIT").await;
+        assert_eq!(client.run("E|S").await, "DELETE 0 ZI", "{orphans}");
+    }
+}
+
+async fn writes_of_all_cells_lose_no_update_and_meet_no_deadlock(cluster: &Cluster) {
+    let add = async |_| {
+        let mut client = cluster.client("n1").await;
+        for _ in 0..5 {
+            client.value("UPDATE copies SET balance = balance + 1").await;
+        }
+    };
+    join_all((0..4).map(add)).await;
+    let mut client = cluster.client("n1").await;
+    assert_eq!(client.value("SELECT sum(balance) FROM copies").await, "180");
+}
+
+async fn a_write_that_is_too_large_to_gather_fails_if_it_meets_a_commit(cluster: &Cluster) {
+    let (mut client, mut other) = (cluster.client("n1").await, open_transfer(cluster, 20).await);
+    let write = "UPDATE copies SET balance = length(notes) FROM accounts a WHERE a.k = copies.k";
+    other.value("UPDATE accounts SET notes = repeat('n', 30000)").await;
+    other.value("UPDATE copies SET balance = 0").await;
+    client.send(&format!("Q {write}")).await;
+    cluster.until_locked_out(1).await;
+    other.value("COMMIT").await;
+    assert_eq!(client.read("Z").await, "E40001 ZI");
+    has(&client.error, "REPEATABLE READ");
+    assert_eq!(client.value("SELECT max(balance) FROM copies").await, "0");
+    assert_eq!(client.query(write).await, "UPDATE 9 ZI");
+}
+
+#[tokio::test]
+async fn a_statement_ends_and_so_does_the_transaction_of_a_client_that_has_gone() {
+    let cluster = open().await;
+    let mut client = cluster.client("n1").await;
+    for sql in [
+        "INSERT INTO tasks (k) SELECT i FROM generate_series(1, 4) AS i",
+        "BEGIN",
+        "CREATE TEMP TABLE incoming (a int) ON COMMIT DROP",
+        "INSERT INTO incoming VALUES (1)",
+        "COMMIT",
+    ] {
+        client.value(sql).await;
+    }
+    let mut holder = open_transfer(&cluster, 1).await;
+    for script in [
+        "Q UPDATE accounts SET balance = 5",
+        "P UPDATE accounts SET balance = 5|B|E|S",
+        "Q UPDATE accounts SET balance = 5 WHERE k = 1|Q SELECT 1",
+    ] {
+        let mut leaver = cluster.client("n1").await;
+        leaver.run("P BEGIN|B|E|S|Q UPDATE copies SET balance = 1").await;
+        leaver.send(script).await;
+        cluster.until_locked_out(1).await;
+        drop(leaver);
+        client.value("UPDATE copies SET balance = balance").await;
+        cluster.until_locked_out(0).await;
+    }
+    let mut leaver = cluster.client("n1").await;
+    leaver.value("BEGIN").await;
+    leaver.send("Q UPDATE accounts SET notes = 'sent'|Q COMMIT").await;
+    cluster.until_locked_out(1).await;
+    drop(leaver);
+    holder.value("ROLLBACK").await;
+    cluster
+        .until_value("b1", "SELECT max(notes) FROM accounts", "sent")
+        .await;
+    assert_eq!(client.value("SELECT sum(balance) FROM copies").await, "0");
+}
+
+/// The law **our locks come first**.
+#[tokio::test]
+async fn a_write_of_a_reference_table_waits_for_its_turn_without_a_lock_in_hand() {
+    let cluster = open().await;
+    let (mut client, mut migration) = (cluster.client("n1").await, cluster.client("n1").await);
+    client.run("Pn UPDATE rates SET rate = 2|S").await;
+    let scripts = [
+        ("SELECT", "P UPDATE rates SET rate = 1|B|E|S"),
+        ("SELECT", "Bn|E|S"),
+        ("BEGIN", "Pm DELETE FROM rates WHERE id = 0|DSm|S|Bm|E|S"),
+        (
+            "BEGIN|Q UPDATE copies SET balance = 1 WHERE k = 1",
+            "P UPDATE rates SET rate = 3|B|E|S",
+        ),
+        ("SELECT", "Q INSERT INTO rates SELECT 100 + k FROM accounts"),
+    ];
+    for (number, (before, script)) in (1..).zip(scripts) {
+        cluster.console("n1", "RECONNECT").await;
+        client.run(&format!("Q {before}")).await;
+        migration.value("BEGIN").await;
+        migration
+            .value(&format!("CREATE TABLE step{number} (id int PRIMARY KEY)"))
+            .await;
+        client.send(&format!("{script}|Q COMMIT|Q SELECT 'end'")).await;
+        cluster.until_locked_out(1).await;
+        migration.value(&format!("ALTER TABLE rates ADD c{number} int")).await;
+        migration.value("COMMIT").await;
+        let answer = client.read("DZ").await;
+        assert!(client.error.is_empty(), "{script}: {answer} {}", client.error);
+    }
+}
+
+/// Runs a statement with these parameters as text. A type of 0 is left to the server.
+async fn run_with(client: &mut Raw, sql: &str, of_type: u32, values: &[&str]) -> String {
+    let (mut bytes, count) = (Vec::new(), u16::try_from(values.len()).unwrap().to_be_bytes());
+    let types = of_type.to_be_bytes().repeat(values.len());
+    let value = |it: &&str| [&u32::try_from(it.len()).unwrap().to_be_bytes(), it.as_bytes()].concat();
+    let values = Vec::from_iter(values.iter().flat_map(value));
+    put(&mut bytes, b'P', &[b"\0", sql.as_bytes(), b"\0", &count, &types]);
+    put(&mut bytes, b'B', &[&[0; 4], &count, &values, &[0; 2]]);
+    client.send_bytes(&bytes).await;
+    client.run("E|S").await
+}
+
+#[tokio::test]
+async fn types_limits_and_key_words_are_those_of_the_server() {
+    let cluster = open().await;
+    let mut client = cluster.client("n1").await;
+    let shard = cluster.value("n1", "SELECT synapse.shard_of('a1')").await.unwrap();
+    has(&cluster.shard_move("n1", &shard, "b").await, "exit 0");
+    client.value("INSERT INTO codes VALUES ('a1', 'a1')").await;
+    let sql = "SELECT k FROM codes WHERE code = $1 AND k = $1";
+    assert_eq!(run_with(&mut client, sql, 0, &["a1 "]).await, "1 2 (a1) SELECT 1 ZI");
+    let sql = "SELECT k FROM accounts WHERE balance < $1 AND k = $1 ORDER BY k LIMIT 1 FOR UPDATE";
+    assert_eq!(run_with(&mut client, sql, 0, &["1"]).await, "1 2 (1) SELECT 1 ZI");
+
+    let columns = String::from_iter((1..1600).map(|it| format!(", c{it} \"char\"")));
+    client
+        .value(&format!(
+            "CREATE TABLE wide (k int PRIMARY KEY{columns}); SELECT synapse.shard_table('wide', 'k')"
+        ))
+        .await;
+    client.value("INSERT INTO wide (k) VALUES (1), (2)").await;
+    has(&client.query("SELECT * FROM wide ORDER BY k").await, "SELECT 2");
+    let sql = "SELECT count(*) FROM accounts WHERE balance < $1";
+    has(&run_with(&mut client, sql, 23, &vec!["1"; 65_534]).await, "(9)");
+    has(&run_with(&mut client, sql, 23, &vec!["1"; 65_535]).await, "E0A000");
+    has(&client.error, "Send a list as one array");
+
+    // It is stored in 12 kB. The cell refuses it, before it has built the text.
+    client
+        .value("INSERT INTO tenants (name) VALUES (repeat('x', 1000000))")
+        .await;
+    has(&client.query("SELECT name FROM tenants ORDER BY id").await, "E54000");
+    has(&client.error, "exec_stmt_raise");
+
+    if client.reported["server_version"].starts_with("15") {
+        client.value("ALTER TABLE copies ADD \"system_user\" text").await;
+        has(&client.query("UPDATE copies SET system_user = 'x'").await, "E0A000");
+        has(&client.error, "write \"system_user\"");
+        let function = "CREATE FUNCTION \"json_value\"(int, int) RETURNS bigint LANGUAGE sql RETURN (SELECT count(*) FROM accounts)";
+        client.value(function).await;
+        has(&client.query("SELECT json_value(1, 2)").await, "E0A000");
+    }
+}
