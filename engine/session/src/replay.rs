@@ -12,6 +12,9 @@ use crate::error::{Error, Result};
 use crate::owner::Guise;
 use crate::transaction::Transaction;
 
+/// A statement's code can prepare its own under the name of one of ours, and no rollback undoes that. Ours are not from SQL.
+const DEALLOCATE: &str = "DO $$ DECLARE it text; BEGIN FOR it IN SELECT name FROM pg_prepared_statements WHERE from_sql \
+    LOOP EXECUTE format('DEALLOCATE %I', it); END LOOP; END $$";
 const REPLAY: &str = "SELECT synapse.replay($1, $2, $3, convert_from($4, pg_client_encoding())::jsonb)";
 const REPLAY_ROLES: &str = "SELECT synapse.replay_roles($1, convert_from($2, pg_client_encoding())::jsonb, $3)";
 const REPLAYS_ROLES: &str = "SELECT WHERE to_regproc('synapse.replay_roles') IS NOT NULL";
@@ -91,7 +94,12 @@ impl Transaction<'_> {
             (&change.body, Type::BYTEA),
         ];
         // The statement has no name, so a function cannot have put another one in its place to learn the key.
-        match client.query_typed(REPLAY, &parameters).await.map_err(doing) {
+        let replayed = client.query_typed(REPLAY, &parameters).await.map_err(doing);
+        if replayed.is_err() && !client.is_closed() {
+            let tidy = format!("ROLLBACK; {DEALLOCATE}");
+            client.batch_execute(&tidy).await.map_err(doing)?;
+        }
+        match replayed {
             Ok(_) => {}
             Err(Error::Refused { refusal, .. }) if !refusal.is_fatal() && refusal.remedy() != Remedy::Smaller => {
                 let summary = change.summary.clone();
@@ -100,7 +108,7 @@ impl Transaction<'_> {
             Err(error) => return Err(error),
         }
         // What its functions have left in the session would run with the daemon's rights.
-        let tidy = format!("RESET ALL; {own} CLOSE ALL; DISCARD TEMP");
+        let tidy = format!("RESET ALL; {own} CLOSE ALL; DISCARD TEMP; {DEALLOCATE}");
         client.batch_execute(&tidy).await.map_err(doing)?;
         self.leave();
         Ok(())
