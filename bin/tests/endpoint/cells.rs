@@ -69,8 +69,7 @@ impl Cluster {
         if let Err(error) = self.sandbox_mut().add_to(cell, node, &server, &|_| {}).await {
             panic!("{node} is not added: {error}\n{}", self.report().await);
         }
-        let role = "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app";
-        self.sql_alone(node, role).await;
+        self.sql_alone(node, crate::APP).await;
     }
 
     /// Gives the cell of this node the table `t`, which `main` has, and adds it. It gets no share of the shards.

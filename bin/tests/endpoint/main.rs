@@ -48,6 +48,9 @@ use cluster::{Cluster, Programs, Server};
 use raw::Raw;
 
 const THREE: [Server; 3] = [Server::Own, Server::Eighteen, Server::Major("14")];
+/// PostgreSQL 14 begins with other rights on `public`.
+const APP: &str =
+    "CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app; INSERT INTO synapse.trusted_owners VALUES ('app')";
 
 /// A cluster with endpoints and a table `t` of the role `app`. Its writer stays, however busy the machine is.
 async fn start(servers: &[Server], keys: &str) -> Cluster {
@@ -66,10 +69,7 @@ async fn start_with(servers: &[Server], keys: &str) -> Cluster {
     };
     let cluster = Cluster::start_with(servers, |_| programs).await;
     cluster.until_mode("replicate").await;
-    // PostgreSQL 14 begins with other rights on `public`.
-    cluster
-        .sql_all("CREATE ROLE app LOGIN; GRANT ALL ON SCHEMA public TO app")
-        .await;
+    cluster.sql_all(APP).await;
     cluster
         .ddl("SET ROLE app; CREATE TABLE t (id bigint PRIMARY KEY, v int)")
         .await;

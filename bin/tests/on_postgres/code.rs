@@ -19,7 +19,7 @@ async fn functions_of_a_table_find_what_its_owner_names_without_a_schema() {
     // From version 17 on the server itself requires qualified names in the functions of an index.
     let cluster = Cluster::start(&[Server::Own, Server::Own]).await;
     cluster
-        .sql_all("CREATE ROLE app LOGIN; ALTER DATABASE app SET search_path = app, public")
+        .sql_all("CREATE ROLE app LOGIN; CREATE ROLE synapse_trusted ROLE app; ALTER DATABASE app SET search_path = app, public")
         .await;
     cluster.ddl(APPLICATION).await;
     cluster
@@ -131,7 +131,9 @@ async fn each_owners_functions_are_found_where_it_looks() {
 #[tokio::test]
 async fn functions_of_a_table_run_as_its_owner_on_every_node() {
     let cluster = Cluster::start(&MIXED).await;
-    cluster.sql_all("CREATE ROLE app").await;
+    cluster
+        .sql_all("CREATE ROLE app; CREATE ROLE synapse_trusted ROLE app")
+        .await;
     cluster
         .ddl(
             "CREATE SCHEMA app AUTHORIZATION app; SET ROLE app; \

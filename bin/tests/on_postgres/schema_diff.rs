@@ -8,7 +8,8 @@ use serde_json::Value;
 use crate::cluster::{Cluster, Server, What};
 
 const SCHEMA: &str = "
-    CREATE ROLE app; CREATE ROLE reader; CREATE SCHEMA shop AUTHORIZATION app; SET ROLE app; SET search_path = shop;
+    CREATE ROLE app; INSERT INTO synapse.trusted_owners VALUES ('app');
+    CREATE ROLE reader; CREATE SCHEMA shop AUTHORIZATION app; SET ROLE app; SET search_path = shop;
     CREATE TYPE mood AS ENUM ('good'); CREATE TYPE pair AS (a int, b int); CREATE DOMAIN cents AS int NOT NULL CHECK (VALUE >= 0);
     CREATE FUNCTION fine(int) RETURNS bool IMMUTABLE LANGUAGE plpgsql AS E'BEGIN\\nRETURN $1 > 0;\\nEND';
     REVOKE EXECUTE ON FUNCTION fine FROM PUBLIC;

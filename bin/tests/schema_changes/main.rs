@@ -20,6 +20,7 @@ mod rights;
 mod shards;
 mod statements;
 mod tools;
+mod trust;
 mod versions;
 mod views;
 
@@ -29,10 +30,13 @@ use cluster::{Cluster, Server};
 
 const ROLES: &str = "CREATE ROLE app LOGIN; CREATE ROLE reader; GRANT CREATE ON DATABASE app TO app";
 
-/// A new cluster with nothing configured, and a role `app` that may create things.
+/// A new cluster with nothing configured, and a trusted role `app` that may create things.
 async fn start(servers: &[Server]) -> Cluster {
     let cluster = Cluster::start(servers).await;
     cluster.sql_all(ROLES).await;
+    cluster
+        .sql_all("INSERT INTO synapse.trusted_owners VALUES ('app')")
+        .await;
     // PostgreSQL 14 begins with another `public`.
     let public = "ALTER SCHEMA public OWNER TO app; REVOKE CREATE ON SCHEMA public FROM PUBLIC";
     cluster.sql("n1", public).await;

@@ -69,6 +69,8 @@ async fn dumps_are_equal(cluster: &Cluster) {
 #[tokio::test]
 async fn four_tools_migrate_one_node_of_three() {
     let cluster = start(&[Server::Own; 3]).await;
+    // Ordinary migrations need no trust.
+    cluster.sql_all("DELETE FROM synapse.trusted_owners").await;
     for tool in &TOOLS {
         tool.migrate(&cluster, "n1").await;
         cluster.settle().await;

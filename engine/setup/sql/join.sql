@@ -94,7 +94,7 @@ DECLARE
     s synapse.join_steps;
 BEGIN
     FOR s IN SELECT * FROM synapse.join_steps WHERE stage = p_stage AND statement IS NOT NULL ORDER BY id LIMIT 25 FOR UPDATE LOOP
-        PERFORM synapse.run_as(coalesce(s.role, current_user), s.settings, s.statement);
+        PERFORM synapse.run_as(coalesce(s.role, current_user), s.settings || '{"synapse.ddl_trusted": "on"}', s.statement);
         DELETE FROM synapse.join_steps WHERE id = s.id;
     END LOOP;
     RETURN (SELECT count(*) FROM synapse.join_steps WHERE stage = p_stage);

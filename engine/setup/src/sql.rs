@@ -98,7 +98,7 @@ const FACTS: &str = include_str!("../sql/facts.sql");
 /// A pattern for the names that PostgreSQL prints with quotes only since 16 or 17.
 const NEW_KEYWORD: &str = r#""(json(_(array|arrayagg|exists|object|objectagg|query|scalar|serialize|table|value))?|merge_action|system_user)""#;
 /// Tables and functions for schema changes that travel.
-const DDL: [&str; 22] = [
+const DDL: [&str; 23] = [
     include_str!("../sql/ddl/state.sql"),
     include_str!("../sql/ddl/scan.sql"),
     include_str!("../sql/ddl/source.sql"),
@@ -115,6 +115,7 @@ const DDL: [&str; 22] = [
     include_str!("../sql/ddl/history.sql"),
     include_str!("../sql/ddl/audit.sql"),
     include_str!("../sql/ddl/presets.sql"),
+    include_str!("../sql/ddl/trust.sql"),
     // In an upgrade its event triggers fire for the rest of this script, so all that they call comes before it.
     include_str!("../sql/ddl/capture.sql"),
     include_str!("../sql/ddl/fence.sql"),

@@ -13,7 +13,9 @@ async fn the_documented_role_writes_truncates_and_sees_what_others_own() {
         Some("synapse"),
         "the daemon is no superuser in these tests"
     );
-    cluster.sql_all("CREATE ROLE app LOGIN").await;
+    cluster
+        .sql_all("CREATE ROLE app LOGIN; CREATE ROLE synapse_trusted ROLE app")
+        .await;
     cluster
         .ddl(
             "GRANT CREATE ON SCHEMA public TO app; SET ROLE app; \

@@ -5,7 +5,12 @@
 CREATE OR REPLACE FUNCTION synapse.note_caller() RETURNS event_trigger
 LANGUAGE plpgsql
 AS $$
+DECLARE
+    v_refusal pg_catalog.text := synapse.require_trust(current_user, tg_event, tg_tag);
 BEGIN
+    IF v_refusal IS NOT NULL THEN
+        RAISE insufficient_privilege USING MESSAGE = v_refusal, HINT = synapse.how_to_trust(current_user);
+    END IF;
     IF tg_event OPERATOR(pg_catalog.=) 'ddl_command_end' AND tg_tag OPERATOR(pg_catalog.~) '^(CREATE|REFRESH) MATERIALIZED VIEW$' THEN
         PERFORM synapse.note_contents();
     END IF;
@@ -231,7 +236,7 @@ BEGIN
         PERFORM synapse.refuse_ddl('it uses a temporary object, which the other nodes do not have', 'Make that object an ordinary one, and drop it afterwards.');
     END IF;
     PERFORM synapse.refuse_nested();
-    v_body := jsonb_set(v_body, '{settings}', v_body -> 'settings' || synapse.own_settings(s, v_table));
+    v_body := jsonb_set(v_body, '{settings}', synapse.with_trust(v_body -> 'settings' || synapse.own_settings(s, v_table), (v_body ->> 'role')::name));
     IF p_tag IN ('CREATE MATERIALIZED VIEW', 'REFRESH MATERIALIZED VIEW') THEN
         v_body := v_body || jsonb_build_object('view', v_table::regclass, 'contents', synapse.noted('contents', NULL));
     END IF;

@@ -1,6 +1,6 @@
 -- Runs the statements of peers, each as the role that ran it there.
 --
--- Functions of applications can reach the daemon's role (decision 18). So these functions also ask for a key that only the daemon has.
+-- Functions of trusted roles can reach the daemon's role (decision 18). So these functions also ask for a key that only the daemon has.
 
 CREATE OR REPLACE FUNCTION synapse.accepts_key(p_key bytea) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -34,16 +34,21 @@ SET enable_seqscan = on SET enable_hashjoin = on SET enable_mergejoin = on SET e
 SET plan_cache_mode = auto SET lc_numeric = 'C' SET lc_time = 'C' SET timezone_abbreviations = 'Default' SET xmlbinary = base64
 SET quote_all_identifiers = off
 AS $$
+DECLARE
+    v_trusted text := synapse.secret_setting('trusted');
+    v_outer   text := current_setting(v_trusted, true);
 BEGIN
     -- Its owner must not be able to drop plpgsql with it (dump.sql).
     DELETE FROM pg_depend WHERE (classid, objid, deptype) = ('pg_proc'::regclass, to_regprocedure('synapse.running()'), 'e');
     EXECUTE format('CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS %L; '
                    'REVOKE ALL ON FUNCTION synapse.running() FROM PUBLIC; ALTER FUNCTION synapse.running() OWNER TO %I',
                    format('BEGIN PERFORM synapse.take_settings(%L); EXECUTE %L; END', p_settings, p_text), p_role);
+    -- See trust.sql.
+    PERFORM set_config(v_trusted, concat(p_settings ->> 'synapse.ddl_trusted'), true);
     EXECUTE 'SELECT synapse.running()';
     -- The statement may have left any path.
     SET LOCAL search_path = pg_catalog, pg_temp;
-    PERFORM synapse.end_running();
+    PERFORM set_config(v_trusted, concat(v_outer), true), synapse.end_running();
 END $$;
 
 -- The function is emptied, not dropped: a session keeps each one that it has compiled, and a transaction the lock of each that it drops.

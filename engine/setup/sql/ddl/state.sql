@@ -130,6 +130,15 @@ CREATE OR REPLACE FUNCTION synapse.note(p_name text, p_value text) RETURNS text
 LANGUAGE sql
 AS $$ SELECT set_config('synapse.ddl_' || p_name, coalesce(p_value, ''), true) $$;
 
+-- The name of a setting that no session can forge. Any role can change a custom setting, but none can list them.
+CREATE SEQUENCE IF NOT EXISTS synapse.secret;
+DO $$ BEGIN
+    PERFORM pg_catalog.setval('synapse.secret', pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0) & 9223372036854775807)
+      WHERE pg_catalog.pg_sequence_last_value('synapse.secret') IS NULL;
+END $$;
+CREATE OR REPLACE FUNCTION synapse.secret_setting(name text) RETURNS text
+LANGUAGE sql RETURN pg_catalog.textcat(pg_catalog.textcat('synapse.', name), pg_catalog.to_hex(pg_catalog.pg_sequence_last_value('synapse.secret')));
+
 -- The server adds a line of CONTEXT for each function and statement that an error passes. So the functions that a user's statement
 -- enters catch a refusal and raise it again. Their own line stays: PL/pgSQL cannot leave it out.
 CREATE OR REPLACE FUNCTION synapse.refuse_ddl(p_why text, p_hint text, p_code text DEFAULT '0A000') RETURNS void

@@ -32,15 +32,9 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.hashtextextended(key COL
 CREATE OR REPLACE FUNCTION synapse.shard_of(key uuid) RETURNS integer
 LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.uuid_hash_extended(key, 1::bigint) & 255)::integer;
 
--- The setting that has a 1 for each shard that the transaction may write. Any role can change a custom setting, but none can list
--- them. So its name has a secret.
-CREATE SEQUENCE IF NOT EXISTS synapse.secret;
-DO $$ BEGIN
-    PERFORM pg_catalog.setval('synapse.secret', pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0) & 9223372036854775807)
-      WHERE pg_catalog.pg_sequence_last_value('synapse.secret') IS NULL;
-END $$;
+-- The setting that has a 1 for each shard that the transaction may write.
 CREATE OR REPLACE FUNCTION synapse.writable_setting() RETURNS text
-LANGUAGE sql RETURN pg_catalog.textcat('synapse.writable_', pg_catalog.to_hex(pg_catalog.pg_sequence_last_value('synapse.secret')));
+LANGUAGE sql RETURN synapse.secret_setting('writable');
 
 -- A transaction holds a shared advisory lock of class 1400456220 for each shard that it writes. So that the server's lock table
 -- does not fill, lock 256 stands for all shards after the first 16.

@@ -63,8 +63,12 @@ async fn a_role_that_is_no_superuser_goes_on_with_what_is_there_until_an_adminis
 async fn a_superuser_brings_it_up_to_date_and_sequences_get_their_own_step_back() {
     for server in Server::each(FIT) {
         let (mut admin, _daemon) = of_0_1_0(&server).await;
+        let owner = "CREATE ROLE earlier; CREATE ROLE later; CREATE SCHEMA own AUTHORIZATION earlier";
+        admin.batch_execute(owner).await.unwrap();
         let installed = install(&mut admin, &wanted()).await.unwrap();
         assert!(!installed.outdated);
+        let trusted = "SELECT synapse.is_trusted('earlier') AND NOT synapse.is_trusted('later')";
+        assert!(value::<bool>(&admin, trusted).await);
         let step = "SELECT increment_by FROM pg_sequences WHERE sequencename = 't_id_seq'";
         assert_eq!(value::<i64>(&admin, step).await, 1);
         admin.batch_execute("INSERT INTO t (a) VALUES ('z')").await.unwrap();
