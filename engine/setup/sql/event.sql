@@ -57,7 +57,8 @@ BEGIN
             END IF;
             IF tg_tag = 'ALTER TABLE' AND EXISTS (
                 SELECT FROM pg_event_trigger_ddl_commands() d JOIN pg_trigger t ON t.tgrelid = d.objid
-                 WHERE d.classid = 'pg_class'::regclass AND t.tgenabled IN ('A', 'R') AND NOT t.tgisinternal AND t.tgname !~ '^synapse_fence')
+                 WHERE d.classid = 'pg_class'::regclass AND t.tgenabled IN ('A', 'R') AND NOT t.tgisinternal
+                   AND (SELECT pronamespace FROM pg_proc WHERE oid = t.tgfoid) <> 'synapse'::regnamespace)
             THEN
                 RAISE WARNING 'synapse: this table has triggers that fire on rows of other nodes too: what they write then stays on the node where they fire, and nodes differ'
                     USING HINT = 'Leave triggers that write as they are made: ENABLE TRIGGER, not ENABLE ALWAYS or ENABLE REPLICA.';
