@@ -32,8 +32,8 @@ impl Shape {
         let written = table.columns.iter().filter(|column| column.generated == Generated::No);
         let columns: Vec<Column> = written.cloned().collect();
         let keys = table.key().map_or(&[][..], |key| &key.columns);
-        let sql =
-            "SELECT pg_get_expr(conbin, conrelid) FROM pg_constraint WHERE conrelid = $1::int8::oid AND contype = 'c'";
+        let sql = "SELECT pg_get_expr(conbin, conrelid) FROM pg_constraint k WHERE conrelid = $1::int8::oid AND contype = 'c' \
+            AND (to_jsonb(k) -> 'conenforced') IS DISTINCT FROM 'false'";
         let checks = transaction.query(sql, &[&i64::from(table.oid.0)]).await?;
         Ok(Shape {
             relation: format!("{}.{}", quoted(&table.schema), quoted(&table.name)),
