@@ -260,6 +260,32 @@ fn the_arrays_of_the_cells_become_one() {
     assert_eq!(gathered.get(column), b"{1,NULL,\"}\",3}");
 }
 
+/// The law **one moment**.
+#[test]
+fn a_write_with_parts_reads_only_the_rows_of_its_target_that_a_part_has_found() {
+    let more = [
+        "DELETE FROM e",
+        "DELETE FROM ONLY e x USING a JOIN r ON g = n WHERE x.k = a.k AND random() < m RETURNING (SELECT max(g) FROM r)",
+        "UPDATE a SET n = (SELECT m FROM e WHERE e.k = a.k) RETURNING k",
+        "WITH x AS (SELECT id FROM e LIMIT 2) UPDATE u SET y = 1 FROM x WHERE id = owner",
+        "DELETE FROM u WHERE owner IN (SELECT k FROM a ORDER BY random() LIMIT 1)",
+    ];
+    let all = ROUTES.iter().map(|it| it.0).chain(more);
+    for sql in all.filter(|it| plan(it, Depth::Best).unwrap().is_write) {
+        let (facts, tables) = (facts(sql).unwrap(), Tables::default());
+        let plan = Plan::of(sql, &facts, &tables, Depth::Best, Spreads::Queries, Reading::Gathered);
+        let plan = plan.unwrap_or_else(|why| panic!("{sql}: {why:?}"));
+        let texts = [&plan.rest, &plan.parts.last().unwrap().sql].map(crate::sql::Sql::outline);
+        for text in &texts[..if sql.starts_with("INSERT") { 1 } else { 2 }] {
+            let tree = parse(text).unwrap_or_else(|_| panic!("{text}"));
+            let is_table = |it: &_| matches!(it, pg_raw_parse::Node::RangeVar(it) if it.relname().map(relation).is_some_and(|it| it.is_object()));
+            let all = nodes(inner(tree.stmts().next().unwrap()), |_| true);
+            assert_eq!(all.filter(is_table).count(), 1, "{text}");
+        }
+        assert!(!texts[1].contains("random"), "{}", texts[1]);
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 3_000, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
