@@ -1,7 +1,11 @@
 //! Text for people: aligned columns, and sizes and times that are easy to read.
 
+use crate::printable;
+
 /// Rows of cells, each column as wide as its widest cell. The first row is the heading.
 pub fn aligned(rows: &[Vec<String>]) -> String {
+    let shown = |row: &Vec<String>| Vec::from_iter(row.iter().map(|cell| printable(cell)));
+    let rows = Vec::from_iter(rows.iter().map(shown));
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |at: usize| {
         rows.iter()

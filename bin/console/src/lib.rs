@@ -12,10 +12,12 @@ mod failure;
 pub mod logging;
 mod manuals;
 mod output;
+mod printable;
 mod progress;
 mod reference;
 
 pub use failure::explain;
 pub use manuals::parse;
 pub use output::{Output, narrate};
+pub use printable::printable;
 pub use progress::Progress;

@@ -14,7 +14,7 @@ use synapse_engine_audit::{Entry, Verdict};
 
 use crate::api::{Reach, escaped};
 use crate::exit::{Exit, Failure};
-use crate::printable::printable;
+use synapse_bin_console::printable;
 
 /// The daemon gives each node a minute.
 const PATIENCE: Duration = Duration::from_secs(90);

@@ -12,9 +12,9 @@ use serde_json::json;
 
 use crate::api::{PATIENCE, Reach, escaped};
 use crate::exit::Exit;
-use crate::printable::printable;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::printable;
 
 /// Show the conflicts that a node has resolved, and test custom conflict functions
 #[derive(Subcommand)]

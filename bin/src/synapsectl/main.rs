@@ -16,7 +16,6 @@ mod health;
 mod link;
 mod mcp;
 mod node;
-mod printable;
 mod role;
 mod sandbox;
 mod schema;
@@ -56,7 +55,7 @@ struct Arguments {
 async fn main() -> ExitCode {
     let Arguments { output, reach, command } = synapse_bin_console::parse();
     command.run(&reach, output).await.unwrap_or_else(|error| {
-        eprintln!("error: {error:#}");
+        synapse_bin_console::narrate(&format!("error: {error:#}"));
         exit::of(&error)
     })
 }

@@ -11,7 +11,7 @@ use synapse_bin_console::{Output, explain};
 use synapse_engine_provision::{Preset, PresetRole, Roles};
 
 use crate::exit::{Exit, Failure};
-use crate::printable::printable;
+use synapse_bin_console::printable;
 
 const PASSWORD_BYTES_MAX: u64 = 1024;
 

@@ -3,8 +3,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::exit::Exit;
-use crate::printable::printable;
 use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::printable;
 
 /// The result of checking a function for `custom`.
 #[derive(Deserialize)]

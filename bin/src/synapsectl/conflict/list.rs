@@ -2,7 +2,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::LeftOut;
-use crate::printable::printable;
+use synapse_bin_console::printable;
 
 /// Conflicts, the latest first.
 #[derive(Deserialize)]

@@ -1,8 +1,8 @@
 use serde::Deserialize;
 
 use super::LeftOut;
-use crate::printable::printable;
 use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::printable;
 
 /// Numbers of conflicts, in descending order.
 #[derive(Deserialize)]

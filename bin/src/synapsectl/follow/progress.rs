@@ -41,7 +41,10 @@ impl Bar {
     pub(super) fn show(&mut self, progress: &Progress) {
         if self.is_terminal {
             self.shown = true;
-            write(&format!("\r\x1b[2K{}", progress.text()));
+            write(&format!(
+                "\r\x1b[2K{}",
+                synapse_bin_console::printable(&progress.text())
+            ));
         }
     }
 

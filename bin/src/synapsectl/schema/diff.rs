@@ -10,7 +10,7 @@ use synapse_bin_console::columns::{aligned, counted};
 
 use crate::api::{Reach, escaped};
 use crate::exit::Exit;
-use crate::printable::printable;
+use synapse_bin_console::printable;
 
 /// Enough for a hundred thousand tables.
 const PATIENCE: Duration = Duration::from_secs(600);

@@ -9,7 +9,7 @@ use synapse_bin_console::{Output, narrate};
 use synapse_engine_migrate::{Database, Direction, Entry, Error, Migration, Plan, State, Version};
 
 use crate::exit::Exit;
-use crate::printable::printable;
+use synapse_bin_console::printable;
 
 const DIR: &str = "migrations";
 

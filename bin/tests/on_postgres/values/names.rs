@@ -12,6 +12,7 @@ const TABLES: &[&str] = &[
     "\"Other Schema\".\"Upper Case\"",
     "\"dotted.schema\".t",
     "other.t",
+    "\"clear\u{1b}[2J\"",
 ];
 
 #[tokio::test]
@@ -36,6 +37,15 @@ async fn names_of_any_kind_are_replicated() {
             UPDATE {table} SET \"user\" = 'v' WHERE \"Id\" = 5")).await;
     }
     cluster.equal(&[]).await;
+    for command in [
+        &["table", "list"][..],
+        &["verify"],
+        &["table", "shard", "clear\u{1b}[2J:none"],
+    ] {
+        let done = cluster.synapsectl("n1", command);
+        let said = String::from_utf8([done.stdout, done.stderr].concat()).unwrap();
+        assert!(said.contains("clear\\u001b[2J") && !said.contains('\u{1b}'), "{said:?}");
+    }
     for table in TABLES {
         assert_eq!(cluster.difference(table).await, None, "{table}");
         assert_eq!(

@@ -1,10 +1,20 @@
 //! Shows stored text safely: it cannot control the terminal or break a line.
 
 /// The text with escapes, as in JSON, for control characters and for characters that change the direction of text.
-pub(crate) fn printable(text: &str) -> String {
+#[must_use]
+pub fn printable(text: &str) -> String {
+    escaped(text, &[])
+}
+
+/// The same for a text that has lines and tabs of its own. All that is printed for people passes here.
+pub(crate) fn printable_lines(text: &str) -> String {
+    escaped(text, &['\n', '\t'])
+}
+
+fn escaped(text: &str, kept: &[char]) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        if c.is_control() || is_invisible(c) {
+        if (c.is_control() || is_invisible(c)) && !kept.contains(&c) {
             let mut units = [0; 2];
             for unit in c.encode_utf16(&mut units) {
                 shown += &format!("\\u{unit:04x}");
