@@ -81,13 +81,13 @@ impl Nearest {
     }
 
     fn statement(&self, table: &str, columns: &[Column], suffix: &str) -> Result<(String, Vec<Parameter>), Error> {
-        let is_vector = |it: &Column| it.r#type.split(['.', '(']).any(|word| word == "vector");
-        if !columns.iter().any(|it| it.name == self.column && is_vector(it)) {
+        let found = columns.iter().find(|it| it.name == self.column);
+        let Some(schema) = found.and_then(|it| schema_of_vector(&it.r#type)) else {
             return Err(Error::Refused(format!(
                 "{table} has no column {} of the type vector; hint: see `describe_table`, and use `query` for other types",
                 self.column
             )));
-        }
+        };
         let mut vector = BytesMut::new();
         let encoded = pgvector::Vector::from(self.vector.clone()).to_sql(&Type::UNKNOWN, &mut vector);
         encoded.map_err(|_| Error::Refused("the vector has too many dimensions".to_owned()))?;
@@ -114,10 +114,21 @@ impl Nearest {
             Distance::NegativeInnerProduct => "<#>",
             Distance::L1 => "<+>",
         };
+        let operator = match schema {
+            "" => operator.to_owned(),
+            _ => format!("OPERATOR({schema}{operator})"),
+        };
         let (list, conditions, limit) = (list.concat(), conditions.join(" AND "), self.limit);
         let sql = format!(
             "SELECT {list}{column} {operator} $1 AS distance FROM {table} WHERE {conditions} ORDER BY ({column} {operator} $1){suffix} LIMIT {limit}"
         );
         Ok((sql, values))
     }
+}
+
+/// What precedes the name of pgvector's type: its schema and a dot, unless that is in the search path. Its operators are there too.
+fn schema_of_vector(type_sql: &str) -> Option<&str> {
+    let bare = type_sql.strip_suffix(')').and_then(|it| it.rsplit_once('('));
+    let schema = bare.map_or(type_sql, |(name, _)| name).strip_suffix("vector")?;
+    (schema.is_empty() || schema.ends_with('.')).then_some(schema)
 }

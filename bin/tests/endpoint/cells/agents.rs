@@ -14,8 +14,8 @@ use crate::has;
 
 const NODE: &str = "../.servers/mcp/bin/node";
 const TOKEN: &str = "a token of the test";
-const SCHEMA: &str = "CREATE TABLE items (tenant int, id int, embedding vector(2), far bool, PRIMARY KEY (tenant, id)); \
-    CREATE INDEX ON items USING hnsw (embedding vector_l2_ops); \
+const SCHEMA: &str = "CREATE TABLE items (tenant int, id int, embedding outside.vector(2), far bool, PRIMARY KEY (tenant, id)); \
+    CREATE INDEX ON items USING hnsw (embedding outside.vector_l2_ops); \
     SELECT synapse.shard_table('items', 'tenant')";
 const NOTES: &str = "CREATE TABLE notes (tenant int, id serial, body text, PRIMARY KEY (tenant, id)); SELECT synapse.shard_table('notes', 'tenant')";
 
@@ -124,7 +124,10 @@ async fn with_items(archive: &str) -> Cluster {
     cluster.reconfigure("b1", |config| format!("{config}\n{archive}")).await;
     cluster.writer_of(&["b1"]).await;
     for node in ["n1", "b1"] {
-        cluster.sql(node, "CREATE EXTENSION vector").await;
+        // It is in no search path.
+        let extension =
+            "CREATE SCHEMA outside; GRANT USAGE ON SCHEMA outside TO PUBLIC; CREATE EXTENSION vector SCHEMA outside";
+        cluster.sql(node, extension).await;
     }
     cluster.add_cell("b1").await;
     let mut app = cluster.client("n1").await;
