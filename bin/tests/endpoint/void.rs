@@ -241,3 +241,21 @@ async fn a_void_commit_that_has_discarded_a_displaced_row_asks_for_a_resync() {
     cluster.start_again(writer, What::Both).await;
     cluster.until_problem(writer, "synapse.displaced; hint: resync").await;
 }
+
+/// A peer reads its catalogue again only when rows follow a schema change.
+#[tokio::test]
+async fn a_void_commit_is_undone_in_a_table_that_came_with_its_rows() {
+    let mut cluster = start_with(&THREE, KEYS).await;
+    let nodes @ [writer, a, b] = &cluster.by_role().await;
+    let table = "SET ROLE app; CREATE TABLE w (id int PRIMARY KEY, v float8); INSERT INTO w VALUES (1, -1)";
+    cluster.sql(writer, table).await;
+    // No retry gives the same answer, so the next writer commits nothing.
+    let update = "BEGIN; UPDATE w SET v = random() RETURNING v; COMMIT";
+    let answer = lose(&mut cluster, nodes, &[update]).await[0].read("Z").await;
+    assert!(answer.starts_with('E'), "{answer}");
+    cluster.start_again(writer, What::Both).await;
+    cluster.resume_all().await;
+    for node in [writer, a, b] {
+        cluster.until_value(node, "SELECT v FROM w", "-1").await;
+    }
+}

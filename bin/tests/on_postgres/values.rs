@@ -1,5 +1,6 @@
 //! Every kind of value, key and table.
 
+mod domains;
 mod encodings;
 mod fields;
 mod keys;

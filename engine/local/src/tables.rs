@@ -8,7 +8,7 @@ use synapse_engine_change::Relation;
 use synapse_engine_identity::{ColumnId, TableId};
 use synapse_engine_plan::{Constrained, KeyClass, Owner, Table, TableColumn, Tables};
 use synapse_engine_setup::{
-    Catalog, Fingerprint, FormerNames, Generated, IdentityColumn, Key, Pattern, ReplicaIdentity,
+    Catalog, Fingerprint, FormerNames, Generated, IdentityColumn, Key, Pattern, ReplicaIdentity, TypeKind,
 };
 use synapse_wal_types::PgTimestamp;
 use tokio_postgres::Client;
@@ -16,6 +16,9 @@ use tokio_postgres::Client;
 use crate::error::Error;
 use crate::shared::Shared;
 use crate::sql;
+
+/// `FirstNormalObjectId` in `transam.h`.
+const FIRST_USER_OID: u32 = 16_384;
 
 /// Numbers for tables and columns. A number is given once and kept as long as the process lives, even if the catalogue
 /// changes.
@@ -165,6 +168,13 @@ impl TableCatalog {
         self.tables.get(&(schema.to_owned(), name.to_owned()))
     }
 
+    /// Whether there is such a table, with these columns.
+    pub fn has<'c>(&self, schema: &str, name: &str, columns: impl IntoIterator<Item = &'c String>) -> bool {
+        self.catalog
+            .find(schema, name)
+            .is_some_and(|table| columns.into_iter().all(|it| table.column(it).is_some()))
+    }
+
     /// Tables with that name, given with or without a schema.
     pub fn named(&self, name: &str) -> Vec<&Arc<Table>> {
         let full = |table: &Table| {
@@ -199,6 +209,15 @@ pub fn refresh<'a>(shared: &'a Shared, client: &'a mut Client) -> BoxFuture<'a, 
     })
 }
 
+/// The tables, for a request that `fits` some of them. They are read again unless it does: what was read last may be older than a
+/// schema change, because the applier reads again only when further rows come.
+pub async fn fitting(shared: &Shared, fits: impl Fn(&TableCatalog) -> bool) -> Result<Arc<TableCatalog>, Error> {
+    if !fits(&shared.directory()) {
+        refresh(shared, &mut sql::connect(shared, "tables").await?).await?;
+    }
+    Ok(shared.directory())
+}
+
 /// The configured exclusions.
 pub fn exclusions(shared: &Shared) -> Vec<Pattern> {
     let patterns = shared.config.replication.exclude.iter();
@@ -230,6 +249,7 @@ pub fn from_relation(relation: &Relation, numbers: &Mutex<TableIds>) -> Table {
         TableColumn {
             name: name.clone(),
             type_sql: "text".to_owned(),
+            base_type_sql: None,
             class: found.map_or(KeyClass::Exact, |c| KeyClass::of_builtin(c.type_oid)),
             identity_always: false,
             writable: found.is_some(),
@@ -320,11 +340,23 @@ fn column_of(table: &synapse_engine_setup::Table, name: &str, former: &FormerNam
     TableColumn {
         name: name.to_owned(),
         type_sql: found.map_or_else(|| "text".to_owned(), |c| c.type_name.clone()),
+        base_type_sql: found.and_then(base_type),
         class: found.map_or(KeyClass::Exact, |c| class(&c.base)),
         identity_always: found.is_some_and(|c| c.identity == IdentityColumn::Always),
         writable: found.is_some_and(|c| c.generated == Generated::No),
         dropped: found.is_none(),
         formerly: formerly.cloned().unwrap_or_default(),
+    }
+}
+
+fn base_type(column: &synapse_engine_setup::Column) -> Option<String> {
+    let has_own_parts = match column.base.element_oid {
+        Some(element) => element.0 >= FIRST_USER_OID,
+        None => column.base.oid.0 >= FIRST_USER_OID && !matches!(column.base.kind, TypeKind::Base | TypeKind::Enum),
+    };
+    match column.type_kind == TypeKind::Domain {
+        true => Some(column.base.name.clone()),
+        false => has_own_parts.then(|| column.type_name.clone()),
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) fn table(id: u32, name: &str, columns: &[&str]) -> Table {
     let column = |name: &&str| TableColumn {
         name: (*name).to_owned(),
         type_sql: "pg_catalog.text".to_owned(),
+        base_type_sql: None,
         class: KeyClass::Exact,
         identity_always: false,
         writable: true,

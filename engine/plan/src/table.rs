@@ -54,6 +54,9 @@ pub struct TableColumn {
     pub name: String,
     /// Its type as SQL for a cast, schema-qualified.
     pub type_sql: String,
+    /// If the type is a domain, the type below it. If it may have a domain within, the type itself. A stored value may break a
+    /// constraint that a cast would check: one that is `NOT VALID`, or that depends on the time.
+    pub base_type_sql: Option<String>,
     /// How two of its values are compared.
     pub class: KeyClass,
     /// Whether it is GENERATED ALWAYS AS IDENTITY, so that an insert must override it.

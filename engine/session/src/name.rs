@@ -1,7 +1,7 @@
 //! Names and types as they stand in SQL.
 
 use synapse_engine_identity::ColumnId;
-use synapse_engine_plan::Table;
+use synapse_engine_plan::{Table, TableColumn};
 
 /// A name in double quotes.
 pub(crate) fn quoted(name: &str) -> String {
@@ -22,6 +22,24 @@ pub(crate) fn relation(table: &Table) -> String {
 pub(crate) fn list(table: &Table, columns: &[ColumnId]) -> String {
     let names: Vec<String> = columns.iter().map(|c| quoted(&table.at(*c).name)).collect();
     names.join(", ")
+}
+
+/// The type to which a value's text is cast to be compared. No constraint of a domain is checked for that.
+pub(crate) fn compared_type(column: &TableColumn) -> String {
+    cast_type(column.base_type_sql.as_ref().unwrap_or(&column.type_sql))
+}
+
+/// The assignment of a text to a column of the row `t`. As on the node that has written, a value that stays as it is passes
+/// no constraint of a domain.
+pub(crate) fn assignment(column: &TableColumn, text: &str) -> String {
+    let (name, cast) = (quoted(&column.name), cast_type(&column.type_sql));
+    if column.base_type_sql.is_none() {
+        return format!("{name} = {text}::{cast}");
+    }
+    let stored = format!("CASE WHEN t.{name} IS DISTINCT FROM NULL THEN pg_catalog.format('%s', t.{name}) END");
+    format!(
+        "{name} = CASE WHEN {stored} COLLATE pg_catalog.\"C\" IS NOT DISTINCT FROM {text} THEN t.{name} ELSE {text}::{cast} END"
+    )
 }
 
 /// The type to which a value's text is cast. An explicit cast silently cuts a string to the declared length. Without

@@ -20,7 +20,7 @@ use std::fmt::Write as _;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{KeyClass, Table};
 
-use crate::name::{cast_type, list, quoted, relation};
+use crate::name::{assignment, cast_type, compared_type, list, quoted, relation};
 use crate::shape::Shape;
 
 /// A statement over rows of one table.
@@ -203,6 +203,10 @@ fn value(table: &Table, column: ColumnId, at: usize) -> String {
     format!("u.c{at}::{}", cast_type(&table.at(column).type_sql))
 }
 
+fn compared(table: &Table, column: ColumnId, at: usize) -> String {
+    format!("u.c{at}::{}", compared_type(table.at(column)))
+}
+
 /// The condition that `t` has the key of the sent row. The values of `columns` stand in the sent rows from `first` on.
 pub(crate) fn key_equals(table: &Table, columns: &[ColumnId], shape: &Shape, first: usize) -> String {
     key_equals_of("t", table, columns, shape, first)
@@ -214,7 +218,7 @@ fn key_equals_of(alias: &str, table: &Table, columns: &[ColumnId], shape: &Shape
         let at = columns.iter().position(|c| c == id).map_or(0, |at| at + first);
         let separator = if sql.is_empty() { "" } else { " AND " };
         let column = quoted(&table.at(*id).name);
-        let value = value(table, *id, at);
+        let value = compared(table, *id, at);
         let collate = collation.as_ref().map_or(String::new(), |c| format!(" COLLATE {c}"));
         let _ = write!(sql, "{separator}{alias}.{column} {operator} {value}{collate}");
     }
@@ -226,7 +230,7 @@ fn key_equals_of(alias: &str, table: &Table, columns: &[ColumnId], shape: &Shape
 fn has(table: &Table, columns: &[ColumnId], first: usize) -> String {
     let each = columns.iter().zip(first..).map(|(id, at)| {
         let column = quoted(&table.at(*id).name);
-        format!(" AND t.{column} IS NOT DISTINCT FROM {}", value(table, *id, at))
+        format!(" AND t.{column} IS NOT DISTINCT FROM {}", compared(table, *id, at))
     });
     each.collect()
 }
@@ -241,7 +245,7 @@ fn assignments(table: &Table, columns: &[ColumnId], first: usize, wanted: impl F
         .iter()
         .enumerate()
         .filter(|(_, id)| settable(**id))
-        .map(|(at, id)| format!("{} = {}", quoted(&table.at(*id).name), value(table, *id, at + first)))
+        .map(|(at, id)| assignment(table.at(*id), &format!("u.c{}", at + first)))
         .collect();
     set.join(", ")
 }

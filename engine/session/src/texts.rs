@@ -11,7 +11,7 @@ use tokio_postgres::Client;
 
 use crate::array::Text;
 use crate::error::{Error, Result};
-use crate::name::{cast_type, quoted, relation};
+use crate::name::{cast_type, compared_type, quoted, relation};
 use crate::shape::Shape;
 
 /// A row's values in the columns asked for. `None` is NULL.
@@ -89,7 +89,7 @@ async fn by_key(client: &Client, table: &Table) -> Result<String> {
     let conditions = table.key.iter().enumerate().map(|(at, id)| {
         let (column, collation) = (table.at(*id), shape.collations[at].as_ref());
         let collate = collation.map_or_else(String::new, |name| format!(" COLLATE {name}"));
-        let (name, operator, cast) = (quoted(&column.name), &shape.operators[at], cast_type(&column.type_sql));
+        let (name, operator, cast) = (quoted(&column.name), &shape.operators[at], compared_type(column));
         format!("t.{name}{collate} {operator} ${}::text::{cast}", at + 1)
     });
     let conditions: Vec<String> = conditions.collect();

@@ -42,6 +42,7 @@ fn described(table: Table, migrated: Migrated) -> synapse_engine_plan::Table {
     let column = |(at, name): (usize, &&str)| TableColumn {
         name: (*name).to_owned(),
         type_sql: "pg_catalog.int8".to_owned(),
+        base_type_sql: None,
         class: KeyClass::Exact,
         identity_always: false,
         writable: !migrated.computes(table, at),

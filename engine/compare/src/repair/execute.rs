@@ -22,6 +22,7 @@ use super::{statement, within};
 use crate::verify::collect;
 use crate::verify::compare::Readings;
 use crate::verify::read;
+use crate::verify::read::tables_with;
 
 /// How long the other nodes may take to return their rows, while the rows are locked here.
 const LOOK_MAX: Duration = Duration::from_secs(10);
@@ -38,13 +39,13 @@ type Values = BTreeMap<NodeId, BTreeMap<RowKey, RowValues>>;
 /// the transaction fails, no row is repaired.
 pub fn execute<'a>(shared: &'a Arc<Shared>, wanted: &'a RepairRows) -> BoxFuture<'a, Result<Answer, Error>> {
     Box::pin(async move {
-        let catalog = catalog(shared).await?;
+        let (catalog, directory) = (catalog(shared).await?, tables_with(shared, &wanted.part).await?);
         let mut client = connect(shared).await?;
         let transaction = client.transaction().await?;
         sql::keep_shards(shared, transaction.client()).await?;
         let compared: BTreeMap<&RowKey, &Readings> =
             wanted.rows.iter().map(|(key, readings)| (key, readings)).collect();
-        if let Some(table) = shared.directory().get(&wanted.part.schema, &wanted.part.table) {
+        if let Some(table) = directory.get(&wanted.part.schema, &wanted.part.table) {
             see_names(&transaction, table, Until::Commit).await?;
         }
         let locked = lock(&transaction, wanted, &catalog).await?;

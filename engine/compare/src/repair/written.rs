@@ -15,7 +15,7 @@ use tokio_postgres::Row;
 
 use super::statement;
 use crate::verify::collect::in_requests;
-use crate::verify::read::{Reader, by_column, give, key, key_width, parameters};
+use crate::verify::read::{Reader, by_column, give, key, key_width, parameters, tables_with};
 
 /// The prefix of the daemons' replication origins: `synapse_<node>_<incarnation>`.
 const ORIGIN_PREFIX: &str = "synapse_";
@@ -52,7 +52,7 @@ pub fn written<'a>(
     parts: &'a mpsc::Sender<Answer>,
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
-        let sql = statement::written(part, &shared.directory().catalog);
+        let sql = statement::written(part, &tables_with(shared, part).await?.catalog);
         let columns = by_column(part, keys)?;
         let reader = Reader::connect(shared, part).await?;
         let rows = reader.query(&sql, &parameters(&columns)).await?;

@@ -1,11 +1,14 @@
 //! Reads rows of this node's server for a comparison.
 
+use std::sync::Arc;
+
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, pin_mut};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{Answer, Digest, RowKey, RowValues, TablePart};
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
+use synapse_engine_local::tables::{TableCatalog, fitting};
 use synapse_engine_session::{Until, see_names};
 use tokio::sync::mpsc;
 use tokio_postgres::types::ToSql;
@@ -20,6 +23,11 @@ const JSON_MAX: usize = 8 << 10;
 /// So many digits of a digest tell the values of a few nodes apart.
 const DIGITS_SHOWN: usize = 8;
 
+/// The tables, which were read again unless one has this part.
+pub(crate) async fn tables_with(shared: &Shared, part: &TablePart) -> Result<Arc<TableCatalog>, Error> {
+    fitting(shared, |it| it.has(&part.schema, &part.table, &part.columns)).await
+}
+
 /// A session that reads rows. If the asker goes away before the end, the running statement is cancelled.
 pub(crate) struct Reader {
     client: Client,
@@ -33,7 +41,7 @@ impl Reader {
         client
             .batch_execute("SET row_security = off; SET default_transaction_read_only = on")
             .await?;
-        if let Some(table) = shared.directory().get(&part.schema, &part.table) {
+        if let Some(table) = tables_with(shared, part).await?.get(&part.schema, &part.table) {
             see_names(&client, table, Until::Disconnect).await?;
         }
         let tls = sql::Server::of(&shared.config.postgres.dsn)?.tls;
@@ -115,7 +123,7 @@ pub fn rows<'a>(
     parts: &'a mpsc::Sender<Answer>,
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
-        let sql = statement::rows(part, &shared.directory().catalog);
+        let sql = statement::rows(part, &tables_with(shared, part).await?.catalog);
         let columns = by_column(part, keys)?;
         let reader = Reader::connect(shared, part).await?;
         let rows = reader.query(&sql, &parameters(&columns)).await?;
@@ -133,7 +141,7 @@ pub fn values<'a>(
     parts: &'a mpsc::Sender<Answer>,
 ) -> BoxFuture<'a, Result<(), Error>> {
     Box::pin(async move {
-        let sql = statement::values(part, &shared.directory().catalog);
+        let sql = statement::values(part, &tables_with(shared, part).await?.catalog);
         let columns = by_column(part, keys)?;
         let reader = Reader::connect(shared, part).await?;
         let rows = reader.query(&sql, &parameters(&columns)).await?;

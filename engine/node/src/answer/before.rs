@@ -9,7 +9,7 @@ use synapse_engine_session::{Texts, Until, see_names};
 
 use super::another::is_replaced;
 use super::applied::{missing, now};
-use super::texts::{all_captured, columns_of, own_or_displaced, until_visible, with_key};
+use super::texts::{all_captured, columns_of, own_or_displaced, tables_with, until_visible, with_key};
 
 /// The asker may be this node's own applier, which holds locks that a queued `ALTER TABLE` waits for.
 const LOCK_TIMEOUT: &str = "SET lock_timeout = '2s'";
@@ -23,7 +23,7 @@ pub(super) async fn row(shared: &Shared, wanted: &RowBefore) -> Result<Option<Te
     if rechecks || shared.is_in_doubt() || !missing(shared, &wanted.seen, &applied).is_empty() {
         return Err(Error::TryAgain("it has not caught up".to_owned()));
     }
-    let directory = shared.directory();
+    let directory = tables_with(shared, &wanted.table).await?;
     let (table, columns) = columns_of(&directory, &wanted.table)?;
     let key = with_key(table, &wanted.key);
     let key = key.row();

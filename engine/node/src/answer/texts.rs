@@ -13,7 +13,7 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use synapse_engine_local::state::Join;
 use synapse_engine_local::stream::{NodeKernel, lock};
-use synapse_engine_local::tables::TableCatalog;
+use synapse_engine_local::tables::{TableCatalog, fitting};
 use synapse_engine_plan::{Removal, Row, Table, row_with_key};
 use synapse_engine_session::{Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names};
 use tokio::sync::mpsc;
@@ -44,7 +44,7 @@ pub(super) async fn standing(
     ) {
         return Err(Error::TryAgain("it has not caught up".to_owned()));
     }
-    let directory = shared.directory();
+    let directory = tables_with(shared, shape).await?;
     let (table, columns) = columns_of(&directory, shape)?;
     let client = sql::connect(shared, "values").await?;
     see_names(&client, table, Until::Disconnect).await?;
@@ -71,6 +71,12 @@ pub(super) async fn standing(
         send_standing(shared, &client, (&rows, &wanted.applied), found, parts).await?;
     }
     shared.require_standing(&before.voided).await
+}
+
+/// The tables, which were read again unless one has this shape.
+pub(super) async fn tables_with(shared: &Shared, shape: &TableShape) -> Result<Arc<TableCatalog>, Error> {
+    let fits = |it: &TableCatalog| it.has(&shape.schema, &shape.table, &shape.columns) && columns_of(it, shape).is_ok();
+    fitting(shared, fits).await
 }
 
 /// The local table of this shape, and its columns.
@@ -152,7 +158,9 @@ async fn of_table(
     columns: &[String],
     known: Option<(KeyHash, VersionVector)>,
 ) -> Result<Option<Texts>, Error> {
-    let directory = shared.directory();
+    let has_all = |it: &TableCatalog| it.has(schema, name, key.iter().map(|(column, _)| column).chain(columns));
+    // A node that starts reads its tables anyway.
+    let directory = fitting(shared, |it| has_all(it) || shared.stream.kernel().is_none()).await?;
     let Some(table) = directory.get(schema, name) else {
         return Ok(None);
     };

@@ -28,7 +28,7 @@ pub(crate) async fn check(
     body: Result<Json<Check>, JsonRejection>,
 ) -> Result<Json<Checked>, Failure> {
     let Json(Check { table, function }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (schema, name) = schema_and_name(&api.daemon.shared, &table)?;
+    let (schema, name) = schema_and_name(&api.daemon.shared, &table).await?;
     Ok(Json(trial::check(&api.daemon.shared, &schema, &name, &function).await?))
 }
 

@@ -12,6 +12,7 @@ use synapse_engine_apply::applying::Applying;
 use synapse_engine_apply::conflicts::{self, Class, Filter, KINDS, Page, VERDICTS, policy_named};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
+use synapse_engine_local::tables::fitting;
 use tokio_postgres::error::SqlState;
 
 use super::Api;
@@ -65,7 +66,7 @@ pub(crate) async fn list(
 ) -> Result<Json<List>, Failure> {
     let Query(query) = query.map_err(Failure::usage)?;
     let mut asked = asked(&query, synapse_engine_local::clock::system())?;
-    in_full(&api.daemon.shared, &mut asked.filter)?;
+    in_full(&api.daemon.shared, &mut asked.filter).await?;
     let listed = conflicts::list(&api.daemon.shared, &asked.filter, asked.page).await;
     let listed = listed.map_err(not_read)?;
     Ok(Json(List {
@@ -84,7 +85,7 @@ pub(crate) async fn stats(
         return Err(Failure::usage(format!("{name}: stats counts them all")));
     }
     let mut asked = asked(&query, synapse_engine_local::clock::system())?;
-    in_full(&api.daemon.shared, &mut asked.filter)?;
+    in_full(&api.daemon.shared, &mut asked.filter).await?;
     let groups = conflicts::stats(&api.daemon.shared, &asked.filter).await;
     let groups = groups.map_err(not_read)?;
     Ok(Json(Stats {
@@ -94,18 +95,20 @@ pub(crate) async fn stats(
 }
 
 /// Adds the schema to a table name that was given without one, if only one schema has such a table.
-fn in_full(shared: &Shared, filter: &mut Filter) -> Result<(), Failure> {
+async fn in_full(shared: &Shared, filter: &mut Filter) -> Result<(), Failure> {
     let Some(name) = &mut filter.table else { return Ok(()) };
     // An unknown name is kept, because the log may hold conflicts of a table that was dropped.
-    if let Some((schema, table)) = named(shared, name)? {
+    if let Some((schema, table)) = named(shared, name).await? {
         *name = format!("{schema}.{table}");
     }
     Ok(())
 }
 
 /// Schema and name of the replicated table with this name, which may be given with or without its schema.
-fn named(shared: &Shared, name: &str) -> Result<Option<(String, String)>, Failure> {
-    let directory = shared.directory();
+async fn named(shared: &Shared, name: &str) -> Result<Option<(String, String)>, Failure> {
+    let directory = fitting(shared, |it| !it.named(name).is_empty())
+        .await
+        .map_err(not_read)?;
     match directory.named(name)[..] {
         [] => Ok(None),
         [one] => Ok(Some((one.schema.clone(), one.name.clone()))),
@@ -118,9 +121,11 @@ fn named(shared: &Shared, name: &str) -> Result<Option<(String, String)>, Failur
 }
 
 /// As [`named`]. A table that is not replicated is taken as it is given, by default in the schema `public`.
-pub(super) fn schema_and_name(shared: &Shared, table: &str) -> Result<(String, String), Failure> {
+pub(super) async fn schema_and_name(shared: &Shared, table: &str) -> Result<(String, String), Failure> {
     let (schema, name) = table.split_once('.').unwrap_or(("public", table));
-    Ok(named(shared, table)?.unwrap_or_else(|| (schema.to_owned(), name.to_owned())))
+    Ok(named(shared, table)
+        .await?
+        .unwrap_or_else(|| (schema.to_owned(), name.to_owned())))
 }
 
 fn not_read(error: Error) -> Failure {

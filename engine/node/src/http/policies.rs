@@ -32,7 +32,7 @@ pub(crate) async fn set_policy(
         policy,
         foreign_keys,
     }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let (schema, name) = schema_and_name(&api.daemon.shared, &table)?;
+    let (schema, name) = schema_and_name(&api.daemon.shared, &table).await?;
     let wanted = match (policy, foreign_keys) {
         (Some(policy), None) => PolicyRequest::Policy(policy),
         (None, Some(rule)) => PolicyRequest::ForeignKeys(rule),

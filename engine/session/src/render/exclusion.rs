@@ -10,7 +10,7 @@ use synapse_engine_plan::Table;
 
 use super::rows;
 use crate::constraints::{Constraint, Constraints, Element, Source};
-use crate::name::{cast_type, list, literal, quoted, relation};
+use crate::name::{compared_type, list, literal, quoted, relation};
 
 /// For how many elements nulls get conditions of their own. There are sixteen conditions at most.
 const PARTED_MAX: usize = 4;
@@ -208,7 +208,7 @@ fn row(
         format!(
             "{}::{} AS {}",
             cell(*id, at),
-            cast_type(&column.type_sql),
+            compared_type(column),
             quoted(&column.name)
         )
     });

@@ -3,7 +3,7 @@
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
-use crate::name::{cast_type, quoted, relation};
+use crate::name::{assignment, compared_type, quoted, relation};
 
 /// Deletes one row that equals the parameters, which are those of `old`.
 pub(crate) fn keyless_delete(table: &Table, old: &[ColumnId]) -> String {
@@ -19,13 +19,7 @@ pub(crate) fn keyless_update(table: &Table, old: &[ColumnId], new: &[ColumnId]) 
     let set: Vec<String> = new
         .iter()
         .enumerate()
-        .map(|(at, id)| {
-            format!(
-                "{} = {}",
-                quoted(&table.at(*id).name),
-                value(table, *id, old.len() + at)
-            )
-        })
+        .map(|(at, id)| assignment(table.at(*id), &format!("${}::text", old.len() + at + 1)))
         .collect();
     format!(
         "UPDATE ONLY {} AS t SET {} WHERE t.ctid = ({})",
@@ -58,5 +52,5 @@ fn one_equal(table: &Table, old: &[ColumnId]) -> String {
 }
 
 fn value(table: &Table, column: ColumnId, at: usize) -> String {
-    format!("${}::text::{}", at + 1, cast_type(&table.at(column).type_sql))
+    format!("${}::text::{}", at + 1, compared_type(table.at(column)))
 }

@@ -8,6 +8,7 @@ fn column(name: &str, type_sql: &str, class: KeyClass) -> TableColumn {
     TableColumn {
         name: name.to_owned(),
         type_sql: type_sql.to_owned(),
+        base_type_sql: None,
         class,
         identity_always: name == "always",
         writable: true,

@@ -87,6 +87,7 @@ pub(crate) async fn table(client: &Client, id: u32, schema: &str, name: &str) ->
         table.columns.push(TableColumn {
             name: row.get(0),
             type_sql,
+            base_type_sql: None,
             class,
             identity_always: row.get::<_, String>(3) == "a",
             writable: row.get::<_, String>(4).is_empty(),

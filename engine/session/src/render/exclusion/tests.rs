@@ -9,6 +9,7 @@ fn table(name: &str) -> Table {
     let column = |name: &str, type_sql: &str, writable| TableColumn {
         name: name.to_owned(),
         type_sql: type_sql.to_owned(),
+        base_type_sql: None,
         class: KeyClass::Exact,
         identity_always: false,
         writable,
