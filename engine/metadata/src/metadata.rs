@@ -11,7 +11,7 @@ use openraft::error::{ClientWriteError, RaftError};
 use openraft::storage::RaftLogStorage;
 use openraft::{Config, EmptyNode, Raft, RaftMetrics, Snapshot, SnapshotPolicy};
 use synapse_engine_cluster::{Command, Founding, Reply, State};
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{NodeId, Origin};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -43,6 +43,7 @@ pub struct Metadata {
     machine: Machine,
     peers: Peers,
     proposals: mpsc::Sender<Proposal>,
+    away: watch::Sender<BTreeSet<NodeId>>,
 }
 
 impl fmt::Debug for Metadata {
@@ -103,8 +104,8 @@ impl Metadata {
             .map_err(stopped)?;
         let (proposals, coming) = mpsc::channel(PROPOSALS_MAX);
         tokio::spawn(propose_together(raft.clone(), coming));
-        let state = machine.watch();
-        tokio::spawn(follow_members(raft.clone(), state));
+        let (state, away) = (machine.watch(), watch::Sender::default());
+        tokio::spawn(follow_members(raft.clone(), state, away.subscribe()));
         tokio::spawn(timing.keep_pace(raft.clone()));
         Ok(Arc::new(Metadata {
             me,
@@ -115,6 +116,7 @@ impl Metadata {
             machine,
             peers,
             proposals,
+            away,
         }))
     }
 
@@ -334,6 +336,13 @@ impl Metadata {
         self.raft.runtime_config().elect(may);
     }
 
+    /// These members have not answered for a while. Members that do not vote yet take their votes.
+    pub fn note_away(&self, nodes: BTreeSet<NodeId>) {
+        if *self.away.borrow() != nodes {
+            self.away.send_replace(nodes);
+        }
+    }
+
     /// The leader, if this node knows one.
     #[must_use]
     pub fn leader(&self) -> Option<Origin> {
@@ -409,7 +418,11 @@ async fn propose_together(raft: Raft<Types>, mut coming: mpsc::Receiver<Proposal
 }
 
 /// Makes the Raft group follow the members, while this node leads.
-async fn follow_members(raft: Raft<Types>, mut state: watch::Receiver<Arc<State>>) {
+async fn follow_members(
+    raft: Raft<Types>,
+    mut state: watch::Receiver<Arc<State>>,
+    mut away: watch::Receiver<BTreeSet<NodeId>>,
+) {
     let mut metrics: watch::Receiver<RaftMetrics<Voter, EmptyNode>> = raft.metrics();
     loop {
         let known = Arc::clone(&state.borrow_and_update());
@@ -417,7 +430,8 @@ async fn follow_members(raft: Raft<Types>, mut state: watch::Receiver<Arc<State>
         if seen.running_state.is_err() {
             return;
         }
-        let change = voters::next_change(&known, &seen).filter(|_| seen.current_leader == Some(seen.id));
+        let change = voters::next_change(&known, &seen, &away.borrow_and_update());
+        let change = change.filter(|_| seen.current_leader == Some(seen.id));
         if let Some(change) = change {
             tracing::info!(?change, "changing who agrees on the metadata");
             if let Err(error) = raft.change_membership(change, false).await {
@@ -427,6 +441,7 @@ async fn follow_members(raft: Raft<Types>, mut state: watch::Receiver<Arc<State>
         let changed = tokio::select! {
             changed = state.changed() => changed.is_ok(),
             changed = metrics.changed() => changed.is_ok(),
+            changed = away.changed() => changed.is_ok(),
         };
         if !changed {
             return;

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use openraft::{ChangeMembers, EmptyNode, RaftMetrics};
 use synapse_engine_cluster::State;
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, NodeId};
 
 use crate::types::Voter;
 
-/// More voters make the log slower, and not safer.
-const VOTERS_MAX: usize = 7;
+/// So many members vote, unless there are many cells. More make the log slower, and not safer.
+const VOTERS: usize = 7;
 /// A node may vote once it lacks no more entries than this.
 const BEHIND_MAX: u64 = 100;
 
@@ -18,6 +18,7 @@ const BEHIND_MAX: u64 = 100;
 pub(crate) fn next_change(
     state: &State,
     metrics: &RaftMetrics<Voter, EmptyNode>,
+    away: &BTreeSet<NodeId>,
 ) -> Option<ChangeMembers<Voter, EmptyNode>> {
     if !state.is_founded() {
         return None;
@@ -46,29 +47,41 @@ pub(crate) fn next_change(
     };
     let near = nodes.difference(&voters).filter(is_near).copied().collect();
     let cell_of = |voter: Voter| state.cell_of(voter.0.node).unwrap_or_default();
-    spread(voters, near, metrics.id, cell_of)
+    let seats = seats(members.iter().copied().map(cell_of));
+    spread(voters, near, (metrics.id, seats), cell_of, |it| {
+        away.contains(&it.0.node)
+    })
 }
 
-/// The next step towards as many voters as there may be, and as few in one cell as can be. So the loss of a cell takes few
+/// How many members should vote. Nobody knows their sites, but a cell has its nodes in different ones. So a site has at most
+/// one vote for each cell, and that must be less than half.
+fn seats(cells: impl Iterator<Item = CellName>) -> usize {
+    VOTERS.max(2 * BTreeSet::from_iter(cells).len() + 1)
+}
+
+/// The next step towards so many voters, all of whom answer, and as few in one cell as can be. So the loss of a cell takes few
 /// votes. A new voter comes before an old one goes, and the leader stays.
 fn spread(
     mut voters: BTreeSet<Voter>,
     mut near: BTreeSet<Voter>,
-    leader: Voter,
+    (leader, seats): (Voter, usize),
     cell_of: impl Fn(Voter) -> CellName,
+    is_away: impl Fn(Voter) -> bool,
 ) -> Option<ChangeMembers<Voter, EmptyNode>> {
     let in_cell = |voters: &BTreeSet<Voter>, of: Voter| voters.iter().filter(|it| cell_of(**it) == cell_of(of)).count();
     let others = voters.iter().copied().filter(|voter| *voter != leader);
-    let crowded = others.min_by_key(|voter| Reverse(in_cell(&voters, *voter)));
-    // A majority of eight leaves one of seven. A cluster that was founded with more keeps them: some may be down.
-    if voters.len() == VOTERS_MAX + 1 {
-        return crowded.map(|voter| ChangeMembers::RemoveVoters([voter].into()));
+    let first_to_go = others.min_by_key(|voter| Reverse((is_away(*voter), in_cell(&voters, *voter))));
+    // A majority of eight leaves one of seven. A cluster that has had more keeps them: some may be down.
+    if voters.len() == seats + 1 {
+        return first_to_go.map(|voter| ChangeMembers::RemoveVoters([voter].into()));
     }
-    let most = crowded.map_or(0, |voter| in_cell(&voters, voter));
+    let most = first_to_go.map_or(0, |voter| in_cell(&voters, voter));
     let mut promoted = BTreeSet::new();
+    near.retain(|voter| !is_away(*voter));
     while let Some(next) = near.iter().copied().min_by_key(|voter| in_cell(&voters, *voter)) {
-        let replaces = promoted.is_empty() && voters.len() == VOTERS_MAX && in_cell(&voters, next) + 1 < most;
-        if voters.len() >= VOTERS_MAX && !replaces {
+        let is_better = first_to_go.is_some_and(&is_away) || in_cell(&voters, next) + 1 < most;
+        let replaces = promoted.is_empty() && voters.len() == seats && is_better;
+        if voters.len() >= seats && !replaces {
             break;
         }
         near.remove(&next);
@@ -79,46 +92,4 @@ fn spread(
 }
 
 #[cfg(test)]
-mod tests {
-    use synapse_engine_identity::{Incarnation, Origin};
-
-    use super::*;
-
-    /// A node's cell is the first letter of its name.
-    fn voters_after_joins(nodes: &str) -> String {
-        let cell_of = |voter: Voter| voter.0.node.as_str()[..1].parse::<CellName>().unwrap();
-        let mut nodes = nodes.split(' ').map(|name| {
-            let (node, incarnation) = (name.parse().unwrap(), Incarnation(1));
-            Voter(Origin { node, incarnation })
-        });
-        let leader = nodes.next().unwrap();
-        let (mut all, mut voters) = (BTreeSet::from([leader]), BTreeSet::from([leader]));
-        for node in nodes {
-            all.insert(node);
-            let mut steps = 0;
-            while let Some(change) = spread(voters.clone(), &all - &voters, leader, cell_of) {
-                if let ChangeMembers::AddVoterIds(new) = &change {
-                    voters = &voters | new;
-                } else if let ChangeMembers::RemoveVoters(old) = &change {
-                    voters = &voters - old;
-                }
-                steps += 1;
-                assert!(steps <= 2 && voters.contains(&leader), "{change:?}");
-            }
-        }
-        Vec::from_iter(voters.iter().map(|voter| voter.0.node.as_str())).join(" ")
-    }
-
-    #[test]
-    fn seven_voters_are_spread_over_the_cells() {
-        for (nodes, voters) in [
-            ("a1 a2 a3 a4 a5 a6 a7 a8 a9", "a1 a2 a3 a4 a5 a6 a7"),
-            ("a1 a2 a3 b1 b2 b3", "a1 a2 a3 b1 b2 b3"),
-            ("a1 a2 a3 b1 b2 b3 c1 c2 c3", "a1 a3 b1 b2 b3 c1 c2"),
-            ("a1 a2 a3 a4 a5 a6 a7 b1 b2 b3 b4", "a1 a5 a6 a7 b1 b2 b3"),
-            ("a1 b1 c1 d1 e1 f1 g1 h1 a2", "a1 b1 c1 d1 e1 f1 g1"),
-        ] {
-            assert_eq!(voters_after_joins(nodes), voters, "{nodes}");
-        }
-    }
-}
+mod tests;
