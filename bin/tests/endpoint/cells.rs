@@ -1,6 +1,7 @@
 //! The law **cells are apart**: two cells share the metadata log, and nothing else.
 
 mod agents;
+mod alike;
 mod applications;
 mod away;
 mod balance;
@@ -12,6 +13,7 @@ mod failures;
 mod ids;
 mod migrations;
 mod moves;
+mod past;
 mod points;
 mod queries;
 mod rights;

@@ -68,6 +68,8 @@ async fn a_node_that_joins_has_keys_without_overlaps_and_what_they_displace() {
     cluster.resume_all().await;
     cluster.settle().await;
     add_of(&mut cluster, "n3", Server::Eighteen).await;
+    let warning = "timezone is 'UTC' here and 'Asia/Tokyo' on n1";
+    cluster.until_status("n3", "warnings", warning).await;
     cluster.sql("n3", table).await;
     cluster.until_ready().await;
     assert_eq!(cluster.verify(&["b"]).await["equal"], true);

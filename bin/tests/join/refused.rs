@@ -107,7 +107,7 @@ fn replaced(cluster: &Cluster, node: &str, from: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replacement_that_cannot_begin_leaves_the_node_writable() {
-    let cluster = Cluster::start(&[Server::Own; 2]).await;
+    let mut cluster = Cluster::start(&[Server::Own; 2]).await;
     let tables = "CREATE TABLE a (id int PRIMARY KEY); CREATE TABLE b (id int PRIMARY KEY)";
     cluster.ddl(tables).await;
     cluster.settle().await;
@@ -121,4 +121,21 @@ async fn a_replacement_that_cannot_begin_leaves_the_node_writable() {
     cluster.sql("n2", "INSERT INTO a VALUES (1)").await;
     drop(application);
     cluster.equal(&["a", "b"]).await;
+
+    // Neither a source without its server nor one that is down can give a copy.
+    for (what, status) in [
+        (What::Postgres, "it does not replicate"),
+        (What::Engine, "cannot be reached"),
+    ] {
+        cluster.stop("n1", what).await;
+        if what == What::Postgres {
+            cluster
+                .until_status("n1", "problems", "replication was interrupted")
+                .await;
+        }
+        let said = String::from_utf8(cluster.synapsectl("n2", &arguments).stderr).unwrap();
+        assert!(said.contains("nothing was deleted") && said.contains(status), "{said}");
+    }
+    cluster.sql("n2", "INSERT INTO a VALUES (2)").await;
+    assert_eq!(cluster.number("n2", "SELECT count(*) FROM a").await, 2);
 }

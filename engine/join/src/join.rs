@@ -145,6 +145,9 @@ async fn begin(shared: &Arc<Shared>, membership: &Membership, wanted: Option<Nod
     if waits.is_some() && !shared.members_are_agreed() && !membership.is_begun_elsewhere().await {
         return Ok(waits.map_or(Step::Again, Step::Waits));
     }
+    if !shared.members_are_agreed() {
+        membership.require_locale_of_cell().await?;
+    }
     if let Some(why) = membership.enter().await {
         return Ok(Step::Waits(why));
     }

@@ -8,7 +8,7 @@ use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::{AskError, Error};
 use synapse_engine_local::messages::{self, Answer, Request};
 use synapse_engine_local::shared::Shared;
-use synapse_engine_transport::{Responder, ResponseStream};
+use synapse_engine_transport::{Receiver, Responder, ResponseStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -54,12 +54,20 @@ async fn put(shared: &Arc<Shared>, node: NodeId, request: Request) -> Result<Ask
         });
     }
     let link = shared.peers().get(&node).and_then(|peer| peer.link.clone());
-    let unreachable = |why: String| AskError::Unreachable { node, why };
-    let link = link.ok_or_else(|| unreachable("there is no link to it".to_owned()))?;
-    let stream = link
-        .request(messages::encode(&request))
-        .await
-        .map_err(|error| unreachable(error.to_string()))?;
+    let link = link.ok_or_else(|| AskError::Unreachable {
+        node,
+        why: "there is no link to it".to_owned(),
+    })?;
+    ask_over(&link, node, &request).await
+}
+
+/// Sends a request over a link to `node` that the caller has.
+pub async fn ask_over(link: &Receiver, node: NodeId, request: &Request) -> Result<Asked, AskError> {
+    let stream = link.request(messages::encode(request)).await;
+    let stream = stream.map_err(|error| AskError::Unreachable {
+        node,
+        why: error.to_string(),
+    })?;
     Ok(Asked {
         node,
         way: Way::Link(stream),

@@ -13,6 +13,28 @@ use crate::shared::Shared;
 
 /// The command that copies a node anew. Every message about lasting damage ends with it.
 pub const RESYNC: &str = "synapsectl node join --from PEER --replace-local --confirm";
+/// What is left to a node that has nobody to be copied from.
+const WITHOUT_PEER: &str = "hint: no other node has these rows, so do not delete them. Bring back the server and the data \
+    directory as they last were. Otherwise create a new cluster from this database or from a backup; with several cells, \
+    from a restore point of all cells: synapsectl cell restore";
+
+/// A message for an operator. If it advises a resync and the cell has no other node, it gets another hint.
+pub fn with_fitting_hint(shared: &Shared, message: String) -> String {
+    let advised = message.rsplit_once("hint: ");
+    match advised.filter(|(_, hint)| hint.contains("resync this node") && !may_have_peer(shared)) {
+        Some((what, _)) => [what, WITHOUT_PEER].concat(),
+        None => message,
+    }
+}
+
+/// A daemon that refuses its server has not opened the metadata log. Its journal has a log for each peer.
+fn may_have_peer(shared: &Shared) -> bool {
+    if shared.members_are_agreed() {
+        return shared.members().count() > 1;
+    }
+    let is_new = !shared.state().slot_created && !shared.config.cluster.join.is_empty();
+    is_new || shared.logs.journal.origins().iter().any(|it| it.node != shared.me.node)
+}
 
 /// Where a journal is damaged.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

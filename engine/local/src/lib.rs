@@ -37,6 +37,7 @@ pub mod joining;
 pub mod messages;
 pub mod peer;
 
+pub mod computing;
 pub mod damage;
 pub mod logs;
 pub mod outline;

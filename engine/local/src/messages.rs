@@ -153,6 +153,8 @@ pub enum Request {
     FilledViews,
     /// `synapse.ddl_history` as lines of JSON, in [`Answer::CopyRows`]. Version 0.1.0 does not know this request.
     SchemaHistory,
+    /// Fails with the reason if the node cannot be the source of a resync. Versions before 0.3.0 do not know this request.
+    CanGiveCopy,
 }
 
 /// Some columns of a row as a write has found them, if the node still has these values.

@@ -77,8 +77,8 @@ impl Database {
         })
     }
 
-    /// The name of a locale also says its encoding, in several spellings.
-    fn collation(&self) -> String {
+    /// Its collation in words. The name of a locale also says its encoding, in several spellings.
+    pub fn collation(&self) -> String {
         let bare = |name: &str| match name.split_once('.') {
             // Unlike C, it knows the case of all letters.
             Some(("C", _)) => "C.UTF-8".to_owned(),

@@ -4,7 +4,8 @@
 //! the others go on without a member that nobody has reached for a while, once a journal is nearly full. When it comes back
 //! it is filled again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use synapse_engine_cluster::reconfiguration::may_give_up;
 use synapse_engine_cluster::{Command, Reply, State};
@@ -30,11 +31,16 @@ impl Membership {
         }
     }
 
+    pub(crate) fn away_for(&self, time: Duration) -> BTreeSet<NodeId> {
+        let away = self.away.lock().expect(UNPOISONED);
+        let long = away.iter().filter(|(_, since)| since.elapsed() >= time);
+        long.map(|(node, _)| *node).collect()
+    }
+
     /// Members that have been away for long enough to be given up.
     fn long_away(&self, state: &State) -> Vec<Origin> {
-        let away = self.away.lock().expect(UNPOISONED);
-        let patience = self.shared.config.replication.give_up_after;
-        let is_long = |member: &Origin| away.get(&member.node).is_some_and(|since| since.elapsed() >= patience);
+        let away = self.away_for(self.shared.config.replication.give_up_after);
+        let is_long = |member: &Origin| away.contains(&member.node);
         state.members(self.shared.cell()).origins().filter(is_long).collect()
     }
 

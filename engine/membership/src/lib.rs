@@ -6,6 +6,7 @@
 //! `admitting` gives new nodes a certificate for a one-time token, `certificates` keeps that of this node valid, and
 //! `authorities` does what operators ask for. `renewing` runs in an endpoint without a server, and `endpoints` answers it.
 //! [`presence`] says which nodes are alive, and `giving_up` what becomes of those that are away for too long.
+//! `alike` compares how the nodes' servers compute, and `past` notices a cell that has gone back in time.
 //!
 //! *The picture.* Floor 7, above the links, which carry its messages. The parts of the daemon read the members from
 //! [`Shared::members`](synapse_engine_local::shared::Shared::members). Before the log is founded, that list comes from the
@@ -20,6 +21,7 @@
 //! *Where to start.* [`Membership::run`].
 
 mod admitting;
+mod alike;
 mod authorities;
 mod certificates;
 mod duties;
@@ -30,6 +32,7 @@ mod giving_up;
 mod leases;
 mod membership;
 mod messages;
+mod past;
 pub mod presence;
 mod removed;
 mod removing;
@@ -41,6 +44,7 @@ mod view;
 mod writer;
 
 pub use admitting::{Newcomer, NotAdmitted, fetch_certificate, fetch_outline};
+pub use alike::Unlike;
 pub use authorities::{AuthorityView, CertificateView, CertificatesView, Revoked};
 pub use leases::Held;
 pub use membership::{Membership, own_address};

@@ -23,9 +23,11 @@ use synapse_engine_transport::{Holder, Keys};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use crate::alike::Alike;
 use crate::duties;
 use crate::founding::{founding, removal};
 use crate::messages::{Question, Removal, Reply, Standing, decode, encode};
+use crate::past::Past;
 use crate::presence::{Health, Presence, TICK};
 use crate::respondents::{Respondent, respond};
 
@@ -37,6 +39,8 @@ const STANDING_MAX: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The pause between two attempts to begin the log.
 const FOUND_EVERY: Duration = Duration::from_secs(1);
+/// A voter that does not answer for so long gives its vote to a member that has none. A restart takes less.
+const VOTER_AWAY_MAX: Duration = Duration::from_secs(30);
 
 /// What this node knows of the cluster, and its part in what the cluster agrees on.
 pub struct Membership {
@@ -62,6 +66,8 @@ pub struct Membership {
     pub(crate) complaints: Mutex<BTreeMap<&'static str, String>>,
     /// Since when members do not answer anybody.
     pub(crate) away: Mutex<BTreeMap<NodeId, Instant>>,
+    pub(crate) alike: Alike,
+    pub(crate) past: Past,
     pub(crate) writer: OnceLock<Weak<dyn Respondent>>,
     pub(crate) shards: OnceLock<Weak<dyn Respondent>>,
     pub(crate) audit: OnceLock<Weak<dyn Respondent>>,
@@ -102,6 +108,8 @@ impl Membership {
             majority: AtomicBool::new(false),
             complaints: Mutex::default(),
             away: Mutex::default(),
+            alike: Alike::default(),
+            past: Past::new(&shared),
             writer: OnceLock::new(),
             shards: OnceLock::new(),
             audit: OnceLock::new(),
@@ -122,6 +130,9 @@ impl Membership {
                 () = self.watch_nodes() => {}
                 () = self.take_part() => {}
                 () = self.watch_removal() => {}
+                () = self.watch_past() => {}
+                () = self.follow_computing() => {}
+                () = self.compare_computing() => {}
             }
             let log = self.log.send_replace(None);
             if let Some(log) = log {
@@ -412,6 +423,7 @@ impl Membership {
                 let majority = 2 * seen > voters.len();
                 self.majority.store(majority, Ordering::Relaxed);
                 log.may_elect(majority);
+                log.note_away(self.away_for(VOTER_AWAY_MAX));
             }
         }
     }
@@ -461,6 +473,8 @@ impl Addressee for Membership {
                 Some(Question::Writer(question)) => respond(&self.writer, from, question).await,
                 Some(Question::Shards(question)) => respond(&self.shards, from, question.into()).await,
                 Some(Question::Audit(question)) => respond(&self.audit, from, question).await,
+                Some(Question::Computing(reading)) => self.answer_computing(reading).await,
+                Some(Question::Past(cell)) => self.answer_past(cell),
                 None => Reply::Unknown,
             };
             encode(&reply)

@@ -23,6 +23,19 @@ pub(crate) enum Question {
     Shards(Bytes),
     /// A question about the audit log, from a member of any cell. It is answered with [`Reply::Log`].
     Audit(Vec<u8>),
+    /// How does the node's server compute? It is answered with [`Reply::Log`].
+    Computing(Reading),
+    /// What is known of this cell's past, and has the node gone back in time? It is answered with [`Reply::Log`].
+    Past(CellName),
+}
+
+/// Whether the server is asked for an answer.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Reading {
+    /// The last reading will do. It is a few seconds old at most.
+    Last,
+    /// An operator may have just changed something.
+    Fresh,
 }
 
 /// The answer to a question.

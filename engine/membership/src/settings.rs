@@ -1,14 +1,42 @@
-//! Settings that all nodes have in common.
+//! What all nodes have in common: settings, cells and their writers.
 
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_cluster::{Command, State};
+use synapse_engine_cluster::{Command, LeaseName, State};
+use synapse_engine_identity::{CellName, Origin};
 use synapse_engine_local::error::Error;
 
 use crate::membership::{Membership, PATIENCE};
 
 impl Membership {
+    /// Afterwards [`Membership::state`] has all that was agreed before the call. It may lack much after a start.
+    ///
+    /// # Errors
+    /// When the log is not open yet, or no majority answers.
+    pub fn catch_up(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let mut opened = self.log.subscribe();
+            let open = async { opened.wait_for(Option::is_some).await.ok().and_then(|log| log.clone()) };
+            let log = tokio::time::timeout(PATIENCE, open).await.ok().flatten();
+            let log = log.ok_or_else(|| Error::TryAgain("the metadata log is not open yet".to_owned()))?;
+            if log.is_begun() {
+                log.read(PATIENCE).await.map_err(failed)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// Whether this node knows that the cluster has had a second cell.
+    pub(crate) fn has_cells(&self) -> bool {
+        !self.shared.cell().is_main() || self.state().is_some_and(|it| it.cells().nth(1).is_some())
+    }
+
+    /// The holder of a cell's writer lease.
+    pub(crate) fn writer_of(&self, cell: CellName) -> Option<Origin> {
+        self.state()?.lease(&LeaseName::writer(cell))?.holder
+    }
+
     /// A setting as a majority confirms it. What this node knows by itself may be older, most of all after a start.
     ///
     /// # Errors

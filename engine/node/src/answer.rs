@@ -45,10 +45,8 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
         Request::Hold { to } => hold(shared, to).map(|()| Answer::Done)?,
         Request::Resume { to } => resume(shared, to).map(|()| Answer::Done)?,
         Request::MemberStatus => Answer::MemberStatus(join::member_status(shared)?),
-        Request::CopyTables => {
-            refresh(shared, &mut sql::connect(shared, "tables").await?).await?;
-            Answer::Tables(copies::to_copy(daemon))
-        }
+        Request::CanGiveCopy => copies::require_source(daemon).map(|()| Answer::Done)?,
+        Request::CopyTables => tables_to_copy(daemon).await?,
         Request::CopyOpen { joiner, members } => return copies::open(daemon, joiner, members, parts).await,
         Request::CopyTable { copy, table } => return copies::table(daemon, copy, &table, parts).await,
         Request::CopyDisplaced { copy, schema, table } => {
@@ -109,6 +107,11 @@ async fn perform(daemon: &Daemon, request: Request, parts: &mpsc::Sender<Answer>
     // An error means that the asker is gone and does not want the answer.
     let _ = parts.send(one).await;
     Ok(())
+}
+
+async fn tables_to_copy(daemon: &Daemon) -> Result<Answer, Error> {
+    refresh(&daemon.shared, &mut sql::connect(&daemon.shared, "tables").await?).await?;
+    Ok(Answer::Tables(copies::to_copy(daemon)))
 }
 
 async fn position(shared: &Shared) -> Result<Answer, Error> {

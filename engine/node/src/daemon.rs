@@ -44,6 +44,8 @@ pub(crate) struct Daemon {
     pub(crate) slot: SlotWatch,
     /// Copies of this node that joining peers are taking.
     pub(crate) copies: Mutex<BTreeMap<u64, Arc<OpenCopy>>>,
+    /// Held while a resync of this node begins. It is no source meanwhile, so two nodes cannot replace each other's rows.
+    pub(crate) resync: tokio::sync::Mutex<()>,
 }
 
 impl Daemon {
@@ -81,6 +83,7 @@ impl Daemon {
             slot: SlotWatch::default(),
             keys,
             copies: Mutex::default(),
+            resync: tokio::sync::Mutex::default(),
             heard,
             shared,
         });

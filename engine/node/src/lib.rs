@@ -39,6 +39,7 @@ mod prepare;
 mod reload;
 mod removed;
 mod run;
+mod source;
 mod standalone;
 mod status;
 mod tokens;

@@ -28,7 +28,7 @@ use synapse_engine_local::tables::TableCatalog;
 use synapse_engine_policies as policies;
 use synapse_engine_policies::sequences;
 use synapse_engine_setup::Catalog;
-use synapse_engine_transport::{Acceptor, Endpoint, Hello, Keys};
+use synapse_engine_transport::{Acceptor, Endpoint, Hello};
 use synapse_wal_types::ErrorClass;
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
@@ -160,7 +160,7 @@ async fn run_once(
             .run_until_cancelled_owned(leave(Arc::clone(&daemon), stop.clone())),
     );
     let ended = tokio::select! {
-        ended = live(&daemon, &keys, &tasks, &failed) => ended,
+        ended = live(&daemon, &tasks, &failed) => ended,
         Some(error) = failure.recv() => Err(error),
     };
     shutdown.cancel();
@@ -206,7 +206,6 @@ async fn open_journal(dir: &Path, options: Options) -> Result<Journal, Error> {
 /// Everything that needs the server.
 async fn live(
     daemon: &Arc<Daemon>,
-    keys: &Arc<Keys>,
     tasks: &TaskTracker,
     failed: &tokio::sync::mpsc::Sender<Error>,
 ) -> Result<(), Error> {
@@ -227,7 +226,7 @@ async fn live(
     if open_metadata(daemon).await?.is_none() {
         return Ok(());
     }
-    links(daemon, keys, tasks, major).await?;
+    links(daemon, tasks, major).await?;
     let of_daemon = Arc::clone(daemon);
     let unusable = Box::new(move || crate::status::unusable(&of_daemon));
     for task in [
@@ -254,6 +253,10 @@ async fn live(
         Err(Error::Stopping) => return Ok(()),
         joined => joined?,
     }
+    shared
+        .shutdown
+        .run_until_cancelled(membership.until_past_is_checked())
+        .await;
     report_failure(tasks, failed, tokio::spawn(drained::run(Arc::clone(daemon))));
     let mut pause = PAUSE.0;
     while !shared.shutdown.is_cancelled() {
@@ -315,9 +318,10 @@ fn trouble(shared: &Shared, error: &Error) {
         shared.server.enter(Phase::Starting);
         return;
     }
-    let before = shared.server.enter(Phase::Stopped(error.to_string()));
+    let error = damage::with_fitting_hint(shared, error.to_string());
+    let before = shared.server.enter(Phase::Stopped(error.clone()));
     // The attempt is repeated every few seconds, but the same error is logged only once.
-    if !matches!(before, Phase::Stopped(said) if said == error.to_string()) {
+    if !matches!(before, Phase::Stopped(said) if said == error) {
         tracing::error!(%error, "replication has stopped on this node until an operator fixes the cause");
     }
 }
@@ -347,8 +351,9 @@ async fn prepared(shared: &Arc<Shared>) -> Option<u16> {
     }
 }
 
-async fn links(daemon: &Daemon, keys: &Arc<Keys>, tasks: &TaskTracker, pg_major: u16) -> Result<(), Error> {
-    let (shared, post) = (&daemon.shared, &daemon.membership.post);
+/// This node's end of links. `pg_major` is 0 if the server's version is not known.
+pub(crate) fn link_endpoint(daemon: &Daemon, pg_major: u16) -> Result<Endpoint, Error> {
+    let (shared, keys) = (&daemon.shared, Arc::clone(&daemon.keys));
     let hello = Hello {
         software: env!("CARGO_PKG_VERSION").to_owned(),
         protocols: synapse_engine_transport::PROTOCOLS,
@@ -359,7 +364,12 @@ async fn links(daemon: &Daemon, keys: &Arc<Keys>, tasks: &TaskTracker, pg_major:
         pg_major,
     };
     let options = synapse_engine_transport::Options::default();
-    let endpoint = Endpoint::new(hello, Arc::clone(keys), options, shared.shutdown.clone())?;
+    Ok(Endpoint::new(hello, keys, options, shared.shutdown.clone())?)
+}
+
+async fn links(daemon: &Daemon, tasks: &TaskTracker, pg_major: u16) -> Result<(), Error> {
+    let (shared, post) = (&daemon.shared, &daemon.membership.post);
+    let endpoint = link_endpoint(daemon, pg_major)?;
     let acceptor = Acceptor::bind(shared.config.cluster.listen, endpoint.clone()).await?;
     let writer = Arc::clone(&daemon.writer);
     let tunnels = Box::new(move |tunnel| Arc::clone(&writer).serve(tunnel));

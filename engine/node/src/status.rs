@@ -261,6 +261,7 @@ fn warnings(
     warnings.extend(daemon.sequences.warning());
     warnings.extend(daemon.schema.warnings());
     warnings.extend(daemon.writer.warnings());
+    warnings.extend(daemon.membership.unlike().warnings);
     warnings.extend(daemon.moves.warning());
     warnings.extend(daemon.moves.point_failure());
     warnings.extend(daemon.endpoint.iter().flat_map(|endpoint| endpoint.warnings()));

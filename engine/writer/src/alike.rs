@@ -18,6 +18,9 @@ use crate::status::NAMED_MAX;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HAS_RIGHTS: &str = "SELECT WHERE to_regproc('synapse.role_digests') IS NOT NULL";
+/// Changes when the server's defaults may have.
+const REVISION: &str = "SELECT concat(pg_conf_load_time(), array(SELECT xmin FROM pg_db_role_setting WHERE setrole = 0 ORDER BY setdatabase))";
+const REVISION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node with `[endpoint]` compares.
 #[derive(Debug, Hash, Serialize, Deserialize)]
@@ -66,6 +69,23 @@ impl Writer {
         let silent = |_| Error::TryAgain("its server does not answer".to_owned());
         let profile = timeout(DISK_TIMEOUT, self.profile()).await.map_err(silent)??;
         Ok((digest(&profile) != known).then_some(profile))
+    }
+
+    /// Has the server's defaults read again when they have changed. That takes a new session.
+    pub(crate) async fn watch_defaults(&self) {
+        let (mut failing, mut known) = (Failing::default(), String::new());
+        loop {
+            let read = async {
+                let revision: String = self.session().await?.query_typed_one(REVISION, &[]).await?.try_get(0)?;
+                if revision != known {
+                    self.membership.read_computing().await?;
+                    known = revision;
+                }
+                Ok::<_, Error>(())
+            };
+            failing.note("read the defaults of the server", read.await);
+            sleep(REVISION_INTERVAL).await;
+        }
     }
 
     pub(crate) async fn compare_profiles(&self) {

@@ -85,8 +85,10 @@ impl Writer {
                 .filter(|_| shared.server.phase() == Phase::Streaming)
         };
         let not_captured = || Error::TryAgain(unusable().unwrap_or_else(|| "it starts".to_owned()));
+        let is_whole = || self.membership.lacks().map_or(Ok(()), |why| Err(Error::TryAgain(why)));
         kernel().ok_or_else(not_captured)?;
         self.state().has_streamed = true;
+        is_whole()?;
         // As long as this session lives, the server has not restarted.
         let client = sql::connect(shared, "quorum 0/0").await?;
         let server_run = match sql::server_run(&client).await? {
@@ -101,6 +103,7 @@ impl Writer {
         let (ping, slot) = (client.prepare(&ping).await?, shared.server.slot.to_string());
         let (mut captured, mut applied) = (Instant::now(), Lsn::ZERO);
         loop {
+            is_whole()?;
             if let Some(kernel) = kernel() {
                 (captured, applied) = (
                     Instant::now(),

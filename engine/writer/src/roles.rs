@@ -27,7 +27,9 @@ const ROLE: &str = "SELECT CASE WHEN coalesce(rolvaliduntil > now(), true) THEN 
     oid, rolcanlogin, EXISTS (SELECT FROM pg_event_trigger WHERE evtevent = 'login' AND evtenabled <> 'D'), \
     (SELECT c ILIKE '%=remote_apply' FROM pg_db_role_setting, unnest(setconfig) c \
       WHERE setrole IN (0, a.oid) AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database())) \
-        AND starts_with(c, 'synchronous_commit=') ORDER BY setrole DESC, setdatabase DESC LIMIT 1) IS TRUE \
+        AND starts_with(c, 'synchronous_commit=') ORDER BY setrole DESC, setdatabase DESC LIMIT 1) IS TRUE, \
+    array(SELECT lower(split_part(c, '=', 1)) FROM pg_db_role_setting, unnest(setconfig) c \
+      WHERE setrole IN (0, a.oid) AND setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))) \
     FROM pg_authid a WHERE rolname = $1";
 const PASSWORDS: &str = "SELECT rolname::text, rolpassword, coalesce(rolvaliduntil, 'infinity')::text, rolcanlogin, \
     (extract(epoch FROM pg_xact_commit_timestamp(xmin)) * 1000000)::int8 FROM pg_authid \
@@ -65,6 +67,7 @@ impl Writer {
             may_log_in: row.try_get(7)?,
             has_login_trigger: Appended(row.try_get(8)?),
             awaits_apply: Appended(row.try_get(9)?),
+            own_settings: Appended(row.try_get(10)?),
         }))
     }
 

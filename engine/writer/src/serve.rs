@@ -205,6 +205,7 @@ impl Writer {
             cells: Appended(cells),
             seal: Appended(Some(Seal::of(&shared.schema.key).0)),
             carries: Appended(carries),
+            defaults: Appended(self.membership.defaults()),
             applied,
             durable,
             prepared: Appended(

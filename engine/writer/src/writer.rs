@@ -183,6 +183,7 @@ impl Writer {
                 () = self.follow_drawn() => {}
                 () = self.follow_passwords(), if serves => {}
                 () = self.compare_profiles(), if serves => {}
+                () = self.watch_defaults() => {}
             }
             self.shut_gates();
             Ok(())

@@ -223,6 +223,7 @@ impl Directory {
                     .store(known.report.provisional, std::sync::atomic::Ordering::Relaxed);
             }
             for node_pools in known.writer.iter().chain(&known.general) {
+                node_pools.follow_defaults(&known.report);
                 node_pools
                     .has_peers
                     .store(known.report.has_peers(), std::sync::atomic::Ordering::Relaxed);

@@ -50,6 +50,8 @@ pub(crate) struct NodePools {
     pub(crate) has_peers: AtomicBool,
     /// Whether the numbers of sequences have to be reserved there.
     pub(crate) reserves: AtomicBool,
+    /// [`Report::defaults`].
+    defaults: Mutex<Vec<(String, String)>>,
     closing: AtomicBool,
     shut: AtomicBool,
     /// For tasks that wait. Sessions read the flag.
@@ -71,6 +73,7 @@ impl NodePools {
             carries: AtomicBool::new(false),
             has_peers: AtomicBool::new(report.has_peers()),
             reserves: AtomicBool::new(false),
+            defaults: Mutex::new(report.defaults.0.clone()),
             closing: AtomicBool::new(gate.closing),
             shut: AtomicBool::new(false),
             gone: CancellationToken::new(),
@@ -101,6 +104,26 @@ impl NodePools {
             self.gone.cancel();
         }
         changed || gate.is_none()
+    }
+
+    /// Connections keep the defaults that they were opened with.
+    pub(crate) fn follow_defaults(&self, report: &Report) {
+        if *lock(&self.defaults) != report.defaults.0 {
+            lock(&self.defaults).clone_from(&report.defaults.0);
+            self.close_pools(|_| true);
+        }
+    }
+
+    /// The `options` that give a new connection the defaults of `main`. They would override a role's own settings. All else
+    /// in a startup message overrides them.
+    pub(crate) fn default_options(&self, is_roles_own: impl Fn(&String) -> bool) -> String {
+        let defaults = lock(&self.defaults).clone();
+        let option = |(name, value): &(String, String)| {
+            let value = value.replace('\\', "\\\\").replace(' ', "\\ ");
+            format!("-c {name}={value} ")
+        };
+        let wanted = defaults.iter().filter(|(name, _)| !is_roles_own(name));
+        wanted.map(option).collect()
     }
 
     /// The caller holds the directory, so the pools do not close meanwhile.

@@ -39,6 +39,11 @@ impl Session {
             // For `synapse.refuse_own_window`.
             startup.set("synapse.on_writer", b"on");
         }
+        let defaults = node_pools.default_options(|name| self.user.has(|role| role.own_settings.0.contains(name)));
+        if !defaults.is_empty() {
+            let options = [defaults.as_bytes(), opening.get("options").unwrap_or_default()];
+            startup.set("options", &options.concat());
+        }
         let signed_in =
             async { Server::sign_in(node_pools.contact.enter(Some(node_pools.gate.id)).await?, startup, key).await };
         let Some(opened) = node_pools.gone.run_until_cancelled(signed_in).await else {

@@ -107,6 +107,8 @@ pub struct Report {
     pub seal: Appended<Option<[u8; 32]>>,
     /// Whether all members of its cell know carriers. Only then may it get the requests about those.
     pub carries: Appended<bool>,
+    /// The settings in which the server of `main` differs from its own, with the values there.
+    pub defaults: Appended<Vec<(String, String)>>,
 }
 
 /// What a node knows of a cluster of several cells.
@@ -244,6 +246,8 @@ pub struct Role {
     pub has_login_trigger: Appended<bool>,
     /// Its own `synchronous_commit`, or else the database's, is `remote_apply`.
     pub awaits_apply: Appended<bool>,
+    /// The settings that `ALTER ROLE` and `ALTER DATABASE` give it, in lower case.
+    pub own_settings: Appended<Vec<String>>,
 }
 
 impl std::fmt::Debug for Role {

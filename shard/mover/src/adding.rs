@@ -3,7 +3,7 @@
 //! No change of all cells runs meanwhile. The new cell commits first, and that counts for nothing until `main` names it. So any
 //! step can fail, and all can be repeated.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
@@ -23,6 +23,9 @@ use crate::{Balance, BalanceChange, CAPACITY, CellPlan, When};
 const NAMED_MAX: usize = 10;
 const REPLACE: &str = "INSERT INTO synapse.cells (others) VALUES ($1) ON CONFLICT (only_row) DO UPDATE SET others = $1";
 const REFERENCE_TABLES: &str = "SELECT relation::text FROM synapse.kinds WHERE kind = 'reference'";
+/// An endpoint signs in to every cell with a key that fits one stored secret. The same password with another salt does not do.
+const PASSWORDS: &str = "SELECT rolname::text, sha256(convert_to(coalesce(rolpassword, ''), 'UTF8')) FROM pg_authid \
+    WHERE rolcanlogin AND rolname <> session_user AND (NOT (rolsuper OR rolreplication) OR rolsuper AND $1)";
 const WITH_ROWS: &str = "SELECT format('%s has rows; hint: TRUNCATE it there, or create the schema without rows', it) \
     FROM synapse.tables_with_rows($1, $2) AS it";
 
@@ -108,11 +111,40 @@ impl Writing {
         let references = texts(&session, REFERENCE_TABLES).await?;
         node.keep(session);
         let question = OfWriter::Candidate(Snapshot::take(&node.shared, "").await?, references);
-        let theirs: Vec<String> = in_cell(cell, node.ask_writer(cell, question, SCAN_PATIENCE).await)?;
+        let mut theirs: Vec<String> = in_cell(cell, node.ask_writer(cell, question, SCAN_PATIENCE).await)?;
+        let unlike = node.membership.unlike_main(cell).await;
+        theirs.extend(unlike.problems.into_iter().chain(unlike.warnings));
+        theirs.extend(self.other_passwords(cell).await?);
         let all = [(CellName::MAIN, self.unfitness().await?), (cell, theirs)].into_iter();
         Ok(all
             .flat_map(|(cell, all)| all.into_iter().map(move |it| format!("in cell {cell}: {it}")))
             .collect())
+    }
+
+    /// A digest of the stored password of each role that may use an endpoint.
+    pub(crate) async fn passwords(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+        let (node, session) = (&self.term.node, self.term.node.session().await?);
+        let superusers = node.shared.config.endpoint.as_ref().is_some_and(|it| it.superusers);
+        let rows = session.query_typed(PASSWORDS, &[(&superusers, Type::BOOL)]).await?;
+        node.keep(session);
+        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
+    }
+
+    async fn other_passwords(&self, cell: CellName) -> Result<Option<String>, Error> {
+        let theirs: BTreeMap<String, Vec<u8>> =
+            match self.term.node.ask_writer(cell, OfWriter::Passwords, PATIENCE).await {
+                // Version 0.2.0 does not know the question.
+                Err(error) if error.to_string().starts_with("cannot read a peer's message") => return Ok(None),
+                answer => in_cell(cell, answer)?,
+            };
+        let mut ours = self.passwords().await?;
+        ours.retain(|role, own| theirs.get(role).is_some_and(|it| it != own));
+        let named = Vec::from_iter(ours.into_keys().take(NAMED_MAX)).join(", ");
+        Ok((!named.is_empty()).then(|| {
+            format!(
+                "these roles have another stored password than in main, and could not sign in through an endpoint: {named}; hint: run the ALTER ROLE statements of main's pg_dumpall --roles-only there"
+            )
+        }))
     }
 
     /// The new cell's side.

@@ -92,4 +92,6 @@ pub(crate) enum OfWriter {
     IdsMet(String),
     /// About the index with this name.
     Keys(String, KeyQuestion),
+    /// `BTreeMap<String, Vec<u8>>`: a digest of each role's stored password.
+    Passwords,
 }

@@ -165,6 +165,7 @@ impl Moves {
             }
             if !plan.moves.is_empty() {
                 plan.obstacles.extend(self.obstacles(&involved).await?);
+                plan.obstacles.extend(self.other_locales(&plan.moves).await);
             }
             Ok(Some(plan))
         })
@@ -242,6 +243,16 @@ impl Moves {
             bytes: part.iter().map(|(_, it)| it.bytes).sum(),
         };
         Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
+    }
+
+    /// A cell with another collation than `main` may give its shards away, and gets none.
+    pub(crate) async fn other_locales(&self, moves: &[PlannedMove]) -> Vec<String> {
+        let mut found = Vec::new();
+        for cell in BTreeSet::from_iter(moves.iter().map(|it| it.target).filter(|it| !it.is_main())) {
+            let problems = self.node.membership.unlike_main(cell).await.problems;
+            found.extend(problems.iter().map(|it| format!("in cell {cell}: {it}")));
+        }
+        found
     }
 
     /// The first of `cells` is the target.

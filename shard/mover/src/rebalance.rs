@@ -201,7 +201,8 @@ impl Moves {
         let takes_part = |cell| moves.iter().any(|it| it.source == cell || it.target == cell);
         survey.placements.retain(|it| takes_part(it.cell));
         survey.placements.iter_mut().for_each(|it| it.moving = None);
-        let obstacles = self.obstacles(&survey.placements).await?.into_iter().collect();
+        let mut obstacles = Vec::from_iter(self.obstacles(&survey.placements).await?);
+        obstacles.extend(self.other_locales(&moves).await);
         Ok(Plan {
             moves,
             obstacles,

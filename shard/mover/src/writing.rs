@@ -179,6 +179,7 @@ impl Writing {
             OfWriter::OfPoint(step) => self.step_of_point(step).await?,
             OfWriter::Remove(cell, confirm) => encode(&self.remove(cell, confirm).await?),
             OfWriter::Candidate(main, references) => encode(&self.candidate(main, &references).await?),
+            OfWriter::Passwords => encode(&self.passwords().await?),
             OfWriter::Follow(batch) => encode(&self.follow(&batch).await?),
             OfWriter::Compare(theirs, filter) => encode(&theirs.compare(Snapshot::take(&node.shared, &filter).await?)),
             OfWriter::Step(request, definitions) => {

@@ -58,6 +58,21 @@ async fn send_kinds(daemon: &Daemon, joiner: Origin, parts: &mpsc::Sender<Answer
     Ok(())
 }
 
+/// Fails unless another node may delete its rows for a copy of this one's.
+pub(super) fn require_source(daemon: &Daemon) -> Result<(), Error> {
+    let shared = &daemon.shared;
+    // The asker judges a node that has not joined.
+    let is_joined = matches!(shared.state().join, Join::Joined { .. });
+    let why = if daemon.resync.try_lock().is_err() {
+        Some("it is being resynced itself".to_owned())
+    } else if is_joined && shared.server.phase() != Phase::Streaming {
+        Some("it does not replicate at the moment".to_owned())
+    } else {
+        daemon.membership.lacks()
+    };
+    why.map_or(Ok(()), |why| Err(Error::TryAgain(why)))
+}
+
 /// Opens a copy for `joiner`, and keeps it open as long as the request lasts. `members` is how many members the joiner
 /// knows.
 pub(super) async fn open(

@@ -21,6 +21,8 @@ use synapse_engine_local::tables::refresh;
 
 use super::Api;
 use super::failure::Failure;
+use crate::daemon::Daemon;
+use crate::source::{Unproven, prove};
 
 /// How long to count the rows that would be lost.
 const COUNT_MAX: Duration = Duration::from_secs(10);
@@ -56,21 +58,23 @@ pub(crate) async fn join(
         return Err(Failure::usage(format!("{me} cannot be copied from itself")));
     }
     let all_known = shared.members().unnamed() == 0;
-    if all_known && !shared.peers().contains_key(&from) {
+    let is_elsewhere = wanted.replace_local && shared.other_cells.borrow().contains_key(&from);
+    if all_known && !is_elsewhere && !shared.peers().contains_key(&from) {
         return Err(Failure::unknown(format!("{from} is not known to {me}")));
     }
     if wanted.replace_local {
         // A stopped node has no links. It knows its peers by what they have sent before.
         let origins = shared.logs.journal.origins();
         let known = shared.peers().contains_key(&from) || origins.iter().any(|origin| origin.node == from);
-        if !known && origins.iter().any(|origin| origin.node != me) {
+        if !known && !is_elsewhere && origins.iter().any(|origin| origin.node != me) {
             return Err(Failure::unknown(format!("{from} is not known to {me}")));
         }
+        prove(&api.daemon, from).await?;
         if !wanted.confirm {
             return Err(Failure::refused(loss(shared).await).hint("add --confirm"));
         }
         // A task of its own goes on to its end when the client gives up. Otherwise writes would stay refused.
-        let replacing = tokio::spawn(begin_replacing(Arc::clone(shared), from));
+        let replacing = tokio::spawn(begin_replacing(Arc::clone(&api.daemon), from));
         replacing.await.expect("replacing a node does not panic")?;
         return Ok(Json(Joining { from, replaced: true }));
     }
@@ -86,19 +90,34 @@ pub(crate) async fn join(
     Ok(Json(Joining { from, replaced: false }))
 }
 
+impl From<Unproven> for Failure {
+    fn from(why: Unproven) -> Self {
+        let text = format!("nothing was deleted, because the source cannot give a copy: {why}");
+        let failure = match why {
+            Unproven::Ask(AskError::Unreachable { .. }) => Failure::unreachable(text),
+            Unproven::OtherCell(..) => Failure::unknown(text),
+            Unproven::Ask(AskError::Failed { .. }) | Unproven::NotJoined(_) => Failure::refused(text),
+        };
+        failure.hint("name a healthy node of the same cell")
+    }
+}
+
 /// Has the daemon restart and replace its rows. If that fails, the node goes on as before.
-async fn begin_replacing(shared: Arc<Shared>, from: NodeId) -> Result<(), Error> {
+async fn begin_replacing(daemon: Arc<Daemon>, from: NodeId) -> Result<(), Failure> {
+    let (shared, _no_source) = (&daemon.shared, daemon.resync.lock().await);
     let streaming = shared.server.phase() == Phase::Streaming;
     let begun = async {
         if streaming {
-            send_rest(&shared, from).await?;
+            send_rest(shared, from).await?;
         }
-        replace(&shared, from)
+        // The source may have failed meanwhile, or have begun a resync of its own.
+        prove(&daemon, from).await?;
+        Ok::<_, Failure>(replace(shared, from)?)
     };
     let begun = begun.await;
     if begun.is_ok() {
         shared.shutdown.cancel();
-    } else if streaming && let Err(error) = allow_writes(&shared).await {
+    } else if streaming && let Err(error) = allow_writes(shared).await {
         tracing::error!(%error, "this node still refuses writes; hint: restart the daemon");
     }
     begun

@@ -102,6 +102,7 @@ pub(crate) async fn add(
         capacity,
         confirm,
     }) = body.map_err(|error| Failure::usage(error.body_text()))?;
+    know(&api, &[cell]).await?;
     let plan = api
         .daemon
         .moves
@@ -121,6 +122,7 @@ pub(crate) async fn remove(
         return Err(Failure::refused("main has the unsharded tables, so it stays")
             .hint("`synapsectl cell drain main` takes its shards"));
     }
+    know(&api, &[cell]).await?;
     let plan = api
         .daemon
         .moves
@@ -165,6 +167,7 @@ pub(crate) async fn begin(
     let Json(request) = body.map_err(|error| Failure::usage(error.body_text()))?;
     let (moves, to) = (&api.daemon.moves, request.to);
     let shards: synapse_shard_map::ShardSet = request.shards.parse().map_err(Failure::usage)?;
+    know(&api, &[to]).await?;
     let plan = moves.plan(shards, to).await.map_err(Failure::unreachable)?;
     let mut plan = plan.ok_or_else(|| no_cell(to))?;
     if let Some(first) = plan
@@ -178,6 +181,18 @@ pub(crate) async fn begin(
     Ok(Json(plan))
 }
 
+/// A daemon that has just started may not have heard of a cell yet. So it asks a majority before it says that there is none.
+async fn know(api: &Api, cells: &[CellName]) -> Result<(), Failure> {
+    let names = api.daemon.moves.names();
+    if !names.is_empty() && cells.iter().all(|it| names.contains(it)) {
+        return Ok(());
+    }
+    api.daemon.membership.catch_up().await.map_err(|error| {
+        Failure::unreachable(format!("this node does not know the cells yet: {error}"))
+            .hint("try again, or ask another node")
+    })
+}
+
 fn no_cell(name: CellName) -> Failure {
     Failure::unknown(format!("there is no cell {name}")).hint("`synapsectl cell list` names the cells")
 }
@@ -187,7 +202,9 @@ pub(crate) async fn rebalance(
     body: Result<Json<RebalanceRequest>, JsonRejection>,
 ) -> Result<Json<Plan>, Failure> {
     let Json(RebalanceRequest { change, confirm }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    let moves = several(&api)?;
+    let named = Vec::from_iter(change.cells());
+    know(&api, &named).await?;
+    let moves = several(&api).await?;
     if let Some(unknown) = change.cells().find(|it| !moves.names().contains(it)) {
         return Err(no_cell(unknown));
     }
@@ -198,7 +215,8 @@ pub(crate) async fn rebalance(
         .map_err(Failure::unreachable)
 }
 
-fn several(api: &Api) -> Result<&Moves, Failure> {
+async fn several(api: &Api) -> Result<&Moves, Failure> {
+    know(api, &[]).await?;
     let one = || {
         Failure::refused("the cluster has one cell")
             .hint("start nodes with another [node] cell, and run `synapsectl cell add`")
@@ -220,7 +238,7 @@ pub(crate) async fn pause(
     body: Result<Json<PauseRequest>, JsonRejection>,
 ) -> Result<Json<Rebalancing>, Failure> {
     let Json(PauseRequest { paused }) = body.map_err(|error| Failure::usage(error.body_text()))?;
-    several(&api)?.pause(paused).await.map_err(Failure::unreachable)?;
+    several(&api).await?.pause(paused).await.map_err(Failure::unreachable)?;
     rebalancing(State(api)).await
 }
 
@@ -261,9 +279,19 @@ pub(crate) async fn point(
         return Err(Failure::usage("that cannot be the name of a restore point")
             .hint("begin with a letter, use up to 63 letters, digits, _, - and ., and do not call it latest"));
     }
-    several(&api)?.point(name).await.map(Json).map_err(Failure::unreachable)
+    several(&api)
+        .await?
+        .point(name)
+        .await
+        .map(Json)
+        .map_err(Failure::unreachable)
 }
 
 pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<Audit>, Failure> {
-    several(&api)?.audit().await.map(Json).map_err(Failure::unreachable)
+    several(&api)
+        .await?
+        .audit()
+        .await
+        .map(Json)
+        .map_err(Failure::unreachable)
 }

@@ -73,7 +73,10 @@ pub(super) fn problems(
             .failure()
             .map(|error| format!("operators' commands are refused: {error}")),
     );
-    problems
+    problems.extend(daemon.membership.problems_of_past());
+    problems.extend(daemon.membership.unlike().problems);
+    let fitting = |problem| damage::with_fitting_hint(shared, problem);
+    problems.into_iter().map(fitting).collect()
 }
 
 /// Problems with single rows: each in full, and in words that quote no row.
@@ -323,6 +326,7 @@ pub(crate) fn not_ready(daemon: &Daemon) -> Vec<String> {
     reasons.extend(shared.joining.progress().line());
     reasons.extend(daemon.sequences.not_ready());
     reasons.extend(damage::unrepaired(shared));
+    reasons.extend(daemon.membership.lacks().filter(|_| reasons.is_empty()));
     reasons.extend(daemon.schema.not_ready().filter(|_| reasons.is_empty()));
     // Missing links do not say whether clients are served.
     let lacks_only_links = reasons.len() == usize::from(linked < expected);
@@ -346,6 +350,8 @@ pub(crate) fn unusable(daemon: &Daemon) -> Option<String> {
         .progress()
         .line()
         .or(phase)
+        .or_else(|| daemon.membership.lacks())
+        .or_else(|| daemon.membership.awaits_defaults())
         .or_else(|| daemon.sequences.not_ready())
         .or_else(|| daemon.schema.not_ready());
     reason.or_else(|| drained.then(|| format!("{} is drained", shared.me.node)))

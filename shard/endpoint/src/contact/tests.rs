@@ -55,6 +55,7 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         cells: synapse_shard_gate::Appended(None),
         seal: synapse_shard_gate::Appended(None),
         carries: synapse_shard_gate::Appended(false),
+        defaults: synapse_shard_gate::Appended::default(),
     };
     directory.hear(contact, report, at);
     directory.review();
