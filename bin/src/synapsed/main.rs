@@ -17,6 +17,9 @@ use synapse_engine_node::{Endpoint, Standalone, run, run_endpoint};
 use arguments::{Arguments, Command};
 use configure::configure;
 
+/// As much as the main thread has. Unoptimised, the frames of a writer's nested futures exceed the usual 2 MB.
+const STACK_BYTES: usize = 8 << 20;
+
 fn main() -> ExitCode {
     let arguments: Arguments = synapse_bin_console::parse();
     let Some(file) = arguments.config else {
@@ -26,7 +29,8 @@ fn main() -> ExitCode {
             .exit()
     };
     logging::start(arguments.log_format);
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = match builder.enable_all().thread_stack_size(STACK_BYTES).build() {
         Ok(runtime) => runtime,
         Err(error) => {
             eprintln!("error: failed to start the runtime: {error}");
