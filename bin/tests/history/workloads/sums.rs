@@ -64,7 +64,7 @@ impl Workload for Sums {
     }
 
     fn tables(&self) -> String {
-        "CREATE TABLE copies (account bigint, balance bigint, id bigserial PRIMARY KEY);
+        "CREATE TABLE copies (account bigint NOT NULL, balance bigint, id bigserial PRIMARY KEY);
          CREATE TABLE mirrors (account bigint PRIMARY KEY, balance bigint);"
             .to_owned()
             + &format!("INSERT INTO mirrors SELECT n, 0 FROM generate_series(0, {ACCOUNTS} - 1) n;")
