@@ -43,16 +43,21 @@ async fn open(cluster: &Cluster, others: &[(&str, u32)]) {
     }
 }
 
+impl Cluster {
+    /// A node that has just started may lack some of its links.
+    pub(super) async fn require_equal_schemas(&self, node: &str) {
+        let compare = async || Some(self.ctl(node, &["schema", "diff"]).await).filter(|it| !it.contains("no link to"));
+        has(&self.until("the schemas are compared", compare).await, "equal: yes");
+    }
+}
+
 async fn all_are_equal(cluster: &Cluster, nodes: &[&str]) {
     let wanted = cluster.value("n1", COPIES).await.unwrap();
     for node in nodes {
         cluster.until_value(node, LEFT_OVER, "0").await;
         cluster.until_value(node, COPIES, &wanted).await;
     }
-    has(
-        &cluster.ctl(nodes[nodes.len() - 1], &["schema", "diff"]).await,
-        "equal: yes",
-    );
+    cluster.require_equal_schemas(nodes[nodes.len() - 1]).await;
 }
 
 #[tokio::test]

@@ -78,9 +78,7 @@ async fn all_have(cluster: &Cluster, cells: &[&[&str]], table: &str, told: &Told
         cluster.until_value(node, FENCES, "0").await;
     }
     bank::audit(cluster, cells, told).await;
-    // A node that has just started may lack its link to the other cell.
-    let compare = async || Some(cluster.ctl("n1", &["schema", "diff"]).await).filter(|it| !it.contains("no link to"));
-    has(&cluster.until("the schemas are compared", compare).await, "equal: yes");
+    cluster.require_equal_schemas("n1").await;
 }
 
 #[tokio::test]
