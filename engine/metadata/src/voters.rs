@@ -53,7 +53,7 @@ pub(crate) fn next_change(
     })
 }
 
-/// How many members should vote. Nobody knows their sites, but a cell has its nodes in different ones. So a site has at most
+/// How many members should vote. Their sites are unknown, but a cell has its nodes in different ones. So a site has at most
 /// one vote for each cell, and that must be less than half.
 fn seats(cells: impl Iterator<Item = CellName>) -> usize {
     VOTERS.max(2 * BTreeSet::from_iter(cells).len() + 1)
