@@ -10,8 +10,12 @@ CREATE TABLE IF NOT EXISTS synapse.dropped (
     xid         bigint      NOT NULL DEFAULT pg_current_xact_id()::text::bigint,
     dropped_at  timestamptz NOT NULL DEFAULT now()
 );
-CREATE INDEX IF NOT EXISTS dropped_table ON synapse.dropped (schema_name, table_name);
-CREATE INDEX IF NOT EXISTS dropped_at ON synapse.dropped (dropped_at);
+DO $$ BEGIN
+    IF pg_catalog.to_regclass('synapse.dropped_at') IS NULL THEN
+        CREATE INDEX IF NOT EXISTS dropped_table ON synapse.dropped (schema_name, table_name);
+        CREATE INDEX dropped_at ON synapse.dropped (dropped_at);
+    END IF;
+END $$;
 
 -- Whatever goes wrong here is a warning: the application's statement never fails because of us.
 CREATE OR REPLACE FUNCTION synapse.on_drop() RETURNS event_trigger

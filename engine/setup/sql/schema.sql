@@ -1,4 +1,6 @@
 -- What a node keeps in its own database. None of it but the policies is replicated: capture leaves the schema out by name.
+--
+-- The script runs beside applications, so it locks nothing that is up to date. ALTER TABLE and CREATE INDEX lock before they look.
 CREATE SCHEMA IF NOT EXISTS synapse;
 COMMENT ON SCHEMA synapse IS 'SynapseDB: the state of this node; removed by synapsectl node detach';
 
@@ -34,7 +36,11 @@ CREATE TABLE IF NOT EXISTS synapse.policies (
     set_at      timestamptz NOT NULL DEFAULT now()
 );
 -- What becomes of its rows that are left without what they refer to; null: as before.
-ALTER TABLE synapse.policies ADD COLUMN IF NOT EXISTS foreign_keys text;
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.policies'::regclass AND attname = 'foreign_keys') THEN
+        ALTER TABLE synapse.policies ADD foreign_keys text;
+    END IF;
+END $$;
 
 -- Rows that `synapsectl verify --repair` had this node repair, each noted in the transaction that repaired it.
 CREATE TABLE IF NOT EXISTS synapse.repair_log (
@@ -66,7 +72,11 @@ CREATE TABLE IF NOT EXISTS synapse.orphans (
     problem      text
 );
 -- Whether it went because another row displaced it: then it is in synapse.displaced, until it comes back or is given up.
-ALTER TABLE synapse.orphans ADD COLUMN IF NOT EXISTS displaced boolean NOT NULL DEFAULT false;
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.orphans'::regclass AND attname = 'displaced') THEN
+        ALTER TABLE synapse.orphans ADD displaced boolean NOT NULL DEFAULT false;
+    END IF;
+END $$;
 
 -- Replica identities that we changed: what the table had, and what we gave it.
 CREATE TABLE IF NOT EXISTS synapse.identities (
@@ -183,7 +193,11 @@ CREATE TABLE IF NOT EXISTS synapse.displaced (
     PRIMARY KEY (table_schema, table_name, row_id)
 );
 -- An application that deletes one gives the row up: the stream has to say which.
-ALTER TABLE synapse.displaced REPLICA IDENTITY FULL;
+DO $$ BEGIN
+    IF (SELECT relreplident <> 'f' FROM pg_catalog.pg_class WHERE oid = 'synapse.displaced'::regclass) THEN
+        ALTER TABLE synapse.displaced REPLICA IDENTITY FULL;
+    END IF;
+END $$;
 
 -- Which rows stand in the way of a displaced one: their hashes and the texts of their keys, and their latest known writes as of when that was last
 -- looked at.
@@ -198,4 +212,8 @@ CREATE TABLE IF NOT EXISTS synapse.rivals (
     hlc          bigint NOT NULL,
     PRIMARY KEY (table_schema, table_name, row_id, rival_id)
 );
-CREATE INDEX IF NOT EXISTS rivals_rival ON synapse.rivals (table_schema, table_name, rival_id);
+DO $$ BEGIN
+    IF pg_catalog.to_regclass('synapse.rivals_rival') IS NULL THEN
+        CREATE INDEX rivals_rival ON synapse.rivals (table_schema, table_name, rival_id);
+    END IF;
+END $$;

@@ -1,5 +1,5 @@
--- Defines a view that applications' transactions read, unless it has that definition. Replacing it would wait for each prepared
--- part, which may wait for the daemon, which may wait for this script.
+-- Defines a view that applications' transactions read, unless it has that definition. Replacing it could deadlock with them, and
+-- would wait for each prepared part, which may wait for the daemon, which may wait for this script.
 CREATE OR REPLACE FUNCTION synapse.define_view(p_name text, p_query text) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

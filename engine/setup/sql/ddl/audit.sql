@@ -8,10 +8,14 @@ CREATE TABLE IF NOT EXISTS synapse.unaudited (
     detail  jsonb NOT NULL
 );
 -- What an endpoint says of its client. Anybody can set it, so the daemon checks its seal (engine/audit/src/seal.rs).
-ALTER TABLE synapse.unaudited
-    ADD COLUMN IF NOT EXISTS client text DEFAULT pg_catalog.left(pg_catalog.current_setting('synapse.client', true), 200),
-    ADD COLUMN IF NOT EXISTS process integer DEFAULT pg_catalog.pg_backend_pid();
-DO $$ BEGIN PERFORM synapse.keep_to_owners('synapse.unaudited'); END $$;
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.unaudited'::regclass AND attname = 'process') THEN
+        ALTER TABLE synapse.unaudited
+            ADD IF NOT EXISTS client text DEFAULT pg_catalog.left(pg_catalog.current_setting('synapse.client', true), 200),
+            ADD process integer DEFAULT pg_catalog.pg_backend_pid();
+    END IF;
+    PERFORM synapse.keep_to_owners('synapse.unaudited');
+END $$;
 
 -- For a row of the outbox.
 CREATE OR REPLACE FUNCTION synapse.audit(p_kind text, p_summary text, p_body jsonb) RETURNS void

@@ -86,7 +86,7 @@ BEGIN
 END $$;
 
 -- The triggers that tables lack. Only a cluster with one writer needs those after the statement.
-CREATE OR REPLACE VIEW synapse.unguarded AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.unguarded', $view$
     SELECT n.relation, n.sequence, moment, trigger FROM synapse.numbered n
       JOIN pg_catalog.pg_class c ON c.oid = n.relation AND relkind IN ('r', 'p') AND relpersistence = 'p'
      CROSS JOIN (VALUES ('before'), ('after')) AS m (moment)
@@ -101,7 +101,8 @@ CREATE OR REPLACE VIEW synapse.unguarded AS
        AND EXISTS (SELECT FROM pg_catalog.pg_index JOIN pg_catalog.pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
                      JOIN pg_catalog.pg_type t ON t.oid = atttypid
                     WHERE indrelid = c.oid AND indisunique AND typcategory IN ('N', 'S') AND attidentity = ''
-                      AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND adbin::text LIKE '%:funcid 1574 %'));
+                      AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND adbin::text LIKE '%:funcid 1574 %'))
+$view$); END $$;
 
 CREATE OR REPLACE FUNCTION synapse.guard_table(p_table oid) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET session_replication_role = replica

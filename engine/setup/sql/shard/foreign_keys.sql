@@ -2,7 +2,7 @@
 
 -- PostgreSQL's own triggers of such foreign keys, each of which needs one of ours. NO ACTION also lets a referenced row be
 -- replaced by one of another shard.
-CREATE OR REPLACE VIEW synapse.unpaired AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.unpaired', $view$
     SELECT g.oid AS trigger, ('synapse_shard_' || g.oid)::name AS name, g.tgrelid AS relation, ARRAY[c.root, p.root]::oid[] AS roots,
            f.condeferrable, f.oid AS foreign_key, f.conname, f.convalidated,
            e.event, e.is_child, CASE WHEN e.is_child THEN f.conkey ELSE f.confkey END AS columns, f.conrelid, f.confrelid
@@ -13,7 +13,8 @@ CREATE OR REPLACE VIEW synapse.unpaired AS
                    ('"RI_FKey_noaction_del"', 'DELETE', false), ('"RI_FKey_noaction_upd"', 'UPDATE', false)) AS e (function, event, is_child)
         ON e.function = g.tgfoid
      WHERE CASE WHEN e.is_child THEN c.relkind ELSE p.relkind END = 'r'
-       AND pg_catalog.array_position(f.conkey, c.key) IS DISTINCT FROM coalesce(pg_catalog.array_position(f.confkey, p.key), 0);
+       AND pg_catalog.array_position(f.conkey, c.key) IS DISTINCT FROM coalesce(pg_catalog.array_position(f.confkey, p.key), 0)
+$view$); END $$;
 
 -- With the exact types, no other operator of that schema can match better.
 CREATE OR REPLACE FUNCTION synapse.spell_equal(p_operator oid, p_left text, p_right text) RETURNS text

@@ -11,7 +11,7 @@ BEGIN
 END $$;
 
 -- An UPDATE that changes a row's partition fires no AFTER UPDATE.
-CREATE OR REPLACE VIEW synapse.shard_triggers AS
+DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
     SELECT relation::oid, ('synapse_shard_' || e.name)::name AS name, e.moment, pg_catalog.format(e.condition, shard_key, key_type) AS condition,
            'refuse_new_key'::name AS function, form AS argument
       FROM synapse.all_kinds, (VALUES
@@ -54,7 +54,8 @@ CREATE OR REPLACE VIEW synapse.shard_triggers AS
                SELECT pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))', pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', '),
                                         pg_catalog.string_agg(pg_catalog.format('new.%I', attname), ', '))
                  FROM pg_catalog.pg_attribute WHERE attrelid = relation AND attnum = ANY (columns)) END, name, ''
-      FROM synapse.unpaired;
+      FROM synapse.unpaired
+$view$); END $$;
 
 -- p_changed: the tables whose names, columns or kinds may have changed, or null for all.
 CREATE OR REPLACE FUNCTION synapse.guard_shards(p_changed oid[]) RETURNS void

@@ -227,3 +227,22 @@ async fn a_new_incarnation_records_the_server_anew_and_the_same_one_does_not() {
         assert_eq!((origin.incarnation, again), (Incarnation(8), recorded));
     }
 }
+
+/// It could deadlock with a migration otherwise. Only two views for monitoring are always replaced.
+#[tokio::test]
+async fn the_script_waits_for_no_transaction_if_all_is_up_to_date() {
+    let lock_all = "BEGIN; DO $$ BEGIN EXECUTE (SELECT format('LOCK TABLE %s IN ROW EXCLUSIVE MODE', string_agg(oid::regclass::text, ', '))
+        FROM pg_class WHERE relnamespace = 'synapse'::regnamespace AND relkind IN ('r', 'v')
+         AND relname NOT IN ('cluster_nodes', 'replication_status')); END $$; ALTER TABLE keyed ADD w int";
+    for server in Server::each(FIT) {
+        let mut client = server.database("app").await;
+        client.batch_execute(RICH).await.unwrap();
+        install(&mut client, &wanted()).await.unwrap();
+        let other = server.connect("app").await;
+        other.batch_execute(lock_all).await.unwrap();
+        client.batch_execute("SET lock_timeout = '5s'").await.unwrap();
+        let script = synapse_engine_setup::admin_script("postgres");
+        let (transaction, _) = script.split_once("\nCOMMIT;").unwrap();
+        client.batch_execute(transaction).await.unwrap();
+    }
+}
