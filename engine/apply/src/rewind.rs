@@ -117,7 +117,7 @@ impl Applier {
         session.forget_tables();
         let done = self.take_back(&mut session, void, end, tail).await;
         self.sessions.insert(through, session);
-        done?;
+        done.inspect_err(|failure| _ = self.pauses_domain_checks(failure))?;
         captured::flush(&self.catalog).await?;
         shared.note_void(void)?;
         tracing::warn!(

@@ -31,6 +31,7 @@ mod constraints;
 mod copy;
 mod definitions;
 mod displaced;
+mod domains;
 mod error;
 mod exact;
 mod excluders;

@@ -8,6 +8,7 @@ use synapse_wal_types::{Lsn, Oid};
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Socket};
 
+use crate::domains::DomainChecks;
 use crate::error::{Error, Result};
 use crate::origin;
 use crate::settings::{self, DEADLOCK_TIMEOUT_MS, GIVE_WAY_SQL, WRITER, session_settings, set};
@@ -57,6 +58,7 @@ pub struct Session {
     pub(crate) table_version: &'static str,
     /// Whether the session may call the function that does what only a table's owner may do.
     pub(crate) may_act: bool,
+    pub(crate) domain_checks: DomainChecks,
 }
 
 impl Session {
@@ -85,6 +87,7 @@ impl Session {
         let may_act = "SELECT coalesce(has_function_privilege(\
                          to_regprocedure('synapse.on_tables(text, text[], text[])'), 'EXECUTE'), false)";
         let may_act = client.query_one(may_act, &[]).await.map_err(doing())?;
+        let domain_checks = DomainChecks::read(&client).await?;
         Ok(Session {
             client: Arc::new(client),
             statements: Statements::default(),
@@ -95,6 +98,7 @@ impl Session {
             deadlock_timeout_set,
             table_version: ways.table_version,
             may_act: may_act.get(0),
+            domain_checks,
         })
     }
 

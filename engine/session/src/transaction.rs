@@ -14,6 +14,7 @@ use tokio_postgres::{Client, Statement};
 
 use crate::array::Time;
 use crate::definitions::{self, Written};
+use crate::domains::{self, DomainChecks};
 use crate::error::{Error, Result};
 use crate::origin;
 use crate::owner::Guise;
@@ -111,7 +112,7 @@ impl Session {
         };
         let position = self.statements.position(&self.client).await?;
         let definitions = self.statements.definitions(&self.client, self.table_version).await?;
-        Ok(Transaction {
+        let mut transaction = Transaction {
             session: self,
             guard,
             locked: std::collections::HashMap::new(),
@@ -124,7 +125,9 @@ impl Session {
             state: State::Open,
             guise: Guise::default(),
             usual: Guise::default(),
-        })
+        };
+        transaction.switch_domain_checks(domains::PAUSE).await?;
+        Ok(transaction)
     }
 }
 
@@ -157,6 +160,7 @@ impl Transaction<'_> {
     /// PostgreSQL 16 an *abort* moves the origin to it as well (`RecordTransactionAbort` in `xact.c`), and transactions
     /// that were rolled back would count as applied. Until here the position is that of the commit before.
     pub async fn commit(mut self) -> Result<()> {
+        self.switch_domain_checks(domains::RESUME).await?;
         let client = self.enter().await?;
         let unknown = |cause: String| Error::CommitUnknown { cause };
         let End { progress, commit_ts } = self.ends_at;
@@ -187,6 +191,9 @@ impl Transaction<'_> {
             Ok(()) => {
                 self.state = State::Ended;
                 self.session.progress = self.session.progress.max(self.ends_at.progress);
+                if self.session.domain_checks == DomainChecks::Paused {
+                    self.session.domain_checks = DomainChecks::On;
+                }
                 for parsed in &self.written.parsed {
                     self.session.statements.sentinels.checked(parsed);
                 }

@@ -43,3 +43,15 @@ BEGIN
         EXECUTE v_grant;
     END LOOP;
 END $$;
+
+-- A stored value may break a constraint that its domain has got as NOT VALID, and a copy of that value is not checked again. The
+-- daemon sends it as a text, which is. So it turns these constraints off, and on again before it commits. No other session sees that.
+-- Returns whether there are any.
+CREATE OR REPLACE FUNCTION synapse.pause_domain_checks(p_pauses boolean) RETURNS boolean
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    UPDATE pg_constraint SET contype = CASE WHEN p_pauses THEN 't' ELSE 'c' END::"char"
+     WHERE (conrelid, contype) = (0, CASE WHEN p_pauses THEN 'c' ELSE 't' END::"char") AND contypid <> 0 AND NOT convalidated;
+    RETURN FOUND;
+END $$;

@@ -135,7 +135,7 @@ pub(crate) const DDL_FUNCTIONS: &str = "synapse.accepts_key, synapse.replay, syn
     synapse.write_kinds, synapse.copy_kinds, synapse.change_kinds, synapse.obstacles, synapse.row_checks, \
     synapse.await_transactions, synapse.keep_shards, synapse.spell_served, synapse.unsettled_table, \
     synapse.hold_schema, synapse.keep_all, synapse.admit, synapse.tables_with_rows, \
-    synapse.carry, synapse.inherit_turn, synapse.pause_triggers, \
+    synapse.carry, synapse.inherit_turn, synapse.pause_triggers, synapse.pause_domain_checks, \
     synapse.end_intruders, synapse.hold_for_point, synapse.mark_point, synapse.take_restored, \
     synapse.sequences_of, synapse.ids_ahead, synapse.ids_met, synapse.pass_id, \
     synapse.all_roles, synapse.plan_schema, synapse.defer_constraints, synapse.plan_statistics, synapse.take_steps, synapse.fill_views, \

@@ -47,8 +47,8 @@ impl Applier {
             queue.feed = feed;
             queue.waiting.clear();
         }
-        if matches!(failure, Failure::Orphaned | Failure::OtherKeys) {
-            // Try once more: the next attempt keeps the rows that are deleted, and knows the foreign keys.
+        if matches!(failure, Failure::Orphaned | Failure::OtherKeys) || self.pauses_domain_checks(&failure) {
+            // Try once more: the next attempt keeps the rows that are deleted, knows the foreign keys, or takes the values.
             return Ok(true);
         }
         let queue = self.queues.get_mut(&origin).expect("lines are never closed");
@@ -94,6 +94,13 @@ impl Applier {
         Ok(false)
     }
 
+    /// Whether the next attempt takes a value that a domain has just refused.
+    pub(crate) fn pauses_domain_checks(&mut self, failure: &Failure) -> bool {
+        let Failure::Apply(error) = failure else { return false };
+        let sessions = self.sessions.values_mut();
+        sessions.fold(false, |is_new, it| it.pauses_domain_checks_for(error) | is_new)
+    }
+
     /// Reads the catalogue. Returns whether it differs from the one with which the queue's last attempt began.
     async fn catalog_has_changed(&mut self, origin: Origin) -> Result<bool, Error> {
         self.applying.refresh(&mut self.catalog).await?;
@@ -111,6 +118,9 @@ impl Applier {
     pub(super) async fn recheck_failed(&mut self, recheck: &Recheck, failure: &Failure) -> Result<bool, Error> {
         tracing::debug!(error = %failure, marker = %recheck.marker, "a re-check failed; retrying");
         self.shared.counters.retries.add(1);
+        if self.pauses_domain_checks(failure) {
+            return Ok(true);
+        }
         let txn = TxnId {
             origin: recheck.origin,
             lsn: recheck.last,

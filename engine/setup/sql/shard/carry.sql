@@ -77,7 +77,7 @@ LANGUAGE sql
 AS $$ SELECT synapse.noted('inherited', NULL) IS NOT NULL AND synapse.is_following() $$;
 
 -- A stored part has what the triggers of the application have done. This turns off those that would fire for the daemon, and returns
--- them. With that result it turns them on again.
+-- them. With that result it turns them on again. The same goes for the checks of domains that are NOT VALID.
 CREATE OR REPLACE FUNCTION synapse.pause_triggers(p_key bytea, p_paused jsonb) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -88,5 +88,5 @@ BEGIN
     PERFORM synapse.require_key(p_key);
     PERFORM synapse.set_triggers(array_agg(key::oid), array_agg(CASE WHEN p_paused IS NOT NULL THEN value::"char" END))
        FROM jsonb_each_text(coalesce(p_paused, v_found)) HAVING count(*) > 0;
-    RETURN v_found;
+    RETURN CASE WHEN synapse.pause_domain_checks(p_paused IS NULL) THEN coalesce(v_found, '{}') ELSE v_found END;
 END $$;
