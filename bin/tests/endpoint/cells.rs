@@ -13,6 +13,7 @@ mod failures;
 mod ids;
 mod migrations;
 mod moves;
+mod order;
 mod past;
 mod points;
 mod queries;

@@ -2,7 +2,7 @@
 //!
 //! The writer of `main` puts its server's defaults into the metadata log. A node of another cell tells the endpoints where its
 //! own differ, and they open their connections with those of `main`. Nothing makes up for another collation. So that keeps a
-//! node from joining, and a cell from getting shards.
+//! node from joining, a cell from getting shards, and statements from combining its rows with those of others.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -40,6 +40,7 @@ struct Defaults {
     values: Vec<(String, String)>,
     /// Why others are left out.
     refused: Vec<String>,
+    other_locale: Option<String>,
 }
 
 /// Where other nodes compute otherwise than this one.
@@ -76,6 +77,13 @@ impl Membership {
     pub fn defaults(&self) -> Vec<(String, String)> {
         let defaults = self.alike.defaults.lock().expect(UNPOISONED);
         defaults.as_ref().map(|it| it.values.clone()).unwrap_or_default()
+    }
+
+    /// How its database compares or stores texts otherwise than that of `main`.
+    #[must_use]
+    pub fn other_locale(&self) -> Option<String> {
+        let defaults = self.alike.defaults.lock().expect(UNPOISONED);
+        defaults.as_ref()?.other_locale.clone()
     }
 
     /// Why this node takes no clients yet, as long as those are not known.
@@ -234,7 +242,11 @@ impl Membership {
     }
 
     async fn take_defaults(&self, own: &Computing, main: Option<Computing>) -> Result<(), Error> {
-        let mut defaults = Defaults::default();
+        let here = format!("on {}", self.shared.me.node);
+        let mut defaults = Defaults {
+            other_locale: main.as_ref().and_then(|it| own.other_locale(it, [&here, "in main"])),
+            ..Defaults::default()
+        };
         for (name, value) in main.map(|main| own.defaults_from(&main)).unwrap_or_default() {
             match refusal(&self.shared.config.postgres.dsn, &name, &value).await? {
                 None => defaults.values.push((name, value)),

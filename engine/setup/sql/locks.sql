@@ -20,7 +20,7 @@ AS $$ BEGIN RETURN QUERY
     WITH ours AS MATERIALIZED (
         SELECT pid, classid, objid, granted, mode = 'ExclusiveLock' AND (classid, objid) NOT IN ((1400456200, 3), (1400456200, 8)) AS is_the_daemons
           FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND (classid = 1400456200 AND objid BETWEEN 1 AND 9 OR classid BETWEEN 1400456201 AND 1400456220 OR (classid, objid) = (1937337968, 1886547830))),
+           AND (classid = 1400456200 AND objid BETWEEN 1 AND 10 OR classid BETWEEN 1400456201 AND 1400456220 OR (classid, objid) = (1937337968, 1886547830))),
     -- The daemon only tries 5 and 6, so it is not seen to wait.
     suspects AS MATERIALIZED (
         SELECT * FROM ours l WHERE is_the_daemons OR classid = 1400456200 AND granted

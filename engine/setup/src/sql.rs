@@ -58,7 +58,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 15] = [
+const SHARDS: [&str; 16] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -74,6 +74,7 @@ const SHARDS: [&str; 15] = [
     include_str!("../sql/shard/points.sql"),
     include_str!("../sql/shard/ids.sql"),
     include_str!("../sql/shard/queries.sql"),
+    include_str!("../sql/shard/order.sql"),
 ];
 /// What everybody may use of them.
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");

@@ -171,7 +171,7 @@ impl Writer {
         let (unfit, quorum) = (self.fitness().why(), quorum::size(self));
         let applied = self.without_past(self.applied().iter());
         let durable = shared.logs.durable.borrow().clone();
-        let carries = has_cells && self.membership.state().is_some_and(|it| it.carries(shared.cell()));
+        let agreed = has_cells.then(|| self.membership.state()).flatten();
         let memory = self.memory.lock();
         let state = self.state();
         let writer = memory.fence().and_then(|fence| fence.gate.state());
@@ -204,8 +204,11 @@ impl Writer {
             cell: Appended(shared.cell()),
             cells: Appended(cells),
             seal: Appended(Some(Seal::of(&shared.schema.key).0)),
-            carries: Appended(carries),
+            carries: Appended(agreed.as_ref().is_some_and(|it| it.carries(shared.cell()))),
             defaults: Appended(self.membership.defaults()),
+            // Both have come with the same version of the schema.
+            proves_order: Appended(agreed.is_some_and(|it| it.knows_carriers(shared.me))),
+            other_locale: Appended(self.membership.other_locale()),
             applied,
             durable,
             prepared: Appended(

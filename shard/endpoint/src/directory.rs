@@ -219,6 +219,9 @@ impl Directory {
                     .carries
                     .store(known.report.carries.0, std::sync::atomic::Ordering::Relaxed);
                 node_pools
+                    .proves_order
+                    .store(known.report.proves_order.0, std::sync::atomic::Ordering::Relaxed);
+                node_pools
                     .provisional
                     .store(known.report.provisional, std::sync::atomic::Ordering::Relaxed);
             }

@@ -46,6 +46,10 @@ pub(crate) struct NodePools {
     pub(crate) provisional: AtomicBool,
     /// Whether all members of its cell know carriers.
     pub(crate) carries: AtomicBool,
+    /// [`Report::proves_order`].
+    pub(crate) proves_order: AtomicBool,
+    /// [`Report::other_locale`].
+    pub(crate) other_locale: Mutex<Option<String>>,
     /// Whether its node is one of several.
     pub(crate) has_peers: AtomicBool,
     /// Whether the numbers of sequences have to be reserved there.
@@ -71,6 +75,8 @@ impl NodePools {
             seal: report.seal.0.map(Seal),
             provisional: AtomicBool::new(false),
             carries: AtomicBool::new(false),
+            proves_order: AtomicBool::new(report.proves_order.0),
+            other_locale: Mutex::new(report.other_locale.0.clone()),
             has_peers: AtomicBool::new(report.has_peers()),
             reserves: AtomicBool::new(false),
             defaults: Mutex::new(report.defaults.0.clone()),
@@ -108,6 +114,7 @@ impl NodePools {
 
     /// Connections keep the defaults that they were opened with.
     pub(crate) fn follow_defaults(&self, report: &Report) {
+        lock(&self.other_locale).clone_from(&report.other_locale.0);
         if *lock(&self.defaults) != report.defaults.0 {
             lock(&self.defaults).clone_from(&report.defaults.0);
             self.close_pools(|_| true);

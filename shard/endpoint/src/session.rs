@@ -285,7 +285,11 @@ impl Session {
 
     /// The branches in other cells are closed first, which rolls them back.
     async fn end_turn(&mut self, step: Step, checkout: Checkout) -> Result<(), Over> {
-        (self.span, self.reserved, self.discords) = (None, None, None);
+        (self.span, self.reserved) = (None, None);
+        // The repeat of a transaction whose snapshots have not agreed needs its pause.
+        if !matches!(step, Step::Elsewhere) || self.relay.is_misrouted() {
+            self.discords = None;
+        }
         match step {
             Step::Elsewhere => self.leave_cell(checkout).await,
             Step::Unfit => {

@@ -36,6 +36,8 @@ pub(crate) struct Span {
     snapshots: Vec<Snapshot>,
     /// By the names of the client's portals.
     spreads: BTreeMap<Box<[u8]>, Spread>,
+    /// Whether it has given way, and the connection of its home can serve others.
+    is_home_free: bool,
 }
 
 /// How a turn goes on after a task.
@@ -80,6 +82,7 @@ impl Session {
                 batches: Vec::new(),
                 snapshots: Vec::new(),
                 spreads: BTreeMap::new(),
+                is_home_free: false,
                 watch: Watch::new(&self.endpoint, &self.client),
             })
         });
@@ -89,6 +92,7 @@ impl Session {
                 self.span = self.relay.home().map(|_| span);
                 Next::Relay
             }
+            Err(Failure::GivenWay) if span.is_home_free => Next::Step(Step::Elsewhere),
             Err(Failure::GivenWay) => Next::Leave,
             Err(Failure::Refused(problem)) if !self.binding(active).is_bound() => {
                 self.reserved = None;
@@ -212,8 +216,23 @@ impl Session {
         Ok(())
     }
 
-    /// A connection that is lost has rolled back too.
     async fn roll_back(&mut self, span: &mut Span, active: &mut Checkout, end: End) -> Result<(), Failure> {
+        self.roll_back_branches(span, active).await;
+        self.end_span(span, active, end, None);
+        Ok(())
+    }
+
+    /// The transaction will be repeated. Commits wait meanwhile, so it leaves its connections fit for that.
+    async fn give_way(&mut self, span: &mut Span, active: &mut Checkout) {
+        self.roll_back_branches(span, active).await;
+        self.free_branches(span, active);
+        span.is_home_free = self.binding(active).frees_home() && !active.is_closed;
+        self.endpoint.metrics.rerouted.add((!span.is_home_free).into());
+        self.binding(active).gives_way();
+    }
+
+    /// A connection that is lost has rolled back too.
+    async fn roll_back_branches(&mut self, span: &mut Span, active: &mut Checkout) {
         let asker = Asker::new(&self.client, &span.watch);
         let mut asked = Vec::new();
         for branch in std::iter::once(&mut *active).chain(&mut span.parked) {
@@ -221,18 +240,20 @@ impl Session {
         }
         join_all(asked).await;
         asker.finish(&mut self.relay);
-        self.end_span(span, active, end, None);
-        Ok(())
     }
 
     /// The home stays, and the other connections go back.
-    fn end_span(&mut self, span: &mut Span, active: &mut Checkout, end: End, warning: Option<Problem>) {
+    fn free_branches(&mut self, span: &mut Span, active: &mut Checkout) {
         span.activate(active, self.relay.home().unwrap_or(active.node_pools.cell));
         for mut branch in span.parked.drain(..) {
             if self.binding(&mut branch).frees_branch() && !branch.is_closed {
                 branch.permit.give_back(branch.server, now());
             }
         }
+    }
+
+    fn end_span(&mut self, span: &mut Span, active: &mut Checkout, end: End, warning: Option<Problem>) {
+        self.free_branches(span, active);
         self.resume(active);
         warning.inspect(|it| self.relay.warn(it));
         self.binding(active).span_ended(end);

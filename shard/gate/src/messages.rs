@@ -109,6 +109,10 @@ pub struct Report {
     pub carries: Appended<bool>,
     /// The settings in which the server of `main` differs from its own, with the values there.
     pub defaults: Appended<Vec<(String, String)>>,
+    /// Whether its server can prove the order of commits, and it takes [`PartRequest::PauseAll`].
+    pub proves_order: Appended<bool>,
+    /// How its database compares or stores texts otherwise than that of `main`.
+    pub other_locale: Appended<Option<String>>,
 }
 
 /// What a node knows of a cluster of several cells.
@@ -205,6 +209,8 @@ pub enum PartRequest {
     ReadyToCarry(Id),
     /// The writer is to commit that carrier. Does it stand? Otherwise it never will.
     Carry(Part),
+    /// As [`PartRequest::Pause`], and the commits of one cell wait too.
+    PauseAll(u64),
 }
 
 /// What a node answers.

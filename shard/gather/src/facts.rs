@@ -70,6 +70,9 @@ pub(crate) struct Relation {
     pub(crate) is_partitioned: bool,
     #[serde(default)]
     pub(crate) has_row_security: bool,
+    /// Whether the role may update one of its columns.
+    #[serde(default)]
+    pub(crate) may_update: bool,
 }
 
 #[derive(Debug, Deserialize)]

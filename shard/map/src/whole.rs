@@ -41,6 +41,8 @@ pub enum Discord {
     Unasked(CellName),
     /// One has a commit that the other lacks, or may have.
     Commits(CellName, CellName),
+    /// This one may lack a commit that has come before one which another shows. See [`must_be_current`](crate::must_be_current).
+    Order(CellName),
 }
 
 impl Snapshot {

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use crate::node::Node;
 pub(crate) use carrier::offer_carriers;
 pub(crate) use member::{admit_here, open_here};
-use pause::Pauses;
+use pause::{Held, Pauses};
 use store::Store;
 
 /// A part that has lost its endpoint keeps its locks for up to twice this time.
@@ -167,7 +167,11 @@ impl Parts {
                 member::admit(&self.node, digests).await.map(|()| Answer::Whether(true))
             }
             PartRequest::Pause(read) => {
-                self.pauses.begin(read).await;
+                self.pauses.begin(read, Held::Decisions).await;
+                Ok(Answer::Whether(true))
+            }
+            PartRequest::PauseAll(read) => {
+                self.pauses.begin(read, Held::All).await;
                 Ok(Answer::Whether(true))
             }
             PartRequest::Resume(read) => {

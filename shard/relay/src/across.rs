@@ -261,17 +261,21 @@ impl Binding<'_> {
     /// that in place, so a repeat from there would give other answers.
     pub(crate) fn prepare_reads(&mut self, route: &Route) -> Sent {
         let (reads, is_query) = (self.relay.routing().span.reads, route.crossing.is_some());
+        let is_expected = self.relay.reads_expected > 0
+            && self.relay.exchange.block == Status::InBlock
+            && self.relay.home().is_none();
         let next = match reads {
             Reads::Unknown | Reads::Guessed if route.announces_reads => {
                 self.relay.routing().span.reads = Reads::Announced;
                 return Ok(());
             }
-            Reads::Unknown if is_query && self.relay.is_dump() => Reads::Guessed,
+            Reads::Unknown if is_query && (is_expected || self.relay.is_dump()) => Reads::Guessed,
             Reads::Announced if is_query => Reads::Prepared,
             Reads::Unknown | Reads::Guessed | Reads::Announced | Reads::Prepared => return Ok(()),
         };
         self.drain()?;
         self.relay.routing().span.reads = next;
+        self.relay.reads_expected -= u16::from(is_expected);
         let found = self.relay.map().map(|it| it.find(EVERYTHING));
         if self.relay.exchange.block == Status::InBlock && matches!(found, Some(Found::Several(..))) {
             self.relay.step = Some(Step::Span(Task::Snapshots));

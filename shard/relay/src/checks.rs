@@ -8,7 +8,7 @@ use synapse_shard_map::ShardSet;
 
 use crate::backend::Answer;
 use crate::wire::{Field, FromServer, Response, text};
-use crate::{Binding, tenants};
+use crate::{Binding, Isolation, tenants};
 
 /// The name of the column by which the answer to a check is known among those of a `Query`.
 const COLUMN: &str = "synapse: the route";
@@ -48,7 +48,8 @@ pub(crate) struct Spliced {
 }
 
 impl Binding<'_> {
-    /// The statement that the cell has to run first, unless it has in this transaction.
+    /// The statement that the cell has to run first. `main` runs it once for a shard. Any other cell runs it each time, because it
+    /// also waits there for the parts of commits that `main` shows already.
     fn check(
         &mut self,
         Check {
@@ -60,7 +61,8 @@ impl Binding<'_> {
     ) -> Option<String> {
         let routing = self.relay.transaction.routing.as_mut()?;
         let locked = if route.locks_rows { *shards } else { ShardSet::EMPTY };
-        let is_new = (*shards - routing.entered) | (locked - routing.locked) != ShardSet::EMPTY;
+        let is_new = (*shards - routing.entered) | (locked - routing.locked) != ShardSet::EMPTY
+            || !self.backend.cell.is_main() && routing.isolation == Isolation::ReadCommitted;
         let tenants = tenants::check(route).filter(|_| !route.checks.is_empty());
         let is_due = !route.checks.is_empty()
             && (tenants.is_none() || route.tenants.has_others)

@@ -11,6 +11,9 @@ use crate::{Binding, Relay};
 /// No setting of the session changes the form of these values.
 pub(crate) const COMMIT_ID: &str =
     "SELECT pg_catalog.pg_current_xact_id_if_assigned(), pg_catalog.pg_current_wal_insert_lsn()";
+/// By this lock a writer holds commits back, while a read of several cells takes its snapshots.
+const AWAITS_READS: &str = ", CASE WHEN pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL \
+    THEN pg_catalog.pg_advisory_xact_lock_shared(1400456200, 10) END";
 /// Only a warning tells that a commit has not waited for its quorum, so the session must not turn warnings off.
 pub(crate) const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') OPERATOR(pg_catalog.<>) 'error' \
     OR pg_catalog.set_config('client_min_messages', 'warning', true) IS NOT NULL";
@@ -118,7 +121,7 @@ impl Binding<'_> {
                 for sql in self.told_with_commit() {
                     self.insert(&sql, Answer::Hidden);
                 }
-                self.insert(&[COMMIT_ID, self.mark(), WARNED].concat(), Answer::CommitId);
+                self.insert(&[COMMIT_ID, &self.mark(), WARNED].concat(), Answer::CommitId);
                 self.relay.transaction.commit = Commit::Asked;
                 self.drain()
             }
@@ -133,13 +136,14 @@ impl Binding<'_> {
         }
     }
 
-    /// What makes the commit provisional, if it is to be.
-    pub(crate) fn mark(&self) -> &'static str {
-        match (self.backend.provisional, self.relay.transaction.utility) {
+    /// What makes the commit of one cell provisional, if it is to be, and lets reads of several cells hold it back.
+    pub(crate) fn mark(&self) -> String {
+        let provisional = match (self.backend.provisional, self.relay.transaction.utility) {
             (false, _) => "",
             (true, false) => ", synapse.provisional(false)",
             (true, true) => ", synapse.provisional(true)",
-        }
+        };
+        [provisional, if self.relay.map.is_some() { AWAITS_READS } else { "" }].concat()
     }
 
     /// The law **same answers**.

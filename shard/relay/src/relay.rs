@@ -86,6 +86,8 @@ pub struct Relay {
     /// That of the last transaction, until the endpoint has counted it.
     pub(crate) used_shard: Option<Shard>,
     pub(crate) routed: u64,
+    /// So many further transaction blocks take their snapshots in all cells with their first query.
+    pub(crate) reads_expected: u16,
     pub(crate) path: Path,
 }
 

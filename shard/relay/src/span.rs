@@ -24,6 +24,10 @@ pub use tasks::End;
 /// Each further cell gets all open savepoints, and all settings.
 const FOLLOWED_MAX: usize = 10_000;
 
+/// How many transaction blocks of a session expect to read all cells, after one has found that out too late. A pool may give the
+/// retry to any session, and each has to remember it until then.
+const READS_EXPECTED: u16 = 1_000;
+
 /// Why no further cell can follow a transaction, and the way out.
 type Obstacle = (&'static str, &'static str);
 const ONE_BY_ONE: &str = "Give each shard key a transaction of its own.";
@@ -80,7 +84,8 @@ pub enum Isolation {
 pub(crate) enum Reads {
     #[default]
     Unknown,
-    /// It is that of `pg_dump`, which says so too late. The endpoint has had [`Task::Snapshots`], and may have left it undone.
+    /// It is that of `pg_dump`, which says so too late, or one of its session has failed for that. The endpoint has had
+    /// [`Task::Snapshots`], and may have left it undone.
     Guessed,
     Announced,
     /// The endpoint has had [`Task::Snapshots`].
@@ -268,6 +273,11 @@ impl Relay {
     pub fn isolation(&self) -> Isolation {
         let routing = self.transaction.routing.as_ref();
         routing.map(|it| it.isolation).unwrap_or_default()
+    }
+
+    /// The first snapshot of its transaction has been too old for a further cell.
+    pub fn expect_reads(&mut self) {
+        self.reads_expected = READS_EXPECTED;
     }
 
     /// Why no other cell can take part in its transaction.

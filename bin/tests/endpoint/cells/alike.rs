@@ -36,7 +36,7 @@ async fn a_cell_that_computes_otherwise_is_not_added_and_later_gets_the_defaults
     let mut client = cluster.client("n1").await;
     assert_eq!(stores(&mut client, 3).await, "2026-05-01 10:00:00 2026-01-02");
 
-    // A cell that has shards already keeps serving them, and can give them away.
+    // A cell that has shards already serves statements that name their key, and can give them away.
     cluster.sql_alone("b1", COLLATE_C).await;
     cluster.reload_with("b1", &[]).await;
     let problem = "the collation is C.UTF-8 (libc) here and C (libc) on b1";
@@ -45,6 +45,16 @@ async fn a_cell_that_computes_otherwise_is_not_added_and_later_gets_the_defaults
         &cluster.shard_move("n1", "0-9", "b").await,
         "the collation is C (libc) on b1",
     );
+    let is_refused = async || {
+        client
+            .query("SELECT count(*) FROM s")
+            .await
+            .contains("E55000")
+            .then_some(())
+    };
+    cluster.until("a statement of both cells is refused", is_refused).await;
+    has(&client.error, "cell b compares texts otherwise");
+    assert_eq!(client.value("SELECT count(*) FROM s WHERE k = 1").await, "6");
     has(&cluster.shard_move("n1", &shard, "main").await, "exit 0");
 
     // Without its server the daemon has not opened the metadata log.

@@ -88,6 +88,7 @@ async fn a_write_sees_a_transfer_in_all_cells_or_in_none() {
         assert_eq!(client.value(zero).await, "0", "{write}");
     }
     no_row_is_deleted_for_what_was_read_before_it_came(&cluster).await;
+    a_row_is_followed_to_its_new_key(&cluster).await;
     writes_of_all_cells_lose_no_update_and_meet_no_deadlock(&cluster).await;
     a_write_that_is_too_large_to_gather_fails_if_it_meets_a_commit(&cluster).await;
 }
@@ -106,6 +107,36 @@ async fn no_row_is_deleted_for_what_was_read_before_it_came(cluster: &Cluster) {
         other.value("COMMIT").await;
         assert_eq!(client.run("E|S").await, "DELETE 0 ZI", "{orphans}");
     }
+}
+
+async fn a_row_is_followed_to_its_new_key(cluster: &Cluster) {
+    let (mut client, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    for (write, tag) in [
+        ("UPDATE entries SET amount = 0", "UPDATE 4"),
+        ("DELETE FROM entries", "DELETE 4"),
+    ] {
+        other.value("BEGIN").await;
+        other
+            .value("UPDATE entries SET transfer = transfer + 100 WHERE k = 2")
+            .await;
+        client
+            .send(&format!("Q {write} WHERE transfer > (SELECT count(*) FROM jobs)"))
+            .await;
+        cluster.until_locked_out(1).await;
+        other.value("COMMIT").await;
+        has(&client.read("Z").await, tag);
+    }
+    // A row without a key is followed to its new place.
+    client.value("CREATE TABLE tags (k int, n int)").await;
+    client.value("INSERT INTO tags VALUES (1), (1), (50)").await;
+    other.value("BEGIN").await;
+    other.value("UPDATE tags SET n = 1").await;
+    client
+        .send("Q DELETE FROM tags t WHERE k IN (SELECT k FROM accounts)")
+        .await;
+    cluster.until_locked_out(1).await;
+    other.value("COMMIT").await;
+    assert_eq!(client.read("Z").await, "DELETE 2 ZI");
 }
 
 async fn writes_of_all_cells_lose_no_update_and_meet_no_deadlock(cluster: &Cluster) {

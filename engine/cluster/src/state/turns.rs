@@ -80,8 +80,14 @@ impl State {
     /// Whether all members of a cell have said so.
     #[must_use]
     pub fn carries(&self, cell: CellName) -> bool {
-        let mut settings = self.members(cell).origins().map(State::carrier_setting);
-        settings.all(|(name, value)| self.setting(&name) == Some(&value))
+        self.members(cell).origins().all(|it| self.knows_carriers(it))
+    }
+
+    /// Whether this one has.
+    #[must_use]
+    pub fn knows_carriers(&self, member: Origin) -> bool {
+        let (name, value) = State::carrier_setting(member);
+        self.setting(&name) == Some(&value)
     }
 }
 

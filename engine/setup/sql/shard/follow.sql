@@ -94,6 +94,7 @@ DECLARE
                              WHERE tgrelid = p_table AND tgisinternal AND kind = 'sharded' AND p_kind IN ('update', 'delete'));
     t        record;
 BEGIN
+    PERFORM synapse.note('follows_rows', 'on');
     PERFORM set_config('session_replication_role', 'local', true) WHERE v_acting <> '{}';
     SELECT array_agg(oid) AS triggers, array_agg(tgenabled) AS states INTO t FROM pg_trigger
      WHERE tgrelid = p_table AND (tgconstraint <> 0 OR NOT tgisinternal) AND oid <> ALL (v_acting)

@@ -44,7 +44,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.distributed_transactions', $vie
 $view$); END $$;
 
 -- The decider's commit is visible before that of a part. So a part has a lock for each shard that it has written, or one for all, and
--- statements that come to these shards wait for it. Its key is the commit's id with some bits changed. Main is never a part.
+-- statements that come to these shards wait for it. Any statement may read reference rows, so all wait for a part that has some.
+-- Its key is the commit's id with some bits changed. Main is never a part.
 CREATE OR REPLACE FUNCTION synapse.hold_readers(p_id bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -52,7 +53,10 @@ DECLARE
     v_shards text := current_setting(synapse.writable_setting(), true);
     v_shard  integer := 0;
 BEGIN
-    IF bit_count(v_shards::bit(256)) > 16 THEN
+    IF current_setting('synapse.ddl_follows_rows', true) <> '' THEN
+        PERFORM pg_advisory_xact_lock(p_id # 258);
+        RETURN;
+    ELSIF bit_count(v_shards::bit(256)) > 16 THEN
         PERFORM pg_advisory_xact_lock(p_id # 257);
         RETURN;
     END IF;
@@ -69,9 +73,9 @@ AS $$
 BEGIN
     PERFORM pg_advisory_lock_shared(key), pg_advisory_unlock_shared(key)
        FROM (SELECT split_part(gid, ' ', 3)::numeric AS id FROM pg_prepared_xact() WHERE gid ~ '^synapse part -?[0-9]{1,19} ' OFFSET 0) AS parts,
-            unnest(p_shards || 256) AS shard,
+            unnest(p_shards || CASE WHEN cardinality(p_shards) > 0 THEN 256 END || 257) AS shard,
             LATERAL (SELECT least(greatest(id, -9223372036854775808), 9223372036854775807)::bigint # (shard + 1)) AS locks (key)
-      WHERE cardinality(p_shards) > 0 AND current_setting('transaction_isolation') LIKE 'read %';
+      WHERE shard IS NOT NULL AND current_setting('transaction_isolation') LIKE 'read %';
 END $$;
 
 -- True if the transaction has written, and its commit is provisional now. By the lock the daemon sees that it is open.

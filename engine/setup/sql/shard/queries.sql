@@ -194,7 +194,7 @@ BEGIN
         END IF;
         v_all := v_all || jsonb_build_array(CASE WHEN c.oid IS NOT NULL THEN coalesce(v_kind, '{"kind": "main"}') || jsonb_build_object(
             'schema', (SELECT nspname FROM pg_namespace WHERE oid = c.relnamespace), 'name', c.relname, 'is_partitioned', c.relkind = 'p',
-            'has_row_security', c.relrowsecurity, 'columns', ARRAY(
+            'has_row_security', c.relrowsecurity, 'may_update', has_any_column_privilege(p_role, c.oid, 'UPDATE'), 'columns', ARRAY(
                 SELECT jsonb_build_object('name', attname, 'of_type', format_type(atttypid, -1), 'form', concat_ws(' ', atttypmod, attcollation),
                            'is_generated', attgenerated <> '', 'is_in_unique_key', coalesce(attnum = ANY (v_key), false), 'is_in_primary_key',
                            EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (v_oid, 'p') AND attnum = ANY (conkey)))

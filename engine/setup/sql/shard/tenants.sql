@@ -43,6 +43,7 @@ BEGIN
             PERFORM synapse.enter('{}') WHERE v_changed <> 'names' OR t.shard IS NULL
                  OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = t.it AND NOT tgisinternal) OR (SELECT relrowsecurity OR relhasrules FROM pg_class WHERE oid = t.it);
         END IF;
+        PERFORM synapse.await_parts(array_remove(ARRAY[t.shard], NULL)) WHERE p.cell <> 'main' AND EXISTS (SELECT FROM pg_prepared_xact());
         PERFORM synapse.may_write(t.shard) WHERE p_locks AND t.shard IS NOT NULL;
     END LOOP;
 END $$;

@@ -51,7 +51,10 @@ pub enum Event {
     /// The snapshots of several cells have agreed.
     #[error("accepted reads of several cells")]
     Accepted,
-    /// They have not.
+    /// They were those of writers, and have proven their order too.
+    #[error("reads in order")]
+    Ordered,
+    /// They have not agreed.
     #[error("rejected reads")]
     Rejected,
 }

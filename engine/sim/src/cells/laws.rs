@@ -36,6 +36,9 @@ pub enum Law {
     /// A writer shows a commit of its cell alone that becomes void, to these reads as to any.
     #[error("an accepted read has each transaction whole or not at all, and none of several cells that is void")]
     WholeOrNotAtAll,
+    /// Checked by each accepted read of present writers that has its proof.
+    #[error("an accepted read that has a transaction has each that was told before that one began to commit")]
+    InOrder,
     /// So no note of a commit or a move is lost.
     #[error("a read is accepted when all is at rest")]
     ReadsAgreeAgain,

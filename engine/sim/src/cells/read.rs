@@ -1,11 +1,12 @@
 //! Statements that read several cells by a stale map, on writers or on peers that lag.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use synapse_shard_map::{ShardSet, Snapshot};
+use synapse_shard_map::{ShardSet, Snapshot, must_be_current};
 
-use super::database::{Database, keys_of, shards};
+use super::database::{Database, KEYS, Set, ids, keys_of, shards};
 use super::server::{Mode, Object};
 use super::verdict::Seen;
 use super::world::World;
@@ -25,6 +26,9 @@ struct Answer {
     /// The snapshots before and after that of the statement.
     around: [Snapshot; 2],
     database: Rc<Database>,
+    /// The databases just before and after that snapshot.
+    before: Rc<Database>,
+    after: Rc<Database>,
     /// Whether it was that of the present writer.
     is_fresh: bool,
 }
@@ -104,6 +108,8 @@ async fn attempt_with(
     late: Option<(usize, impl Future)>,
 ) -> bool {
     let (promised, mut answers, (late, mut stall)) = (*world.promised.borrow(), Vec::new(), late.unzip());
+    // A mark is worth nothing unless the same writer answers.
+    let marks = Vec::from_iter(world.cells.iter().map(|it| (it.term().number, it.term().newest())));
     for is_late in [false, true] {
         if let Some(stall) = stall.take_if(|_| is_late) {
             stall.await;
@@ -124,18 +130,52 @@ async fn attempt_with(
     }
     world.trace(0, format_args!("a read of [{needed}] in {cells:?} is accepted"));
     world.count(Event::Accepted, cells.len() > 1);
-    for Answer { database, .. } in answers.iter().filter(|it| it.is_fresh) {
-        let has_all = |key: usize| database.rows[key].is_some_and(|row| promised[key] & !row == 0);
-        world.require(
-            Law::ToldIsSeen,
-            keys_of(needed & database.placement.serves).all(has_all),
+    let fresh = Vec::from_iter(answers.iter().filter(|it| it.is_fresh));
+    let has_all = |wanted: &[Set; KEYS + 1]| {
+        fresh.iter().all(|Answer { database, .. }| {
+            let has = |key: usize| database.rows[key].is_some_and(|row| wanted[key] & !row == 0);
+            keys_of(needed & database.placement.serves).all(has)
+        })
+    };
+    world.require(Law::ToldIsSeen, has_all(&promised));
+    if cells.len() > 1 && fresh.len() == cells.len() && proves_order(world, &answers, &marks) {
+        world.count(Event::Ordered, true);
+        let (seen, attempts) = (
+            answers.iter().fold(0, |all, it| all | it.database.written),
+            world.attempts.borrow(),
         );
+        let mut seen = ids(seen).filter_map(|id| attempts.get(usize::try_from(id.0).ok()?));
+        world.require(Law::InOrder, seen.all(|it| has_all(&it.follows)));
     }
     let databases = Vec::from_iter(answers.iter().map(|it| (it.cell, Rc::clone(&it.database))));
     let seen = Seen::of(&databases, needed);
     world.require(Law::EachShardOnce, seen.is_some());
     world.reads.borrow_mut().extend(seen);
     true
+}
+
+/// A commit of this world is visible as soon as it begins. `marks` has the term of each cell, and its database then.
+fn proves_order(world: &World, answers: &[Answer], marks: &[(usize, Rc<Database>)]) -> bool {
+    let term = |it: &Answer| world.cells[it.cell].term();
+    let is_as_marked = |it: &Answer, now: &Rc<Database>| {
+        Rc::ptr_eq(
+            now,
+            if world.has(Mutant::MarkedLate) {
+                &it.before
+            } else {
+                &marks[it.cell].1
+            },
+        )
+    };
+    let name = |it: &Answer| world.cells[it.cell].id;
+    let newer = BTreeSet::from_iter(answers.iter().filter(|it| !is_as_marked(it, &it.after)).map(name));
+    let asked = must_be_current(&answers.iter().map(name).collect(), &newer);
+    let is_current = |it: &Answer| {
+        !asked.contains(&name(it)) || is_as_marked(it, &term(it).newest()) || world.has(Mutant::OrderUnproven)
+    };
+    answers
+        .iter()
+        .all(|it| term(it).number == marks[it.cell].0 && is_current(it))
 }
 
 /// Hides from the check what a mutant would not look for.
@@ -169,15 +209,17 @@ async fn look(world: Rc<World>, number: usize) -> Option<Answer> {
         session.is_alive().then(|| cell.database(&session.node))
     };
     let (before, database, after) = (cell.database(&session.node), next().await?, next().await?);
-    let after = if world.has(Mutant::NoSecondSnapshot) {
+    let shown = if world.has(Mutant::NoSecondSnapshot) {
         &before
     } else {
         &after
     };
     Some(Answer {
         cell: number,
-        around: [&before, after].map(|it| snapshot(&world, it)),
+        around: [&before, shown].map(|it| snapshot(&world, it)),
         database,
+        before,
+        after,
         is_fresh: term.is_some_and(|it| it.is_present()),
     })
 }

@@ -150,4 +150,8 @@ pub enum Mutant {
     MoveNotesNothing,
     /// A read does not ask a cell that serves nothing by its map.
     EmptyCellUnasked,
+    /// A read does not ask whether a cell has missed a commit, as in version 0.2.0.
+    OrderUnproven,
+    /// Each cell is marked just before its own snapshot, and not before all of them.
+    MarkedLate,
 }

@@ -47,6 +47,7 @@ fn every_law_holds_while_cells_do_all_at_once() {
         Event::Failover,
         Event::Replaced,
         Event::Point,
+        Event::Ordered,
         Event::Rejected,
     ];
     assert!(common.iter().all(|it| all.of(*it) > SEEDS / 4), "{all}");
@@ -150,5 +151,7 @@ fn each_promise_in_a_point_and_a_read_is_needed() {
         (Mutant::GapAccepted, Law::EachShardOnce),
         (Mutant::MoveNotesNothing, Law::WholeOrNotAtAll),
         (Mutant::EmptyCellUnasked, Law::WholeOrNotAtAll),
+        (Mutant::OrderUnproven, Law::InOrder),
+        (Mutant::MarkedLate, Law::InOrder),
     ]);
 }

@@ -112,7 +112,13 @@ impl Transaction {
         let writes = std::array::from_fn(|cell| of_cell(cell).unwrap_or_default());
         (number < ATTEMPTS_MAX && !writes.iter().all(Writes::is_empty)).then_some(())?;
         let (id, part, told) = (Id(number.try_into().ok()?), None, None);
-        world.attempts.borrow_mut().push(Attempt { writes, part, told });
+        let follows = *world.promised.borrow();
+        world.attempts.borrow_mut().push(Attempt {
+            writes,
+            part,
+            told,
+            follows,
+        });
         for Connection { number, writes, .. } in &self.branches {
             world.trace(
                 *number,

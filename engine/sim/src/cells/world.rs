@@ -41,6 +41,8 @@ pub(super) struct Attempt {
     pub(super) writes: [Writes; CELLS_MAX],
     pub(super) part: Option<Part>,
     pub(super) told: Option<Outcome<()>>,
+    /// What clients had been told when it began to commit.
+    pub(super) follows: [Set; KEYS + 1],
 }
 
 pub(super) struct World {

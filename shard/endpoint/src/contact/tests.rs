@@ -56,6 +56,8 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         seal: synapse_shard_gate::Appended(None),
         carries: synapse_shard_gate::Appended(false),
         defaults: synapse_shard_gate::Appended::default(),
+        proves_order: synapse_shard_gate::Appended(false),
+        other_locale: synapse_shard_gate::Appended(None),
     };
     directory.hear(contact, report, at);
     directory.review();

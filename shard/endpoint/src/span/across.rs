@@ -4,6 +4,7 @@
 //! plans: describe, ask for meanings, cut -> snapshots: bind in each cell until they agree -> stages: gather -> the rest, or spread
 //! ```
 
+mod discords;
 mod explain;
 mod plans;
 mod snapshots;
@@ -28,8 +29,8 @@ use super::ask::{Asker, Failure, Until};
 use crate::lock;
 use crate::node_pools::Access;
 use crate::session::{Checkout, Session};
+pub(crate) use discords::Discords;
 pub(crate) use plans::Plans;
-pub(crate) use snapshots::Discords;
 pub(super) use spread::Spread;
 
 /// The name of a portal.
@@ -90,6 +91,7 @@ impl<'a> Branches<'a> {
     }
 
     pub(super) async fn prepare_reads(mut self) -> Result<(), Failure> {
+        let was_alone = self.session.relay.home().is_none();
         self.session.binding(self.active).park();
         let outcome = async {
             self.hear_home().await?;
@@ -101,7 +103,12 @@ impl<'a> Branches<'a> {
             }
         };
         let outcome = outcome.await;
-        self.end(outcome.map(|()| None))
+        let is_in_vain = was_alone && outcome.is_ok() && self.span.parked.is_empty();
+        self.end(outcome.map(|()| None))?;
+        if is_in_vain {
+            self.session.binding(self.active).stays_alone();
+        }
+        Ok(())
     }
 
     fn all_cells_serve(&mut self) -> bool {
@@ -130,7 +137,7 @@ impl<'a> Branches<'a> {
     }
 
     /// The relay goes on in the home.
-    fn end(self, outcome: Result<Option<Outcome>, Failure>) -> Result<(), Failure> {
+    fn end(&mut self, outcome: Result<Option<Outcome>, Failure>) -> Result<(), Failure> {
         self.span.watch.deadline = None;
         if !matches!(outcome, Ok(_) | Err(Failure::Refused(_))) {
             return outcome.map(drop);

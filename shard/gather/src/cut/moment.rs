@@ -2,10 +2,12 @@
 //!
 //! A write cannot be given an earlier snapshot. So a part finds the keys of the rows that meet its conditions, and the write keeps
 //! to these. It tests each row once more, as PostgreSQL does with a row that has changed since the snapshot (`EvalPlanQual`).
+//! That part locks its rows, so it has the key of each row's latest version.
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
 use pg_raw_parse::raw::{BoolExprType, MergeMatchKind};
+use synapse_shard_cut::quoted;
 
 use super::{Cutter, operands};
 use crate::facts::{Kind, Relation, function_name};
@@ -47,16 +49,26 @@ impl Cutter<'_, '_> {
             Kind::Main | Kind::Reference | Kind::View { .. } | Kind::Catalog => (Site::Main, None),
         };
         self.require_plain_target(target, table)?;
-        let keys = table.key_columns().into_iter();
-        let keys = keys.map(|at| self.model.name_of(Column { item: target, at }));
-        let keys = keys.collect::<Option<Vec<_>>>().filter(|it| !it.is_empty());
-        let keys = keys.ok_or_else(|| {
+        // A lock needs the right and the policies of an `UPDATE`.
+        let may_lock = matches!(node, Node::UpdateStmt(_)) || table.may_update && !table.has_row_security;
+        let keys = match (table.key_columns(), self.model[target].name) {
+            // A locked row stays in its place. Only `main` has tables without a key.
+            (keys, Some(alias)) if keys.is_empty() && may_lock && site == Site::Main => Some(Vec::from(
+                ["tableoid", "ctid"].map(|it| format!("{}.{it}", quoted(alias))),
+            )),
+            (keys, _) => keys
+                .into_iter()
+                .map(|at| self.model.name_of(Column { item: target, at }))
+                .collect(),
+        };
+        let keys = keys.filter(|it| !it.is_empty()).ok_or_else(|| {
             Refusal::new(format!("the write reads rows of other cells, and {name} has no key"))
                 .hint("Add a primary key, or run it under REPEATABLE READ.")
         })?;
         let (count, keys) = (keys.len(), keys.join(", "));
         let strays = Bit::Strays(strays.map(|it| format!(" AND {it}")).unwrap_or_default());
-        let found = sql![self.finder(target, &keys, condition)?, strays.clone()];
+        let lock = if may_lock { " FOR NO KEY UPDATE" } else { "" };
+        let found = sql![self.finder(target, &keys, condition)?, strays.clone(), lock];
         let mut needs = Needs::default();
         needs.tables.insert(name.clone());
         let part = self.add_part(Part::new(found, site, count, Way::Gathered), &needs)?;

@@ -47,7 +47,7 @@ pub(crate) async fn offer_carriers(node: &Node) -> Result<(), Error> {
     if node
         .membership
         .state()
-        .is_none_or(|it| it.setting(&name) == Some(&value))
+        .is_none_or(|it| it.knows_carriers(node.shared.me))
     {
         return Ok(());
     } else if node.read(IS_INSTALLED, &[]).await?.is_empty() {

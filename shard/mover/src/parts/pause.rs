@@ -1,9 +1,9 @@
-//! Holds this cell's decisions back, so that reads of several cells find snapshots that agree.
+//! Holds this cell's decisions back, or all its commits, so that reads of several cells find snapshots that agree.
 //!
-//! A pause proves nothing: the digests do. So it may fail, and ends by itself. All reads that wait for one share it, and the
+//! A pause proves nothing: the digests and the marks do. So it may fail, and ends by itself. All reads that wait for one share it, and the
 //! commits that have waited pass before the next.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use synapse_engine_local::error::Error;
@@ -12,10 +12,19 @@ use tokio::time::timeout;
 
 use crate::node::Node;
 
-/// How long commits in several cells wait for reads at most.
+/// How long commits wait for reads at most.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Deciders hold that lock until their quorum has their commit.
 const HOLD: &str = "BEGIN; SET LOCAL lock_timeout = '250ms'; SELECT pg_advisory_xact_lock(1400456200, 9)";
+/// The other commits that come through an endpoint hold this one.
+const HOLD_OTHERS: &str = ", pg_advisory_xact_lock(1400456200, 10)";
+
+/// Which commits wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Held {
+    Decisions,
+    All,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Pauses(watch::Sender<Reads>);
@@ -23,20 +32,20 @@ pub(super) struct Pauses(watch::Sender<Reads>);
 /// By the numbers that they have drawn.
 #[derive(Debug, Default)]
 struct Reads {
-    waiting: BTreeSet<u64>,
+    waiting: BTreeMap<u64, Held>,
     holding: BTreeSet<u64>,
 }
 
 impl Pauses {
-    /// Returns when the decisions are held for this read, or cannot be.
-    pub(super) async fn begin(&self, read: u64) {
-        self.0.send_if_modified(|it| it.waiting.insert(read));
-        self.until(|it| !it.waiting.contains(&read)).await;
+    /// Returns when the commits are held for this read, or cannot be.
+    pub(super) async fn begin(&self, read: u64, held: Held) {
+        self.0.send_if_modified(|it| it.waiting.insert(read, held).is_none());
+        self.until(|it| !it.waiting.contains_key(&read)).await;
     }
 
     pub(super) fn end(&self, read: u64) {
         self.0
-            .send_if_modified(|it| it.holding.remove(&read) | it.waiting.remove(&read));
+            .send_if_modified(|it| it.holding.remove(&read) | it.waiting.remove(&read).is_some());
     }
 
     async fn until(&self, holds: impl FnMut(&Reads) -> bool) {
@@ -47,7 +56,7 @@ impl Pauses {
         loop {
             self.until(|it| !it.waiting.is_empty()).await;
             if let Err(error) = self.hold(node).await {
-                tracing::debug!(%error, "cannot hold decisions back for a read of several cells");
+                tracing::debug!(%error, "cannot hold commits back for a read of several cells");
                 self.0.send_replace(Reads::default());
             }
         }
@@ -55,8 +64,20 @@ impl Pauses {
 
     async fn hold(&self, node: &Node) -> Result<(), Error> {
         let session = node.session().await?;
-        node.briefly(async { Ok(session.batch_execute(HOLD).await?) }).await?;
-        self.0.send_modify(|it| it.holding = std::mem::take(&mut it.waiting));
+        let held = self
+            .0
+            .borrow()
+            .waiting
+            .values()
+            .copied()
+            .max()
+            .unwrap_or(Held::Decisions);
+        let sql = [HOLD, if held == Held::All { HOLD_OTHERS } else { "" }].concat();
+        node.briefly(async { Ok(session.batch_execute(&sql).await?) }).await?;
+        self.0.send_modify(|it| {
+            let served = it.waiting.extract_if(.., |_, wanted| *wanted <= held);
+            it.holding = served.map(|(read, _)| read).collect();
+        });
         if timeout(PAUSE_MAX, self.until(|it| it.holding.is_empty()))
             .await
             .is_err()

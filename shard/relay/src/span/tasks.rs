@@ -124,10 +124,12 @@ impl Binding<'_> {
     /// The relay leaves this branch.
     pub fn park(&mut self) {
         let (cell, is_bound, wrote) = (self.backend.cell, self.is_bound(), self.relay.transaction.wrote);
+        // The session may have taken one in an earlier transaction.
+        let may_have_lock = self.backend.is_pinned();
         let routing = self.relay.routing();
         let span = &mut routing.span;
         let wrote = *span.home.get_or_insert(cell) == cell && span.holds_cursor || wrote;
-        let wrote = wrote || cell.is_main() && span.holds_lock;
+        let wrote = wrote || cell.is_main() && (span.holds_lock || may_have_lock);
         span.is_home_bound = is_bound;
         let branch = span.branches.entry(cell).or_default();
         (branch.follower, branch.wrote) = (span.marks.follower(), wrote);
@@ -219,9 +221,16 @@ impl Binding<'_> {
         }
         let routing = self.relay.routing();
         let Branch { wrote, checked, .. } = *routing.span.branches.entry(self.backend.cell).or_default();
-        // It may have seen a commit in another cell, so it enters its shards again and waits for the part here.
+        // It may have seen a commit in another cell, so a split statement enters its shards again and waits for the part here.
         (routing.entered, routing.locked) = (ShardSet::EMPTY, checked.1);
         self.relay.transaction.wrote = wrote;
+    }
+
+    /// It has been parked in vain, and is a transaction of one cell again.
+    pub fn stays_alone(&mut self) {
+        let span = &mut self.relay.routing().span;
+        (span.home, span.is_home_bound, span.settings) = (None, false, None);
+        span.branches.clear();
     }
 
     /// The next statement cannot have its cell.
@@ -257,7 +266,7 @@ impl Binding<'_> {
         if self.relay.wrote_in(self.backend.cell) {
             let mark = match id {
                 Some(id) => format!(", synapse.vote('{id}', {})", self.relay.transaction.utility),
-                None => self.mark().to_owned(),
+                None => self.mark(),
             };
             statements.push("SET CONSTRAINTS ALL IMMEDIATE".to_owned());
             // The cursor can fail the commit, so its branch must not end after the decision, as one that has only read does.
@@ -280,6 +289,11 @@ impl Binding<'_> {
             self.backend.last_client = u64::MAX;
         }
         !self.backend.is_pinned() && self.relay.pooling != Pooling::Session
+    }
+
+    /// The same for the home of a transaction that has given way.
+    pub fn frees_home(&mut self) -> bool {
+        !self.has_changed_state() && self.frees_branch()
     }
 
     /// No branch is open any more, and this is the home. The client gets the answer to what has ended the transaction.

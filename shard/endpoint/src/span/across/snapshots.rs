@@ -1,35 +1,28 @@
 //! Binds a statement's pieces in their cells, again and again until the snapshots are those of one server.
 //!
-//! [`Snapshot::agree`] is the proof. All else here only makes it likely that the next try has it.
+//! [`Snapshot::agree`] and [`must_be_current`] are the proof.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering::Relaxed;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_cut::Route;
-use synapse_shard_gate::{NodeRequest, PartRequest};
 use synapse_shard_gather::{Ending, Part, Printed, Site, Strays};
-use synapse_shard_map::{Discord, Shard, ShardSet, Snapshot, Version};
+use synapse_shard_map::{Discord, Shard, ShardSet, Snapshot, Version, must_be_current};
 use synapse_shard_relay::{Aside, Bound, Isolation, Keep, Problem, Results};
-use tokio::time::{Instant, sleep, timeout};
 
 use super::stages::PARTS;
 use super::{Branches, Run, firsts};
-use crate::contact::Contact;
-use crate::span::ask::{Failure, interrupted};
-use crate::{Endpoint, lock};
+use crate::lock;
+use crate::node_pools::Access;
+use crate::span::ask::Failure;
 
 pub(super) const SNAPSHOT: &str = "SELECT synapse.snapshot()";
 const LOCK: &str = "SELECT synapse.lock_served()";
-/// A part commits about a millisecond after its decider, and a switch of shards takes a hundred.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(10)];
-/// A pause that has not helped in this time meets a part that is stuck. Commits then go on for as long.
-const PAUSE_MAX: Duration = Duration::from_millis(200);
-/// How long a writer may take to grant a pause.
-const PAUSE_PATIENCE: Duration = Duration::from_millis(1_500);
-/// Digests that differ for so long may do so for good.
-const EVEN_EVERY: Duration = Duration::from_secs(2);
+const MARK: &str = "SELECT synapse.mark_commits()";
+const SHOWS_NEW: &str = "SELECT synapse.shows_new_commit()";
+const MISSES: &str = "SELECT synapse.misses_commit()";
 
 /// What each cell is believed to serve, and whether it holds more.
 type Believed = BTreeMap<CellName, (ShardSet, Strays)>;
@@ -45,31 +38,11 @@ pub(super) struct Places {
     pub(super) answers: BTreeMap<CellName, Printed>,
     /// What the cells have shown before and after they bound their pieces.
     pub(super) seen: Vec<[Snapshot; 2]>,
+    /// The cells that read rows, if the order of their commits has to be proven.
+    marked: BTreeSet<CellName>,
     believed: Believed,
     read: ShardSet,
     written: ShardSet,
-}
-
-/// How a session's snapshots have failed to agree so far. It outlasts a repeat.
-pub(crate) struct Discords {
-    since: Instant,
-    evened: Instant,
-    pause: Option<Pause>,
-}
-
-/// Some writers decide no commit until it is dropped.
-struct Pause {
-    read: u64,
-    since: Instant,
-    writers: Vec<Arc<Contact>>,
-}
-
-impl Drop for Pause {
-    fn drop(&mut self) {
-        for writer in &self.writers {
-            writer.tell(NodeRequest::Part(PartRequest::Resume(self.read)));
-        }
-    }
 }
 
 impl Places {
@@ -167,6 +140,7 @@ impl Branches<'_> {
             },
             answers: BTreeMap::new(),
             seen: Vec::new(),
+            marked: BTreeSet::new(),
             written: if !plan.locks {
                 ShardSet::EMPTY
             } else if plan.ending == Ending::Write {
@@ -197,7 +171,7 @@ impl Branches<'_> {
                 .collect();
         }
         loop {
-            let places = self.places(run, believed);
+            let mut places = self.places(run, believed);
             let mut cells = BTreeSet::from_iter(places.answers.keys().chain(&places.of_spread).copied());
             let reads = !places.answers.is_empty()
                 || run.plan.is_unproven
@@ -208,7 +182,11 @@ impl Branches<'_> {
             let mut used = cells.clone();
             used.extend(places.of_parts.iter().flatten().chain([&places.of_rest]));
             self.join(used).await?;
-            let seen = self.bind_between(&cells, Some((run, &places))).await?;
+            self.require_one_locale(&places)?;
+            if !is_isolated {
+                places.marked = self.mark(run, &places).await?;
+            }
+            let (seen, newer) = self.bind_between(&cells, Some((run, &places))).await?;
             let agreed = match reads.then(|| Snapshot::agree(&seen, places.read)) {
                 // Commits that were held back for it would go on just as it runs. It takes its second way instead.
                 Some(Err(Discord::Commits(..))) if run.plan.is_unproven => Ok(()),
@@ -217,6 +195,10 @@ impl Branches<'_> {
             let agreed = agreed.and_then(|()| Snapshot::admit_write(&seen, places.written));
             let found = Vec::from_iter(seen.iter().map(|[_, it]| (it.cell, belief(it.serves, it.holds))));
             let is_as_believed = found.iter().all(|(cell, it)| places.believed.get(cell) == Some(it));
+            let agreed = match agreed {
+                Ok(()) if is_as_believed => self.prove_order(&places.marked, &newer).await?,
+                agreed => agreed,
+            };
             believed = match agreed {
                 Ok(()) if is_as_believed => {
                     self.session.discords = None;
@@ -229,7 +211,9 @@ impl Branches<'_> {
                     .collect(),
                 Err(discord) if is_isolated => return Err(self.repeat_for(discord).await),
                 Err(Discord::Shards) => self.wait_for(Discord::Shards).await.map(|()| self.believe_map())?,
-                Err(discord @ Discord::Commits(..)) => self.wait_for(discord).await.map(|()| places.believed)?,
+                Err(discord @ (Discord::Commits(..) | Discord::Order(_))) => {
+                    self.wait_for(discord).await.map(|()| places.believed)?
+                }
                 Ok(()) => places.believed,
             };
             believed.extend(found.into_iter().filter(|_| agreed != Err(Discord::Shards)));
@@ -241,14 +225,21 @@ impl Branches<'_> {
         if self.span.branch(self.active, wanted).is_some() && !self.span.snapshots.is_empty() {
             return Ok(());
         }
-        let believed = self.believe_map();
+        // No cell can be marked before the home has its snapshot. So each that comes later may show a new commit.
+        let is_proven = self.span.parked.is_empty() || !self.span.snapshots.is_empty();
+        let (earlier, believed) = (Some(self.cells()).filter(|_| is_proven), self.believe_map());
         self.join(believed.into_keys().chain([wanted])).await?;
         let seen = loop {
-            let cells = std::iter::once(&*self.active)
-                .chain(&self.span.parked)
-                .map(|it| it.node_pools.cell);
-            let seen = self.bind_between(&cells.collect(), None).await?;
-            match Snapshot::agree(&seen, ShardSet::ALL) {
+            let cells = self.cells();
+            let (seen, _) = self.bind_between(&cells, None).await?;
+            let agreed = match Snapshot::agree(&seen, ShardSet::ALL) {
+                Ok(()) if self.can_prove_order(&cells) => {
+                    let newer = &cells - earlier.as_ref().unwrap_or(&BTreeSet::new());
+                    self.prove_order(&cells, &newer).await?
+                }
+                agreed => agreed,
+            };
+            match agreed {
                 Ok(()) => break seen,
                 Err(Discord::Unasked(cell)) => self.join([cell]).await?,
                 Err(discord) => return Err(self.repeat_for(discord).await),
@@ -258,13 +249,72 @@ impl Branches<'_> {
         Ok(())
     }
 
-    /// A portal has its snapshot from its `Bind` on.
+    fn cells(&self) -> BTreeSet<CellName> {
+        let all = std::iter::once(&*self.active).chain(&self.span.parked);
+        all.map(|it| it.node_pools.cell).collect()
+    }
+
+    /// The law **cells compute alike**, for a cell that has got its shards before they were compared.
+    fn require_one_locale(&self, places: &Places) -> Result<(), Failure> {
+        let all = std::iter::once(&*self.active).chain(&self.span.parked);
+        let is_used = |cell| places.answers.contains_key(cell) || places.of_spread.contains(cell);
+        let mut used = all.map(|it| &it.node_pools).filter(|it| is_used(&it.cell));
+        let Some((cell, how)) = used.find_map(|it| Some((it.cell, lock(&it.other_locale).clone()?))) else {
+            return Ok(());
+        };
+        let what = format!("the statement needs several cells, and cell {cell} compares texts otherwise: {how}");
+        let hint = format!("Name the shard key, or move the shards of cell {cell} to other cells.");
+        Err(Failure::Refused(Problem::new("55000", what).hint(&hint)))
+    }
+
+    /// Each replica lags by itself. A writer of version 0.2.0 lacks the functions.
+    fn can_prove_order(&self, cells: &BTreeSet<CellName>) -> bool {
+        let all = std::iter::once(&*self.active).chain(&self.span.parked);
+        let mut asked = all.filter(|it| cells.contains(&it.node_pools.cell));
+        cells.len() > 1 && asked.all(|it| it.access == Access::Write && it.node_pools.proves_order.load(Relaxed))
+    }
+
+    /// Returns the cells that have been marked.
+    async fn mark(&mut self, run: &Run, places: &Places) -> Result<BTreeSet<CellName>, Failure> {
+        let spread = places.of_spread.iter().filter(|_| run.plan.ending != Ending::Write);
+        let cells = BTreeSet::from_iter(places.answers.keys().chain(spread).copied());
+        if run.plan.explain.is_some() || !self.can_prove_order(&cells) {
+            return Ok(BTreeSet::new());
+        }
+        self.ask_each(&cells, MARK).await.map(|_| cells)
+    }
+
+    /// The law **in order**. All these cells have their snapshots.
+    async fn prove_order(
+        &mut self,
+        cells: &BTreeSet<CellName>,
+        newer: &BTreeSet<CellName>,
+    ) -> Result<Result<(), Discord>, Failure> {
+        let missing = self.ask_each(&must_be_current(cells, newer), MISSES).await?;
+        Ok(missing.first().map_or(Ok(()), |cell| Err(Discord::Order(*cell))))
+    }
+
+    /// Returns the cells that have answered with true.
+    async fn ask_each(&mut self, cells: &BTreeSet<CellName>, sql: &str) -> Result<BTreeSet<CellName>, Failure> {
+        for &cell in cells {
+            self.binding(cell)?.run_aside(&Bound::of(sql, &[]));
+        }
+        Ok(say_yes(cells, &self.rows_of_each(cells).await?))
+    }
+
+    async fn rows_of_each(&mut self, cells: &BTreeSet<CellName>) -> Result<Vec<Aside>, Failure> {
+        let room = self.session.relay.room(usize::MAX);
+        let keep = |cell: &CellName| (*cell, Aside::keeping(Keep::Messages(Arc::clone(&room))));
+        self.answers(cells.iter().map(keep)).await
+    }
+
+    /// A portal has its snapshot from its `Bind` on. Also returns the marked cells that show a new commit.
     async fn bind_between(
         &mut self,
         cells: &BTreeSet<CellName>,
         what: Option<(&Run, &Places)>,
-    ) -> Result<Vec<[Snapshot; 2]>, Failure> {
-        let (look, room) = (Bound::of(SNAPSHOT, &[]), self.session.relay.room(usize::MAX));
+    ) -> Result<(Vec<[Snapshot; 2]>, BTreeSet<CellName>), Failure> {
+        let look = Bound::of(SNAPSHOT, &[]);
         for &cell in cells {
             let mut binding = self.binding(cell)?;
             let what = what.filter(|(run, _)| run.plan.explain.as_ref().is_none_or(|it| it.analyzes));
@@ -288,128 +338,25 @@ impl Branches<'_> {
             } else {
                 continue;
             }
+            if places.marked.contains(&cell) {
+                binding.run_aside(&Bound::of(SHOWS_NEW, &[]));
+            }
             binding.run_aside(&look);
         }
-        let answers = self
-            .answers(
-                cells
-                    .iter()
-                    .map(|it| (*it, Aside::keeping(Keep::Messages(Arc::clone(&room))))),
-            )
-            .await?;
+        let answers = self.rows_of_each(cells).await?;
         let both = |(cell, answer): (&CellName, &Aside)| {
             let all = Vec::from_iter(firsts(answer).filter_map(|it| snapshot(*cell, it)));
             Some([all.first()?.clone(), all.last()?.clone()])
         };
-        cells
-            .iter()
-            .zip(&answers)
-            .map(both)
-            .collect::<Option<_>>()
-            .ok_or(Failure::Lost)
-    }
-
-    /// The home's snapshot cannot change. So the transaction begins again, if it can.
-    async fn repeat_for(&mut self, discord: Discord) -> Failure {
-        if !self.session.binding(self.active).can_give_way() {
-            let why = match discord {
-                Discord::Shards | Discord::Unasked(_) => "Shards have moved since it took its snapshot.",
-                Discord::Commits(..) => "A transaction in several cells has committed since it took its snapshot.",
-            };
-            let problem = Problem::new(
-                "40001",
-                "could not serialize access, because the transaction needs a further cell",
-            );
-            return Failure::Refused(
-                problem
-                    .detail(why)
-                    .hint("Run it again, and let its first query read all cells."),
-            );
-        }
-        if let Err(failure) = self.wait_for(discord).await {
-            return failure;
-        }
-        self.session.binding(self.active).gives_way();
-        self.session.endpoint.metrics.rerouted.add(1);
-        Failure::GivenWay
-    }
-
-    /// Makes it likely that the next try succeeds.
-    async fn wait_for(&mut self, discord: Discord) -> Result<(), Failure> {
-        let (endpoint, now, cells) = (Arc::clone(&self.session.endpoint), Instant::now(), self.believe_map());
-        endpoint.metrics.snapshots_repeated.add(1);
-        if let Some(problem) = interrupted(&self.session.client) {
-            self.session.client.cancel_done();
-            return Err(Failure::Refused(problem));
-        }
-        let new = || {
-            Box::new(Discords {
-                since: now,
-                evened: now,
-                pause: None,
-            })
-        };
-        let discords = self.session.discords.get_or_insert_with(new);
-        if now - discords.since > endpoint.config().wait_timeout {
-            self.session.discords = None;
-            return Err(Failure::Refused(timed_out(discord, endpoint.config().wait_timeout)));
-        }
-        match (discord, discords.pause.take()) {
-            (Discord::Shards | Discord::Unasked(_), _) => sleep(RETRY_DELAYS[1]).await,
-            (Discord::Commits(..), Some(pause)) if now - pause.since < PAUSE_MAX => {
-                discords.pause = Some(pause);
-                sleep(RETRY_DELAYS[0]).await;
-            }
-            (Discord::Commits(..), Some(pause)) => {
-                drop(pause);
-                sleep(PAUSE_MAX).await;
-                if now - discords.evened > EVEN_EVERY {
-                    ask_writer(&endpoint, CellName::MAIN, PartRequest::Even).await;
-                    discords.evened = Instant::now();
-                }
-            }
-            (Discord::Commits(..), None) => discords.pause = Some(pause(&endpoint, cells.into_keys()).await),
-        }
-        Ok(())
+        let seen = cells.iter().zip(&answers).map(both).collect::<Option<_>>();
+        Ok((seen.ok_or(Failure::Lost)?, say_yes(cells, &answers)))
     }
 }
 
-/// In the order of the cells, so that no two reads wait for each other.
-async fn pause(endpoint: &Endpoint, cells: impl Iterator<Item = CellName>) -> Pause {
-    let mut pause = Pause {
-        read: rand::random(),
-        since: Instant::now(),
-        writers: Vec::new(),
-    };
-    for cell in cells {
-        pause
-            .writers
-            .extend(ask_writer(endpoint, cell, PartRequest::Pause(pause.read)).await);
-    }
-    pause.since = Instant::now();
-    pause
-}
-
-/// Nothing depends on the answer. Returns the writer that was asked.
-async fn ask_writer(endpoint: &Endpoint, cell: CellName, request: PartRequest) -> Option<Arc<Contact>> {
-    let writer = Arc::clone(&lock(&endpoint.cells).of(cell).writer.as_ref()?.contact);
-    let answer = timeout(PAUSE_PATIENCE, writer.ask(NodeRequest::Part(request))).await;
-    tracing::trace!(%cell, ?answer, "a read of several cells has asked a writer for help");
-    Some(writer)
-}
-
-fn timed_out(discord: Discord, limit: Duration) -> Problem {
-    let (why, hint) = match discord {
-        Discord::Shards | Discord::Unasked(_) => (
-            "Some shards are between two cells.".to_owned(),
-            "Run it again. `synapsectl status` shows the move.",
-        ),
-        Discord::Commits(one, other) => (
-            format!("The cells {one} and {other} do not show the same commits."),
-            "Run it again. `synapsectl cell settle` shows the transactions that have not ended.",
-        ),
-    };
-    Problem::new("40001", format!("the cells have not shown one state within {limit:?}"))
-        .detail(&why)
-        .hint(hint)
+/// The cells whose answers have the value true.
+fn say_yes(cells: &BTreeSet<CellName>, answers: &[Aside]) -> BTreeSet<CellName> {
+    let says_yes = |answer| firsts(answer).any(|it| it == b"t");
+    let all = cells.iter().zip(answers);
+    all.filter_map(|(cell, answer)| says_yes(answer).then_some(*cell))
+        .collect()
 }

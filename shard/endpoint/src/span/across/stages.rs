@@ -43,7 +43,7 @@ impl Branches<'_> {
                     asked.push((cell, parts));
                 }
                 // Statements that lock rows in one order of the cells do not wait for each other in a circle.
-                if plan.locks && !plan.is_write {
+                if plan.locks {
                     self.gather(run, std::mem::take(&mut asked)).await?;
                 }
             }
