@@ -7,6 +7,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use crate::paths::Logs;
 use crate::points;
 use crate::settings::Settings;
 use crate::stage::{Ctl, Diary, Stage, patiently};
@@ -76,6 +77,9 @@ pub(crate) struct Mover {
     cells: Vec<&'static str>,
     done: Count<u32>,
     failed: Count<u32>,
+    logs: Logs,
+    /// The moves that had to wait for an open part.
+    pub(crate) met_parts: Count<u32>,
 }
 
 impl Mover {
@@ -85,6 +89,8 @@ impl Mover {
             cells: stage.cells.iter().map(|cell| cell.name).collect(),
             done: Count::new(0),
             failed: Count::new(0),
+            logs: Logs::of(stage),
+            met_parts: Count::new(0),
         }
     }
 
@@ -104,7 +110,10 @@ impl Mover {
             } else {
                 let range = random.random_range(0..owners.len());
                 let to = (owners[range] + random.random_range(1..self.cells.len())) % self.cells.len();
+                let waits = self.logs.waits_for_parts();
                 let result = move_shards(ctl, range * MOVED, MOVED, self.cells[to]).await;
+                self.met_parts
+                    .update(|it| it + u32::from(self.logs.waits_for_parts() > waits));
                 if result.is_ok() {
                     owners[range] = to;
                 }

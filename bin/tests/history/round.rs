@@ -10,7 +10,7 @@ use crate::cells::{self, Cell, Mover};
 use crate::checks::ending::{self, Ending};
 use crate::checks::{Kind, Violation};
 use crate::faults::Faults;
-use crate::paths::Paths;
+use crate::paths::{Logs, Paths};
 use crate::points;
 use crate::settings::Settings;
 use crate::stage::{Diary, PATIENCE, Stage, patiently};
@@ -78,7 +78,7 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
         transactions / took.as_secs().max(1)
     );
     mover.print();
-    let paths = Paths::of(&stage);
+    let paths = Paths::of(&Logs::of(&stage), mover.met_parts.get());
     let mut violations = found.iter().map(|(name, violations)| show(name, violations)).sum();
     if violations == 0 && settings.cells > 1 {
         violations = show("restore points", &points::check(&mut stage).await);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use synapse_engine_compare::wait::applied_everywhere;
 use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
@@ -240,6 +241,12 @@ impl Term {
     }
 }
 
+fn note_wait_for(parts: usize) {
+    if parts > 0 {
+        tracing::info!(parts, "a move waits for an open part");
+    }
+}
+
 impl Host for Term {
     type Rows = Rows;
     type Stream = Stream;
@@ -261,6 +268,14 @@ impl Host for Term {
     async fn await_inherited_parts(&self) -> Result<(), MoveError> {
         let why = "its writer has inherited a transaction in several cells that has not ended; \
             hint: `synapsectl cell settle` shows it";
+        if self.tenure.until_open().now_or_never().is_none() {
+            let parts = self.here(
+                self.node
+                    .read(OPEN_PARTS, &[(&None::<Vec<i64>>, Type::INT8_ARRAY)])
+                    .await,
+            )?;
+            note_wait_for(parts.len());
+        }
         let opened = timeout(INHERITED_MAX, self.tenure.until_open()).await;
         self.here(opened.map_err(|_| failure(why)))
     }
@@ -273,8 +288,8 @@ impl Host for Term {
                     sleep(PART_EVERY).await;
                 }
                 let rows = self.node.read(OPEN_PARTS, &[(&open, Type::INT8_ARRAY)]).await?;
-                if open.is_none() && !rows.is_empty() {
-                    tracing::info!(parts = rows.len(), "a move waits for an open part");
+                if open.is_none() {
+                    note_wait_for(rows.len());
                 }
                 open = Some(rows.iter().map(|row| row.get(0)).collect());
             }

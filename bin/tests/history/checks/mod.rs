@@ -9,6 +9,7 @@ pub(crate) mod lists;
 pub(crate) mod payments;
 pub(crate) mod points;
 pub(crate) mod receipts;
+pub(crate) mod stairs;
 pub(crate) mod sums;
 
 use std::time::Duration;
@@ -53,6 +54,8 @@ pub(crate) enum Kind {
     StaleRead,
     /// A statement has seen a part of a transaction.
     FracturedRead,
+    /// A read has a transaction, and lacks one that was acknowledged before that began.
+    OutOfOrder,
     /// A read has seen writes in another order than the stored one.
     IncompatibleOrder,
     /// No order of the transactions fits their dependencies and real time.

@@ -3,6 +3,7 @@ use crate::checks::Kind;
 use crate::checks::Outcome::{Committed, Failed, Unknown};
 use crate::checks::payments::{self, ACCOUNTS, Books, Entry, History};
 use crate::checks::points::{self, Restored};
+use crate::checks::stairs;
 use crate::checks::sums::{self, Answer, Way};
 
 /// The payment 1 has taken 5 from the account 0 to the account 1.
@@ -105,4 +106,11 @@ fn cells_that_do_not_fit_together_at_a_point_are_found() {
             (&[Kind::Aborted], |(_, last)| last.entries.clear()),
         ],
     );
+}
+
+#[test]
+fn a_read_that_has_a_later_commit_without_an_earlier_one_is_found() {
+    let honest = || vec![(call(1, Committed), vec![8, 9, 2, 3, 4, 5, 6, 7])];
+    let lacks_earlier: fn(&mut Vec<(_, Vec<i64>)>) = |reads| reads[0].1[0] = 0;
+    assert_finds(honest, |it| stairs::check(it), &[(&[Kind::OutOfOrder], lacks_earlier)]);
 }

@@ -10,10 +10,12 @@ use super::processes::Process;
 use crate::stage::Stage;
 
 /// After that the writer is killed wherever it is.
-const WAIT_MAX: Duration = Duration::from_secs(4);
+const WAIT_MAX: Duration = Duration::from_secs(5);
 const LOOK_EVERY: Duration = Duration::from_millis(3);
 /// Meanwhile further commits come to the same step.
 const GATHER: Duration = Duration::from_millis(300);
+/// The same for parts. A move says what it waits for after a second.
+const GATHER_PARTS: Duration = Duration::from_millis(1_500);
 const CAPTURE: &str = "SELECT pid FROM pg_stat_replication WHERE application_name = 'synapsed capture'";
 
 #[derive(Clone, Copy, Debug)]
@@ -101,7 +103,9 @@ impl Step {
         if matches!(self, Step::ChangeUnsent) {
             hold.capture = capture.inspect(|it| it.signal(Signal::STOP));
         }
-        if hold.capture.is_some() || hold.decisions.is_some() {
+        if hold.decisions.is_some() {
+            sleep(GATHER_PARTS).await;
+        } else if hold.capture.is_some() {
             sleep(GATHER).await;
         }
         Ok(())

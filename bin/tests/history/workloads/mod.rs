@@ -14,6 +14,7 @@ pub(crate) mod load;
 pub(crate) mod payments;
 pub(crate) mod schema;
 pub(crate) mod session;
+mod stairs;
 mod sums;
 
 use futures_util::future::LocalBoxFuture;
@@ -62,6 +63,7 @@ fn all(schema: &SchemaLock, has_cells: bool) -> Vec<Box<dyn Workload>> {
         all.push(Box::new(payments::Notices::default()));
         all.push(Box::new(counters::Counters::default()));
         all.push(Box::new(sums::Sums::default()));
+        all.push(Box::new(stairs::Stairs::default()));
     }
     all
 }
