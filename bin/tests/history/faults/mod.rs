@@ -34,6 +34,7 @@ enum Harm {
     Cut(Vec<[String; 2]>),
     Full(What),
     Clock,
+    Stalled(steps::Hold),
 }
 
 pub(crate) struct Faults<'a> {
@@ -141,6 +142,7 @@ impl Faults<'_> {
                 Harm::Down(what)
             }
             Fault::Step => self.kill_at_step(&node, strike).await,
+            Fault::Stall => Harm::Stalled(steps::stall(self.stage).await),
             Fault::Freeze => Harm::Frozen(processes::freeze(cluster, &node, what)),
             Fault::PowerLoss => self.lose_power(&node).await,
             Fault::Cut | Fault::OneWay => self.cut(strike, &node, &peers),
@@ -243,6 +245,7 @@ impl Faults<'_> {
         let Stage { cluster, links, .. } = &*self.stage;
         match harm {
             Harm::Down(_) => {}
+            Harm::Stalled(hold) => drop(hold),
             Harm::Frozen(all) => all.iter().for_each(|process| process.signal(Signal::CONT)),
             Harm::Cut(pairs) => pairs.iter().for_each(|[a, b]| links.mend(a, b)),
             Harm::Full(what) => {

@@ -30,10 +30,12 @@ pub(crate) enum Fault {
     Leave,
     /// With cells: a writer is killed at a step of a commit, a move or a schema change.
     Step,
+    /// With cells: `main` decides no commit, so parts stay prepared while shards move.
+    Stall,
 }
 
 /// The faults, by their names in `FAULTS`.
-pub(crate) const FAULTS: [(&str, Fault); 12] = [
+pub(crate) const FAULTS: [(&str, Fault); 13] = [
     ("kill", Fault::Kill),
     ("stop", Fault::Stop),
     ("freeze", Fault::Freeze),
@@ -46,6 +48,7 @@ pub(crate) const FAULTS: [(&str, Fault); 12] = [
     ("drain", Fault::Drain),
     ("leave", Fault::Leave),
     ("step", Fault::Step),
+    ("stall", Fault::Stall),
 ];
 
 impl Fault {
@@ -73,8 +76,8 @@ pub(super) struct Strike {
     pub(super) seconds: i32,
 }
 
-/// Strikes without end, in bursts that overlap. Every fault comes before any comes again, but kills come three times,
-/// and those at a step six times.
+/// Strikes without end, in bursts that overlap. Every fault comes before any comes again, but kills and stalls come three
+/// times, and kills at a step six times.
 pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize, cells: usize) -> impl Iterator<Item = Strike> + use<> {
     let mut random = StdRng::seed_from_u64(seed);
     let more = |fault: Fault, times: usize| std::iter::repeat_n(fault, if faults.contains(&fault) { times } else { 0 });
@@ -83,9 +86,10 @@ pub(super) fn plan(seed: u64, faults: &[Fault], nodes: usize, cells: usize) -> i
             .iter()
             .copied()
             .chain(more(Fault::Kill, 2))
+            .chain(more(Fault::Stall, 2))
             .chain(more(Fault::Step, 5)),
     );
-    all.retain(|fault| *fault != Fault::Step || cells > 1);
+    all.retain(|fault| ![Fault::Step, Fault::Stall].contains(fault) || cells > 1);
     let mut deck = Vec::new();
     std::iter::from_fn(move || {
         if deck.is_empty() {

@@ -45,6 +45,25 @@ impl Drop for Hold {
     }
 }
 
+impl Hold {
+    async fn stop_decisions(&mut self, stage: &Stage) -> Result<(), Error> {
+        let Some(decider) = stage.writer(&stage.cells[0]).await else {
+            return Ok(());
+        };
+        let decisions = self.decisions.insert(stage.cluster.try_session(&decider).await?);
+        decisions.batch_execute("SELECT pg_advisory_lock(1400456200, 9)").await
+    }
+}
+
+/// It holds nothing if other faults are in the way.
+pub(super) async fn stall(stage: &Stage) -> Hold {
+    let mut hold = Hold::default();
+    match timeout(WAIT_MAX, hold.stop_decisions(stage)).await {
+        Ok(Ok(())) => hold,
+        Ok(Err(_)) | Err(_) => Hold::default(),
+    }
+}
+
 impl Step {
     pub(super) fn of(number: i32, is_main: bool) -> Step {
         let most = if is_main { Step::Unsent } else { Step::Stored };
@@ -89,11 +108,8 @@ impl Step {
             .query_typed_opt(CAPTURE, &[])
             .await?
             .and_then(|row| Process::with_id(row.get(0)));
-        if let (Step::Stored, Some(decider)) = (self, stage.writer(&stage.cells[0]).await) {
-            let decisions = hold.decisions.insert(stage.cluster.try_session(&decider).await?);
-            decisions
-                .batch_execute("SELECT pg_advisory_lock(1400456200, 9)")
-                .await?;
+        if matches!(self, Step::Stored) {
+            hold.stop_decisions(stage).await?;
         } else if matches!(self, Step::Unsent) {
             hold.capture = capture.inspect(|it| it.signal(Signal::STOP));
         }
