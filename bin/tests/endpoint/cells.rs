@@ -17,6 +17,7 @@ mod order;
 mod past;
 mod points;
 mod queries;
+mod references;
 mod rights;
 mod routes;
 mod shop;

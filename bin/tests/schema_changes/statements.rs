@@ -88,7 +88,7 @@ async fn what_cannot_travel_is_refused_before_it_commits() {
     ] {
         has(
             &refusal(&session, sql).await,
-            "Run DROP INDEX CONCURRENTLY public.failed",
+            "Run DROP INDEX CONCURRENTLY IF EXISTS public.failed",
         );
     }
     cluster.run("n1", "DROP INDEX CONCURRENTLY failed").await;

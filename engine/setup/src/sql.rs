@@ -58,7 +58,7 @@ const CODE: &str = include_str!("../sql/code.sql");
 /// What keeps applications from our advisory locks.
 const LOCKS: &str = include_str!("../sql/locks.sql");
 /// Sharded and reference tables.
-const SHARDS: [&str; 16] = [
+const SHARDS: [&str; 17] = [
     include_str!("../sql/shard/placement.sql"),
     include_str!("../sql/shard/kinds.sql"),
     include_str!("../sql/shard/tenants.sql"),
@@ -75,6 +75,7 @@ const SHARDS: [&str; 16] = [
     include_str!("../sql/shard/ids.sql"),
     include_str!("../sql/shard/queries.sql"),
     include_str!("../sql/shard/order.sql"),
+    include_str!("../sql/shard/locks.sql"),
 ];
 /// What everybody may use of them.
 const SHARD_GRANTS: &str = include_str!("../sql/shard/grants.sql");

@@ -13,6 +13,8 @@ use crate::{Catalog, Code, Control, Effect, Freshness, Leaves, SessionEffect, Su
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
 const WITH_HOLD: i32 = 0x20;
+/// `ShareLock` of `lockdefs.h`.
+const SHARE_LOCK: i32 = 5;
 /// A tree has fewer nodes than this for each byte of its text. A walk that sees more has met shared nodes, and is given up.
 const NODES_PER_BYTE_MAX: usize = 8;
 
@@ -182,7 +184,10 @@ impl Judge<'_> {
                 self.reads_setting(statement.name().map(str::to_lowercase));
                 Effect::Local
             }
-            Node::LockStmt(_) => Effect::Local,
+            Node::LockStmt(statement) => {
+                self.verdict.takes_lock |= statement.mode >= SHARE_LOCK;
+                Effect::Local
+            }
             Node::ListenStmt(_) => self.leaves([SessionEffect::Pins], Effect::Local),
             Node::UnlistenStmt(_) | Node::ClosePortalStmt(_) => self.leaves([SessionEffect::Unpins], Effect::Local),
             Node::PrepareStmt(statement) => self.prepares(statement.query()),

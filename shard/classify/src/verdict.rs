@@ -153,7 +153,7 @@ pub struct Verdict {
     pub route: Option<Arc<Route>>,
     /// In the order of its statements. Empty in a cluster of one cell.
     pub controls: Vec<Control>,
-    /// Whether it may take an advisory lock.
+    /// Whether it may take an advisory lock, or locks a table against writers.
     pub takes_lock: bool,
     /// Whether other literals might give another verdict.
     pub(crate) literals_matter: bool,

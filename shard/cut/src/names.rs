@@ -58,12 +58,26 @@ impl Router<'_> {
             open.extend(children(node));
         }
         self.route.locks_rows |= !locks.is_empty();
-        locks.retain(|it| it.strength >= LockClauseStrength::LCS_FORNOKEYUPDATE);
+        // Beside sharded rows, a copy that is locked for share keeps the writers of its row out.
+        let weakest = match named
+            .iter()
+            .all(|it| matches!(self.tables.meaning(it), Meaning::Reference))
+        {
+            true => LockClauseStrength::LCS_FORSHARE,
+            false => LockClauseStrength::LCS_FORNOKEYUPDATE,
+        };
+        locks.retain(|it| it.strength >= weakest);
         for relation in named {
             // Two sessions must not both lock their own copy of a row.
             let is_copy = matches!(self.tables.meaning(relation), Meaning::Reference | Meaning::NoRows);
             if is_copy && locks.iter().any(|it| covers(it, relation)) {
                 self.needs_main(relation.relname().unwrap_or_default());
+            }
+            if locks
+                .iter()
+                .any(|it| it.strength == LockClauseStrength::LCS_FORUPDATE && covers(it, relation))
+            {
+                self.locks_in_all_cells(relation);
             }
             let at = ptr::from_ref(relation);
             let inserted = ties.inserted.iter().find(|(target, _)| *target == at);

@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
-use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar, TruncateStmt};
+use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar, TruncateStmt, VacuumRelation, VacuumStmt};
 use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind as Kind};
 use pg_raw_parse::{Node, StmtList};
 
@@ -41,6 +41,8 @@ pub struct Route {
     pub body: Option<Range<usize>>,
     /// Whether it has a statement that each cell has to run by itself, outside of a transaction.
     pub each_cell: bool,
+    /// Whether that is `REINDEX`.
+    pub reindexes: bool,
     /// Whether it has one statement.
     pub is_lone: bool,
     /// Whether that is `EXPLAIN`.
@@ -51,6 +53,8 @@ pub struct Route {
     pub announces_reads: bool,
     /// Whether it locks rows. No guard sees that.
     pub locks_rows: bool,
+    /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
+    pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
     pub checks: Vec<usize>,
     /// Whether it ends a transaction or a part of one, and with that what a check has locked.
@@ -293,9 +297,11 @@ impl Router<'_> {
     /// These enter no shard: a check would take a snapshot before the lock, or open a transaction block.
     fn other(&mut self, node: Node<'_>) {
         match node {
+            Node::VacuumStmt(it) if self.vacuums_only_main(it) => self.needs_main("this statement"),
             _ if runs_in_each_cell(node) => {
                 self.needs_main("this statement");
                 self.route.each_cell = true;
+                self.route.reindexes |= matches!(node, Node::ReindexStmt(_));
             }
             _ if is_of_one_server(node) => self.needs_main("this statement"),
             Node::VariableSetStmt(_)
@@ -319,6 +325,17 @@ impl Router<'_> {
             }
             _ => self.broadcasts(Broadcast::Schema, "a schema change"),
         }
+    }
+
+    /// A name that the catalogue lacks may be that of a new table with rows in any cell.
+    fn vacuums_only_main(&self, vacuum: &VacuumStmt) -> bool {
+        let is_of_main = |it: &VacuumRelation| {
+            let named = it
+                .relation()
+                .map(|it| self.tables.named(it.schemaname(), it.relname().unwrap_or_default()));
+            named.is_some_and(|all| !all.is_empty() && all.iter().all(|it| it.kind == crate::tables::Kind::Main))
+        };
+        !vacuum.rels().is_empty() && vacuum.rels().iter().all(is_of_main)
     }
 
     fn transaction(&mut self, kind: Kind::Type) -> Does {
@@ -358,6 +375,13 @@ impl Router<'_> {
             self.uses(relation, |_, _| Some(Obstacle::Utility));
             self.needs_all(self.has_tenant.then_some(Obstacle::Utility));
             self.needs_main(relation.relname().unwrap_or_default());
+            self.locks_in_all_cells(relation);
+        }
+    }
+
+    pub(crate) fn locks_in_all_cells(&mut self, relation: &RangeVar) {
+        if let (Meaning::Reference, Some(name)) = (self.tables.meaning(relation), relation.relname()) {
+            self.route.locked_references.insert(name.to_owned());
         }
     }
 

@@ -75,7 +75,10 @@ impl Session {
             Some(Ok(Ok(checkout))) => Ok(Some(checkout)),
             Some(Ok(Err(refusal))) => Err(self.end(&refusal)),
             // The session ends: a client that went on after a failed BEGIN would commit each statement by itself.
-            Some(Err(_)) => Err(self.end(&self.timed_out(failure))),
+            Some(Err(_)) => {
+                let cell = self.next_cell();
+                Err(self.end(&self.timed_out(cell, failure)))
+            }
             None => {
                 // If no statement has failed, the session asks for a connection again.
                 self.endpoint.with_cache(|cache| self.relay.cancel_waiting(cache));
@@ -252,15 +255,24 @@ impl Session {
         Err(self.end(&problem))
     }
 
-    pub(crate) fn timed_out(&self, failure: Option<String>) -> Problem {
+    pub(crate) fn timed_out(&self, cell: Option<CellName>, failure: Option<String>) -> Problem {
         let (config, role) = (self.endpoint.config(), &self.client.who.role);
         let (activity, waited) = (lock(&self.client.activity).0, config.wait_timeout);
         self.endpoint.metrics.timeouts.add(1);
         let Activity::Waiting(Some(full)) = activity else {
             let problem = Problem::new("57P03", format!("no node could take the transaction within {waited:?}"));
-            return problem
-                .detail(&lock(&self.endpoint.cells).describe())
-                .hint("Use another endpoint. `synapsectl status` and `writer show` say more.");
+            let mut cells = lock(&self.endpoint.cells);
+            let nodes = cells.describe();
+            return match cell.filter(|it| cells.map.is_some() && cells.of(*it).writer.is_none()) {
+                Some(cell) => problem
+                    .detail(&format!(
+                        "It needs cell {cell}, of which this endpoint reaches no writer. {nodes}"
+                    ))
+                    .hint("Start the nodes of that cell. `synapsectl cell list` says whether others reach it."),
+                None => problem
+                    .detail(&nodes)
+                    .hint("Use another endpoint. `synapsectl status` and `writer show` say more."),
+            };
         };
         let holders = self
             .endpoint

@@ -164,6 +164,10 @@ impl Session {
                 branches.join([cell]).await
             }
         };
+        let joined = match joined {
+            Ok(()) => Box::pin(branches.follow_locks([cell])).await,
+            failure => failure,
+        };
         if let Err(Failure::Refused(problem)) = joined {
             self.binding(active).cannot_switch(problem);
             return Ok(());

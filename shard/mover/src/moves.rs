@@ -237,7 +237,11 @@ impl Moves {
         let cell = agreed
             .cell_of(from.node)
             .filter(|cell| agreed.members(*cell).contains(from));
-        let cell = cell.ok_or_else(|| failure(format!("{from} is no member")))?;
+        let cell = cell.ok_or_else(|| {
+            failure(format!(
+                "it does not know {from}; hint: try again if its daemon has just started"
+            ))
+        })?;
         let mut question = decode(question)?;
         loop {
             question = match question {

@@ -56,10 +56,19 @@ pub(crate) struct Framing {
     pub(crate) commits: bool,
     pub(crate) tag: Tag,
     /// What the other cells have to run before `main`, until the endpoint takes it.
-    elsewhere: Vec<String>,
+    elsewhere: EachCell,
     has_run_elsewhere: bool,
     /// Whether [`LOCK_BROADCASTS`] has to come before a `Parse` for the message at the cursor.
     locks: bool,
+}
+
+/// The work of [`Task::EachCell`].
+#[derive(Clone, Debug, Default)]
+pub struct EachCell {
+    /// The last one is the client's.
+    pub queries: Vec<String>,
+    /// Whether that is `REINDEX`.
+    pub reindexes: bool,
 }
 
 /// The command tag of such a statement waits for the other cells, so that their error can take its place.
@@ -146,8 +155,8 @@ impl Relay {
         self.routing().span.writes_in(cell);
     }
 
-    /// The queries of [`Task::EachCell`]. The last one is the client's.
-    pub fn take_for_each_cell(&mut self) -> Vec<String> {
+    /// What the other cells have to run.
+    pub fn take_for_each_cell(&mut self) -> EachCell {
         std::mem::take(&mut self.exchange.framing.elsewhere)
     }
 }
@@ -325,7 +334,10 @@ impl Binding<'_> {
         match str::from_utf8(sql) {
             Ok(sql) if route.is_lone && exchange.block == Status::Idle && exchange.last.is_none() => {
                 let setting = is_maintenance.then_some("SET synchronous_commit = local");
-                exchange.framing.elsewhere = setting.into_iter().chain([sql]).map(String::from).collect();
+                exchange.framing.elsewhere = EachCell {
+                    queries: setting.into_iter().chain([sql]).map(String::from).collect(),
+                    reindexes: route.reindexes,
+                };
                 self.relay.step = Some(Step::Span(Task::EachCell));
                 Err(Stalled)
             }

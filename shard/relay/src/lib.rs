@@ -70,12 +70,13 @@ pub use across::{Across, Outcome, PLAN_FOR_ROWS, Rest};
 pub use aside::{Aside, Keep, Room, Row};
 pub use backend::{Backend, FindPrepared};
 pub use bound::{Bound, Results};
-pub use broadcast::{LOCK_BROADCASTS, locks_when_parsed};
+pub use broadcast::{EachCell, LOCK_BROADCASTS, locks_when_parsed};
 pub use commit::CommitId;
 pub use loss::{Loss, rolled_back};
 pub use relay::{Binding, Need, Pooling, Relay, Step};
 pub use settings::Settings;
 pub use span::{End, Isolation, Task};
+pub use unroutable::too_late_for_cell;
 pub use vouch::Vouch;
 pub use wire::Problem;
 

@@ -7,6 +7,7 @@ use crate::names::Names;
 use crate::relay::verdict;
 use crate::routing::Routing;
 use crate::state::{Exchange, Phase, QuorumWait, Status, Transaction};
+use crate::unroutable::too_late_for_cell;
 use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use crate::{Binding, CommitId, Pooling, Problem, Relay, Step, Task};
 
@@ -211,8 +212,17 @@ impl Relay {
     }
 
     pub(crate) fn diverge(&mut self) {
-        let lasting = self.transaction.routing.as_ref().and_then(|it| it.divergence());
         let why = "It was repeated, and gave other results than the client has seen.";
+        if self
+            .transaction
+            .routing
+            .as_ref()
+            .is_some_and(|it| it.has_met_cell_late())
+        {
+            self.expect_reads();
+            return self.fail(too_late_for_cell(why));
+        }
+        let lasting = self.transaction.routing.as_ref().and_then(|it| it.divergence());
         self.fail(lasting.unwrap_or_else(|| rolled_back(why)));
     }
 

@@ -395,7 +395,7 @@ impl Binding<'_> {
         let verdict = self.relay.transaction.portal(portal);
         let effect = verdict.map_or(Effect::Utility, |verdict| verdict.effect);
         let verdict = verdict
-            .filter(|it| !it.session_effects.is_empty() || !it.controls.is_empty())
+            .filter(|it| !it.session_effects.is_empty() || !it.controls.is_empty() || self.relay.map.is_some())
             .cloned();
         self.runs(effect)?;
         verdict.iter().for_each(|verdict| self.note_controls(verdict));

@@ -42,6 +42,8 @@ pub(crate) struct Routing {
     pub(crate) isolation: Isolation,
     /// Whether it has begun again in the cell of a statement that changes the session.
     has_moved_home: bool,
+    /// Whether it has begun again for the snapshot or the pool of a further cell.
+    pub(crate) has_given_way: bool,
     stage: Stage,
     pub(crate) refusal: Refusal,
 }
@@ -107,6 +109,11 @@ impl Routing {
 
     fn is_switching(&self, map: &Map) -> bool {
         map.is_switching(self.needs) || map.is_switching(self.wanted)
+    }
+
+    /// Whether it is repeated because it has one snapshot, and has taken that before it came to its cells.
+    pub(crate) fn has_met_cell_late(&self) -> bool {
+        self.isolation == Isolation::RepeatableRead && (self.has_given_way || self.stage == Stage::Redirected)
     }
 
     /// The error of a repeat that has given other answers, if no retry would do better.

@@ -120,8 +120,12 @@ pub(crate) struct Span {
     cursors: BTreeSet<String>,
     /// Whether it has declared a cursor `WITH HOLD`, which the commit runs to its end.
     holds_cursor: bool,
-    /// Whether it may have an advisory lock. Those are in `main`.
+    /// Whether it may have an advisory lock, or a `LOCK` that keeps writers out. Those are in `main`.
     holds_lock: bool,
+    /// Whether it may have locked rows, or taken an advisory lock. A `LOCK` comes before the snapshot, also in a repeat.
+    has_locked: bool,
+    /// [`Route::locked_references`](synapse_shard_cut::Route) of its statements.
+    locked_references: BTreeSet<String>,
     pub(crate) broadcasting: Broadcasting,
     /// The portals whose statements are split. No server runs these.
     pub(crate) splits: BTreeMap<Box<[u8]>, Box<Splitting>>,
@@ -135,6 +139,8 @@ struct Branch {
     /// The version of the settings that it has.
     version: Option<u64>,
     wrote: bool,
+    /// Whether it has the locks that `main` has on reference tables.
+    has_reference_locks: bool,
     /// The shards that it has entered and locked.
     checked: (ShardSet, ShardSet),
     /// Its `SET CONSTRAINTS` whose constraints the next batch may create.
@@ -184,6 +190,16 @@ impl Span {
         self.broadcasting.undone();
         self.cursors.clear();
         self.forget_checks();
+        self.forget_reference_locks();
+    }
+
+    fn forget_reference_locks(&mut self) {
+        self.branches.values_mut().for_each(|it| it.has_reference_locks = false);
+    }
+
+    fn lacks_reference_locks(&self, cell: CellName) -> bool {
+        let has_them = || self.branches.get(&cell).is_some_and(|it| it.has_reference_locks);
+        !(self.locked_references.is_empty() || cell.is_main() || has_them())
     }
 
     pub(crate) fn forget_checks(&mut self) {
@@ -202,7 +218,7 @@ impl Span {
 
     /// A parked branch writes.
     pub(crate) fn writes_in(&mut self, cell: CellName) {
-        self.branches.entry(cell).or_default().wrote = true;
+        (self.branches.entry(cell).or_default().wrote, self.has_locked) = (true, true);
     }
 
     /// Whether a parked branch has all savepoints.
@@ -229,7 +245,8 @@ impl Span {
 
     fn is_up_to_date(&self, cell: CellName) -> bool {
         let has_settings = |it: &Branch| it.version == Some(self.version);
-        self.home.is_none_or(|home| home == cell) || self.branches.get(&cell).is_some_and(has_settings)
+        let is_level = self.home.is_none_or(|home| home == cell) || self.branches.get(&cell).is_some_and(has_settings);
+        is_level && !self.lacks_reference_locks(cell)
     }
 }
 
@@ -307,6 +324,12 @@ impl Binding<'_> {
             return;
         };
         span.holds_lock |= verdict.takes_lock;
+        let is_query = verdict.route.as_ref().is_some_and(|it| it.crossing.is_some());
+        span.has_locked |= verdict.effect == Effect::Write || verdict.takes_lock && is_query;
+        if let Some(route) = verdict.route.as_ref().filter(|it| !it.locked_references.is_empty()) {
+            span.locked_references.extend(route.locked_references.iter().cloned());
+            span.forget_reference_locks();
+        }
         for control in &verdict.controls {
             match control {
                 Control::Sets(name) if span.names.len() < FOLLOWED_MAX => drop(span.names.insert(name.clone())),

@@ -72,3 +72,11 @@ pub(crate) fn several(route: &Route, obstacle: Option<&Obstacle>, [one, other]: 
         .detail(&detail.unwrap_or_default())
         .hint("Send a statement for each shard key, and another for unsharded tables. They can share a transaction.")
 }
+
+/// The error of a `REPEATABLE READ` transaction whose first snapshot does not fit that of a further cell.
+#[must_use]
+pub fn too_late_for_cell(why: &str) -> Problem {
+    let what = "could not serialize access, because the transaction needs a further cell";
+    let hint = "Run it again. This session now takes the snapshots of all cells with its first query.";
+    Problem::new("40001", what).detail(why).hint(hint)
+}

@@ -85,6 +85,7 @@ async fn the_loss_of_a_cell_stops_only_what_needs_it() {
     cluster.writer_of(&MAIN).await;
     goes_on(&cluster, "n1", 2).await;
     wait(&cluster, "n1", &NEED_B).await;
+    cluster.client("n1").await.value("VACUUM ANALYZE t").await;
 }
 
 /// New clients of both ports do all that needs no other cell than that of this account.

@@ -271,7 +271,7 @@ async fn an_advisory_lock_guards_the_rows_of_another_cell() {
         "SELECT balance FROM accounts WHERE k = 1",
     );
     for sql in ["BEGIN", lock, read, "UPDATE accounts SET balance = 1 WHERE k = 1"] {
-        first.value(sql).await;
+        has(&first.run(&format!("P {sql}|B|E|S")).await, "ZT");
     }
     // The branch with the lock decides, so the commit would fail without it.
     let held = cluster.open("n1", "LOCK TABLE synapse.commits IN SHARE MODE").await;

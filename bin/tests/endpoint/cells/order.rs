@@ -63,6 +63,7 @@ async fn a_read_of_several_cells_has_no_commit_without_the_one_before_it() {
         has(&reader.read("Z").await.replace(' ', ""), wanted);
     }
     a_snapshot_that_is_too_old_for_a_further_cell_is_not_used(&mut reader, &mut writer).await;
+    a_transaction_with_one_snapshot_gives_up_no_lock(&cluster).await;
     reads_go_on_while_both_cells_commit_as_fast_as_they_can(&cluster).await;
 }
 
@@ -93,7 +94,34 @@ async fn a_snapshot_that_is_too_old_for_a_further_cell_is_not_used(reader: &mut 
     assert_eq!(balance(writer, 2).await, "4");
     raise(reader, [2, 1]).await;
     has(&writer.query("SELECT FROM accounts WHERE k = 1").await, "E40001");
+    has(&writer.error, "needs a further cell");
     writer.value("ROLLBACK").await;
+}
+
+async fn a_transaction_with_one_snapshot_gives_up_no_lock(cluster: &Cluster) {
+    let mut other = cluster.client("n1").await;
+    for lock in [
+        "SELECT FROM accounts WHERE k = 5 FOR UPDATE",
+        "SELECT pg_advisory_xact_lock(5)",
+    ] {
+        let mut client = cluster.client("n1").await;
+        for wanted in ["E40001", "SELECT 1"] {
+            client.value(SNAPSHOT).await;
+            has(&client.run(&format!("P {lock}|B|E|S")).await, "SELECT 1");
+            raise(&mut other, [2, 1]).await;
+            has(&client.query("SELECT FROM accounts WHERE k = 1").await, wanted);
+            client.value("ROLLBACK").await;
+        }
+    }
+    // It has begun in main, and has met its own cell after a change of what it has read.
+    let mut client = cluster.client("n1").await;
+    for wanted in ["E40001", "SELECT 1"] {
+        client.value(SNAPSHOT).await;
+        client.value("SELECT count(*) FROM rates").await;
+        other.value("INSERT INTO rates SELECT count(*), 0 FROM rates").await;
+        has(&client.query("SELECT FROM accounts WHERE k = 1").await, wanted);
+        client.value("ROLLBACK").await;
+    }
 }
 
 async fn reads_go_on_while_both_cells_commit_as_fast_as_they_can(cluster: &Cluster) {
@@ -172,4 +200,13 @@ async fn what_main_shows_of_a_commit_is_awaited_by_each_statement_in_another_cel
         has(&writer.read("Z").await, "COMMIT");
         reader.value("COMMIT").await;
     }
+    for sql in [
+        "SELECT pg_advisory_unlock_all()",
+        "BEGIN",
+        "LOCK TABLE jobs IN SHARE MODE",
+        "DELETE FROM shop.till",
+    ] {
+        writer.value(sql).await;
+    }
+    commit_in_main(&cluster, &endpoint, &mut writer).await;
 }

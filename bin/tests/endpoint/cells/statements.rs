@@ -30,7 +30,7 @@ async fn open() -> Cluster {
 
 impl Cluster {
     /// Waits until so many sessions of the application wait for a lock, in both cells together.
-    async fn until_locked_out(&self, count: i64) {
+    pub(super) async fn until_locked_out(&self, count: i64) {
         let look =
             async || (self.number("n1", WAITING).await + self.number("b1", WAITING).await == count).then_some(());
         self.until(&format!("{count} wait for a lock"), look).await;

@@ -73,7 +73,7 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.refuse_ddl(format('index %s is invalid, and the other nodes may lack it', c.oid::regclass),
-                               format('Run DROP INDEX CONCURRENTLY %s on this node, then try again.', c.oid::regclass), '55000')
+                               format('Run DROP INDEX CONCURRENTLY IF EXISTS %s on this node, then try again.', c.oid::regclass), '55000')
        FROM pg_index JOIN pg_class c ON c.oid = indexrelid
       WHERE indexrelid = ANY (p_indexes) AND NOT indisvalid AND relkind = 'i' AND relpersistence <> 't'
         AND NOT EXISTS (SELECT FROM pg_stat_progress_create_index WHERE relid = indrelid);

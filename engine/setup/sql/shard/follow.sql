@@ -22,6 +22,18 @@ BEGIN
     INSERT INTO synapse.admitted SELECT DISTINCT unnest(p_digests), p_pid, now() ON CONFLICT (digest, pid) DO UPDATE SET since = now();
 END $$;
 
+-- A snapshot does not show what the daemon has admitted since, but an insert meets it.
+CREATE OR REPLACE FUNCTION synapse.is_admitted_after_snapshot(p_digest bytea) RETURNS boolean
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    INSERT INTO synapse.admitted VALUES (p_digest, pg_backend_pid(), now()) ON CONFLICT DO NOTHING;
+    RAISE SQLSTATE 'SY000';
+EXCEPTION
+    WHEN serialization_failure THEN RETURN true;
+    WHEN SQLSTATE 'SY000' THEN RETURN false;
+END $$;
+
 -- A table's columns in their order. Without p_all only those that can be inserted.
 CREATE OR REPLACE FUNCTION synapse.spell_columns(p_table regclass, p_all boolean) RETURNS text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
@@ -171,7 +183,9 @@ BEGIN
     PERFORM synapse.require_key(p_key) WHERE p_key IS NOT NULL;
     IF NOT EXISTS (SELECT FROM synapse.admitted WHERE digest = sha256(textsend(p_batch))
                       AND CASE WHEN p_key IS NULL THEN pid = pg_backend_pid() AND since >= transaction_timestamp() ELSE pid = 0 END) THEN
-        RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node has not admitted these changes';
+        IF p_key IS NOT NULL OR current_setting('transaction_isolation') <> 'repeatable read' OR NOT synapse.is_admitted_after_snapshot(sha256(textsend(p_batch))) THEN
+            RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node has not admitted these changes';
+        END IF;
     END IF;
     -- A schema change may have to wait for a part that has this lock, and would hold the turn meanwhile.
     PERFORM pg_advisory_xact_lock(1400456200, 8), pg_logical_emit_message(true, 'synapse-follow', p_batch);

@@ -6,6 +6,7 @@
 
 mod discords;
 mod explain;
+mod locks;
 mod plans;
 mod snapshots;
 mod spread;

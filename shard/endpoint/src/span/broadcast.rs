@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
 use synapse_shard_gate::{Answer, NodeRequest, PartRequest};
-use synapse_shard_relay::{Problem, Row};
+use synapse_shard_relay::{EachCell, Problem, Row};
 use tokio::time::Instant;
 
 use super::Span;
@@ -18,7 +18,8 @@ use crate::session::{Checkout, Session};
 /// It stays set: only `CONCURRENTLY` reads it, and no client of an endpoint sends that to one cell by mistake.
 const EACH_CELL: &str = "SET synapse.ddl_each_cell = on";
 const OTHER_CELLS: &str = "SELECT pg_catalog.array_to_string(synapse.other_cells(), ' ')";
-const INVALID_INDEX: &str = "SELECT 1 FROM pg_catalog.pg_index JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) indexrelid \
+const INVALID_INDEX: &str = "SELECT CAST(indexrelid AS pg_catalog.regclass) FROM pg_catalog.pg_index \
+    JOIN pg_catalog.pg_class c ON c.oid OPERATOR(pg_catalog.=) indexrelid \
     WHERE NOT indisvalid AND relkind OPERATOR(pg_catalog.=) 'i'";
 
 fn cells(names: Option<&Option<String>>) -> Vec<CellName> {
@@ -122,10 +123,10 @@ impl Session {
             self.ask(span, active, "").await?;
         }
         let rows = self.ask(span, active, &format!("{EACH_CELL}; {OTHER_CELLS}")).await?;
-        let queries = self.relay.take_for_each_cell();
+        let work = self.relay.take_for_each_cell();
         for cell in cells(rows.first().and_then(|it| it.first())) {
             let outcome = self
-                .run_in(&span.watch, cell, &queries)
+                .run_in(&span.watch, cell, &work)
                 .await
                 .map_err(|it| in_cell(cell, it));
             if let Some(problem) = refusal(outcome)? {
@@ -137,14 +138,17 @@ impl Session {
     }
 
     /// Its connection is closed afterwards. What an earlier attempt has done is no error, and `main` says what does not exist.
-    async fn run_in(&mut self, watch: &Watch, cell: CellName, queries: &[String]) -> Result<(), Failure> {
+    async fn run_in(&mut self, watch: &Watch, cell: CellName, work: &EachCell) -> Result<(), Failure> {
         let borrowed = self.borrow_in(cell, Access::Write, Instant::now()).await;
         let mut checkout = borrowed.map_err(Failure::Refused)?;
         let handover = self.binding(&mut checkout).lend().ok_or(Failure::Lost)?;
         let asker = Asker::new(&self.client, watch);
         let outcome = async {
             asker.ask(&mut checkout, &[&format!("{handover}; {EACH_CELL}")]).await?;
-            let queries = Vec::from_iter(queries.iter().map(String::as_str));
+            if work.reindexes {
+                require_no_leftover(cell, &asker.ask(&mut checkout, &[INVALID_INDEX]).await?)?;
+            }
+            let queries = Vec::from_iter(work.queries.iter().map(String::as_str));
             match asker.ask_or_cancel(&mut checkout, &queries).await {
                 Err(Failure::Refused(problem)) => match &*problem.code {
                     "42704" | "42P01" => Ok(()),
@@ -158,6 +162,17 @@ impl Session {
         asker.finish(&mut self.relay);
         outcome
     }
+}
+
+/// A build that has failed in a cell has never come to `main`. `REINDEX` would make its index hold for some of the rows.
+fn require_no_leftover(cell: CellName, invalid: &[Row]) -> Result<(), Failure> {
+    let Some(Some(index)) = invalid.first().and_then(|it| it.first()) else {
+        return Ok(());
+    };
+    let what = format!("cell {cell} has the invalid index {index}, which other cells may lack");
+    let hint =
+        format!("Wait if it is still being built. Otherwise run DROP INDEX IF EXISTS {index}, and create it again.");
+    Err(Failure::Refused(Problem::new("55000", what).hint(&hint)))
 }
 
 fn is_hex(text: &str) -> bool {

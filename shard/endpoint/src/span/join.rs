@@ -203,7 +203,7 @@ impl Session {
             }
             borrowed = timeout_at(deadline, self.wait(Some(cell), plan, asked, &mut failure)) => borrowed,
         };
-        borrowed.unwrap_or_else(|_| Err(self.timed_out(failure)))
+        borrowed.unwrap_or_else(|_| Err(self.timed_out(Some(cell), failure)))
     }
 }
 

@@ -50,6 +50,14 @@ impl Relay {
         branch.map(|it| it.follower.take_owed()).unwrap_or_default().join("; ")
     }
 
+    /// The query by which `main` spells the locks that this branch lacks. They count as taken from now on.
+    pub fn take_reference_locks(&mut self, cell: CellName) -> Option<String> {
+        let span = Some(&mut self.routing().span).filter(|it| it.lacks_reference_locks(cell))?;
+        span.branches.entry(cell).or_default().has_reference_locks = true;
+        let names = Vec::from_iter(span.locked_references.iter().map(|it| literal(it.as_bytes()))).join(", ");
+        Some(format!("SELECT synapse.spell_locks(ARRAY[{names}]::pg_catalog.name[])"))
+    }
+
     /// Whether a branch that is parked may have written.
     #[must_use]
     pub fn wrote_in(&self, cell: CellName) -> bool {
@@ -241,17 +249,21 @@ impl Binding<'_> {
 
     /// Whether the transaction can let go of its connections. If so, it is repeated in the next turn.
     pub fn gives_way(&mut self) -> bool {
-        let can = self.can_start_over();
+        let can = self.can_give_way();
         if can {
+            self.relay.routing().has_given_way = true;
             self.relay.begin_again();
         }
         can
     }
 
-    /// Whether it could.
+    /// Whether it could. Another transaction may take a lock that it gives up, and its repeat would not see what that one writes,
+    /// unless each statement takes a snapshot.
     #[must_use]
     pub fn can_give_way(&self) -> bool {
+        let routing = self.relay.transaction.routing.as_ref();
         self.can_start_over()
+            && routing.is_none_or(|it| it.isolation == Isolation::ReadCommitted || !it.span.has_locked)
     }
 
     /// The statement is about to be cancelled. The client gets this error for it.

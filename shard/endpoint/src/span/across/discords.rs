@@ -7,7 +7,7 @@ use std::time::Duration;
 use synapse_engine_identity::CellName;
 use synapse_shard_gate::{NodeRequest, PartRequest};
 use synapse_shard_map::Discord;
-use synapse_shard_relay::Problem;
+use synapse_shard_relay::{Problem, too_late_for_cell};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Branches;
@@ -51,24 +51,14 @@ impl Drop for Pause {
 impl Branches<'_> {
     /// The home's snapshot cannot change. So the transaction begins again, if it can.
     pub(super) async fn repeat_for(&mut self, discord: Discord) -> Failure {
-        if let Discord::Commits(..) | Discord::Order(_) = discord {
-            self.session.relay.expect_reads();
-        }
+        self.session.relay.expect_reads();
         if !self.session.binding(self.active).can_give_way() {
             let why = match discord {
                 Discord::Shards | Discord::Unasked(_) => "Shards have moved since it took its snapshot.",
                 Discord::Commits(..) => "A transaction in several cells has committed since it took its snapshot.",
                 Discord::Order(_) => "Its snapshot lacks a commit, and that of the further cell may have a later one.",
             };
-            let problem = Problem::new(
-                "40001",
-                "could not serialize access, because the transaction needs a further cell",
-            );
-            return Failure::Refused(
-                problem
-                    .detail(why)
-                    .hint("Run it again, and let its first query read all cells."),
-            );
+            return Failure::Refused(too_late_for_cell(why));
         }
         if let Err(failure) = self.wait_for(discord).await {
             return failure;

@@ -182,6 +182,7 @@ impl Branches<'_> {
             let mut used = cells.clone();
             used.extend(places.of_parts.iter().flatten().chain([&places.of_rest]));
             self.join(used).await?;
+            self.follow_locks(cells.iter().copied()).await?;
             self.require_one_locale(&places)?;
             if !is_isolated {
                 places.marked = self.mark(run, &places).await?;
@@ -302,7 +303,7 @@ impl Branches<'_> {
         Ok(say_yes(cells, &self.rows_of_each(cells).await?))
     }
 
-    async fn rows_of_each(&mut self, cells: &BTreeSet<CellName>) -> Result<Vec<Aside>, Failure> {
+    pub(super) async fn rows_of_each(&mut self, cells: &BTreeSet<CellName>) -> Result<Vec<Aside>, Failure> {
         let room = self.session.relay.room(usize::MAX);
         let keep = |cell: &CellName| (*cell, Aside::keeping(Keep::Messages(Arc::clone(&room))));
         self.answers(cells.iter().map(keep)).await
