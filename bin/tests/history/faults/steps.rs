@@ -67,15 +67,8 @@ pub(super) async fn stall(stage: &Stage) -> Hold {
 impl Step {
     pub(super) fn of(number: i32, is_main: bool) -> Step {
         let most = if is_main { Step::Unsent } else { Step::Stored };
-        let all = [
-            most,
-            most,
-            most,
-            Step::Unsent,
-            Step::ChangeUnsent,
-            Step::Turn,
-            Step::Switch,
-        ];
+        let others = [Step::Unsent, Step::ChangeUnsent, Step::Turn, Step::Switch];
+        let all = [&[most; 5][..], &others].concat();
         all[usize::try_from(number).unwrap() % all.len()]
     }
 

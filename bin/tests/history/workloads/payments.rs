@@ -99,7 +99,12 @@ impl Workload for Payments {
     }
 
     fn clients(&self) -> &'static [Port] {
-        &[Port::Writer, Port::Writer, Port::Writer, Port::Writer, Port::Reader]
+        const CLIENTS: [Port; 9] = {
+            let mut all = [Port::Writer; 9];
+            all[0] = Port::Reader;
+            all
+        };
+        &CLIENTS
     }
 
     fn step<'a>(&'a self, client: &'a mut Client) -> LocalBoxFuture<'a, ()> {
