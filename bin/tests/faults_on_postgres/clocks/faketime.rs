@@ -60,6 +60,7 @@ fn environment(library: &Path, clock: &str, caching: &str) -> String {
 
 /// Creates a directory with wrappers that run the programs of `bin` with the clock of `node`.
 pub(crate) fn faked_server(dir: &Path, library: &Path, node: &str, bin: PathBuf, caching: &str) -> PathBuf {
+    remove_leftovers();
     let file = clock(dir, node);
     write(&file, "+0\n", 0o644);
     let faked = dir.join("servers").join(node);
@@ -99,6 +100,21 @@ pub(crate) fn faked_synapsed(dir: &Path, library: &Path) -> PathBuf {
     let faked = dir.join("synapsed");
     write(&faked, &script, 0o755);
     faked
+}
+
+/// Older versions of the library name a semaphore and shared memory after each process, and a killed one leaves them behind. A
+/// later program with that id then fails to start.
+pub(crate) fn remove_leftovers() {
+    for entry in fs::read_dir("/dev/shm").unwrap().map(Result::unwrap) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let process = ["sem.faketime_sem_", "faketime_shm_"]
+            .iter()
+            .find_map(|it| name.strip_prefix(it));
+        if process.is_some_and(|it| !Path::new("/proc").join(it).exists()) {
+            // Another test may be faster, and another user's are not ours to remove.
+            drop(fs::remove_file(entry.path()));
+        }
+    }
 }
 
 /// Writes a file atomically. Any user may read it and enter its directories.
