@@ -102,6 +102,9 @@ async fn restore(stage: &mut Stage, cell: usize, time: &str) -> Restored {
     started.expect_err("the sandbox cannot set a server up that is read-only");
     let paused = "SELECT pg_get_wal_replay_pause_state()";
     stage.cluster.until_value(&node, paused, "paused").await;
+    // A migration that was open at the point keeps its locks until the recovery ends.
+    let unlock = "SELECT pg_promote() WHERE EXISTS (SELECT FROM pg_locks WHERE mode = 'AccessExclusiveLock')";
+    stage.cluster.sql(&node, unlock).await;
     let numbers = async |sql| stage.rows_on(&node, sql).await.concat();
     let restored = Restored {
         shards: numbers(SERVED).await,
