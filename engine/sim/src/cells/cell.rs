@@ -200,16 +200,15 @@ impl Cell {
         })
     }
 
-    /// The processes for whose locks the writer's applier waits with a late schema change.
+    /// The processes for whose locks the writer's applier waits with a late commit.
     pub(super) fn block_applier(&self) -> Vec<u32> {
         let (late, term) = (self.late.borrow(), self.term());
-        let changes = late
-            .iter()
-            .filter(|it| it.node.is_up())
-            .filter_map(|it| Some((it.commit.writes, it.commit.writes.ddl?)));
-        let holders = |(writes, ddl): (Writes, Ddl)| {
-            let is_needed =
-                |it| it == Object::Table && ddl == Ddl::Rewrites || writes.keys().any(|key| it == Object::Row(key));
+        let changes = late.iter().filter(|it| it.node.is_up()).map(|it| it.commit.writes);
+        let holders = |writes: Writes| {
+            let is_needed = |it| {
+                it == Object::Table && writes.ddl == Some(Ddl::Rewrites)
+                    || writes.keys().any(|key| it == Object::Row(key))
+            };
             term.node.holders(is_needed)
         };
         changes.flat_map(holders).collect()

@@ -56,6 +56,14 @@ fn every_law_holds_while_cells_do_all_at_once() {
     assert!(!all.starves_reads(), "{all}");
 }
 
+/// A decision waits for the applier, and that for a client's lock on a row that was written on a peer's own port.
+#[test]
+fn a_late_row_is_an_edge_of_the_deadlock_graph_too() {
+    for seed in [2_004_360, 2_021_756, 2_188_133] {
+        assert_eq!(run(seed, Setup::default()).err(), None, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_seed_determines_its_run() {
     assert_eq!(run(7, Setup::default()), run(7, Setup::default()));
