@@ -25,6 +25,8 @@ const LOOK_AFTER: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// An error names so many waits of its cycle.
 const NAMED_MAX: usize = 16;
+/// The code of the error that a statement gets which [yields](Watch::yields). No client sees it.
+pub(crate) const YIELDED: &str = "57P98";
 
 /// The open transactions in several cells, by their clients' ids.
 #[derive(Default)]
@@ -46,6 +48,13 @@ struct State {
     since: Option<Instant>,
     /// The error for the statement that waits.
     deadlock: Option<Problem>,
+    yields: bool,
+}
+
+impl State {
+    fn name(&self) -> Option<Name> {
+        self.name.map(|it| if self.yields { it.yielding() } else { it })
+    }
 }
 
 /// A transaction is watched until this is dropped.
@@ -85,12 +94,17 @@ impl Watch {
         state.deadlock.take_if(|_| !waits);
     }
 
+    /// See [`Name::yielding`].
+    pub(crate) fn yields(&self, yields: bool) {
+        lock(&self.watched.state).yields = yields;
+    }
+
     /// The caller has to cancel the statement that waits.
     pub(crate) fn take_deadlock(&self) -> Option<Problem> {
         let mut state = lock(&self.watched.state);
         let problem = state.deadlock.take()?;
         state.since = None;
-        self.endpoint.metrics.deadlocks.add(1);
+        self.endpoint.metrics.deadlocks.add((!state.yields).into());
         Some(problem)
     }
 }
@@ -121,7 +135,7 @@ pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
 }
 
 async fn find_victims(endpoint: &Endpoint, waiting: &[(Arc<Watched>, State)]) {
-    let cycle = |graph: &Graph, state: &State| graph.cycle_of_victim(state.name?);
+    let cycle = |graph: &Graph, state: &State| graph.cycle_of_victim(state.name()?);
     let first = look(endpoint, waiting).await;
     if waiting.iter().all(|(_, state)| cycle(&first, state).is_none()) {
         return;
@@ -133,7 +147,10 @@ async fn find_victims(endpoint: &Endpoint, waiting: &[(Arc<Watched>, State)]) {
         };
         let (cycle, writer) = (describe(&waits), lock(&endpoint.cells).of(waits[0].cell).writer.clone());
         let mut state = lock(&watched.state);
-        if state.since == before.since {
+        if state.since == before.since && state.yields {
+            state.deadlock = Some(Problem::new(YIELDED, "the statement yields"));
+            watched.client.wake();
+        } else if state.since == before.since {
             let is_shown = writer.is_some_and(|it| it.contact.tell(NodeRequest::Deadlock(waits)));
             tracing::warn!(client = %watched.client.who.address, cycle, is_shown, "a deadlock between cells; the youngest transaction fails");
             let problem = Problem::new("40P01", "deadlock detected").detail(&cycle);
@@ -148,7 +165,7 @@ async fn look(endpoint: &Endpoint, waiting: &[(Arc<Watched>, State)]) -> Graph {
     let ask = async |writer: &Arc<NodePools>| {
         let named = waiting.iter().filter_map(|(_, state)| {
             let (_, backend) = state.backends.iter().find(|(cell, _)| *cell == writer.cell)?;
-            Some((*backend, state.name?))
+            Some((*backend, state.name()?))
         });
         match timeout(ANSWER_MAX, writer.contact.ask(NodeRequest::Waits(named.collect()))).await {
             Ok(Ok(Answer::Waits(waits))) => waits,

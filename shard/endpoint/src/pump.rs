@@ -199,6 +199,8 @@ impl Session {
         let step = |step| Poll::Ready(Event::Step(step));
         checkout.server.backend.provisional = checkout.node_pools.provisional.load(Ordering::Relaxed);
         checkout.server.backend.reserves = checkout.node_pools.reserves.load(Ordering::Relaxed);
+        checkout.server.backend.checks_snapshots =
+            checkout.access == Access::Write && checkout.node_pools.proves_order.load(Ordering::Relaxed);
         checkout.server.backend.has_peers = checkout.node_pools.has_peers.load(Ordering::Relaxed);
         loop {
             self.follow_map();

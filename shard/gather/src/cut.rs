@@ -315,11 +315,7 @@ impl<'m, 'a> Cutter<'m, 'a> {
         let (span, before, after) = match (clauses.get("where"), self.model[id].select()) {
             (Ok(it), _) => (it.content.clone(), " (", format!(") AND {filter} ")),
             (Err(_), Some(_)) => (clauses.get("from")?.content.clone(), "", format!(" WHERE {filter} ")),
-            (Err(_), None) => {
-                let whole = self.text.whole();
-                let end = clauses.get("returning").map_or(whole.end, |it| it.before);
-                (whole.start..end, "", format!(" WHERE {filter} "))
-            }
+            (Err(_), None) => (self.before_returning()?, "", format!(" WHERE {filter} ")),
         };
         self.edits
             .wrap(span, Bit::Strays(before.to_owned()), Bit::Strays(after));

@@ -176,6 +176,8 @@ pub struct Plan {
     pub query: String,
     pub(crate) rest: Sql,
     pub(crate) query_of_rest: Sql,
+    /// The rest of a write that is unproven, if its text has a place for the call that notes its snapshot.
+    pub(crate) noting_rest: Option<Sql>,
     /// `COPY` takes no parameters.
     pub(crate) is_copy: bool,
     pub(crate) divides_rows: bool,
@@ -253,13 +255,15 @@ impl Plan {
         }
         let mut reasons = std::mem::take(&mut cutter.reasons);
         reasons.dedup();
+        let is_unproven = ending == Ending::Write && reading == Reading::InCells;
         Ok(Plan {
             rest: cutter.piece(text.whole()),
             query_of_rest: cutter.piece(cutter.span(QueryId(0)).unwrap_or_else(|_| text.whole())),
+            noting_rest: is_unproven.then(|| cutter.noting_write().ok()).flatten(),
             locks: ending == Ending::Write || select.is_some_and(|it| !it.locking_clause().is_empty()),
             is_copy: matches!(statement, Node::CopyStmt(_)),
             is_write: select.is_none(),
-            is_unproven: ending == Ending::Write && reading == Reading::InCells,
+            is_unproven,
             divides_rows: cutter.divides_rows,
             route: Arc::default(),
             parts: cutter.parts,

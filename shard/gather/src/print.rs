@@ -188,6 +188,13 @@ impl Plan {
         self.print(&self.rest, source, strays)
     }
 
+    /// The same, but a write that is unproven notes its snapshot for `synapse.noted_snapshot`.
+    #[must_use]
+    pub fn noting_rest(&self, parameters: usize, strays: Strays) -> Printed {
+        let sql = self.noting_rest.as_ref().unwrap_or(&self.rest);
+        self.print(sql, Source::Parameters(parameters), strays)
+    }
+
     /// The query within it.
     #[must_use]
     pub fn query_of_rest(&self, parameters: usize) -> Printed {

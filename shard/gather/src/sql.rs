@@ -121,6 +121,10 @@ impl Edits {
         self.0.push(Edit { span, before, after });
     }
 
+    pub(crate) fn undo(&mut self, span: &Span) {
+        self.0.retain(|it| it.span != *span);
+    }
+
     pub(crate) fn is_replaced(&self, location: i32) -> bool {
         let at = usize::try_from(location).unwrap_or_default();
         self.0.iter().any(|it| it.after.is_none() && it.span.contains(&at))

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use synapse_shard_cut::Tables;
 
 use crate::text::{Text, inner, nodes, parse, shape};
-use crate::{Depth, Facts, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Wanted, Way};
+use crate::{Depth, Facts, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Strays, Wanted, Way};
 
 /// `a` and `e` are sharded by `k`, `r` is a reference table, and `u` is unsharded. The first column is the primary key.
 fn relation(name: &str) -> Value {
@@ -283,6 +283,31 @@ fn a_write_with_parts_reads_only_the_rows_of_its_target_that_a_part_has_found() 
             assert_eq!(all.filter(is_table).count(), 1, "{text}");
         }
         assert!(!texts[1].contains("random"), "{}", texts[1]);
+    }
+}
+
+#[test]
+fn a_write_without_parts_notes_its_snapshot_and_still_hides_strays() {
+    for sql in [
+        "DELETE FROM e",
+        "DELETE FROM e WHERE m = 1 OR m = 2 RETURNING id",
+        "UPDATE a SET n = (SELECT m FROM e WHERE e.k = a.k) RETURNING k -- all",
+        "INSERT INTO e SELECT n, k, '1' FROM a ON CONFLICT DO NOTHING",
+        "INSERT INTO e (SELECT n, k, n FROM a UNION ALL SELECT id, k, m FROM e)",
+        "MERGE INTO e USING a ON a.k = e.k WHEN MATCHED THEN DELETE",
+    ] {
+        let (facts, tables) = (facts(sql).unwrap(), Tables::default());
+        let plan = Plan::of(sql, &facts, &tables, Depth::Best, Spreads::Queries, Reading::InCells).unwrap();
+        for strays in [Strays::None, Strays::Some] {
+            let (plain, noting) = (plan.rest(0, strays).sql, plan.noting_rest(0, strays).sql);
+            parse(&noting).unwrap_or_else(|_| panic!("{noting}"));
+            assert_eq!(noting.matches("note_snapshot").count(), 1, "{noting}");
+            assert_eq!(
+                noting.matches("served").count(),
+                plain.matches("served").count(),
+                "{noting}"
+            );
+        }
     }
 }
 

@@ -33,6 +33,8 @@ pub struct Backend {
     pub has_peers: bool,
     /// Whether its node reserves the numbers of sequences.
     pub reserves: bool,
+    /// Whether it is on a writer that has `synapse.check_snapshot`.
+    pub checks_snapshots: bool,
     /// Where else a prepared transaction may be.
     pub other_nodes: Option<Box<dyn FindPrepared>>,
     /// `None` if its node takes no client's address.

@@ -78,14 +78,24 @@ impl Binding<'_> {
             routing.entered = ShardSet::EMPTY;
             routing.span.forget_checks();
         }
-        let list = is_due.then(|| Vec::from_iter(shards.iter().map(|it| it.to_string())).join(","));
+        let list = is_due.then(|| listed(shards.iter()));
         let enter = list.as_ref().map(|list| format!("synapse.enter('{{{list}}}', false)"));
         let lock = list.filter(|_| route.locks_rows).map(|list| {
             format!(
                 "pg_catalog.count(synapse.may_write(it)) FROM pg_catalog.unnest('{{{list}}}'::pg_catalog.int4[]) AS it"
             )
         });
-        let mut calls = [tenants, enter, begin.map(String::from), lock].into_iter().flatten();
+        // The snapshots of a transaction in several cells are compared with each other.
+        let (cell, is_alone) = (self.backend.cell, routing.span.home.is_none());
+        let may_be_old = self.backend.checks_snapshots && !cell.is_main() && is_alone;
+        let snapshot = (may_be_old && (is_due || tenants.is_some())).then(|| {
+            let awaited = routing.awaited.iter().filter(|(it, _)| *it == cell).map(|(_, it)| it);
+            let lists = [listed(shards.iter()), listed(awaited)];
+            format!("synapse.check_snapshot('{{{}}}', '{{{}}}')", lists[0], lists[1])
+        });
+        let mut calls = [tenants, enter, snapshot, begin.map(String::from), lock]
+            .into_iter()
+            .flatten();
         let first = format!("SELECT {} AS \"{COLUMN}\"", calls.next()?);
         Some(calls.fold(first, |sql, call| sql + ", " + &call))
     }
@@ -117,6 +127,10 @@ impl Binding<'_> {
         }));
         spliced.into()
     }
+}
+
+fn listed(numbers: impl Iterator<Item = impl ToString>) -> String {
+    Vec::from_iter(numbers.map(|it| it.to_string())).join(",")
 }
 
 impl Spliced {

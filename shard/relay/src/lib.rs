@@ -40,6 +40,7 @@ mod broadcast;
 mod checks;
 mod commit;
 mod defaults;
+mod first_cell;
 mod handover;
 mod inspect;
 mod keys;

@@ -1,4 +1,4 @@
-//! A transaction leaves a cell that is not its own, or whose server says that its shards are elsewhere.
+//! A transaction leaves a cell that is not its own, or whose server says that its shards are elsewhere or its snapshot is too old.
 
 use crate::backend::{Answer, Expected, InternalQuery, Pin};
 use crate::loss::REPEATS_MAX;
@@ -13,6 +13,8 @@ pub(crate) const WRONG_CELL: &[u8] = b"57P99";
 const OLD_SNAPSHOT: &[u8] = b"shards have moved since";
 /// How the refusal of `synapse.enter_tenants` begins.
 const OTHER_PATH: &[u8] = b"search path leads to";
+/// How the detail of `synapse.check_snapshot` begins, if the transaction has locked no row. Numbers follow.
+const HAS_AWAITED: &str = "It has awaited ";
 
 impl Binding<'_> {
     /// The transaction begins again when the server has rolled it back. A connection with the session's state is closed instead.
@@ -36,19 +38,9 @@ impl Binding<'_> {
     pub(crate) fn follows_shards(&mut self, error: Response<'_>) -> bool {
         let is_old = error.field(Field::Code) == b"40001" && error.field(Field::Message).starts_with(OLD_SNAPSHOT);
         if self.relay.map.is_none() || error.field(Field::Code) != WRONG_CELL && !is_old {
-            return false;
+            return self.relay.map.is_some() && self.repeats_after_parts(error);
         }
-        let Relay {
-            exchange,
-            transaction,
-            output,
-            ..
-        } = &*self.relay;
-        // Behind a check, only `COMMIT` can have committed a part of a `Query`.
-        let is_undone = exchange.spliced.as_ref().is_some_and(|it| it.is_first) && exchange.outcome == Outcome::Open;
-        let can_repeat = transaction.repeats < REPEATS_MAX
-            && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound());
-        let broadcasts = self.relay.broadcasts();
+        let (can_repeat, broadcasts) = (self.can_repeat_checked(), self.relay.broadcasts());
         self.relay.path.may_change();
         let problem = match self.relay.routing().refusal {
             Refusal::Lasting if error.field(Field::Message).starts_with(OTHER_PATH) => Problem::new(
@@ -73,6 +65,35 @@ impl Binding<'_> {
         self.relay.output.push(FromServer::Error, &problem.body("ERROR"));
         self.skip_to_sync();
         true
+    }
+
+    /// Returns whether an error says that the snapshot has lacked parts that have ended by now, and the transaction begins again.
+    fn repeats_after_parts(&mut self, error: Response<'_>) -> bool {
+        let detail = str::from_utf8(error.field(Field::Detail)).unwrap_or_default();
+        let locks = detail.strip_prefix(HAS_AWAITED).unwrap_or_default().split([' ', '.']);
+        let cell = self.backend.cell;
+        let mut new = Vec::from_iter(locks.filter_map(|it| Some((cell, it.parse().ok().filter(|it| *it < 258)?))));
+        new.retain(|it| !self.relay.routing().awaited.contains(it));
+        let repeats = error.field(Field::Code) == b"40001" && !new.is_empty() && self.can_repeat_checked();
+        if repeats {
+            self.relay.routing().awaited.extend(new);
+            self.skip_to_leave();
+        }
+        repeats
+    }
+
+    /// Whether a transaction can begin again whose statement or check has just failed.
+    fn can_repeat_checked(&self) -> bool {
+        let Relay {
+            exchange,
+            transaction,
+            output,
+            ..
+        } = &*self.relay;
+        // Behind a check, only `COMMIT` can have committed a part of a `Query`.
+        let is_undone = exchange.spliced.as_ref().is_some_and(|it| it.is_first) && exchange.outcome == Outcome::Open;
+        transaction.repeats < REPEATS_MAX
+            && (self.can_start_over() || is_undone && output.unrecorded.is_none() && !self.is_bound())
     }
 
     fn skip_to_leave(&mut self) {

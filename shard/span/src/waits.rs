@@ -18,6 +18,15 @@ impl Name {
     /// A change of all cells that is on its way: its prepared parts, and the applier that is to write its late decision. It is older
     /// than all others, so it is never the victim.
     pub const LATE: Name = Name { began: 0, number: 0 };
+
+    /// Its name during a statement that can be undone, and run in another way. That is the victim of each cycle that it is in.
+    #[must_use]
+    pub const fn yielding(self) -> Name {
+        Name {
+            began: i64::MAX,
+            ..self
+        }
+    }
 }
 
 /// A server process in one transaction.
@@ -91,7 +100,8 @@ impl Graph {
     }
 
     /// A cycle through several cells in which this is the youngest of the named transactions. So each cycle has one victim, and
-    /// endpoints need no agreement. A cycle within one cell is left to its server, which may only have to reorder a queue.
+    /// endpoints need no agreement. A cycle within one cell is left to its server, which may only have to reorder a queue, unless
+    /// the victim is [yielding](Name::yielding).
     #[must_use]
     pub fn cycle_of_victim(&self, victim: Name) -> Option<Vec<Wait>> {
         let start = Node::Named(victim);
@@ -102,7 +112,7 @@ impl Graph {
             for wait in self.0.get(&at.map_or(start, |(node, _)| node)).into_iter().flatten() {
                 let within = at.map_or(Some(wait.cell), |(_, cell): (_, Option<CellName>)| cell);
                 let next = (wait.node(wait.blocker), within.filter(|cell| *cell == wait.cell));
-                if next == (start, None) {
+                if next.0 == start && (next.1.is_none() || victim == victim.yielding()) {
                     let earlier = std::iter::successors(Some((*wait, at)), |(_, at)| Some(came_by[&(*at)?]));
                     let mut cycle = Vec::from_iter(earlier.map(|(wait, _)| wait));
                     cycle.reverse();

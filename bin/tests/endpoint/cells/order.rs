@@ -5,6 +5,7 @@ use std::cell::Cell;
 use rustix::process::Signal;
 use tokio::process::Child;
 
+use super::statements::WAITING;
 use super::{bank, start_cells};
 use crate::cluster::{Cluster, Server};
 use crate::has;
@@ -65,6 +66,57 @@ async fn a_read_of_several_cells_has_no_commit_without_the_one_before_it() {
     a_snapshot_that_is_too_old_for_a_further_cell_is_not_used(&mut reader, &mut writer).await;
     a_transaction_with_one_snapshot_gives_up_no_lock(&cluster).await;
     reads_go_on_while_both_cells_commit_as_fast_as_they_can(&cluster).await;
+}
+
+#[tokio::test]
+async fn a_write_of_several_cells_has_no_commit_without_the_one_before_it() {
+    let cluster = open().await;
+    let (mut client, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    let mut writer = cluster.client("n1").await;
+    for write in [
+        "DELETE FROM entries RETURNING transfer",
+        "UPDATE entries SET amount = 1 WHERE amount IS NULL RETURNING transfer",
+        "INSERT INTO entries SELECT k, transfer + 10 FROM entries ON CONFLICT DO NOTHING RETURNING transfer - 10",
+    ] {
+        client.value("DELETE FROM entries").await;
+        client.value("INSERT INTO entries VALUES (2, 0), (5, 0)").await;
+        other.value("BEGIN").await;
+        other.value("SELECT FROM entries WHERE k = 2 FOR UPDATE").await;
+        other.value("INSERT INTO entries VALUES (2, 10)").await;
+        // Main has its snapshot before both commits.
+        client.send(&format!("Q {write}")).await;
+        cluster.until_value("n1", WAITING, "1").await;
+        writer.value("INSERT INTO entries VALUES (5, 1)").await;
+        writer.value("INSERT INTO entries VALUES (1, 2)").await;
+        other.value("ROLLBACK").await;
+        let rows = client.read("Z").await;
+        has(&rows, "(0) (0)");
+        assert!(rows.contains("(1)") || !rows.contains("(2)"), "{write}: {rows}");
+    }
+    writes_go_on_while_both_cells_commit_as_fast_as_they_can(&cluster).await;
+}
+
+async fn writes_go_on_while_both_cells_commit_as_fast_as_they_can(cluster: &Cluster) {
+    let is_over = Cell::new(false);
+    let commit = async {
+        let mut client = cluster.client("n1").await;
+        client.value("SET synchronous_commit = off").await;
+        while !is_over.get() {
+            raise(&mut client, [2, 1]).await;
+        }
+    };
+    let copy = async {
+        let mut client = cluster.client("n1").await;
+        for round in 100..200 {
+            let copy = format!("INSERT INTO entries SELECT k, {round}, balance FROM accounts WHERE k IN (1, 2)");
+            client.value(&copy).await;
+        }
+        is_over.set(true);
+        let leads = "SELECT sum(CASE k WHEN 2 THEN amount ELSE -amount END) FROM entries WHERE transfer >= 100 GROUP BY transfer";
+        let wrong = format!("SELECT count(*) FROM ({leads}) AS leads WHERE sum NOT IN (0, 1)");
+        assert_eq!(client.value(&wrong).await, "0");
+    };
+    tokio::join!(commit, copy);
 }
 
 async fn a_snapshot_that_is_too_old_for_a_further_cell_is_not_used(reader: &mut Raw, writer: &mut Raw) {
@@ -149,15 +201,20 @@ async fn reads_go_on_while_both_cells_commit_as_fast_as_they_can(cluster: &Clust
 
 /// Commits the client's transaction in `main`. Its part in `b` stays prepared until the result is dropped, or the endpoint goes on.
 async fn commit_in_main(cluster: &Cluster, endpoint: &Child, client: &mut Raw) -> tokio_postgres::Client {
-    let held = cluster.open("n1", "LOCK TABLE synapse.commits IN SHARE MODE").await;
+    let lock = "LOCK TABLE synapse.commits IN SHARE MODE";
+    let held = cluster.open("n1", lock).await;
     client.send("Q COMMIT").await;
     cluster.until_value("n1", DECIDES, "t").await;
     signal(endpoint.id().unwrap().into(), Signal::STOP);
-    let settler = cluster.open("b1", "LOCK TABLE synapse.parts").await;
-    drop(held);
-    cluster
-        .until_value("n1", "SELECT count(*) > 0 FROM synapse.commits", "t")
-        .await;
+    // Main writes this table before it tells b the outcome.
+    let let_decide = async {
+        let waits = "SELECT count(*) FROM pg_locks WHERE relation = 'synapse.commits'::regclass AND mode = 'ShareLock' AND NOT granted";
+        cluster.until_value("n1", waits, "1").await;
+        drop(held);
+    };
+    let (settler, ()) = tokio::join!(cluster.open("n1", lock), let_decide);
+    let decisions = "SELECT count(*) > 0 FROM synapse.commits WHERE decides";
+    assert_eq!(cluster.value("n1", decisions).await.as_deref(), Some("t"));
     settler
 }
 
@@ -209,4 +266,53 @@ async fn what_main_shows_of_a_commit_is_awaited_by_each_statement_in_another_cel
         writer.value(sql).await;
     }
     commit_in_main(&cluster, &endpoint, &mut writer).await;
+}
+
+#[tokio::test]
+async fn no_write_and_no_single_snapshot_lacks_what_main_shows_of_a_commit() {
+    let cluster = open().await;
+    let (endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], "").await;
+    let mut writer = Raw::connect(port, &[]).await;
+    for sql in bank::transfer(1, 1, 2) {
+        writer.value(&sql).await;
+    }
+    let settler = commit_in_main(&cluster, &endpoint, &mut writer).await;
+    let read = "Q SELECT balance FROM accounts WHERE k = 1";
+    let mut clients = Vec::new();
+    // Other shards are not held up.
+    for (before, script, wanted) in [
+        (format!("{SNAPSHOT}|Q SELECT FROM accounts WHERE k = 4"), read, "(-1)"),
+        (format!("{SNAPSHOT}|Q INSERT INTO gates VALUES (7)"), read, "E40001"),
+        ("BEGIN ISOLATION LEVEL SERIALIZABLE".to_owned(), read, "(-1)"),
+        (
+            "SET default_transaction_isolation = 'repeatable read'".to_owned(),
+            "P DELETE FROM entries WHERE k = 1 AND amount = -1|B|E|S",
+            "DELETE 1",
+        ),
+    ] {
+        let mut client = cluster.client("n1").await;
+        for sql in before.split("|Q ") {
+            client.value(sql).await;
+        }
+        client.send(script).await;
+        clients.push((client, wanted));
+    }
+    cluster.until_value("b1", WAITING, "4").await;
+    let mut copier = cluster.client("n1").await;
+    let repeats = async || {
+        cluster
+            .metric("n1", "synapse_endpoint_snapshots_repeated_total", "")
+            .await
+    };
+    let before = repeats().await;
+    let copy = "Q INSERT INTO gates SELECT k FROM accounts WHERE balance <> 0";
+    copier.send(copy).await;
+    let is_undone = async || (repeats().await > before).then_some(());
+    cluster.until("the write is undone", is_undone).await;
+    clients.push((copier, "INSERT 0 2"));
+    signal(endpoint.id().unwrap().into(), Signal::CONT);
+    drop(settler);
+    for (mut client, wanted) in clients {
+        has(&client.read("Z").await, wanted);
+    }
 }

@@ -12,7 +12,8 @@ const SCHEMA: &str = "CREATE TABLE copies (k int PRIMARY KEY, balance int); CREA
     CREATE TABLE codes (k text PRIMARY KEY, code char(5)); CREATE TABLE tasks (id bigserial PRIMARY KEY, k int NOT NULL);
     SELECT synapse.shard_table(it::regclass, 'k') FROM unnest('{copies, codes, tasks}'::text[]) AS it;
     SELECT synapse.reference_table('rates')";
-const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event_type = 'Lock'";
+pub(super) const WAITING: &str =
+    "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app' AND wait_event_type = 'Lock'";
 
 async fn open() -> Cluster {
     let cluster = start_cells(
@@ -81,7 +82,7 @@ async fn a_write_sees_a_transfer_in_all_cells_or_in_none() {
         other.value("UPDATE entries SET amount = amount").await;
         let script = [format!("Q {write}"), format!("P {write}|B|E|S")];
         client.send(&script[number as usize % 2]).await;
-        cluster.until_locked_out(1).await;
+        cluster.until_value("n1", WAITING, "1").await;
         other.value("COMMIT").await;
         let answer = client.read("Z").await;
         assert!(answer.contains(tag), "{write}: {answer} {}", client.error);
@@ -90,7 +91,8 @@ async fn a_write_sees_a_transfer_in_all_cells_or_in_none() {
     no_row_is_deleted_for_what_was_read_before_it_came(&cluster).await;
     a_row_is_followed_to_its_new_key(&cluster).await;
     writes_of_all_cells_lose_no_update_and_meet_no_deadlock(&cluster).await;
-    a_write_that_is_too_large_to_gather_fails_if_it_meets_a_commit(&cluster).await;
+    a_large_write_outlasts_a_commit_and_gives_way_in_a_deadlock(&cluster).await;
+    a_row_is_followed_without_the_policies_of_an_update(&cluster).await;
 }
 
 async fn no_row_is_deleted_for_what_was_read_before_it_came(cluster: &Cluster) {
@@ -151,18 +153,76 @@ async fn writes_of_all_cells_lose_no_update_and_meet_no_deadlock(cluster: &Clust
     assert_eq!(client.value("SELECT sum(balance) FROM copies").await, "180");
 }
 
-async fn a_write_that_is_too_large_to_gather_fails_if_it_meets_a_commit(cluster: &Cluster) {
+async fn a_large_write_outlasts_a_commit_and_gives_way_in_a_deadlock(cluster: &Cluster) {
     let (mut client, mut other) = (cluster.client("n1").await, open_transfer(cluster, 20).await);
-    let write = "UPDATE copies SET balance = length(notes) FROM accounts a WHERE a.k = copies.k";
+    let large = "UPDATE copies SET balance = length(notes) FROM accounts a WHERE a.k = copies.k";
     other.value("UPDATE accounts SET notes = repeat('n', 30000)").await;
     other.value("UPDATE copies SET balance = 0").await;
-    client.send(&format!("Q {write}")).await;
-    cluster.until_locked_out(1).await;
+    client.send(&format!("Q {large}")).await;
+    cluster.until_locked_out(2).await;
     other.value("COMMIT").await;
-    assert_eq!(client.read("Z").await, "E40001 ZI");
-    has(&client.error, "REPEATABLE READ");
-    assert_eq!(client.value("SELECT max(balance) FROM copies").await, "0");
-    assert_eq!(client.query(write).await, "UPDATE 9 ZI");
+    assert_eq!(client.read("Z").await, "UPDATE 9 ZI");
+    assert_eq!(client.value("SELECT sum(balance) FROM copies").await, "27000");
+
+    // The write has the rows of b, and waits in main. It is the older one, and one server would have no deadlock.
+    let has_b =
+        "SELECT count(*) FROM copies WHERE xmax::text <> '0' AND pg_xact_status(xmax::text::xid8) = 'in progress'";
+    for (write, answer) in [
+        ("UPDATE copies SET balance = balance + 1", "UPDATE 9"),
+        (large, "E40001"),
+    ] {
+        client.value("BEGIN").await;
+        client.value("SELECT count(*) FROM copies").await;
+        other.value("BEGIN").await;
+        other.value("UPDATE copies SET balance = 0 WHERE k = 2").await;
+        client.send(&format!("Q {write}")).await;
+        cluster.until_value("b1", has_b, "3").await;
+        other.value("UPDATE copies SET balance = 0 WHERE k = 1").await;
+        other.value("COMMIT").await;
+        has(&client.read("Z").await, answer);
+        let error = client.error.clone();
+        assert!(write != large || error.contains("REPEATABLE READ"), "{error}");
+        client.value("COMMIT").await;
+        assert_eq!(client.value("SELECT max(balance) FROM copies").await, "3001");
+    }
+    assert_eq!(client.query(large).await, "UPDATE 9 ZI");
+}
+
+async fn a_row_is_followed_without_the_policies_of_an_update(cluster: &Cluster) {
+    let (mut client, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    for sql in [
+        "CREATE TABLE slips (k int, n int, PRIMARY KEY (k, n)); SELECT synapse.shard_table('slips', 'k')",
+        "ALTER TABLE slips ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+        "CREATE POLICY seen ON slips USING (n < 500)",
+        "CREATE POLICY fixed ON slips AS RESTRICTIVE FOR UPDATE USING (n <> 2)",
+    ] {
+        client.value(sql).await;
+    }
+    for write in [
+        "DELETE FROM slips WHERE n NOT IN (SELECT id FROM jobs) AND k + n <> 3 + 3",
+        "MERGE INTO slips USING (SELECT max(id) FROM jobs) j ON n <> j.max AND k + n <> 3 + 3 WHEN MATCHED THEN DELETE",
+    ] {
+        client.value("DELETE FROM slips").await;
+        let rows = "INSERT INTO slips SELECT k, n FROM generate_series(1, 3) AS k, generate_series(1, 3) AS n";
+        client.value(rows).await;
+        other.value("BEGIN").await;
+        other.value("UPDATE slips SET n = n + 100 WHERE n = 1").await;
+        other.value("DELETE FROM slips WHERE k = 1 AND n = 3").await;
+        client.send(&format!("Q {write}")).await;
+        cluster.until_locked_out(1).await;
+        other.value("COMMIT").await;
+        has(&client.read("Z").await, "E 7 ZI");
+        assert_eq!(
+            client
+                .value("SELECT string_agg(concat(k, '/', n), ' ') FROM slips")
+                .await,
+            "3/3"
+        );
+    }
+    for tables in ["'pg_class', 'pg_class'", "'slips', 'pg_class'"] {
+        let sql = format!("SELECT synapse.lock_row({tables}, '(0,1)')");
+        has(&client.query(&sql).await, "E42501");
+    }
 }
 
 #[tokio::test]
@@ -187,7 +247,7 @@ async fn a_statement_ends_and_so_does_the_transaction_of_a_client_that_has_gone(
         let mut leaver = cluster.client("n1").await;
         leaver.run("P BEGIN|B|E|S|Q UPDATE copies SET balance = 1").await;
         leaver.send(script).await;
-        cluster.until_locked_out(1).await;
+        cluster.until_value("b1", WAITING, "1").await;
         drop(leaver);
         client.value("UPDATE copies SET balance = balance").await;
         cluster.until_locked_out(0).await;
@@ -195,7 +255,7 @@ async fn a_statement_ends_and_so_does_the_transaction_of_a_client_that_has_gone(
     let mut leaver = cluster.client("n1").await;
     leaver.value("BEGIN").await;
     leaver.send("Q UPDATE accounts SET notes = 'sent'|Q COMMIT").await;
-    cluster.until_locked_out(1).await;
+    cluster.until_value("b1", WAITING, "1").await;
     drop(leaver);
     holder.value("ROLLBACK").await;
     cluster

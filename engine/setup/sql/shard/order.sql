@@ -9,7 +9,8 @@ DECLARE
     v_mark pg_snapshot := pg_current_snapshot();
     v_next bigint := pg_snapshot_xmax(v_mark)::text;
 BEGIN
-    PERFORM set_config('synapse.mark', v_mark::text, true), set_config('synapse.committing', coalesce(array_agg(it), '{}')::text, true)
+    PERFORM set_config('synapse.mark', v_mark::text, true), set_config('synapse.committing', coalesce(array_agg(it), '{}')::text, true),
+            set_config('synapse.noted', '', true)
        FROM (SELECT pg_snapshot_xip(v_mark) UNION ALL SELECT generate_series(v_next, v_next + 31)::text::xid8) AS unseen (it)
       WHERE CASE WHEN it::xid::text::bigint > 2 THEN pg_xact_commit_timestamp(it::xid) IS NOT NULL END;
 END $$;
@@ -43,3 +44,22 @@ CREATE OR REPLACE FUNCTION synapse.misses_commit() RETURNS boolean
 LANGUAGE sql RETURN synapse.has_commit_after(
     CASE WHEN pg_catalog.starts_with(pg_catalog.current_setting('transaction_isolation'), 'read ')
          THEN pg_catalog.current_setting('synapse.mark')::pg_catalog.pg_snapshot ELSE pg_catalog.pg_current_snapshot() END, '{}');
+
+-- A write calls this, so it sees that write's own snapshot. It returns 0, which suits an OFFSET.
+CREATE OR REPLACE FUNCTION synapse.note_snapshot() RETURNS integer
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM set_config('synapse.noted', ARRAY[synapse.shows_new_commit()::text, synapse.snapshot()]::text, true);
+    RETURN 0;
+END $$;
+
+-- What it has seen. A write without rows may not have called it, and then this later snapshot has to do.
+CREATE OR REPLACE FUNCTION synapse.noted_snapshot(OUT snapshot text, OUT shows_new_commit boolean, OUT is_of_write boolean)
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    is_of_write := current_setting('synapse.noted') <> '';
+    PERFORM synapse.note_snapshot() WHERE NOT is_of_write;
+    SELECT it[1]::boolean, it[2] INTO shows_new_commit, snapshot FROM CAST(current_setting('synapse.noted') AS text[]) AS it;
+END $$;

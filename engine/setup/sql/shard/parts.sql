@@ -66,16 +66,72 @@ BEGIN
     END LOOP;
 END $$;
 
--- Under REPEATABLE READ the snapshot is older than this wait.
-CREATE OR REPLACE FUNCTION synapse.await_parts(p_shards integer[]) RETURNS void
+-- The numbers of the locks that a statement on these shards waits for.
+CREATE OR REPLACE FUNCTION synapse.locks_of_readers(p_shards integer[]) RETURNS integer[]
+LANGUAGE sql IMMUTABLE RETURN p_shards || CASE WHEN pg_catalog.cardinality(p_shards) > 0 THEN ARRAY[256, 257] ELSE ARRAY[257] END;
+
+CREATE OR REPLACE FUNCTION synapse.await_locks_of_parts(p_locks integer[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM pg_advisory_lock_shared(key), pg_advisory_unlock_shared(key)
        FROM (SELECT split_part(gid, ' ', 3)::numeric AS id FROM pg_prepared_xact() WHERE gid ~ '^synapse part -?[0-9]{1,19} ' OFFSET 0) AS parts,
-            unnest(p_shards || CASE WHEN cardinality(p_shards) > 0 THEN 256 END || 257) AS shard,
-            LATERAL (SELECT least(greatest(id, -9223372036854775808), 9223372036854775807)::bigint # (shard + 1)) AS locks (key)
-      WHERE shard IS NOT NULL AND current_setting('transaction_isolation') LIKE 'read %';
+            unnest(p_locks) AS number,
+            LATERAL (SELECT least(greatest(id, -9223372036854775808), 9223372036854775807)::bigint # (number + 1)) AS locks (key);
+END $$;
+
+CREATE OR REPLACE FUNCTION synapse.await_parts(p_shards integer[]) RETURNS void
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+BEGIN
+    PERFORM synapse.await_locks_of_parts(synapse.locks_of_readers(p_shards)) WHERE current_setting('transaction_isolation') LIKE 'read %';
+END $$;
+
+-- The locks of the parts that this snapshot shows as stored, but not as committed. Only their deciders may have committed before it.
+-- A part that has ended since may have had any lock.
+CREATE OR REPLACE FUNCTION synapse.locks_of_open_parts() RETURNS integer[]
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_held integer[] := '{}';
+    v_id   bigint;
+BEGIN
+    FOR v_id IN SELECT id FROM synapse.parts p WHERE piece = 0 AND NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = p.id) LOOP
+        v_held := v_held || ARRAY(
+            SELECT it FROM generate_series(0, 257) AS it
+             WHERE CASE WHEN pg_try_advisory_lock_shared(v_id # (it + 1)) THEN NOT pg_advisory_unlock_shared(v_id # (it + 1)) ELSE true END);
+        IF NOT EXISTS (SELECT FROM pg_prepared_xact() WHERE starts_with(gid, format('synapse part %s ', v_id))) THEN
+            RETURN ARRAY(SELECT generate_series(0, 257));
+        END IF;
+    END LOOP;
+    RETURN v_held;
+END $$;
+
+-- A transaction with one snapshot has taken it before it can wait. So it fails after the wait, and its endpoint repeats it if it has
+-- locked no row (shard/relay/src/misrouted.rs). The repeat names the locks of the error's detail: a part that has one by then is later
+-- than the client's transaction.
+CREATE OR REPLACE FUNCTION synapse.check_snapshot(p_shards integer[], p_awaited integer[]) RETURNS void
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    v_held   integer[];
+    v_needed integer[];
+BEGIN
+    IF starts_with(current_setting('transaction_isolation'), 'read ') THEN
+        RETURN;
+    END IF;
+    v_held := coalesce(nullif(current_setting('synapse.open_parts', true), ''), set_config('synapse.open_parts', synapse.locks_of_open_parts()::text, true));
+    IF v_held = '{}' THEN
+        RETURN;
+    END IF;
+    v_needed := ARRAY(SELECT unnest(synapse.locks_of_readers(p_shards)) EXCEPT SELECT unnest(p_awaited));
+    IF v_needed && v_held THEN
+        PERFORM synapse.await_locks_of_parts(v_needed);
+        RAISE serialization_failure USING MESSAGE = 'could not serialize access, because the snapshot may lack a commit that another cell has shown',
+            DETAIL = CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'It has awaited ' || array_to_string(v_needed, ' ') || '.'
+                          ELSE 'That transaction in several cells has ended by now.' END,
+            HINT = 'Retry the transaction.';
+    END IF;
 END $$;
 
 -- True if the transaction has written, and its commit is provisional now. By the lock the daemon sees that it is open.

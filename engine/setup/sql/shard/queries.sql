@@ -225,3 +225,39 @@ BEGIN
         EXECUTE pg_catalog.format('ALTER FUNCTION synapse.%I SET restrict_nonsystem_relation_kind = ''foreign-table''', v_name);
     END LOOP;
 END $$;
+
+CREATE OR REPLACE FUNCTION synapse.own_cell() RETURNS text
+LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$ SELECT cell FROM synapse.node LIMIT 1 $$;
+
+-- Locks the latest version of a row of p_table, and returns its place in p_holder. NULL if the row is deleted. FOR UPDATE would need the
+-- right and the policies of an UPDATE, which a DELETE or MERGE lacks. The caller's snapshot keeps the versions in between.
+CREATE OR REPLACE FUNCTION synapse.lock_row(p_table regclass, p_holder regclass, p_row tid) RETURNS tid
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET row_security = off
+AS $$
+DECLARE
+    v_role  name := synapse.session_role();
+    v_place tid;
+BEGIN
+    IF NOT (has_table_privilege(v_role, p_table, 'DELETE') OR has_any_column_privilege(v_role, p_table, 'INSERT, UPDATE')) OR NOT EXISTS (
+        WITH RECURSIVE above (oid) AS (SELECT oid FROM pg_class WHERE oid = p_holder AND relkind = 'r' AND relpersistence = 'p'
+                                       UNION SELECT inhparent FROM pg_inherits JOIN above ON inhrelid = oid)
+        SELECT FROM above WHERE oid = p_table) THEN
+        RAISE insufficient_privilege USING MESSAGE = format('permission denied to lock a row of %s', p_holder),
+            HINT = 'Grant UPDATE on the table, or run the statement under REPEATABLE READ.';
+    END IF;
+    LOOP
+        EXECUTE format('SELECT ctid FROM ONLY %s WHERE ctid = $1 FOR NO KEY UPDATE', p_holder) INTO v_place USING p_row;
+        EXIT WHEN v_place IS NOT NULL;
+        v_place := currtid2(p_holder::text, p_row);
+        IF v_place <> p_row THEN
+            p_row := v_place;
+        ELSIF (SELECT relispartition FROM pg_class WHERE oid = p_holder) THEN
+            RAISE serialization_failure USING MESSAGE = format('a row of %s was deleted or moved to another partition by a concurrent transaction', p_holder),
+                HINT = 'Retry the transaction.';
+        ELSE
+            RETURN NULL;
+        END IF;
+    END LOOP;
+    RETURN v_place;
+END $$;

@@ -3,6 +3,8 @@
 //! A write cannot be given an earlier snapshot. So a part finds the keys of the rows that meet its conditions, and the write keeps
 //! to these. It tests each row once more, as PostgreSQL does with a row that has changed since the snapshot (`EvalPlanQual`).
 //! That part locks its rows, so it has the key of each row's latest version.
+//!
+//! A write without parts notes the snapshot that it has got, for the endpoint to compare.
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
@@ -15,17 +17,36 @@ use crate::model::{Column, ItemId, QueryId, Trait};
 use crate::place::{Needs, Site};
 use crate::plan::{Ending, Part, Reading, Way};
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::{Bit, Sql, sql};
+use crate::sql::{Bit, Sql, literal, sql};
 use crate::text::{Span, inner, nodes, parse};
 
 const STATEMENT: QueryId = QueryId(0);
 const ISOLATE: &str = "Run it under REPEATABLE READ.";
+/// A subquery without outer columns runs once, before the first row.
+const NOTE: &str = "(SELECT synapse.note_snapshot())";
+
+/// How a part names the latest version of a row, and how the write knows that again.
+struct Identity {
+    found: Vec<String>,
+    lock: String,
+    tested: Vec<String>,
+}
 
 /// Whether a statement has such a node.
 fn has_node(statement: &Sql, is_it: impl Fn(Node<'_>) -> bool) -> Result<bool> {
     let tree = parse(&statement.outline())?;
     let root = inner(tree.stmts().next().ok_or_else(Refusal::spelling)?);
     Ok(nodes(root, |_| true).any(is_it))
+}
+
+/// Which rows a statement changes. `None` if it is an `INSERT`.
+fn condition(write: Node<'_>) -> Option<Node<'_>> {
+    match write {
+        Node::UpdateStmt(it) => Some(it.where_clause()),
+        Node::DeleteStmt(it) => Some(it.where_clause()),
+        Node::MergeStmt(it) => Some(it.join_condition()),
+        _ => None,
+    }
 }
 
 impl Cutter<'_, '_> {
@@ -36,59 +57,114 @@ impl Cutter<'_, '_> {
 
     /// Has the write change only rows that the parts' snapshots show, and that meet its conditions there.
     pub(super) fn keep_to_found_rows(&mut self, target: ItemId, table: &Relation) -> Result<()> {
-        let (node, name) = (self.model[STATEMENT].node, &table.name);
-        let condition = match node {
-            Node::UpdateStmt(it) => it.where_clause(),
-            Node::DeleteStmt(it) => it.where_clause(),
-            Node::MergeStmt(it) => it.join_condition(),
-            _ => return Ok(()),
+        let Some(condition) = condition(self.model[STATEMENT].node) else {
+            return Ok(());
         };
-        let (site, strays) = match table.kind {
-            Kind::Sharded { .. } => (Site::Split, self.key_filter(target)?),
-            Kind::Tenant { shard } => (Site::Shard(shard), None),
-            Kind::Main | Kind::Reference | Kind::View { .. } | Kind::Catalog => (Site::Main, None),
+        let site = match table.kind {
+            Kind::Sharded { .. } => Site::Split,
+            Kind::Tenant { shard } => Site::Shard(shard),
+            Kind::Main | Kind::Reference | Kind::View { .. } | Kind::Catalog => Site::Main,
         };
         self.require_plain_target(target, table)?;
-        // A lock needs the right and the policies of an `UPDATE`.
-        let may_lock = matches!(node, Node::UpdateStmt(_)) || table.may_update && !table.has_row_security;
-        let keys = match (table.key_columns(), self.model[target].name) {
-            // A locked row stays in its place. Only `main` has tables without a key.
-            (keys, Some(alias)) if keys.is_empty() && may_lock && site == Site::Main => Some(Vec::from(
-                ["tableoid", "ctid"].map(|it| format!("{}.{it}", quoted(alias))),
-            )),
-            (keys, _) => keys
-                .into_iter()
-                .map(|at| self.model.name_of(Column { item: target, at }))
-                .collect(),
-        };
-        let keys = keys.filter(|it| !it.is_empty()).ok_or_else(|| {
-            Refusal::new(format!("the write reads rows of other cells, and {name} has no key"))
-                .hint("Add a primary key, or run it under REPEATABLE READ.")
+        let Identity { found, lock, tested } = self.identity(target, table, site).ok_or_else(|| {
+            Refusal::new(format!(
+                "the write reads rows of other cells, and {} has no key",
+                table.name
+            ))
+            .hint("Add a primary key, or run it under REPEATABLE READ.")
         })?;
-        let (count, keys) = (keys.len(), keys.join(", "));
-        let strays = Bit::Strays(strays.map(|it| format!(" AND {it}")).unwrap_or_default());
-        let lock = if may_lock { " FOR NO KEY UPDATE" } else { "" };
-        let found = sql![self.finder(target, &keys, condition)?, strays.clone(), lock];
+        let strays = self.without_strays(target, site)?;
+        let finder = sql![self.finder(target, &found.join(", "), condition)?, strays.clone(), lock];
         let mut needs = Needs::default();
-        needs.tables.insert(name.clone());
-        let part = self.add_part(Part::new(found, site, count, Way::Gathered), &needs)?;
-        let rows = Bit::Rows(part, None);
+        needs.tables.insert(table.name.clone());
+        let part = self.add_part(Part::new(finder, site, found.len(), Way::Gathered), &needs)?;
         let test = sql![
-            format!("({keys}) IN (SELECT * FROM "),
-            rows,
+            format!("({}) IN (SELECT * FROM ", tested.join(", ")),
+            Bit::Rows(part, None),
             " AS synapse_rows)",
-            strays,
-            " "
+            strays
         ];
-        if matches!(condition, Node::None) {
-            let (whole, clauses) = (self.text.whole(), self.clauses(STATEMENT)?);
-            let end = clauses.get("returning").map_or(whole.end, |it| it.before);
-            self.edits.wrap(whole.start..end, "", sql![" WHERE ", test]);
-        } else {
-            self.edits
-                .wrap(self.text.expression(condition)?, " (", sql![") AND ", test]);
+        self.add_condition(condition, test)
+    }
+
+    /// The write, with a call that notes its snapshot. No edit may follow.
+    pub(crate) fn noting_write(&mut self) -> Result<Sql> {
+        let query = &self.model[STATEMENT];
+        let test = sql![format!("{NOTE} IS NOT NULL")];
+        match (condition(query.node), query.items.first(), query.arms.first()) {
+            (Some(Node::None), Some(&target), _) => {
+                self.edits.undo(&self.before_returning()?);
+                self.add_condition(Node::None, sql![test, self.without_strays(target, Site::Split)?])?;
+            }
+            (Some(condition), ..) => self.add_condition(condition, test)?,
+            // A query around its own would make texts of its literals.
+            (None, _, Some(&rows)) => self.edits.wrap(self.span(rows)?, "", format!(" OFFSET {NOTE} ")),
+            (None, _, None) => return Err(Refusal::spelling()),
+        }
+        Ok(self.piece(self.text.whole()))
+    }
+
+    fn add_condition(&mut self, own: Node<'_>, more: Sql) -> Result<()> {
+        match own {
+            Node::None => self
+                .edits
+                .wrap(self.before_returning()?, "", sql![" WHERE ", more, " "]),
+            _ => self
+                .edits
+                .wrap(self.text.expression(own)?, " (", sql![") AND ", more, " "]),
         }
         Ok(())
+    }
+
+    /// The text of a write, as far as a `WHERE` could follow.
+    pub(super) fn before_returning(&self) -> Result<Span> {
+        let (whole, clauses) = (self.text.whole(), self.clauses(STATEMENT)?);
+        Ok(whole.start..clauses.get("returning").map_or(whole.end, |it| it.before))
+    }
+
+    fn without_strays(&self, target: ItemId, site: Site) -> Result<Bit> {
+        let filter = if site == Site::Split {
+            self.key_filter(target)?
+        } else {
+            None
+        };
+        Ok(Bit::Strays(filter.map(|it| format!(" AND {it}")).unwrap_or_default()))
+    }
+
+    fn identity(&self, target: ItemId, table: &Relation, site: Site) -> Option<Identity> {
+        // A lock needs the right and the policies of an `UPDATE`.
+        let is_update = matches!(self.model[STATEMENT].node, Node::UpdateStmt(_));
+        let may_lock = is_update || table.may_update && !table.has_row_security;
+        let (keys, lock) = (table.key_columns(), " FOR NO KEY UPDATE");
+        if may_lock && !keys.is_empty() {
+            let name = |at| self.model.name_of(Column { item: target, at });
+            let tested = keys.into_iter().map(name).collect::<Option<Vec<_>>>()?;
+            // Two such parts lock in one order, wherever their snapshots have the rows.
+            let lock = format!(" ORDER BY {}{lock}", tested.join(", "));
+            return Some(Identity {
+                found: tested.clone(),
+                lock,
+                tested,
+            });
+        }
+        // A locked row stays in its place.
+        let alias = quoted(
+            self.model[target]
+                .name
+                .filter(|_| !matches!(table.kind, Kind::View { .. }))?,
+        );
+        let mut tested = vec![format!("{alias}.ctid"), format!("{alias}.tableoid")];
+        tested.extend((site == Site::Split).then(|| "(SELECT synapse.own_cell())".to_owned()));
+        let mut found = tested.clone();
+        if !may_lock {
+            let table = literal(&table.sql());
+            found[0] = format!("synapse.lock_row({table}, {alias}.tableoid, {alias}.ctid)");
+        }
+        Some(Identity {
+            found,
+            lock: if may_lock { lock } else { "" }.to_owned(),
+            tested,
+        })
     }
 
     fn require_plain_target(&self, target: ItemId, table: &Relation) -> Result<()> {

@@ -45,6 +45,17 @@ fn only_the_youngest_of_a_cycle_through_several_cells_is_a_victim() {
 }
 
 #[test]
+fn a_statement_that_yields_is_the_only_victim_also_within_one_cell() {
+    for cell in [0, 1] {
+        let (mut waits, yielding) = ([wait(0, 1, 2), wait(cell, 2, 1)], name(1).yielding());
+        (waits[0].waiter.of, waits[1].blocker.of) = (Some(yielding), Some(yielding));
+        let graph = Graph::from_iter(waits);
+        assert_eq!(graph.cycle_of_victim(yielding), Some(waits.to_vec()));
+        assert_eq!(victims(&graph), [0; 0]);
+    }
+}
+
+#[test]
 fn a_wait_that_has_begun_again_closes_no_cycle() {
     let waits = [wait(0, 1, 2), wait(1, 2, 1)];
     let (first, later) = (Graph::from_iter(waits), Wait { since: 1, ..waits[1] });

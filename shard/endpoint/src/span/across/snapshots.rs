@@ -20,7 +20,7 @@ use crate::span::ask::Failure;
 
 pub(super) const SNAPSHOT: &str = "SELECT synapse.snapshot()";
 const LOCK: &str = "SELECT synapse.lock_served()";
-const MARK: &str = "SELECT synapse.mark_commits()";
+pub(super) const MARK: &str = "SELECT synapse.mark_commits()";
 const SHOWS_NEW: &str = "SELECT synapse.shows_new_commit()";
 const MISSES: &str = "SELECT synapse.misses_commit()";
 
@@ -269,7 +269,7 @@ impl Branches<'_> {
     }
 
     /// Each replica lags by itself. A writer of version 0.2.0 lacks the functions.
-    fn can_prove_order(&self, cells: &BTreeSet<CellName>) -> bool {
+    pub(super) fn can_prove_order(&self, cells: &BTreeSet<CellName>) -> bool {
         let all = std::iter::once(&*self.active).chain(&self.span.parked);
         let mut asked = all.filter(|it| cells.contains(&it.node_pools.cell));
         cells.len() > 1 && asked.all(|it| it.access == Access::Write && it.node_pools.proves_order.load(Relaxed))
@@ -286,7 +286,7 @@ impl Branches<'_> {
     }
 
     /// The law **in order**. All these cells have their snapshots.
-    async fn prove_order(
+    pub(super) async fn prove_order(
         &mut self,
         cells: &BTreeSet<CellName>,
         newer: &BTreeSet<CellName>,

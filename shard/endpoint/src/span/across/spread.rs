@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Verdict;
-use synapse_shard_gather::{Ending, Header, Limit};
+use synapse_shard_gather::{Ending, Header, Limit, Plan};
 use synapse_shard_relay::wire::{FromServer, Response};
 use synapse_shard_relay::{Across, Aside, Keep, Outcome, Results, Room};
 
@@ -102,15 +102,21 @@ impl Branches<'_> {
             Ending::Rows(Limit::Rows(count)) => spread.left = count,
             Ending::Rows(Limit::Parameter(at)) => spread.left = run.across.bound.count(at).ok_or_else(unread)?,
             Ending::Write => {
+                let is_unproven = run.plan.is_unproven && places.seen.len() > 1;
+                let notes = is_unproven && self.can_prove_order(&places.of_spread.iter().copied().collect());
+                let print = if notes { Plan::noting_rest } else { Plan::rest };
                 for &cell in &places.of_spread {
-                    let own = run.bound(&run.plan.rest(run.parameters(), places.strays(cell)), Results::Clients);
+                    let own = run.bound(
+                        &print(&run.plan, run.parameters(), places.strays(cell)),
+                        Results::Clients,
+                    );
                     self.binding(cell)?.bind_aside(&spread.portal, &own);
                     self.answer(cell, Keep::Nothing).await?;
                 }
                 run.room.clear();
-                if run.plan.is_unproven && places.seen.len() > 1 {
+                if is_unproven {
                     let (across, seen) = (run.across.clone(), places.seen.clone());
-                    spread.unproven = Some(Box::new(Unproven { across, seen }));
+                    spread.unproven = Some(Box::new(Unproven { across, seen, notes }));
                 }
             }
             Ending::Statement | Ending::Rows(Limit::None) | Ending::Copy(_) => {}
