@@ -187,7 +187,9 @@ impl Binding<'_> {
             self.relay.exchange.fresh = None;
             return Ok(None);
         }
-        if self.relay.exchange.fresh.is_none() {
+        // While the message has waited, the statement may have got another name or another connection.
+        let asked = self.relay.exchange.fresh.as_ref();
+        if !shape.zip(asked).is_some_and(|(shape, asked)| Arc::ptr_eq(shape, asked)) {
             self.relay.exchange.fresh = Some(self.prepare(on_server, &named.statement.definition, Answer::Hidden));
         }
         self.drain()?;

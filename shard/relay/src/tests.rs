@@ -127,6 +127,17 @@ fn rows_that_come_together_are_passed_on_recorded_and_compared() {
 }
 
 #[test]
+fn a_statement_whose_shared_name_changes_while_it_is_prepared_has_not_changed_its_type() {
+    let mut bench = Bench::new();
+    bench.client("Pn\0SELECT\0\0\0|S");
+    assert_eq!(bench.server("3|1|t\0\0|n|ZI"), " 1Z");
+    assert_eq!(bench.client("B\0n\0\0\0\0\0\0\0"), "CPDH ");
+    bench.relay.transaction.reinterprets = true;
+    assert_eq!(bench.server("3|1|t\0\0|n"), "CPDH ");
+    assert_eq!(bench.server("3|1|t\0\0|n"), "B ");
+}
+
+#[test]
 fn a_message_above_the_limit_is_refused_at_its_header() {
     let mut bench = Bench::new();
     bench.relay.receive(b"Q\x20\0\0\0");
