@@ -19,7 +19,9 @@ BEGIN
     PERFORM synapse.require_key(p_key);
     DELETE FROM synapse.admitted WHERE pid = nullif(p_pid, 0)
         OR since < now() - interval '1 hour' AND (pid <> 0 OR NOT EXISTS (SELECT FROM synapse.parts WHERE is_final));
-    INSERT INTO synapse.admitted SELECT DISTINCT unnest(p_digests), p_pid, now() ON CONFLICT (digest, pid) DO UPDATE SET since = now();
+    -- The clock may have been set back since that transaction began.
+    INSERT INTO synapse.admitted SELECT DISTINCT unnest(p_digests), p_pid, greatest(now(), (SELECT max(xact_start) FROM pg_stat_get_activity(p_pid)))
+        ON CONFLICT (digest, pid) DO UPDATE SET since = excluded.since;
 END $$;
 
 -- A snapshot does not show what the daemon has admitted since, but an insert meets it.
