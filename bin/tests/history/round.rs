@@ -59,6 +59,9 @@ pub(crate) async fn run(settings: &Settings) -> Counts {
             found.push((workload.name(), workload.check(&stage).await));
         }
     }
+    for (_, tally) in &load.workloads {
+        ending.errors.extend(tally.borrow().errors.keys().cloned());
+    }
     found.push(("the end", ending::check(&ending)));
 
     let mut transactions = 0;

@@ -16,7 +16,12 @@ pub(crate) struct Ending {
     pub(crate) complaints: Vec<String>,
     /// How many conflicts are logged, by table and node.
     pub(crate) conflicts: BTreeMap<String, i64>,
+    /// The errors that clients have got. Each begins with its SQLSTATE.
+    pub(crate) errors: BTreeSet<String>,
 }
+
+/// No fault makes a statement unsupported or forbidden, so no application tries again after these.
+const LASTING: [&str; 2] = ["0A000", "42501"];
 
 pub(crate) fn check(ending: &Ending) -> Vec<Violation> {
     let mut found: Vec<_> = ending.stuck.iter().map(|why| Kind::Stuck.of(why.clone())).collect();
@@ -32,5 +37,7 @@ pub(crate) fn check(ending: &Ending) -> Vec<Violation> {
     for (place, count) in ending.conflicts.iter().filter(|(_, count)| **count > 0) {
         found.push(Kind::Conflict.of(format!("{count} in {place}")));
     }
+    let is_lasting = |error: &&String| LASTING.iter().any(|code| error.starts_with(code));
+    found.extend((ending.errors.iter().filter(is_lasting)).map(|error| Kind::Refused.of(error.clone())));
     found
 }

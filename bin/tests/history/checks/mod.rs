@@ -80,6 +80,8 @@ pub(crate) enum Kind {
     Differs,
     /// A node has logged a conflict, although there was one writer at a time.
     Conflict,
+    /// A client is told that its statement is unsupported or forbidden.
+    Refused,
     /// A daemon has ended by itself.
     Ended,
     /// The cluster does not get well without an operator.

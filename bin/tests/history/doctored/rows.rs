@@ -173,6 +173,9 @@ fn a_cluster_that_ends_unwell_is_found() {
                 it.digests.get_mut("t").unwrap()[2] = "b".to_owned()
             }),
             (&[Kind::Differs], |it| it.complaints.push("equal: no".to_owned())),
+            (&[Kind::Refused], |it| {
+                it.errors.extend(["40001".to_owned(), "42501 no".to_owned()])
+            }),
             (&[Kind::Conflict], |it| it.conflicts.extend([("t on n2".to_owned(), 1)])),
         ],
     );
