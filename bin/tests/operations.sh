@@ -63,6 +63,8 @@ on 1 'synapsectl backup take'
 says 'can be restored' on 1 'synapsectl backup status'
 says main on 1 'synapsectl cell list'
 on 1 'synapsectl cell settle'
+says 'has one cell' on 1 'synapsectl cell verify'
+[ -z "$(on 1 'SELECT synapse.preset_leaks()')" ]
 says 'cell' on 1 'synapsectl backup point'
 on 1 'synapsectl link hold --from n1 --to n2'
 soon says held on 2 'synapsectl status'

@@ -216,9 +216,21 @@ async fn a_late_migration_keeps_the_numbers_that_it_has_drawn() {
     cluster.until_waiting(writer, "SyncRep").await;
     cluster.kill(writer, What::Engine).await;
     cluster.kill(writer, What::Postgres).await;
-    client.value(FILL).await;
+    // The next writer fences the table until the late commit has come, but not its sequence.
+    has(&client.query(FILL).await, "E40001");
+    has(&client.error, "is being changed on node");
+    let draw = "SELECT array_agg(nextval('post_id_seq')) FROM generate_series(1, 500)";
+    let fill = format!(
+        "INSERT INTO post SELECT unnest('{}'::bigint[])",
+        client.value(draw).await
+    );
     cluster.start_again(writer, What::Both).await;
     cluster.resume_all().await;
+    for node in [a, b] {
+        cluster.until_value(node, "SELECT count(*) FROM post", "500").await;
+    }
+    let is_open = async || Some(client.query(&fill).await).filter(|it| !it.contains("E40001"));
+    has(&cluster.until("the fence is gone", is_open).await, "INSERT 0 500");
     cluster.equal(&["post"]).await;
     assert_eq!(
         client.value("SELECT count(*), nextval('new') FROM post").await,
