@@ -189,7 +189,7 @@ impl Branches<'_> {
             }
             let (seen, newer) = self.bind_between(&cells, Some((run, &places))).await?;
             let agreed = match reads.then(|| Snapshot::agree(&seen, places.read)) {
-                // Commits that were held back for it would go on just as it runs. It takes its second way instead.
+                // Commits that were held back for it would go on just as it runs. Its own snapshots are compared afterwards.
                 Some(Err(Discord::Commits(..))) if run.plan.is_unproven => Ok(()),
                 agreed => agreed.unwrap_or(Ok(())),
             };
