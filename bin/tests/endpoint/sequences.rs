@@ -1,5 +1,7 @@
 //! The law **ids only grow**: behind one address a sequence counts as on one server, but for a small gap at each new writer.
 
+use futures_util::future::join_all;
+
 use crate::cluster::{Cluster, Server, What};
 use crate::raw::Raw;
 use crate::void::KEYS;
@@ -224,13 +226,20 @@ async fn a_late_migration_keeps_the_numbers_that_it_has_drawn() {
         "INSERT INTO post SELECT unnest('{}'::bigint[])",
         client.value(draw).await
     );
-    cluster.start_again(writer, What::Both).await;
-    cluster.resume_all().await;
-    for node in [a, b] {
-        cluster.until_value(node, "SELECT count(*) FROM post", "500").await;
-    }
-    let is_open = async || Some(client.query(&fill).await).filter(|it| !it.contains("E40001"));
-    has(&cluster.until("the fence is gone", is_open).await, "INSERT 0 500");
+    // These hold the table while they wait for its sequence, and the change locks both in the other order.
+    let mut others = [cluster.client(a).await, cluster.client(b).await];
+    let retries = join_all(others.iter_mut().map(async |other| {
+        while other.query("INSERT INTO post VALUES (NULL)").await.contains("E40") {}
+        has(&other.error, "not-null");
+    }));
+    tokio::join!(retries, async {
+        cluster.start_again(writer, What::Both).await;
+        cluster.resume_all().await;
+        for node in [a, b] {
+            cluster.until_value(node, "SELECT count(*) FROM post", "500").await;
+        }
+    });
+    has(&client.query(&fill).await, "INSERT 0 500");
     cluster.equal(&["post"]).await;
     assert_eq!(
         client.value("SELECT count(*), nextval('new') FROM post").await,

@@ -71,6 +71,8 @@ pub struct Applier {
     pub(crate) kept: BTreeMap<Origin, Vec<Kept>>,
     /// The foreign keys that the open transaction has left as they were, once it has changed the schema.
     pub(crate) unchanged_keys: Option<Arc<crate::orphans::Keys>>,
+    /// Whether the next schema change locks its fenced tables before its first statement.
+    pub(crate) locks_first: bool,
     /// A session that reads the catalogue.
     pub catalog: tokio_postgres::Client,
     /// When a re-check that cannot be done is tried again.
@@ -113,6 +115,7 @@ impl Applier {
                 reported: Reported::since(Lsn::ZERO),
                 kept: BTreeMap::new(),
                 unchanged_keys: None,
+                locks_first: false,
                 catalog,
                 rests: None,
                 drops: Arc::default(),

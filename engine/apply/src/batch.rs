@@ -142,6 +142,12 @@ impl Applier {
         };
         if self.unchanged_keys.take().is_some() {
             self.shared.schema.changed.store(true, Ordering::Release);
+            // The gates of a late change are open. A writer then has its table before it meets the fence, and may wait for
+            // another lock of the change. The applier yields, so writers that retry would keep the change out for ever.
+            // Locking first cures that, but can meet those that read before they write. So the two orders take turns.
+            let is_deadlock =
+                matches!(&done, Err(Failure::Apply(it)) if it.refusal().is_some_and(|it| it.code() == "40P01"));
+            self.locks_first = is_deadlock && !self.locks_first;
         }
         self.sessions.insert(origin, session);
         let mut kernel = lock(&self.kernel);

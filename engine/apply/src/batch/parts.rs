@@ -168,6 +168,9 @@ impl Applier {
             // Nobody else has written to a fenced table, so its foreign keys have no orphans.
             let fenced = transaction.take_over_gates().await?;
             self.unchanged_keys = Some(Arc::new(self.applying.orphans.keys().apart_from(&fenced)));
+            if self.locks_first {
+                transaction.lower_fences().await?;
+            }
         }
         self.replay(transaction, &statement).await
     }
