@@ -93,6 +93,7 @@ async fn a_write_sees_a_transfer_in_all_cells_or_in_none() {
     writes_of_all_cells_lose_no_update_and_meet_no_deadlock(&cluster).await;
     a_large_write_outlasts_a_commit_and_gives_way_in_a_deadlock(&cluster).await;
     a_row_is_followed_without_the_policies_of_an_update(&cluster).await;
+    only_a_role_that_may_change_a_row_locks_it(&cluster).await;
 }
 
 async fn no_row_is_deleted_for_what_was_read_before_it_came(cluster: &Cluster) {
@@ -223,6 +224,39 @@ async fn a_row_is_followed_without_the_policies_of_an_update(cluster: &Cluster) 
         let sql = format!("SELECT synapse.lock_row({tables}, '(0,1)')");
         has(&client.query(&sql).await, "E42501");
     }
+}
+
+async fn only_a_role_that_may_change_a_row_locks_it(cluster: &Cluster) {
+    let (mut client, mut other) = (cluster.client("n1").await, cluster.client("n1").await);
+    for sql in [
+        "CREATE TABLE bins (n int PRIMARY KEY) PARTITION BY RANGE (n)",
+        "CREATE TABLE low PARTITION OF bins FOR VALUES FROM (0) TO (10)",
+        "CREATE TABLE high PARTITION OF bins DEFAULT",
+        "REVOKE UPDATE ON bins FROM app",
+    ] {
+        client.value(sql).await;
+    }
+    let delete = "Q DELETE FROM bins WHERE n IN (SELECT k FROM accounts)";
+    for (change, answer) in [
+        ("UPDATE low SET n = 2", "DELETE 1"),
+        ("DELETE FROM low; INSERT INTO high VALUES (50)", "E40001"),
+    ] {
+        client.value("INSERT INTO bins VALUES (1)").await;
+        other.value(&format!("BEGIN; {change}")).await;
+        client.value("BEGIN; SELECT count(*) FROM bins").await;
+        client.send(delete).await;
+        cluster.until_locked_out(1).await;
+        other.value("COMMIT").await;
+        has(&client.read("Z").await, answer);
+        client.value("COMMIT").await;
+    }
+    client.value("REVOKE DELETE ON bins FROM app").await;
+    let merge = "MERGE INTO bins USING (SELECT 50 + 0 * max(k) AS n FROM accounts) s ON s.n = bins.n \
+        WHEN NOT MATCHED THEN INSERT VALUES (s.n)";
+    has(&client.query(merge).await, "E42501");
+    has(&client.error, "REPEATABLE READ");
+    client.value("BEGIN ISOLATION LEVEL REPEATABLE READ").await;
+    assert_eq!(client.query(merge).await, "MERGE 0 ZT");
 }
 
 #[tokio::test]

@@ -128,7 +128,7 @@ BEGIN
     IF v_needed && v_held THEN
         PERFORM synapse.await_locks_of_parts(v_needed);
         RAISE serialization_failure USING MESSAGE = 'could not serialize access, because the snapshot may lack a commit that another cell has shown',
-            DETAIL = CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'It has awaited ' || array_to_string(v_needed, ' ') || '.'
+            DETAIL = CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'It has awaited such commits, by their locks ' || array_to_string(v_needed, ' ') || '.'
                           ELSE 'That transaction in several cells has ended by now.' END,
             HINT = 'Retry the transaction.';
     END IF;

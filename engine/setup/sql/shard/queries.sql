@@ -239,7 +239,7 @@ DECLARE
     v_role  name := synapse.session_role();
     v_place tid;
 BEGIN
-    IF NOT (has_table_privilege(v_role, p_table, 'DELETE') OR has_any_column_privilege(v_role, p_table, 'INSERT, UPDATE')) OR NOT EXISTS (
+    IF NOT (has_table_privilege(v_role, p_table, 'DELETE') OR has_any_column_privilege(v_role, p_table, 'UPDATE')) OR NOT EXISTS (
         WITH RECURSIVE above (oid) AS (SELECT oid FROM pg_class WHERE oid = p_holder AND relkind = 'r' AND relpersistence = 'p'
                                        UNION SELECT inhparent FROM pg_inherits JOIN above ON inhrelid = oid)
         SELECT FROM above WHERE oid = p_table) THEN
