@@ -272,7 +272,20 @@ async fn what_main_shows_of_a_commit_is_awaited_by_each_statement_in_another_cel
 async fn no_write_and_no_single_snapshot_lacks_what_main_shows_of_a_commit() {
     let cluster = open().await;
     let (endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], "").await;
-    let mut writer = Raw::connect(port, &[]).await;
+    let (mut writer, mut holder) = (Raw::connect(port, &[]).await, cluster.client("n1").await);
+    for sql in [
+        "CREATE TABLE slips (k int PRIMARY KEY); SELECT synapse.shard_table('slips', 'k')",
+        "ALTER TABLE slips ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY",
+        "CREATE POLICY seen ON slips USING (true)",
+        "INSERT INTO slips VALUES (4), (5)",
+        "BEGIN",
+        "SELECT FROM slips WHERE k = 4 FOR UPDATE",
+    ] {
+        holder.value(sql).await;
+    }
+    cluster
+        .until_value("n1", "SELECT count(*) FROM synapse.commits", "0")
+        .await;
     for sql in bank::transfer(1, 1, 2) {
         writer.value(&sql).await;
     }
@@ -297,7 +310,10 @@ async fn no_write_and_no_single_snapshot_lacks_what_main_shows_of_a_commit() {
         client.send(script).await;
         clients.push((client, wanted));
     }
-    cluster.until_value("b1", WAITING, "4").await;
+    // Its rows cannot be gathered, so only another try of a long write can end well.
+    let mut long = cluster.client("n1").await;
+    long.send("Q DELETE FROM slips WHERE pg_sleep(0.25) IS NOT NULL").await;
+    cluster.until_value("b1", WAITING, "5").await;
     let mut copier = cluster.client("n1").await;
     let repeats = async || {
         cluster
@@ -315,4 +331,8 @@ async fn no_write_and_no_single_snapshot_lacks_what_main_shows_of_a_commit() {
     for (mut client, wanted) in clients {
         has(&client.read("Z").await, wanted);
     }
+    let before = repeats().await;
+    holder.value("ROLLBACK").await;
+    assert_eq!(long.read("Z").await, "DELETE 2 ZI", "{}", long.error);
+    assert!(repeats().await > before);
 }
