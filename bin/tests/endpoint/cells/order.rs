@@ -312,7 +312,7 @@ async fn no_write_and_no_single_snapshot_lacks_what_main_shows_of_a_commit() {
     }
     // Its rows cannot be gathered, so only another try of a long write can end well.
     let mut long = cluster.client("n1").await;
-    long.send("Q DELETE FROM slips WHERE pg_sleep(0.25) IS NOT NULL").await;
+    long.send("Q DELETE FROM slips").await;
     cluster.until_value("b1", WAITING, "5").await;
     let mut copier = cluster.client("n1").await;
     let repeats = async || {
@@ -330,6 +330,12 @@ async fn no_write_and_no_single_snapshot_lacks_what_main_shows_of_a_commit() {
     drop(settler);
     for (mut client, wanted) in clients {
         has(&client.read("Z").await, wanted);
+    }
+    let is_long = format!("{WAITING} AND query_start < now() - interval '200 ms'");
+    cluster.until_value("b1", &is_long, "1").await;
+    for node in ["n1", "b1"] {
+        let notes = "SELECT count(*) FROM synapse.commits";
+        cluster.until_value(node, notes, "0").await;
     }
     let before = repeats().await;
     holder.value("ROLLBACK").await;
