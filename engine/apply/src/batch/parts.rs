@@ -169,6 +169,7 @@ impl Applier {
             let fenced = transaction.take_over_gates().await?;
             self.unchanged_keys = Some(Arc::new(self.applying.orphans.keys().apart_from(&fenced)));
             if self.locks_first {
+                // This locks their tables. Others see the fences until the commit.
                 transaction.lower_fences().await?;
             }
         }
