@@ -48,7 +48,9 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-shard-classify", 1),
     ("synapse-shard-map", 2),
     ("synapse-shard-span", 2),
+    ("synapse-shard-router", 3),
     ("synapse-shard-relay", 3),
+    ("synapse-shard-coordinator", 4),
     ("synapse-shard-pool", 4),
     ("synapse-shard-gate", 3),
     ("synapse-shard-endpoint", 6),
@@ -85,7 +87,9 @@ const PURE: &[&str] = &[
     "synapse-shard-classify",
     "synapse-shard-map",
     "synapse-shard-span",
+    "synapse-shard-router",
     "synapse-shard-relay",
+    "synapse-shard-coordinator",
 ];
 
 /// Dependencies that a pure package must not have.

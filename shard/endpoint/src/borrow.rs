@@ -17,9 +17,11 @@ use crate::cells::Cells;
 use crate::clients::Activity;
 use crate::directory::Directory;
 use crate::node_pools::{Access, NodePools};
+use crate::open::Opener;
 use crate::plan::Plan;
+use crate::port::interrupted;
 use crate::pump::while_connected;
-use crate::session::{Checkout, Connection, Over, Session, read_only};
+use crate::session::{Checkout, NextConnection, Over, Session, read_only};
 use crate::{Endpoint, lock};
 
 /// The pause after a server has not let the endpoint in.
@@ -42,25 +44,25 @@ impl Session {
     /// The usual case, without a timer: the way is known, and a connection is idle.
     pub(crate) fn borrow_at_once(&mut self) -> Option<Checkout> {
         let cell = self.next_cell().filter(|_| !self.endpoint.config().split)?;
-        let (node_pools, pool) = self.route.as_ref().filter(|(it, _)| it.cell == cell)?;
+        let (node_pools, pool) = self.route.as_ref().filter(|(pools, _)| pools.cell == cell)?;
         let permit = pool.free_permit()?;
-        let server = self.idle_server(&permit, &self.opening)?;
+        let server = self.idle_server(&permit, &self.opening, self.next)?;
         Some(Checkout::new(server, permit, Arc::clone(node_pools), Access::Write))
     }
 
-    fn idle_server(&self, permit: &Permit, opening: &Settings) -> Option<Box<Server>> {
-        match self.next {
-            Connection::Any => permit.take(opening, |server| self.relay.fits(&server.backend)),
-            Connection::New | Connection::Own => None,
+    fn idle_server(&self, permit: &Permit, opening: &Settings, next: NextConnection) -> Option<Box<Server>> {
+        match next {
+            NextConnection::Any => permit.take(opening, |server| self.relay.fits(&server.backend)),
+            NextConnection::New | NextConnection::Own => None,
         }
     }
 
     /// `None` if the client has cancelled its statement meanwhile.
     pub(crate) async fn borrow(&mut self, asked: Instant) -> Result<Option<Checkout>, Over> {
-        let (plan, config) = (self.plan(), self.endpoint.config());
+        let (plan, next, config) = (self.plan(), self.next, self.endpoint.config());
         let (client, deadline, mut failure) = (Arc::clone(&self.client), asked + config.wait_timeout, None);
         let borrowed = {
-            let mut borrowing = pin!(timeout_at(deadline, self.wait(None, plan, asked, &mut failure)));
+            let mut borrowing = pin!(timeout_at(deadline, self.wait(None, (plan, next), asked, &mut failure)));
             let is_over = || client.wants_cancel() || client.killed.load(Ordering::Relaxed);
             poll_fn(|context| {
                 if is_over() {
@@ -88,11 +90,61 @@ impl Session {
         }
     }
 
-    /// Without a cell it follows the relay's choice, which a move can change.
-    pub(crate) async fn wait(
+    /// A connection for a further branch of the transaction.
+    pub(crate) async fn borrow_in(
+        &mut self,
+        cell: CellName,
+        access: Access,
+        next: NextConnection,
+        asked: Instant,
+    ) -> Result<Checkout, Problem> {
+        let plan = match (access, self.client.who.port) {
+            (Access::Write, _) => Plan::Write,
+            (Access::Read, Access::Write) => Plan::Read,
+            (Access::Read, Access::Read) => self.plan(),
+        };
+        let (client, deadline, mut failure) = (
+            Arc::clone(&self.client),
+            asked + self.endpoint.config().wait_timeout,
+            None,
+        );
+        let borrowed = tokio::select! {
+            biased;
+            problem = poll_fn(|_| interrupted(&client).map_or(Poll::Pending, Poll::Ready)) => {
+                client.cancel_done();
+                return Err(problem);
+            }
+            borrowed = timeout_at(deadline, self.wait(Some(cell), (plan, next), asked, &mut failure)) => borrowed,
+        };
+        borrowed.unwrap_or_else(|_| Err(self.timed_out(Some(cell), failure)))
+    }
+
+    fn plan(&mut self) -> Plan {
+        Plan::of(&self.endpoint, &self.client, self.pooling, &mut self.relay)
+    }
+
+    pub(crate) fn next_cell(&mut self) -> Option<CellName> {
+        self.routing.next_cell(&self.endpoint, &mut self.relay)
+    }
+
+    async fn await_cell(&mut self, asked: Instant) -> Result<CellName, Problem> {
+        self.is(Activity::Waiting(None), asked);
+        let mut changed = self.endpoint.changed.subscribe();
+        loop {
+            if let Some(cell) = self.next_cell() {
+                return Ok(cell);
+            }
+            let received = &self.endpoint.metrics.port(self.client.who.port).received;
+            let change = while_connected(&mut self.socket, &mut self.relay, received, changed.changed());
+            change.await?.expect("the endpoint has the sender");
+        }
+    }
+
+    /// Without a cell it follows the dispatcher's choice, which a move can change.
+    async fn wait(
         &mut self,
         cell: Option<CellName>,
-        plan: Plan,
+        (plan, next): (Plan, NextConnection),
         asked: Instant,
         failure: &mut Option<String>,
     ) -> Result<Checkout, Problem> {
@@ -104,14 +156,15 @@ impl Session {
                 None => Box::pin(self.await_cell(asked)).await?,
             };
             let known = self.route.as_ref();
-            let known = known.filter(|(it, pool)| access == Access::Write && it.cell == cell && !pool.is_closed());
+            let known =
+                known.filter(|(pools, pool)| access == Access::Write && pools.cell == cell && !pool.is_closed());
             let route = match known {
                 Some(route) => Some(route.clone()),
                 None => Box::pin(self.find_or_look_again(cell, plan, asked)).await?,
             };
             let Some((node_pools, pool)) = route else { continue };
             self.is(Activity::Waiting(Some((node_pools.origin.node, access))), asked);
-            if self.lacks_types(&node_pools) {
+            if self.types.lack(&self.relay, &node_pools) {
                 (self.route, *failure) = (None, Some(format!("{} has not told its types", node_pools.origin.node)));
                 sleep(RETRY_DELAY).await;
                 continue;
@@ -126,17 +179,22 @@ impl Session {
             };
             let Some(permit) = permit else { continue };
             let opening = split.as_ref().unwrap_or(&self.opening);
-            let server = match self.idle_server(&permit, opening) {
+            let server = match self.idle_server(&permit, opening, next) {
                 Some(server) => Ok(server),
                 None => {
                     let own = self
                         .ungreeted
                         .iter()
-                        .filter(|_| self.next == Connection::Own)
+                        .filter(|_| next == NextConnection::Own)
                         .flat_map(Settings::iter);
                     let opening = own.chain(opening.iter()).collect();
                     permit.make_room();
-                    Box::pin(self.open(&node_pools, access, opening, (asked, &mut *failure))).await?
+                    let opener = Opener {
+                        endpoint: &self.endpoint,
+                        user: &self.user,
+                        role: &self.client.who.role,
+                    };
+                    Box::pin(opener.open(&node_pools, access, opening, (asked, &mut *failure))).await?
                 }
             };
             match server {
@@ -148,7 +206,7 @@ impl Session {
 
     /// Such a first turn runs nothing, and cannot pin the client. So neither a full pool nor a pause holds it up.
     fn only_greets(&self) -> bool {
-        self.ungreeted.is_some() && self.next != Connection::Own
+        self.ungreeted.is_some() && self.next != NextConnection::Own
     }
 
     /// `None` if another cell takes what needs no certain one now.
@@ -158,12 +216,12 @@ impl Session {
         plan: Plan,
         asked: Instant,
     ) -> Result<Option<Route>, Problem> {
-        let (endpoint, before) = (Arc::clone(&self.endpoint), self.any_cell);
+        let (endpoint, before) = (Arc::clone(&self.endpoint), self.routing.any_cell);
         tokio::select! {
             biased;
             route = self.find(cell, plan, asked) => route.map(Some),
             () = endpoint.watch(|cells| (cells.any != before).then_some(())) => {
-                self.follow_map();
+                self.routing.follow_map(&self.endpoint, &mut self.relay);
                 Ok(None)
             }
         }
@@ -255,7 +313,7 @@ impl Session {
         Err(self.end(&problem))
     }
 
-    pub(crate) fn timed_out(&self, cell: Option<CellName>, failure: Option<String>) -> Problem {
+    fn timed_out(&self, cell: Option<CellName>, failure: Option<String>) -> Problem {
         let (config, role) = (self.endpoint.config(), &self.client.who.role);
         let (activity, waited) = (lock(&self.client.activity).0, config.wait_timeout);
         self.endpoint.metrics.timeouts.add(1);
@@ -263,7 +321,7 @@ impl Session {
             let problem = Problem::new("57P03", format!("no node could take the transaction within {waited:?}"));
             let mut cells = lock(&self.endpoint.cells);
             let nodes = cells.describe();
-            return match cell.filter(|it| cells.map.is_some() && cells.of(*it).writer.is_none()) {
+            return match cell.filter(|cell| cells.map.is_some() && cells.of(*cell).writer.is_none()) {
                 Some(cell) => problem
                     .detail(&format!(
                         "It needs cell {cell}, of which this endpoint reaches no writer. {nodes}"

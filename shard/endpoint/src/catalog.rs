@@ -8,9 +8,10 @@ use std::time::Duration;
 use synapse_engine_identity::Origin;
 use synapse_shard_classify::{Cache, Catalog, Freshness};
 use synapse_shard_gate::{Answer, NodeRequest, Report};
+use synapse_shard_relay::Relay;
 use tokio::time::{Instant, sleep};
 
-use crate::session::{Over, Session};
+use crate::session::Over;
 use crate::{Endpoint, lock};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -130,18 +131,15 @@ impl Endpoint {
             done
         })
     }
-}
 
-impl Session {
-    pub(crate) async fn parse_long_text(&mut self) -> Result<(), Over> {
-        let endpoint = &self.endpoint;
-        let _alone = endpoint.catalog.parser.lock().await;
-        if let Some(long) = endpoint.with_cache(|cache| self.relay.long_text(cache)) {
-            // It fails only when the endpoint stops.
+    /// Gives the cache the verdict on a session's long text. It fails only when the endpoint stops.
+    pub(crate) async fn parse_long_text(&self, relay: &Relay) -> Result<(), Over> {
+        let _alone = self.catalog.parser.lock().await;
+        if let Some(long) = self.with_cache(|cache| relay.long_text(cache)) {
             let (verdict, long) = tokio::task::spawn_blocking(|| (long.judge(), long))
                 .await
                 .map_err(|_| Over)?;
-            endpoint.with_cache(|cache| cache.learn(&long, verdict));
+            self.with_cache(|cache| cache.learn(&long, verdict));
         }
         Ok(())
     }

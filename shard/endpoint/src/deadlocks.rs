@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
+use synapse_shard_coordinator::YIELDED;
 use synapse_shard_gate::{Answer, NodeRequest};
 use synapse_shard_relay::Problem;
 use synapse_shard_span::{Backend, Graph, Name, Wait};
@@ -25,12 +26,10 @@ const LOOK_AFTER: Duration = Duration::from_millis(100);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// An error names so many waits of its cycle.
 const NAMED_MAX: usize = 16;
-/// The code of the error that a statement gets which [yields](Watch::yields). No client sees it.
-pub(crate) const YIELDED: &str = "57P98";
 
 /// The open transactions in several cells, by their clients' ids.
 #[derive(Default)]
-pub(crate) struct Spans {
+pub(crate) struct Watches {
     open: Mutex<HashMap<u64, Arc<Watched>>>,
     opened: Notify,
 }
@@ -53,7 +52,7 @@ struct State {
 
 impl State {
     fn name(&self) -> Option<Name> {
-        self.name.map(|it| if self.yields { it.yielding() } else { it })
+        self.name.map(|name| if self.yields { name.yielding() } else { name })
     }
 }
 
@@ -61,22 +60,16 @@ impl State {
 pub(crate) struct Watch {
     endpoint: Arc<Endpoint>,
     watched: Arc<Watched>,
-    /// When the `statement_timeout` of a statement in several cells ends. Each server knows only its own share of that time.
-    pub(crate) deadline: Option<Instant>,
 }
 
 impl Watch {
     pub(crate) fn new(endpoint: &Arc<Endpoint>, client: &Arc<Client>) -> Self {
         let (client, state) = (Arc::clone(client), Mutex::default());
         let watched = Arc::new(Watched { client, state });
-        lock(&endpoint.spans.open).insert(watched.client.id, Arc::clone(&watched));
-        endpoint.spans.opened.notify_one();
+        lock(&endpoint.distributed.open).insert(watched.client.id, Arc::clone(&watched));
+        endpoint.distributed.opened.notify_one();
         let endpoint = Arc::clone(endpoint);
-        Watch {
-            endpoint,
-            watched,
-            deadline: None,
-        }
+        Watch { endpoint, watched }
     }
 
     /// The first branch gives the transaction its age.
@@ -111,22 +104,22 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        lock(&self.endpoint.spans.open).remove(&self.watched.client.id);
+        lock(&self.endpoint.distributed.open).remove(&self.watched.client.id);
     }
 }
 
 pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
     loop {
-        if lock(&endpoint.spans.open).is_empty() {
-            endpoint.spans.opened.notified().await;
+        if lock(&endpoint.distributed.open).is_empty() {
+            endpoint.distributed.opened.notified().await;
         }
         sleep(LOOK_AFTER / 2).await;
-        let with_state = |it: &Arc<Watched>| (Arc::clone(it), lock(&it.state).clone());
-        let mut waiting = Vec::from_iter(lock(&endpoint.spans.open).values().map(with_state));
+        let with_state = |watched: &Arc<Watched>| (Arc::clone(watched), lock(&watched.state).clone());
+        let mut waiting = Vec::from_iter(lock(&endpoint.distributed.open).values().map(with_state));
         waiting.retain(|(_, state)| state.since.is_some());
         if waiting
             .iter()
-            .any(|(_, it)| it.since.is_some_and(|since| since.elapsed() >= LOOK_AFTER))
+            .any(|(_, state)| state.since.is_some_and(|since| since.elapsed() >= LOOK_AFTER))
         {
             find_victims(&endpoint, &waiting).await;
             sleep(LOOK_AFTER / 2).await;
@@ -151,7 +144,7 @@ async fn find_victims(endpoint: &Endpoint, waiting: &[(Arc<Watched>, State)]) {
             state.deadlock = Some(Problem::new(YIELDED, "the statement yields"));
             watched.client.wake();
         } else if state.since == before.since {
-            let is_shown = writer.is_some_and(|it| it.contact.tell(NodeRequest::Deadlock(waits)));
+            let is_shown = writer.is_some_and(|writer| writer.contact.tell(NodeRequest::Deadlock(waits)));
             tracing::warn!(client = %watched.client.who.address, cycle, is_shown, "a deadlock between cells; the youngest transaction fails");
             let problem = Problem::new("40P01", "deadlock detected").detail(&cycle);
             state.deadlock = Some(problem.hint("Run the transaction again. Locking rows in one order avoids this."));
@@ -183,9 +176,9 @@ async fn look(endpoint: &Endpoint, waiting: &[(Arc<Watched>, State)]) -> Graph {
 }
 
 fn describe(cycle: &[Wait]) -> String {
-    let sentence = |it: &Wait| {
-        let (waiter, blocker) = (it.waiter.backend.pid, it.blocker.backend.pid);
-        format!("In cell {}, process {waiter} waits for process {blocker}.", it.cell)
+    let sentence = |wait: &Wait| {
+        let (waiter, blocker) = (wait.waiter.backend.pid, wait.blocker.backend.pid);
+        format!("In cell {}, process {waiter} waits for process {blocker}.", wait.cell)
     };
     Vec::from_iter(cycle.iter().take(NAMED_MAX).map(sentence)).join(" ")
 }

@@ -13,6 +13,7 @@ use synapse_engine_local::config::reload::File;
 use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
+use synapse_shard_coordinator::Plans;
 use synapse_shard_gate::{Node, NodeRequest, Report};
 use synapse_shard_map::Shard;
 use tokio::runtime::Builder;
@@ -24,11 +25,10 @@ use crate::catalog::{self, CatalogCopy};
 use crate::cells::Cells;
 use crate::clients::Clients;
 use crate::contact::Contact;
-use crate::deadlocks::{self, Spans};
+use crate::deadlocks::{self, Watches};
 use crate::metrics::Metrics;
 use crate::node_pools::Access;
 use crate::reload::Configured;
-use crate::span::Plans;
 use crate::tls::Tls;
 use crate::user::User;
 use crate::{contact, listen, lock, named_roles};
@@ -68,7 +68,7 @@ pub struct Endpoint {
     /// Changes with each report of a node.
     pub(crate) changed: watch::Sender<()>,
     pub(crate) clients: Clients,
-    pub(crate) spans: Spans,
+    pub(crate) distributed: Watches,
     /// The transactions of each shard that `main` has not heard of.
     pub(crate) load: [AtomicU64; Shard::COUNT],
     pub(crate) users: Mutex<HashMap<String, Arc<User>>>,
@@ -107,7 +107,7 @@ impl Endpoint {
             map_version: AtomicU64::new(0),
             changed: watch::Sender::default(),
             clients: Clients::default(),
-            spans: Spans::default(),
+            distributed: Watches::default(),
             load: [const { AtomicU64::new(0) }; Shard::COUNT],
             users: Mutex::default(),
             catalog: CatalogCopy::new(),

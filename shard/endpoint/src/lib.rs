@@ -13,7 +13,8 @@
 //! *The laws.* A client is told of a commit only what a node has proven. A connection goes to no other client while a cancel
 //! request for it is under way. Every wait for a server connection is bounded.
 //!
-//! *What it is not.* It does not choose the writer: it follows what the nodes report. It reads no message of a session: the relay does.
+//! *What it is not.* It does not choose the writer: it follows what the nodes report. It reads no message of a session: the relay does, and
+//! the coordinator takes it to several cells, through `port`.
 //!
 //! *Where to start.* `session`.
 
@@ -27,6 +28,7 @@ mod clients;
 mod console;
 mod contact;
 mod deadlocks;
+mod departure;
 mod directory;
 mod endpoint;
 mod listen;
@@ -37,6 +39,7 @@ mod node_pools;
 mod open;
 mod other_database;
 mod plan;
+mod port;
 mod prepared;
 mod proxy;
 mod pump;
@@ -45,7 +48,6 @@ mod reload;
 mod routing;
 mod session;
 mod signals;
-mod span;
 mod startup;
 mod status;
 mod timeouts;

@@ -14,21 +14,7 @@ use crate::contact::Contact;
 use crate::lock;
 use crate::types::NodeTypes;
 
-/// A port, and the kind of its server connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Access {
-    Write,
-    Read,
-}
-
-impl Access {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Access::Write => "writer",
-            Access::Read => "reader",
-        }
-    }
-}
+pub(crate) use synapse_shard_coordinator::Access;
 
 /// A pool's kind and role.
 pub(crate) type PoolName = (Access, Arc<str>);

@@ -1,5 +1,6 @@
 //! Opens a server connection for a session, and decides what a refusal means.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -11,20 +12,27 @@ use tokio::time::{Instant, sleep};
 use crate::audit::Voucher;
 use crate::balance::Breaker;
 use crate::borrow::{FULL, RETRY_DELAY};
-use crate::lock;
 use crate::node_pools::{Access, NodePools};
 use crate::prepared::OtherNodes;
-use crate::session::Session;
+use crate::user::User;
+use crate::{Endpoint, lock};
 
 /// A new password reaches the other nodes within this time.
 const PASSWORD_MAX: Duration = Duration::from_secs(3);
 /// Within this time the endpoints have closed an idle connection of a full server, if they have one.
 const EVICTION_TIMEOUT: Duration = Duration::from_millis(300);
 
-impl Session {
+/// Who opens a connection.
+pub(crate) struct Opener<'a> {
+    pub(crate) endpoint: &'a Arc<Endpoint>,
+    pub(crate) user: &'a User,
+    pub(crate) role: &'a str,
+}
+
+impl Opener<'_> {
     /// The inner error is worth another attempt. `failure` says what it waits for.
     pub(crate) async fn open(
-        &mut self,
+        &self,
         node_pools: &NodePools,
         access: Access,
         opening: Settings,
@@ -54,8 +62,7 @@ impl Session {
         let why = match opened {
             Ok(mut server) => {
                 (server.startup, server.slot) = (opening, slot);
-                server.backend.other_nodes = Some(OtherNodes::of(&self.endpoint, node_pools));
-                server.backend.cell = node_pools.cell;
+                server.backend.other_nodes = Some(OtherNodes::of(self.endpoint, node_pools));
                 let (seal, process) = (node_pools.seal.filter(|_| access == Access::Write), server.pid());
                 server.backend.vouch = seal.map(|seal| Box::new(Voucher { seal, process }) as _);
                 if access == Access::Read {
@@ -73,7 +80,7 @@ impl Session {
                 problem.message
             }
             Err(Error::Refused(problem)) if problem.code.starts_with("28") => {
-                if let Some(change) = self.change_of_role().await {
+                if let Some(change) = self.user.change(self.endpoint, self.role).await {
                     return Err(change);
                 }
                 let what = format!(
@@ -101,7 +108,7 @@ impl Session {
         let (node, is_of_role) = (node_pools.origin.node, problem.routine() == b"InitializeSessionUserId");
         node_pools
             .contact
-            .signal(Signal::Full(is_of_role.then(|| self.client.who.role.to_string())));
+            .signal(Signal::Full(is_of_role.then(|| self.role.to_owned())));
         if asked.elapsed() > EVICTION_TIMEOUT {
             let what = format!(
                 "the server of {node} has refused the endpoint: {}; hint: {FULL}",

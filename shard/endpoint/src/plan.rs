@@ -1,9 +1,10 @@
 //! Where a transaction has to run. It follows from the port and from the classifier's verdicts, before any node is chosen.
 
-use synapse_shard_relay::Pooling;
+use synapse_shard_relay::{Pooling, Relay};
 
+use crate::Endpoint;
+use crate::clients::Client;
 use crate::node_pools::Access;
-use crate::session::Session;
 
 /// The kind of node and of connection for a session's next transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,19 +24,16 @@ impl Plan {
             Plan::Read | Plan::ReadOnWriter => Access::Read,
         }
     }
-}
 
-impl Session {
-    pub(crate) fn plan(&mut self) -> Plan {
-        let may_split =
-            self.endpoint.config().split && self.pooling != Pooling::Session && !self.relay.reads_on_writer();
-        match self.client.who.port {
-            Access::Write if may_split && self.endpoint.with_cache(|cache| self.relay.split(cache)) => Plan::Read,
+    /// The plan for the next transaction of a client.
+    pub(crate) fn of(endpoint: &Endpoint, client: &Client, pooling: Pooling, relay: &mut Relay) -> Self {
+        let needs_writer = relay.transaction.reads_on_writer;
+        let may_use_replica = endpoint.config().split && pooling != Pooling::Session && !needs_writer;
+        match client.who.port {
+            Access::Write if may_use_replica && endpoint.with_cache(|cache| relay.choose_replica(cache)) => Plan::Read,
             Access::Write => Plan::Write,
             // A dump needs the positions of the sequences.
-            Access::Read if self.relay.reads_on_writer() || &*self.client.who.application == "pg_dump" => {
-                Plan::ReadOnWriter
-            }
+            Access::Read if needs_writer || &*client.who.application == "pg_dump" => Plan::ReadOnWriter,
             Access::Read => Plan::Read,
         }
     }

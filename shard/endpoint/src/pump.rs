@@ -9,7 +9,8 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use synapse_engine_local::telemetry::Counter;
-use synapse_shard_relay::{Binding, Need, Problem, Relay, Step};
+use synapse_shard_coordinator::Server;
+use synapse_shard_relay::{Binding, Need, Problem, Relay, Step, inspect};
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
@@ -92,6 +93,25 @@ pub(crate) async fn while_connected<T>(
     .await
 }
 
+/// Tells a connection what its node can do now.
+fn follow_node(
+    Checkout {
+        server,
+        node_pools,
+        access,
+        ..
+    }: &mut Checkout,
+) -> Server {
+    let backend = &mut server.backend;
+    backend.provisional = node_pools.provisional.load(Ordering::Relaxed);
+    backend.reserves = node_pools.reserves.load(Ordering::Relaxed);
+    backend.has_peers = node_pools.has_peers.load(Ordering::Relaxed);
+    Server {
+        cell: node_pools.cell,
+        checks_snapshots: *access == Access::Write && node_pools.proves_order.load(Ordering::Relaxed),
+    }
+}
+
 impl Session {
     /// Returns whether the relay has something new to do.
     fn pump_client(&mut self, context: &mut Context<'_>) -> io::Result<bool> {
@@ -105,7 +125,9 @@ impl Session {
             && let received @ 1.. = read(&mut self.socket, context, |bytes| self.relay.receive(bytes))?
         {
             self.metrics().received.add(received as u64);
-            self.timer.iter_mut().for_each(|timer| timer.restart());
+            if let Some(timer) = &mut self.timer {
+                timer.restart();
+            }
             return Ok(true);
         }
         Ok(self.relay.has_room() && !had_room)
@@ -158,8 +180,9 @@ impl Session {
             let need = if self.relay.is_at_rest() {
                 Need::Input
             } else {
-                self.follow_map();
-                self.endpoint.with_cache(|cache| self.relay.need(cache))
+                self.routing.follow_map(&self.endpoint, &mut self.relay);
+                self.endpoint
+                    .with_cache(|cache| self.routing.dispatcher.need(&mut self.relay, cache))
             };
             let is_due = |relay: &Relay| need != Need::Input && relay.output().is_empty();
             if need == Need::End {
@@ -179,10 +202,32 @@ impl Session {
         }
     }
 
+    /// Ends the session of a client that has been silent for too long.
+    fn poll_silence(&mut self, context: &mut Context<'_>) -> Poll<Over> {
+        let silence = self
+            .timer
+            .as_mut()
+            .map_or(Poll::Pending, |timer| timer.poll_silence(&self.relay, context));
+        silence.map(|problem| self.end(&problem))
+    }
+
+    /// With a server connection, the statement may have run for too long instead.
+    fn poll_timeouts(&mut self, checkout: &mut Checkout, context: &mut Context<'_>) -> Poll<Event> {
+        if self.timer.is_none() || self.binding(checkout).is_preparing() {
+            return Poll::Pending;
+        }
+        match self.timer.as_mut().filter(|_| checkout.server.backend.is_busy()) {
+            Some(timer) => timer
+                .poll_statement(context)
+                .map(|problem| Event::Interrupt(Box::new(problem))),
+            None => self.poll_silence(context).map(|Over| Event::Step(Step::End)),
+        }
+    }
+
     fn poll_deadlock(&self, checkout: &Checkout) -> Poll<Event> {
-        let deadlock = self.span.as_ref().and_then(|span| {
-            span.watch.waits(checkout.server.backend.is_busy());
-            span.watch.take_deadlock()
+        let deadlock = self.coordinator.host().and_then(|host| {
+            host.watch.waits(checkout.server.backend.is_busy());
+            host.watch.take_deadlock()
         });
         deadlock.map_or(Poll::Pending, |problem| {
             Poll::Ready(Event::Interrupt(Box::new(problem)))
@@ -197,19 +242,18 @@ impl Session {
         context: &mut Context<'_>,
     ) -> Poll<Event> {
         let step = |step| Poll::Ready(Event::Step(step));
-        checkout.server.backend.provisional = checkout.node_pools.provisional.load(Ordering::Relaxed);
-        checkout.server.backend.reserves = checkout.node_pools.reserves.load(Ordering::Relaxed);
-        checkout.server.backend.checks_snapshots =
-            checkout.access == Access::Write && checkout.node_pools.proves_order.load(Ordering::Relaxed);
-        checkout.server.backend.has_peers = checkout.node_pools.has_peers.load(Ordering::Relaxed);
+        let target = follow_node(checkout);
         loop {
-            self.follow_map();
-            let server = &mut *checkout.server;
+            self.routing.follow_map(&self.endpoint, &mut self.relay);
+            let (server, dispatcher) = (&mut *checkout.server, &mut self.routing.dispatcher);
             let mut binding = Binding {
                 relay: &mut self.relay,
                 backend: &mut server.backend,
             };
-            if let Some(next) = self.endpoint.with_cache(|cache| binding.advance(cache)) {
+            if let Some(next) = self
+                .endpoint
+                .with_cache(|cache| dispatcher.advance(&mut binding, target, cache))
+            {
                 return step(next);
             }
             let is_kept = binding.relay.is_idle() && !binding.backend.is_busy();
@@ -228,9 +272,10 @@ impl Session {
             let heard = if binding.relay.has_room() {
                 read(&mut server.socket, context, |bytes| {
                     if binding.backend.follow_catalog(self.endpoint.catalog.version()) {
-                        self.endpoint.with_cache(|cache| binding.may_have_run_new_code(cache));
+                        self.endpoint
+                            .with_cache(|cache| inspect::may_have_run_new_code(&mut binding, cache));
                     }
-                    binding.hear(bytes);
+                    dispatcher.hear(&mut binding, bytes);
                 })
             } else {
                 Ok(0)

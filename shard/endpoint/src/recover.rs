@@ -32,7 +32,7 @@ enum Resolved {
 
 impl Checkout {
     /// Returns whether the server has got the request. It closes the request's connection after it has signalled its process.
-    pub(crate) async fn cancel(&mut self) -> bool {
+    pub(crate) async fn send_cancel_request(&mut self) -> bool {
         let (request, node_pools) = (self.server.cancel_request(), &self.node_pools);
         let cancelled = async {
             let mut socket = node_pools.contact.enter(None).await?;
@@ -54,7 +54,7 @@ impl Session {
             }
         } else if self.binding(checkout).is_running() {
             self.relay.cancels();
-            if !checkout.cancel().await {
+            if !checkout.send_cancel_request().await {
                 // It may still arrive, so nobody else must get this connection.
                 checkout.server.socket = Box::new(empty());
                 self.relay.forbid_repeat();

@@ -1,7 +1,7 @@
 //! The life of a client that has signed in.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
@@ -9,22 +9,25 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_engine_local::config::endpoint::{Pool as PoolMode, Quorum};
+use synapse_shard_coordinator::{Cells, Coordinator, Next};
 use synapse_shard_map::Version;
 use synapse_shard_pool::{Permit, Pool, Server, write_all};
-use synapse_shard_relay::{Binding, Need, Pooling, Problem, Relay, Settings, Step};
+use synapse_shard_relay::{Binding, Need, Pooling, Problem, Relay, Settings, Step, handover};
 use synapse_shard_socket::now;
 use synapse_wal_client::Duplex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, sink};
 use tokio::time::{Instant, timeout};
 
 use crate::clients::{Activity, Client};
+use crate::departure::Departure;
 use crate::directory::Seat;
 use crate::node_pools::{Access, NodePools};
+use crate::port::Gate;
 use crate::pump::Event;
-use crate::span::{Discords, Next, Reserved, Span};
+use crate::routing::{Routing, await_catalog};
 use crate::startup::Startup;
 use crate::timeouts::Timer;
-use crate::types::NodeTypes;
+use crate::types::SessionTypes;
 use crate::user::User;
 use crate::{Endpoint, lock};
 
@@ -44,31 +47,20 @@ pub(crate) struct Session {
     pub(crate) opening: Settings,
     /// The settings that it has connected with, until it is greeted.
     pub(crate) ungreeted: Option<Settings>,
-    pub(crate) next: Connection,
+    pub(crate) next: NextConnection,
     /// Where its last write went. That holds until the pool is closed.
     pub(crate) route: Option<(Arc<NodePools>, Arc<Pool>)>,
     pub(crate) seats: BTreeMap<CellName, Option<Seat>>,
-    /// The cell that it has asked for. It then routes nothing.
-    pub(crate) cell: Option<CellName>,
-    /// Where its transactions begin that need no certain cell.
-    pub(crate) any_cell: CellName,
-    /// That of the map that its relay has.
-    pub(crate) map_version: u64,
-    /// Those of the node of its last transaction.
-    pub(crate) types: Option<Arc<NodeTypes>>,
-    /// The other connections of a transaction in several cells.
-    pub(crate) span: Option<Box<Span>>,
-    /// Whether the decider of its last change of all cells has failed, and could not be prepared.
-    pub(crate) was_unpreparable: bool,
-    pub(crate) reserved: Option<Box<Reserved>>,
-    pub(crate) discords: Option<Box<Discords>>,
+    pub(crate) routing: Routing,
+    pub(crate) types: SessionTypes,
+    pub(crate) coordinator: Coordinator<Session>,
     /// `None` if there was no timeout when it signed in.
     pub(crate) timer: Option<Box<Timer>>,
 }
 
 /// Which server connection a session takes next.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Connection {
+pub(crate) enum NextConnection {
     Any,
     /// A used one has failed it.
     New,
@@ -80,7 +72,7 @@ pub(crate) enum Connection {
 pub(crate) struct Checkout {
     pub(crate) server: Box<Server>,
     pub(crate) permit: Permit,
-    pub(crate) node_pools: Arc<NodePools>,
+    pub(crate) node_pools: Gate,
     pub(crate) access: Access,
     /// The version of its cell's placement by which it was chosen.
     pub(crate) routed_by: Option<Version>,
@@ -133,21 +125,21 @@ impl Session {
         // Equal clients share one copy of all three.
         let key = [opening, settings];
         let next = if user.has(|role| role.has_login_trigger.0) {
-            Connection::Own
+            NextConnection::Own
         } else {
-            Connection::Any
+            NextConnection::Any
         };
         let known = lock(&user.greetings)
             .iter()
-            .find(|(of, _)| *of == key && next == Connection::Any)
+            .find(|(of, _)| *of == key && next == NextConnection::Any)
             .cloned();
         let ([opening, settings], reported) = known.map_or((key, None), |(key, reported)| (key, Some(reported)));
         let mut relay = Relay::new(client.id, pooling, settings.clone(), endpoint.memory.share());
         relay.address = Some(client.who.address);
-        let ungreeted = reported
-            .inspect(|reported| relay.greet(reported))
-            .is_none()
-            .then_some(settings);
+        if let Some(reported) = &reported {
+            relay.greet(reported);
+        }
+        let ungreeted = reported.is_none().then_some(settings);
         Box::new(Session {
             timer: Timer::of(&endpoint.config()),
             endpoint,
@@ -161,14 +153,9 @@ impl Session {
             next,
             route: None,
             seats: BTreeMap::new(),
-            cell: startup.cell,
-            any_cell: CellName::MAIN,
-            map_version: 0,
-            types: None,
-            span: None,
-            was_unpreparable: false,
-            reserved: None,
-            discords: None,
+            routing: Routing::new(startup.cell),
+            types: SessionTypes::default(),
+            coordinator: Coordinator::default(),
         })
     }
 
@@ -176,7 +163,7 @@ impl Session {
         let waker = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         self.client.waker.get_or_init(|| waker);
         while self.transaction().await.is_ok() {}
-        (self.span, self.reserved, self.discords) = (None, None, None);
+        self.coordinator = Coordinator::default();
         let said = Box::pin(timeout(GOODBYE_MAX, self.say_goodbye())).await;
         tracing::debug!(address = %self.client.who.address, ?said, "a client's session has ended");
     }
@@ -196,9 +183,9 @@ impl Session {
     /// From the client's next message until it has no server connection again.
     async fn transaction(&mut self) -> Result<(), Over> {
         while poll_fn(|context| self.poll_idle(context)).await? == Need::Parse {
-            Box::pin(self.parse_long_text()).await?;
+            Box::pin(self.endpoint.parse_long_text(&self.relay)).await?;
         }
-        if self.reserved.is_some() && !Box::pin(self.reserve()).await {
+        if self.coordinator.reserves() && !Box::pin(self.reserve()).await {
             self.is(Activity::Idle, now());
             return Ok(());
         }
@@ -216,16 +203,15 @@ impl Session {
             return Ok(());
         };
         self.metrics().waits.observe(waited);
-        self.follow_types(&checkout.node_pools);
+        self.follow_types(&checkout);
         checkout.server.backend.follow_catalog(self.endpoint.catalog.version());
         match self.next {
-            Connection::Any | Connection::New => self.binding(&mut checkout).begin(),
-            Connection::Own => {
-                Arc::clone(&self.endpoint).with_cache(|cache| self.binding(&mut checkout).begin_after_login(cache))
-            }
+            NextConnection::Any | NextConnection::New => handover::begin(&mut self.binding(&mut checkout)),
+            NextConnection::Own => Arc::clone(&self.endpoint)
+                .with_cache(|cache| handover::begin_after_login(&mut self.binding(&mut checkout), cache)),
         }
         self.is(checkout.activity(), began);
-        self.note_route(&mut checkout);
+        self.routing.note_route(&self.relay, &mut checkout);
         loop {
             let step = match poll_fn(|context| self.poll_turn(&mut checkout, &mut began, context)).await {
                 Event::Step(Step::Idle) => {
@@ -238,7 +224,7 @@ impl Session {
                         return Ok(());
                     }
                     self.relay.forget_cancel();
-                    self.follow_types(&checkout.node_pools);
+                    self.follow_types(&checkout);
                     self.is(checkout.activity(), now);
                     continue;
                 }
@@ -252,14 +238,43 @@ impl Session {
             };
             break Box::pin(self.end_turn(step, checkout)).await?;
         }
+        self.routing.dispatcher.follow(&mut self.relay);
         self.is(Activity::Idle, Instant::now());
         Ok(())
     }
 
     fn take_reserved(&mut self) -> Option<Checkout> {
-        self.reserved.as_ref()?;
+        self.coordinator.reserves().then_some(())?;
         let cell = self.next_cell()?;
-        self.reserved.as_mut()?.take(cell)
+        self.coordinator.take_reserved(cell)
+    }
+
+    /// Takes the connections for a repeat. Returns false if the transaction has failed instead.
+    async fn reserve(&mut self) -> bool {
+        let mut coordinator = std::mem::take(&mut self.coordinator);
+        let is_reserved = coordinator.reserve(self).await;
+        self.coordinator = coordinator;
+        is_reserved
+    }
+
+    /// Has the coordinator do its task. If the client goes meanwhile, what waits is cancelled, and the session ends.
+    async fn coordinate(&mut self, checkout: &mut Checkout) -> Next {
+        let (dispatcher, client) = (&self.routing.dispatcher, Arc::clone(&self.client));
+        let needs_client = self
+            .endpoint
+            .with_cache(|cache| dispatcher.task_needs_client(&mut self.relay, cache));
+        let (departure, mut coordinator) = (Departure::watch(self), std::mem::take(&mut self.coordinator));
+        let has_gone = async {
+            match needs_client {
+                true => departure.happens().await,
+                false => pending().await,
+            }
+            client.kill();
+        };
+        let next = coordinator.run(self, checkout, has_gone).await;
+        self.coordinator = coordinator;
+        departure.end(self);
+        next
     }
 
     /// What a turn can go on after.
@@ -267,13 +282,15 @@ impl Session {
         match event {
             Event::Cancel => self.cancel(checkout).await,
             Event::Interrupt(problem) => {
-                self.binding(checkout).is_cancelled_for(*problem);
+                self.relay.exchange.cancelled_for = Some(problem);
                 self.cancel(checkout).await;
             }
             Event::Read => self.catch_up(&checkout.node_pools).await?,
-            Event::Step(Step::Parse) => self.parse_long_text().await?,
-            Event::Step(Step::Catalog) => self.await_catalog().await?,
-            Event::Step(Step::Span(task)) => return Ok(Box::pin(self.carry_out(task, checkout)).await),
+            Event::Step(Step::Parse) => self.endpoint.parse_long_text(&self.relay).await?,
+            Event::Step(Step::Catalog) => await_catalog(&self.endpoint)
+                .await
+                .map_err(|problem| self.end(&problem))?,
+            Event::Step(Step::Paused) => return Ok(Box::pin(self.coordinate(checkout)).await),
             Event::Step(
                 step @ (Step::Idle | Step::End | Step::Lost(_) | Step::Abandoned | Step::Unfit | Step::Elsewhere),
             ) => {
@@ -285,32 +302,34 @@ impl Session {
 
     /// The branches in other cells are closed first, which rolls them back.
     async fn end_turn(&mut self, step: Step, checkout: Checkout) -> Result<(), Over> {
-        (self.span, self.reserved) = (None, None);
+        self.coordinator.end_turn();
         // The repeat of a transaction whose snapshots have not agreed needs its pause.
-        if !matches!(step, Step::Elsewhere) || self.relay.is_misrouted() {
-            self.discords = None;
+        if !matches!(step, Step::Elsewhere) || self.routing.dispatcher.is_misrouted(&mut self.relay) {
+            self.coordinator.end_retries();
         }
         match step {
-            Step::Elsewhere => self.leave_cell(checkout).await,
+            Step::Elsewhere => self.routing.leave_cell(&self.endpoint, &mut self.relay, checkout).await,
             Step::Unfit => {
                 self.opening = self.relay.own_defaults().chain(self.opening.iter()).collect();
-                self.next = Connection::New;
+                self.next = NextConnection::New;
             }
             Step::End => return Err(self.leave(checkout).await),
             Step::Abandoned => self.endpoint.metrics.rolled_back.add(1),
             Step::Lost(last_words) => self.recover(checkout, last_words).await?,
-            Step::Idle | Step::Parse | Step::Catalog | Step::Span(_) => unreachable!("the turn goes on"),
+            Step::Idle | Step::Parse | Step::Catalog | Step::Paused => unreachable!("the turn goes on"),
         }
         Ok(())
     }
 
     fn ended(&mut self, checkout: &Checkout, took: Duration) {
-        let was = std::mem::replace(&mut self.next, Connection::Any);
-        (self.reserved, self.discords) = (None, None);
-        if let routed @ 1.. = self.relay.take_routed() {
+        let was = std::mem::replace(&mut self.next, NextConnection::Any);
+        self.coordinator.end_turn();
+        self.coordinator.end_retries();
+        let (routed, used_shard) = self.routing.dispatcher.take_counts(&mut self.relay);
+        if routed > 0 {
             self.endpoint.metrics.one_cell.add(routed);
         }
-        if let Some(shard) = self.relay.take_used_shard() {
+        if let Some(shard) = used_shard {
             self.endpoint.load[usize::from(shard.0)].fetch_add(1, Ordering::Relaxed);
         }
         if self.relay.take_defined_code() {
@@ -321,7 +340,7 @@ impl Session {
             self.metrics().queries.add(exchanges);
             return self.metrics().transactions.observe(took);
         };
-        if was == Connection::Own {
+        if was == NextConnection::Own {
             return;
         }
         let (key, mut greetings) = ([self.opening.clone(), settings], lock(&self.user.greetings));
@@ -334,7 +353,7 @@ impl Session {
     async fn leave(&mut self, mut checkout: Checkout) -> Over {
         // The server would notice the closed connection only at the end of the statement.
         self.cancel(&mut checkout).await;
-        if self.relay.output().is_empty() && self.binding(&mut checkout).leave() {
+        if self.relay.output().is_empty() && handover::leave(&mut self.binding(&mut checkout)) {
             let mut began = Instant::now();
             let cleaned = timeout(
                 GOODBYE_MAX,
@@ -375,7 +394,7 @@ impl Checkout {
         Checkout {
             server,
             permit,
-            node_pools,
+            node_pools: Gate(node_pools),
             access,
             routed_by: None,
             is_closed: false,

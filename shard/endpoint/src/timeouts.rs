@@ -5,11 +5,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_shard_relay::{Problem, Step};
+use synapse_shard_relay::{Problem, Relay};
 use tokio::time::{Instant, Sleep, sleep};
-
-use crate::pump::Event;
-use crate::session::{Checkout, Over, Session};
 
 /// What a session waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,15 +58,10 @@ impl Timer {
         self.restart();
         Poll::Ready(limit)
     }
-}
 
-impl Session {
-    /// Ends the session of a client that has been silent for too long.
-    pub(crate) fn poll_silence(&mut self, context: &mut Context<'_>) -> Poll<Over> {
-        let Some(timer) = &mut self.timer else {
-            return Poll::Pending;
-        };
-        let (wait, code, what, key) = match self.relay.is_idle() {
+    /// The error that ends the session of a client that has been silent for too long.
+    pub(crate) fn poll_silence(&mut self, relay: &Relay, context: &mut Context<'_>) -> Poll<Problem> {
+        let (wait, code, what, key) = match relay.is_idle() {
             true => (Wait::Transaction, "57P05", "idle-session", "idle-timeout"),
             false => (
                 Wait::Statement,
@@ -78,22 +70,15 @@ impl Session {
                 "idle-in-transaction-timeout",
             ),
         };
-        let limit = ready!(timer.poll(wait, context));
+        let limit = ready!(self.poll(wait, context));
         let problem = Problem::new(code, format!("terminating connection due to {what} timeout"));
-        Poll::Ready(self.end(&problem.detail(&format!("[endpoint] {key} is {limit:?}."))))
+        Poll::Ready(problem.detail(&format!("[endpoint] {key} is {limit:?}.")))
     }
 
-    /// The same with a server connection, whose statement may have run for too long instead.
-    pub(crate) fn poll_timeouts(&mut self, checkout: &mut Checkout, context: &mut Context<'_>) -> Poll<Event> {
-        if self.timer.is_none() || self.binding(checkout).is_preparing() {
-            return Poll::Pending;
-        }
-        let Some(timer) = self.timer.as_mut().filter(|_| checkout.server.backend.is_busy()) else {
-            return self.poll_silence(context).map(|Over| Event::Step(Step::End));
-        };
-        let limit = ready!(timer.poll(Wait::Server, context));
+    /// The error of a statement that has run for too long.
+    pub(crate) fn poll_statement(&mut self, context: &mut Context<'_>) -> Poll<Problem> {
+        let limit = ready!(self.poll(Wait::Server, context));
         let problem = Problem::new("57014", "canceling statement due to statement timeout");
-        let problem = problem.detail(&format!("[endpoint] query-timeout is {limit:?}."));
-        Poll::Ready(Event::Interrupt(Box::new(problem)))
+        Poll::Ready(problem.detail(&format!("[endpoint] query-timeout is {limit:?}.")))
     }
 }

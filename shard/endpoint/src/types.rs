@@ -4,10 +4,10 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use synapse_shard_oids::{Renumbering, Translator, Types};
+use synapse_shard_relay::Relay;
 
 use crate::lock;
 use crate::node_pools::NodePools;
-use crate::session::Session;
 
 /// How many moves to one node are remembered.
 const MOVES_MAX: usize = 8;
@@ -38,8 +38,8 @@ impl NodeTypes {
 
     fn after_move(&self, before: &Renumbering, from: Arc<Types>, to: &Arc<Types>) -> Arc<Renumbering> {
         let mut moves = lock(&self.moves);
-        moves.retain(|it| Arc::ptr_eq(&it.to, to));
-        let is_same = |it: &&Move| it.before == before.digest() && Arc::ptr_eq(&it.from, &from);
+        moves.retain(|known| Arc::ptr_eq(&known.to, to));
+        let is_same = |known: &&Move| known.before == before.digest() && Arc::ptr_eq(&known.from, &from);
         if let Some(known) = moves.iter().find(is_same) {
             return Arc::clone(&known.after);
         }
@@ -55,35 +55,40 @@ impl NodeTypes {
     }
 }
 
-impl Session {
+/// The types of the node of a session's last transaction.
+#[derive(Default)]
+pub(crate) struct SessionTypes(Option<Arc<NodeTypes>>);
+
+impl SessionTypes {
     fn is_on(&self, node_pools: &NodePools) -> bool {
-        self.types.as_ref().is_some_and(|it| Arc::ptr_eq(it, &node_pools.types))
+        self.0
+            .as_ref()
+            .is_some_and(|types| Arc::ptr_eq(types, &node_pools.types))
     }
 
-    /// Whether it cannot move to this node yet.
-    pub(crate) fn lacks_types(&self, node_pools: &NodePools) -> bool {
-        self.relay.knows_types() && !self.is_on(node_pools) && node_pools.types.latest().is_none()
+    /// Whether the session cannot move to this node yet.
+    pub(crate) fn lack(&self, relay: &Relay, node_pools: &NodePools) -> bool {
+        relay.knows_types() && !self.is_on(node_pools) && node_pools.types.latest().is_none()
     }
 
     /// Comes before each transaction. A client that knows no numbers takes those of the node, as `pg_dump` must.
-    pub(crate) fn follow_types(&mut self, node_pools: &NodePools) {
+    pub(crate) fn follow(&mut self, relay: &mut Relay, node_pools: &NodePools) {
         let stays = self.is_on(node_pools);
-        if stays && self.relay.translator().is_none() || self.relay.is_split() {
+        if stays && relay.translator().is_none() || relay.transaction.is_on_replica {
             return;
         }
         let from = self
-            .types
+            .0
             .replace(Arc::clone(&node_pools.types))
-            .and_then(|it| it.latest());
-        let (Some(from), Some(types), true) = (from, node_pools.types.latest(), self.relay.knows_types()) else {
+            .and_then(|types| types.latest());
+        let (Some(from), Some(types), true) = (from, node_pools.types.latest(), relay.knows_types()) else {
             return;
         };
-        let before = self.relay.translator().map(|it| Arc::clone(&it.renumbering));
+        let before = relay.translator().map(|translator| Arc::clone(&translator.renumbering));
         let renumbering = match before {
             Some(before) if stays => before,
             before => node_pools.types.after_move(&before.unwrap_or_default(), from, &types),
         };
-        self.relay
-            .translate_with((!renumbering.is_empty()).then_some(Translator { renumbering, types }));
+        relay.translate_with((!renumbering.is_empty()).then_some(Translator { renumbering, types }));
     }
 }

@@ -10,7 +10,6 @@ use synapse_shard_relay::{Problem, Settings};
 use tokio::time::timeout;
 
 use crate::login::permitted;
-use crate::session::Session;
 use crate::{Endpoint, lock};
 
 /// What the sessions of one role share.
@@ -30,6 +29,26 @@ impl User {
     /// Whether this holds for the role, as its latest login has found it.
     pub(crate) fn has(&self, property: impl FnOnce(&Role) -> bool) -> bool {
         lock(&self.found).as_ref().is_some_and(|(role, _)| property(role))
+    }
+
+    /// After a server has refused a session: how the role has changed since that signed in, if it has.
+    pub(crate) async fn change(&self, endpoint: &Endpoint, name: &str) -> Option<Problem> {
+        let (contact, report) = lock(&endpoint.cells).informant()?;
+        let asked = contact.ask(NodeRequest::Role(name.to_owned()));
+        let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config().failover_after, asked).await else {
+            return None;
+        };
+        let secret = match permitted(name, role, &report.database) {
+            Ok(role) => role.secret.as_deref().and_then(Secret::parse),
+            Err(problem) => return Some(problem),
+        };
+        let key = lock(&self.key).clone()?;
+        secret.is_none_or(|secret| !key.fits(&secret)).then(|| {
+            let what = format!("the password of \"{name}\" has been set or has expired since this session signed in");
+            Problem::new("28P01", what)
+                .detail("The session needs another server connection, and the endpoint keeps no password.")
+                .hint("Connect again.")
+        })
     }
 
     /// Each node gives a role its own number. Between two nodes only the password tells.
@@ -54,7 +73,9 @@ impl Endpoint {
         if !user.is(&role, node) {
             std::mem::take(user).is_replaced.store(true, Ordering::Relaxed);
             let clients = self.clients.all().into_iter().map(|(client, ..)| client);
-            clients.filter(|it| *it.who.role == *name).for_each(|it| it.kill());
+            for client in clients.filter(|client| *client.who.role == *name) {
+                client.kill();
+            }
             is_outdated = true;
         }
         if is_outdated {
@@ -67,28 +88,5 @@ impl Endpoint {
         }
         *lock(&user.found) = Some((role, node));
         Arc::clone(user)
-    }
-}
-
-impl Session {
-    /// After a server has refused it: how its role has changed since it signed in, if it has.
-    pub(crate) async fn change_of_role(&mut self) -> Option<Problem> {
-        let (endpoint, name) = (&self.endpoint, &*self.client.who.role);
-        let (contact, report) = lock(&endpoint.cells).informant()?;
-        let asked = contact.ask(NodeRequest::Role(name.to_owned()));
-        let Ok(Ok(Answer::Role(role))) = timeout(endpoint.config().failover_after, asked).await else {
-            return None;
-        };
-        let secret = match permitted(name, role, &report.database) {
-            Ok(role) => role.secret.as_deref().and_then(Secret::parse),
-            Err(problem) => return Some(problem),
-        };
-        let key = lock(&self.user.key).clone()?;
-        secret.is_none_or(|secret| !key.fits(&secret)).then(|| {
-            let what = format!("the password of \"{name}\" has been set or has expired since this session signed in");
-            Problem::new("28P01", what)
-                .detail("The session needs another server connection, and the endpoint keeps no password.")
-                .hint("Connect again.")
-        })
     }
 }

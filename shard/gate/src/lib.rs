@@ -24,5 +24,6 @@ mod messages;
 pub use frames::{Appended, receive, send};
 pub use gate::{Gate, Node, connect};
 pub use messages::{
-    Answer, CellsReport, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, PartRequest, Report, Role, Signal,
+    Answer, CellsReport, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, Report, Role, Signal,
 };
+pub use synapse_shard_span::PartRequest;

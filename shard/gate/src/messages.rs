@@ -5,7 +5,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_classify::Catalog;
 use synapse_shard_map::Placement;
 use synapse_shard_oids::Types;
-use synapse_shard_span::{Backend, Id, Name, Part, Wait};
+use synapse_shard_span::{Backend, Name, PartRequest, Wait};
 use synapse_wal_types::Lsn;
 
 use crate::Appended;
@@ -184,33 +184,6 @@ pub enum NodeRequest {
     KeepsLog(NodeId, u64),
     /// The answer to [`FromNode::List`], in JSON. It gets no answer.
     Entries(u64, Result<Vec<u8>, String>),
-}
-
-/// What an endpoint asks about the parts of its commits.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum PartRequest {
-    /// The writer is to store the parts that are prepared from now on. It answers with the number of the stream that reads them.
-    Ready,
-    /// Does a quorum have this part, which that stream has read? The writer waits a moment for it.
-    Stored(u64, Id),
-    /// The writer is to end this part as its decider says. Has it ended?
-    Settle(Id),
-    /// The open transaction of this process may follow the changes of `main` that have this SHA-256.
-    Admit([u8; 32], u32),
-    /// Any later writer may follow these, for a part that is stored.
-    AdmitStored(Vec<[u8; 32]>),
-    /// The writer is to decide no commit while the read with this number takes its snapshots. That ends by itself.
-    Pause(u64),
-    /// That read has them.
-    Resume(u64),
-    /// The writer of `main` is to find the digests that differ for good, and to make them equal.
-    Even,
-    /// As [`PartRequest::Ready`], and the writer is to write a carrier for the next part with this id.
-    ReadyToCarry(Id),
-    /// The writer is to commit that carrier. Does it stand? Otherwise it never will.
-    Carry(Part),
-    /// As [`PartRequest::Pause`], and the commits of one cell wait too.
-    PauseAll(u64),
 }
 
 /// What a node answers.

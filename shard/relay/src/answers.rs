@@ -1,13 +1,13 @@
 //! From the server to the client.
 
 use crate::backend::{Answer, Expected};
-use crate::broadcast::Tag;
 use crate::commit::Commit;
 use crate::loss::{REPEATS_MAX, rolled_back};
 use crate::output::HELD_BYTES_MAX;
+use crate::sequences::NO_CLIENT;
 use crate::state::{Flow, Phase, QuorumWait, Status};
 use crate::wire::{Field, FromClient, FromServer, HEADER, Request, Response, USER_TYPE, header, numbers, text};
-use crate::{Binding, Pooling, Problem, Step};
+use crate::{Binding, Driver, Pooling, Problem, Step, effects, settle, types};
 
 /// A longer row is passed on in pieces.
 const WHOLE_BYTES_MAX: usize = 64 << 10;
@@ -16,14 +16,14 @@ const OVERTAKEN: &[u8] = b"schema change refused: another schema change ";
 
 impl Binding<'_> {
     /// Takes bytes of the server. [`Binding::advance`] comes next.
-    pub fn hear(&mut self, bytes: &[u8]) {
+    pub fn hear(&mut self, bytes: &[u8], driver: &mut dyn Driver) {
         let mut partial = std::mem::take(&mut self.backend.partial);
         if partial.is_empty() {
-            let used = self.messages(bytes);
+            let used = self.messages(bytes, driver);
             partial = bytes[used..].to_vec();
         } else {
             partial.extend_from_slice(bytes);
-            let used = self.messages(&partial);
+            let used = self.messages(&partial, driver);
             partial.drain(..used);
         }
         self.backend.partial = partial;
@@ -37,7 +37,7 @@ impl Binding<'_> {
     }
 
     /// Returns how many bytes it has used.
-    fn messages(&mut self, bytes: &[u8]) -> usize {
+    fn messages(&mut self, bytes: &[u8], driver: &mut dyn Driver) -> usize {
         let mut rest = bytes;
         while !rest.is_empty() && !self.relay.output.diverged && matches!(self.relay.step, None | Some(Step::Idle)) {
             if self.backend.passing > 0 {
@@ -49,7 +49,7 @@ impl Binding<'_> {
                 self.relay.output.push_rows(&rest[..size]);
                 rest = &rest[size..];
             } else if let Some(message) = Response::first(rest) {
-                self.answer(message);
+                self.answer(message, driver);
                 rest = &rest[message.size()..];
             } else {
                 let is_passed = self.passes_rows() && self.relay.exchange.quorum != QuorumWait::Missed;
@@ -68,7 +68,12 @@ impl Binding<'_> {
     fn passes_rows(&mut self) -> bool {
         matches!(self.front(), Some(Answer::Passed | Answer::Rows | Answer::Ready))
             && !self.relay.translates_rows()
-            && !self.relay.exchange.spliced.as_ref().is_some_and(|it| it.is_answering())
+            && !self
+                .relay
+                .exchange
+                .spliced
+                .as_ref()
+                .is_some_and(|spliced| spliced.is_answering())
     }
 
     /// How many bytes at the start are whole rows that go to the client unread.
@@ -100,21 +105,21 @@ impl Binding<'_> {
             .map_or(now, |expected| expected.mark.min(now));
     }
 
-    fn answer(&mut self, message: Response<'_>) {
+    fn answer(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
         let Some(spliced) = &mut self.relay.exchange.spliced else {
-            return self.dispatch(message);
+            return self.dispatch(message, driver);
         };
         match message.tag {
             _ if spliced.hides(message) => {}
             tag @ (FromServer::Error | FromServer::Notice) => {
                 let body = &spliced.for_client(message);
-                self.dispatch(Response { tag, body });
+                self.dispatch(Response { tag, body }, driver);
             }
-            _ => self.dispatch(message),
+            _ => self.dispatch(message, driver),
         }
     }
 
-    fn dispatch(&mut self, message: Response<'_>) {
+    fn dispatch(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
         let Response { tag, body } = message;
         match (tag, self.front()) {
             (FromServer::ParameterStatus, _) => {
@@ -125,21 +130,26 @@ impl Binding<'_> {
             (FromServer::Error, _) if message.field(Field::Severity) != b"ERROR" => {
                 self.relay.step = Some(self.after_fatal(message))
             }
-            (_, Some(&mut Answer::InternalQuery(internal_query))) => self.internal_answer(internal_query, message),
+            (_, Some(&mut Answer::InternalQuery(internal_query))) => {
+                settle::internal_answer(self, internal_query, message)
+            }
             (FromServer::Notice, _) => self.notice(message),
             (FromServer::Error, Some(_)) => {
-                if !self.follows_shards(message) {
+                if !driver.takes_error(self, message) {
                     self.error(message);
                 }
             }
             (FromServer::ReadyForQuery, Some(Answer::Ready)) => {
                 self.backend.expected.pop_front();
-                self.ready(body);
+                let status = Status::of(body);
+                if self.relay.exchange.quorum == QuorumWait::Missed || !driver.takes_ready(self, status) {
+                    settle::ready(self, status);
+                }
             }
             (FromServer::ReadyForQuery, _) | (_, None) => self.relay.step = Some(Step::Lost(None)),
-            (FromServer::RowDescription, Some(Answer::Ready | Answer::Columns)) => self.query_columns(message),
-            (_, Some(Answer::Ready)) => self.pass(message),
-            (_, Some(_)) => self.extended(message),
+            (FromServer::RowDescription, Some(Answer::Ready | Answer::Columns)) => self.query_columns(message, driver),
+            (_, Some(Answer::Ready)) => self.show(message, driver),
+            (_, Some(_)) => self.extended(message, driver),
         }
     }
 
@@ -169,16 +179,16 @@ impl Binding<'_> {
     }
 
     /// The description of the rows of a `Query`.
-    fn query_columns(&mut self, message: Response<'_>) {
+    fn query_columns(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
         self.relay.expect_rows(message, self.relay.exchange.rows);
-        self.pass(message);
+        self.show(message, driver);
         self.backend
             .expected
-            .pop_front_if(|it| matches!(it.answer, Answer::Columns));
+            .pop_front_if(|expected| matches!(expected.answer, Answer::Columns));
     }
 
     /// A part of the answer to one message of the extended protocol.
-    fn extended(&mut self, message: Response<'_>) {
+    fn extended(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
         match (message.tag, self.front()) {
             (FromServer::ParameterDescription, Some(Answer::Shape(..))) => self.note_inferred(message),
             (_, Some(Answer::Shape(shape, so_far))) => {
@@ -187,13 +197,12 @@ impl Binding<'_> {
                 // The client may get the description now, and look the type up in its next turn.
                 self.relay.numbers.are_known |= digest & USER_TYPE != 0;
             }
-            (FromServer::ParameterDescription, Some(Answer::Parameters)) => self.note_parameters(message),
+            (FromServer::ParameterDescription, Some(Answer::Parameters)) => types::note_parameters(self, message),
             (_, Some(&mut Answer::Portal(rows))) => self.relay.expect_rows(message, rows),
-            (FromServer::DataRow, Some(Answer::Path)) => self.relay.path.hear(message),
             (FromServer::DataRow, Some(Answer::CommitId)) => self.relay.transaction.commit = Commit::answered(message),
             (FromServer::CommandComplete, Some(Answer::Rows)) => self.relay.exchange.owed = Some(message.body.to_vec()),
-            (_, Some(Answer::Passed | Answer::Rows)) => self.pass(message),
-            (_, Some(Answer::Part)) => self.hear_part(message),
+            (_, Some(Answer::Passed | Answer::Rows)) => self.show(message, driver),
+            (_, Some(Answer::ForDriver)) => driver.take_answer(self, message),
             _ => {}
         }
         if matches!(
@@ -219,14 +228,9 @@ impl Binding<'_> {
         }
     }
 
-    fn pass(&mut self, message: Response<'_>) {
-        if message.tag == FromServer::CommandComplete && self.relay.has_copied(message) {
+    fn show(&mut self, message: Response<'_>, driver: &mut dyn Driver) {
+        if message.tag == FromServer::CommandComplete && driver.takes_tag(self, message) {
             return;
-        }
-        if message.tag == FromServer::CommandComplete && self.relay.exchange.framing.tag == Tag::OfQuery {
-            self.relay.exchange.framing.tag = Tag::None;
-            self.relay.exchange.owed = Some(message.body.to_vec());
-            return self.completed(text(message.body).0);
         }
         match self.relay.for_client(message) {
             None => self.relay.output.push(message.tag, message.body),
@@ -236,14 +240,14 @@ impl Binding<'_> {
         match message.tag {
             FromServer::CommandComplete => {
                 exchange.owed = None;
-                self.completed(text(message.body).0);
+                effects::completed(self, text(message.body).0);
             }
             // The client would look the type up on the writer, where it has another number.
-            FromServer::RowDescription | FromServer::ParameterDescription if self.relay.transaction.split => {
+            FromServer::RowDescription | FromServer::ParameterDescription if self.relay.transaction.is_on_replica => {
                 exchange.again |= message.has_user_type()
             }
-            // It would look the type up in another cell.
-            FromServer::RowDescription | FromServer::ParameterDescription if self.relay.map.is_some() => {
+            // The client may look the type up on another server.
+            FromServer::RowDescription | FromServer::ParameterDescription if self.relay.changes_servers => {
                 self.relay.numbers.are_known |= message.has_user_type()
             }
             FromServer::CopyIn => {
@@ -326,24 +330,22 @@ impl Binding<'_> {
                     && String::from_utf8_lossy(message.field(Field::Message)).contains("synapse_");
                 let is_outdated = is_lost || message.field(Field::Routine) == b"RevalidateCachedQuery";
                 if is_outdated {
-                    backend.prepared.values_mut().for_each(|prepared| prepared.shape = None);
+                    backend.outdate_statements();
                 }
-                relay.exchange.again = is_outdated || relay.transaction.split && message.field(Field::Code) != b"57014";
+                relay.exchange.again =
+                    is_outdated || relay.transaction.is_on_replica && message.field(Field::Code) != b"57014";
             }
         }
         self.skip_to_sync();
     }
 
+    /// The client has an error. The server skips the rest of the exchange.
     pub(crate) fn skip_to_sync(&mut self) {
         let Binding { relay, backend } = self;
         let exchange = &mut relay.exchange;
         (exchange.outcome, exchange.flow, exchange.owed) =
             (exchange.outcome.after_error(), exchange.flow.min(Flow::Eager), None);
-        (exchange.splitting, exchange.across, exchange.copying) = (None, None, None);
         relay.transaction.undone = true;
-        if let Some(span) = relay.span() {
-            span.failed(backend.cell);
-        }
         if relay.transaction.commit != Commit::Blind {
             relay.transaction.commit = Commit::NotSent;
         }
@@ -355,8 +357,7 @@ impl Binding<'_> {
             relay.names.undo(skipped.mark);
             backend.has_unnamed = false;
             if matches!(skipped.answer, Answer::Discarded) {
-                // No client has this number.
-                backend.last_draw = Some((0, 0));
+                backend.last_draw = Some(NO_CLIENT);
             }
         }
         if relay.exchange.phase == Phase::Open {

@@ -2,7 +2,6 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use synapse_engine_identity::CellName;
 use synapse_shard_buffers::remove;
 
 use crate::inspect::Inspection;
@@ -25,16 +24,12 @@ pub struct Backend {
     taken: usize,
     /// The server's latest `ParameterStatus` for each setting.
     pub reported: Settings,
-    /// The cell of its node.
-    pub cell: CellName,
     /// Whether its commits ask to be provisional.
     pub provisional: bool,
     /// Whether its node is one of several.
     pub has_peers: bool,
     /// Whether its node reserves the numbers of sequences.
     pub reserves: bool,
-    /// Whether it is on a writer that has `synapse.check_snapshot`.
-    pub checks_snapshots: bool,
     /// Where else a prepared transaction may be.
     pub other_nodes: Option<Box<dyn FindPrepared>>,
     /// `None` if its node takes no client's address.
@@ -139,10 +134,8 @@ pub(crate) enum Answer {
     Columns,
     /// Its rows. The command tag waits for the commit.
     Rows,
-    /// The rows of a statement that is split, or their keys.
-    Part,
-    /// The shard of the search path.
-    Path,
+    /// It goes to [`Driver::take_answer`](crate::Driver::take_answer).
+    ForDriver,
     /// The transaction's id.
     CommitId,
     /// An error that was provoked. The client gets this one in its place.
@@ -175,7 +168,7 @@ pub(crate) enum InternalQuery {
     Warn,
     /// Opens a failed transaction in place of one that was lost.
     Abort,
-    /// Rolls back a transaction that belongs to another cell.
+    /// Rolls back a transaction that belongs on another server.
     Leave,
 }
 
@@ -224,7 +217,9 @@ impl Backend {
         self.is_pinned() && self.migration == Migration::Running
     }
 
-    pub(crate) fn is_reader(&self) -> bool {
+    /// Whether the connection only reads.
+    #[must_use]
+    pub fn is_reader(&self) -> bool {
         self.reported.get("in_hot_standby") == Some(b"on")
     }
 
@@ -234,9 +229,17 @@ impl Backend {
         !self.expected.is_empty() || !self.partial.is_empty()
     }
 
-    pub(crate) fn flush(&mut self) {
+    /// Tells the server to send all that it owes.
+    pub fn flush(&mut self) {
         if !std::mem::replace(&mut self.flushed, true) {
             put(&mut self.outgoing, FromClient::Flush, &[]);
+        }
+    }
+
+    /// Each prepared statement is prepared again before its next use.
+    pub(crate) fn outdate_statements(&mut self) {
+        for prepared in self.prepared.values_mut() {
+            prepared.shape = None;
         }
     }
 

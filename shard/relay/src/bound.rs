@@ -1,8 +1,8 @@
-//! A statement with the values of its parameters, as the endpoint sends it to further cells.
+//! A statement with the values of its parameters.
 
-use crate::keys::Arguments;
+use crate::names::Named;
 use crate::requests::NO_ARGUMENTS;
-use crate::wire::{formats, values};
+use crate::wire::{formats, numbers, text, values};
 
 const INTEGERS: [u32; 3] = [21, 23, 20];
 
@@ -17,6 +17,17 @@ pub struct Bound {
     pub(crate) rest: Vec<u8>,
 }
 
+/// A [`Bound`] that borrows the client's messages.
+#[derive(Debug, Default)]
+pub struct Arguments<'a> {
+    /// The statement's text.
+    pub sql: &'a [u8],
+    /// The types of the parameters, as far as they are known.
+    pub types: Vec<u32>,
+    /// The rest of a `Bind`. It is empty for a `Query`.
+    pub bound: &'a [u8],
+}
+
 /// In which formats a statement gives its rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Results {
@@ -27,7 +38,7 @@ pub enum Results {
 }
 
 impl Bound {
-    /// One without parameters of the client.
+    /// A statement of ours, with these values as text.
     #[must_use]
     pub fn of(sql: &str, values: &[&[u8]]) -> Self {
         let rest = NO_ARGUMENTS.to_vec();
@@ -42,11 +53,12 @@ impl Bound {
     #[must_use]
     pub fn with(&self, sql: &str, further: &[&[u8]], results: Results) -> Self {
         let (codes, rest) = formats(&self.rest).unwrap_or_default();
-        let (count, length) = values(rest).fold((0, 2), |(count, at), it| {
-            (count + 1, at + 4 + it.map_or(0, <[u8]>::len))
+        let (count, length) = values(rest).fold((0, 2), |(count, at), value| {
+            (count + 1, at + 4 + value.map_or(0, <[u8]>::len))
         });
         let all = u16::try_from(count + further.len()).unwrap_or(u16::MAX).to_be_bytes();
-        let mut bytes = Vec::with_capacity(self.rest.len() + further.iter().map(|it| it.len() + 6).sum::<usize>());
+        let mut bytes =
+            Vec::with_capacity(self.rest.len() + further.iter().map(|value| value.len() + 6).sum::<usize>());
         bytes.extend(all);
         bytes.extend((0..count).flat_map(|at| *codes.get(at).or(codes.first()).unwrap_or(&[0; 2])));
         bytes.extend(further.iter().flat_map(|_| [0; 2]).chain(all));
@@ -71,7 +83,7 @@ impl Bound {
     #[must_use]
     pub fn is_whole(&self) -> bool {
         formats(&self.rest).is_some_and(|(codes, rest)| {
-            let said = rest.first_chunk().map(|it| usize::from(u16::from_be_bytes(*it)));
+            let said = rest.first_chunk().map(|count| usize::from(u16::from_be_bytes(*count)));
             let count = self.types.len();
             said == Some(count) && values(rest).count() == count && (codes.len() <= 1 || codes.len() == count)
         })
@@ -93,11 +105,54 @@ impl Bound {
         u64::try_from(number).ok()
     }
 
-    pub(crate) fn arguments(&self) -> Arguments<'_> {
+    /// Its text, types and values.
+    #[must_use]
+    pub fn arguments(&self) -> Arguments<'_> {
         Arguments {
             sql: &self.sql,
             types: self.types.clone(),
             bound: &self.rest,
         }
+    }
+}
+
+impl<'a> Arguments<'a> {
+    /// A `Query` has only its text.
+    #[must_use]
+    pub fn of_query(sql: &'a [u8]) -> Self {
+        Arguments {
+            sql,
+            ..Arguments::default()
+        }
+    }
+
+    /// The statement of a `Bind`, with the rest of that message.
+    #[must_use]
+    pub fn of_bind(named: &'a Named, bound: &'a [u8]) -> Self {
+        let (sql, declared) = text(&named.statement.definition);
+        let described = named.shape.get().map(|shape| shape.parameters.to_vec());
+        let types = described.unwrap_or_else(|| numbers(declared).collect());
+        Arguments { sql, types, bound }
+    }
+
+    /// A copy that outlasts the messages.
+    #[must_use]
+    pub fn to_bound(&self) -> Bound {
+        Bound {
+            sql: self.sql.to_vec(),
+            types: self.types.clone(),
+            rest: self.bound.to_vec(),
+        }
+    }
+
+    /// The rest of a `Parse` for the statement.
+    pub(crate) fn definition(&self) -> Vec<u8> {
+        [self.sql, b"\0", &self.type_list()].concat()
+    }
+
+    pub(crate) fn type_list(&self) -> Vec<u8> {
+        let count = u16::try_from(self.types.len()).unwrap_or_default().to_be_bytes();
+        let types = self.types.iter().flat_map(|number| number.to_be_bytes());
+        count.into_iter().chain(types).collect()
     }
 }

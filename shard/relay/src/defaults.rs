@@ -5,11 +5,10 @@
 
 use synapse_shard_classify::SessionEffect;
 
-use crate::backend::{Answer, InternalQuery};
-use crate::requests::Sent;
+use crate::backend::InternalQuery;
 use crate::settings::{ROLES, literal};
 use crate::wire::FromServer;
-use crate::{Binding, Problem, Relay, Settings};
+use crate::{Binding, Problem, Relay, Sent, Settings};
 
 /// Drivers send these by themselves. Connections for each mix of them would split most pools.
 const OF_DRIVERS: [&str; 5] = [
@@ -21,109 +20,112 @@ const OF_DRIVERS: [&str; 5] = [
 ];
 
 /// Whose defaults a session's server connections have.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Defaults {
-    #[default]
-    Servers,
-    Clients,
+#[derive(Debug, Default)]
+pub(crate) struct Defaults {
+    are_clients: bool,
+    has_warned: bool,
 }
 
-impl Relay {
-    /// What the startup message of its server connections needs. It can grow at a [`Step::Unfit`](crate::Step::Unfit).
-    pub fn own_defaults(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.startup
+impl Defaults {
+    /// The settings of the client's startup message that its connections have as their defaults.
+    pub(crate) fn of_client<'a>(&self, startup: &'a Settings) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        let settings = startup.iter();
+        settings.filter(|(name, _)| self.are_clients && !OF_DRIVERS.contains(name))
+    }
+}
+
+/// This setting, or any, if the connection string has a value that the server connections lack as their default.
+fn lacking<'a>(relay: &'a Relay, setting: Option<&str>) -> Option<&'a str> {
+    let names = relay.startup.iter().map(|(name, _)| name);
+    names
+        .filter(|name| !relay.defaults.are_clients && !OF_DRIVERS.contains(name))
+        .find(|name| setting.is_none_or(|wanted| wanted == *name))
+}
+
+/// The next statement resets this setting, or any, if a value is NULL. Most are not, so that is no reason for an error.
+pub(crate) fn may_reset(binding: &mut Binding<'_>, setting: Option<&str>) -> Sent {
+    let Some(name) = lacking(binding.relay, setting) else {
+        return Ok(());
+    };
+    if binding.can_start_over() {
+        return resets_midway(binding, setting);
+    }
+    let problem = Problem::new(
+        "01000",
+        format!("set_config with NULL would lose the connection string's {name}"),
+    )
+    .detail("The session cannot change its server connection now.")
+    .hint("Connect with options='-c synapse.pool=session'.");
+    if !std::mem::replace(&mut binding.relay.defaults.has_warned, true) {
+        binding.relay.output.push(FromServer::Notice, &problem.body("WARNING"));
+    }
+    Ok(())
+}
+
+/// The next statement resets this setting, or any, and goes on.
+pub(crate) fn resets_midway(binding: &mut Binding<'_>, setting: Option<&str>) -> Sent {
+    let Some(name) = lacking(binding.relay, setting) else {
+        return Ok(());
+    };
+    if !binding.can_start_over() {
+        let problem = Problem::new("0A000", format!("this RESET could lose the connection string's {name}"))
+            .detail("The session cannot change its server connection now.")
+            .hint("Send RESET as a statement of its own, or connect with options='-c synapse.pool=session'.");
+        return binding.refuse_statement(problem);
+    }
+    binding.drain()?;
+    binding.relay.defaults.are_clients = true;
+    binding.start_over()
+}
+
+/// Another statement follows in the same exchange.
+pub(crate) fn goes_on_after_reset(binding: &mut Binding<'_>) {
+    for sql in restoring(binding) {
+        binding.run(&sql);
+    }
+}
+
+/// An exchange has ended within a transaction block.
+pub(crate) fn restore(binding: &mut Binding<'_>) {
+    if let statements @ [_, ..] = &restoring(binding)[..] {
+        binding
+            .backend
+            .internal_query(InternalQuery::Restore, &statements.join("; "));
+    }
+}
+
+/// The statements that set again what this exchange has reset.
+fn restoring(binding: &mut Binding<'_>) -> Vec<String> {
+    let restore = |(name, value): (&str, &[u8])| (SessionEffect::Set(name.to_owned()), set(name, value));
+    let (done, statements): (Vec<_>, _) = reset_startup(binding).into_iter().map(restore).unzip();
+    binding.relay.exchange.session_effects.extend(done);
+    statements
+}
+
+/// The settings of the client's startup message that this exchange has reset last.
+fn reset_startup<'a>(binding: &'a Binding<'_>) -> Vec<(&'a str, &'a [u8])> {
+    let is_reset = |name: &str| {
+        let concerns = |session_effect: &&SessionEffect| {
+            matches!(session_effect, SessionEffect::Set(setting) | SessionEffect::Reset(setting) if setting == name)
+                || **session_effect == SessionEffect::ResetAll && !ROLES.contains(&name)
+        };
+        binding
+            .relay
+            .exchange
+            .session_effects
             .iter()
-            .filter(|(name, _)| self.defaults == Defaults::Clients && !OF_DRIVERS.contains(name))
+            .rfind(concerns)
+            .is_some_and(|last| !matches!(last, SessionEffect::Set(_)))
+    };
+    if binding.relay.exchange.session_effects.is_empty() {
+        return Vec::new();
     }
-
-    /// This setting, or any, if the connection string has a value that the server connections lack as their default.
-    fn lacking_default(&self, setting: Option<&str>) -> Option<&str> {
-        let names = self.startup.iter().map(|(name, _)| name);
-        names
-            .filter(|name| self.defaults == Defaults::Servers && !OF_DRIVERS.contains(name))
-            .find(|name| setting.is_none_or(|it| it == *name))
-    }
-}
-
-impl Binding<'_> {
-    /// The next statement resets this setting, or any, if a value is NULL. Most are not, so that is no reason for an error.
-    pub(crate) fn may_reset(&mut self, setting: Option<&str>) -> Sent {
-        let Some(name) = self.relay.lacking_default(setting) else {
-            return Ok(());
-        };
-        if self.can_start_over() {
-            return self.resets_midway(setting);
-        }
-        let problem = Problem::new(
-            "01000",
-            format!("set_config with NULL would lose the connection string's {name}"),
-        )
-        .detail("The session cannot change its server connection now.")
-        .hint("Connect with options='-c synapse.pool=session'.");
-        if !std::mem::replace(&mut self.relay.is_warned_of_reset, true) {
-            self.relay.output.push(FromServer::Notice, &problem.body("WARNING"));
-        }
-        Ok(())
-    }
-
-    /// The next statement resets this setting, or any, and goes on.
-    pub(crate) fn resets_midway(&mut self, setting: Option<&str>) -> Sent {
-        let Some(name) = self.relay.lacking_default(setting) else {
-            return Ok(());
-        };
-        if !self.can_start_over() {
-            let problem = Problem::new("0A000", format!("this RESET could lose the connection string's {name}"))
-                .detail("The session cannot change its server connection now.")
-                .hint("Send RESET as a statement of its own, or connect with options='-c synapse.pool=session'.");
-            return self.refuse_statement(problem);
-        }
-        self.drain()?;
-        self.relay.defaults = Defaults::Clients;
-        self.start_over()
-    }
-
-    /// Another statement follows in the same exchange.
-    pub(crate) fn goes_on_after_reset(&mut self) {
-        for sql in self.restoring() {
-            self.insert(&sql, Answer::Hidden);
-        }
-    }
-
-    /// An exchange has ended within a transaction block.
-    pub(crate) fn restore_defaults(&mut self) {
-        if let statements @ [_, ..] = &self.restoring()[..] {
-            self.backend
-                .internal_query(InternalQuery::Restore, &statements.join("; "));
-        }
-    }
-
-    /// The statements that set again what this exchange has reset.
-    fn restoring(&mut self) -> Vec<String> {
-        let restore = |(name, value): (&str, &[u8])| (SessionEffect::Set(name.to_owned()), set(name, value));
-        let (done, statements): (Vec<_>, _) = self.reset_startup().into_iter().map(restore).unzip();
-        self.relay.exchange.session_effects.extend(done);
-        statements
-    }
-
-    /// The settings of the client's startup message that this exchange has reset last.
-    fn reset_startup(&self) -> Vec<(&str, &[u8])> {
-        let is_reset = |name: &str| {
-            let concerns = |session_effect: &&SessionEffect| {
-                matches!(session_effect, SessionEffect::Set(it) | SessionEffect::Reset(it) if it == name)
-                    || **session_effect == SessionEffect::ResetAll && !ROLES.contains(&name)
-            };
-            self.relay
-                .exchange
-                .session_effects
-                .iter()
-                .rfind(concerns)
-                .is_some_and(|last| !matches!(last, SessionEffect::Set(_)))
-        };
-        if self.relay.exchange.session_effects.is_empty() {
-            return Vec::new();
-        }
-        self.relay.startup.iter().filter(|(name, _)| is_reset(name)).collect()
-    }
+    binding
+        .relay
+        .startup
+        .iter()
+        .filter(|(name, _)| is_reset(name))
+        .collect()
 }
 
 /// `SET` takes no snapshot, so `SET TRANSACTION` can follow. But it would quote a list as one name.

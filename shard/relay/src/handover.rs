@@ -1,13 +1,12 @@
 //! A server connection passes from one client to the next.
 
-use synapse_shard_classify::{Cache, Effect};
+use synapse_shard_classify::Cache;
 
-use crate::backend::{Answer, InternalQuery, Migration, Pin, Taint};
-use crate::requests::{Sent, Stalled};
+use crate::backend::{InternalQuery, Migration, Pin, Taint};
 use crate::settings::WITHOUT_WAITING;
-use crate::state::{Phase, SimpleQuery, Status};
+use crate::state::{Phase, Status};
 use crate::wire::{Field, Response};
-use crate::{Binding, Problem, Settings, Step};
+use crate::{Binding, Pooling, Problem, Settings, Step, effects, inspect, settle};
 
 const RESET: &str = "RESET ALL; RESET SESSION AUTHORIZATION; RESET ROLE; ";
 /// With [`RESET`] this is `DISCARD ALL`, but for prepared statements, plans and sequences.
@@ -15,181 +14,123 @@ const CLEAN: &str = "CLOSE ALL; UNLISTEN *; SELECT pg_catalog.pg_advisory_unlock
 /// The server's log shows the text in the error.
 const ABORT: &str = "BEGIN; SELECT 'stands in for a transaction that the endpoint has failed'::pg_catalog.int4";
 
-/// The last draw on a connection whose values belong to several clients.
-pub(crate) const NO_CLIENT: (u64, u64) = (0, 0);
-
-/// What a client's `currval` and `lastval` need.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum LastValues {
-    /// It has not asked for them.
-    #[default]
-    Unread,
-    /// The same, and another client's values may have replaced its earlier ones.
-    Mixed,
-    /// They were mixed, and have been discarded together with what its transaction had drawn.
-    Discarded,
-    /// It draws only on a connection without other clients' values.
-    Own,
+/// Begins the turn: the connection gets the client's state.
+pub fn begin(binding: &mut Binding<'_>) {
+    match hand_over(binding) {
+        None => return binding.relay.step = Some(Step::Unfit),
+        Some(sql) if sql.is_empty() => {}
+        Some(sql) => binding.backend.internal_query(InternalQuery::Apply, &sql),
+    }
+    if binding.relay.status == Status::Failed {
+        binding.backend.internal_query(InternalQuery::Abort, ABORT);
+    }
+    settle::finish_if_settled(binding);
 }
 
-impl Binding<'_> {
-    /// Begins the turn: the connection gets the client's state.
-    pub fn begin(&mut self) {
-        match self.hand_over() {
-            None => return self.relay.step = Some(Step::Unfit),
-            Some(sql) if sql.is_empty() => {}
-            Some(sql) => self.backend.internal_query(InternalQuery::Apply, &sql),
-        }
-        if self.relay.status == Status::Failed {
-            self.backend.internal_query(InternalQuery::Abort, ABORT);
-        }
-        self.finish_if_settled();
+/// What cleans the connection, and gives it the client's settings. `None` if nothing can.
+fn hand_over(binding: &mut Binding<'_>) -> Option<String> {
+    let Binding { relay, backend } = binding;
+    if backend
+        .types_for
+        .is_some_and(|meaning| meaning != relay.meaning() && backend.last_client != relay.id)
+    {
+        return None;
     }
+    if take_over(binding) {
+        return Some(String::new());
+    }
+    let [clean, plans] = match std::mem::take(&mut binding.backend.taint) {
+        Taint::None => ["", ""],
+        Taint::State => [CLEAN, ""],
+        Taint::Plans => [CLEAN, "DISCARD PLANS; "],
+    };
+    let calls = binding.relay.setters.calls(&binding.relay.settings);
+    Some([WITHOUT_WAITING, RESET, clean, plans, &calls].concat())
+}
 
-    /// What cleans the connection, and gives it the client's settings. `None` if nothing can.
-    pub(crate) fn hand_over(&mut self) -> Option<String> {
-        let Binding { relay, backend } = self;
-        if backend
-            .types_for
-            .is_some_and(|it| it != relay.meaning() && backend.last_client != relay.id)
-        {
-            return None;
-        }
-        if self.take_over() {
-            return Some(String::new());
-        }
-        let [clean, plans] = match std::mem::take(&mut self.backend.taint) {
-            Taint::None => ["", ""],
-            Taint::State => [CLEAN, ""],
-            Taint::Plans => [CLEAN, "DISCARD PLANS; "],
-        };
-        let calls = self.relay.setters.calls(&self.relay.settings);
-        Some([WITHOUT_WAITING, RESET, clean, plans, &calls].concat())
-    }
+/// The statements that prepare a further connection of the transaction, which the caller runs. `None` if it does not suit the
+/// session.
+pub fn lend(binding: &mut Binding<'_>) -> Option<String> {
+    let sql = hand_over(binding)?;
+    binding.backend.settings = binding.relay.settings.clone();
+    Some(sql)
+}
 
-    /// Begins a client's first turn on a connection that was opened with its parameters. What the `login` event triggers have
-    /// left there becomes the client's state.
-    pub fn begin_after_login(&mut self, cache: &Cache) {
-        self.take_over();
-        self.leaves(&cache.of_login());
-        self.inspect();
+/// The relay goes on with a connection on which others have sent queries. `wrote`: the transaction may have written there.
+pub fn resume(binding: &mut Binding<'_>, wrote: bool) {
+    (binding.backend.has_unnamed, binding.relay.transaction.wrote) = (false, wrote);
+    // A statement has the client's own name there, and the client may have given that name to another one meanwhile.
+    if binding.relay.pooling == Pooling::Session {
+        binding.backend.outdate_statements();
     }
+}
 
-    /// Returns whether the connection needs no preparation.
-    fn take_over(&mut self) -> bool {
-        assert!(!self.backend.is_busy() && !self.backend.is_pinned(), "clean release");
-        let Binding { relay, backend } = self;
-        let fits = relay.fits(backend);
-        (relay.step, backend.has_unnamed, backend.inspection) = (None, false, None);
-        if backend.baseline != backend.reported {
-            backend.baseline = backend.reported.clone();
-        }
-        backend.is_vouched = false;
-        (backend.was_used, backend.has_run_opaque_code) = (backend.last_client != 0, false);
-        (backend.last_client, backend.migration) = (relay.id, Migration::None);
-        fits
+/// The transaction has ended on a connection whose state is not read back. Returns whether that can go back to its pool.
+pub fn release_unread(binding: &mut Binding<'_>) -> bool {
+    // Nobody has asked what its code has left, so it is cleaned for this client too.
+    if binding.backend.inspection.take().is_some() {
+        binding.backend.last_client = u64::MAX;
     }
+    !binding.backend.is_pinned() && binding.relay.pooling != Pooling::Session
+}
 
-    /// The client has left. Returns whether the connection can serve another one; if so, after the next [`Step::Idle`].
-    pub fn leave(&mut self) -> bool {
-        let Binding { relay, backend } = self;
-        if !relay.is_idle() || backend.is_busy() || backend.pin == Pin::Lasting {
-            return false;
-        }
-        (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
-        (backend.pin, backend.taint) = (Pin::Free, Taint::None);
-        backend.prepared.clear();
-        backend.internal_query(InternalQuery::Apply, "DISCARD ALL");
-        true
-    }
+/// Begins a client's first turn on a connection that was opened with its parameters. What the `login` event triggers have
+/// left there becomes the client's state.
+pub fn begin_after_login(binding: &mut Binding<'_>, cache: &Cache) {
+    take_over(binding);
+    effects::leaves(binding, &cache.of_login());
+    inspect::begin(binding);
+}
 
-    /// The connection has not taken the client's settings. A new one may: `temp_buffers` is fixed by the first temporary table.
-    pub(crate) fn not_applied(&mut self, internal_query: InternalQuery, error: Response<'_>) {
-        let has_other_way = error.field(Field::Code) == b"42501" && self.relay.setters.begin_to_use();
-        if internal_query == InternalQuery::Apply && !self.is_bound() && (has_other_way || self.backend.was_used) {
-            self.relay.step = Some(Step::Unfit);
-        } else {
-            let hint = "The endpoint could not give this session's settings to a server connection.";
-            self.relay.end(&Problem::of(error).hint(hint));
-            self.relay.step = Some(Step::End);
-        }
+/// Returns whether the connection needs no preparation.
+fn take_over(binding: &mut Binding<'_>) -> bool {
+    assert!(
+        !binding.backend.is_busy() && !binding.backend.is_pinned(),
+        "clean release"
+    );
+    let Binding { relay, backend } = binding;
+    let fits = relay.fits(backend);
+    (relay.step, backend.has_unnamed, backend.inspection) = (None, false, None);
+    if backend.baseline != backend.reported {
+        backend.baseline = backend.reported.clone();
     }
+    backend.is_vouched = false;
+    (backend.was_used, backend.has_run_opaque_code) = (backend.last_client != 0, false);
+    (backend.last_client, backend.migration) = (relay.id, Migration::None);
+    fits
+}
 
-    /// After two meanings the connection suits no other client.
-    pub(crate) fn binds_types(&mut self) {
-        let (now, before) = (self.relay.meaning(), self.backend.types_for);
-        self.backend.types_for = Some(if before.is_none_or(|it| it == now) {
-            now
-        } else {
-            !self.relay.id
-        });
+/// The client has left. Returns whether the connection can serve another one; if so, after the next [`Step::Idle`].
+pub fn leave(binding: &mut Binding<'_>) -> bool {
+    let Binding { relay, backend } = binding;
+    if !relay.is_idle() || backend.is_busy() || backend.pin == Pin::Lasting {
+        return false;
     }
+    (relay.settings, relay.exchange.phase) = (Settings::default(), Phase::Settling);
+    (backend.pin, backend.taint) = (Pin::Free, Taint::None);
+    backend.prepared.clear();
+    backend.internal_query(InternalQuery::Apply, "DISCARD ALL");
+    true
+}
 
-    pub(crate) fn draws(&mut self) {
-        let Binding { relay, backend } = self;
-        let is_mixed = backend.last_draw.is_some_and(|last| last != (relay.id, relay.draws));
-        relay.draws += 1;
-        relay.note_draw(backend.cell);
-        backend.last_draw = Some(match relay.last_values {
-            LastValues::Own if is_mixed => NO_CLIENT,
-            LastValues::Own | LastValues::Mixed | LastValues::Discarded | LastValues::Unread => (relay.id, relay.draws),
-        });
-        if is_mixed && relay.last_values != LastValues::Own {
-            relay.last_values = LastValues::Mixed;
-        }
+/// The connection has not taken the client's settings. A new one may: `temp_buffers` is fixed by the first temporary table.
+pub(crate) fn not_applied(binding: &mut Binding<'_>, internal_query: InternalQuery, error: Response<'_>) {
+    let has_other_way = error.field(Field::Code) == b"42501" && binding.relay.setters.begin_to_use();
+    if internal_query == InternalQuery::Apply && !binding.is_bound() && (has_other_way || binding.backend.was_used) {
+        binding.relay.step = Some(Step::Unfit);
+    } else {
+        let hint = "The endpoint could not give this session's settings to a server connection.";
+        binding.relay.end(&Problem::of(error).hint(hint));
+        binding.relay.step = Some(Step::End);
     }
+}
 
-    /// A transaction that has written may ask for a value that it has just drawn. It draws again, among its own values.
-    pub(crate) fn reads_last_values(&mut self) -> Sent {
-        if matches!(self.relay.last_values, LastValues::Mixed | LastValues::Discarded) {
-            let starts_over = self.relay.transaction.wrote && self.can_start_over();
-            if starts_over {
-                self.drain()?;
-            }
-            (self.backend.last_draw, self.relay.last_values) = (Some(NO_CLIENT), LastValues::Own);
-            if starts_over {
-                return self.start_over();
-            }
-        }
-        self.relay.last_values = LastValues::Own;
-        Ok(())
-    }
-
-    /// Code that no catalogue shows finds no other client's values. Later draws keep their cached numbers.
-    pub(crate) fn may_read_last_values(&mut self, effect: Effect) -> Sent {
-        if self.relay.last_values == LastValues::Mixed {
-            self.backend.last_draw = Some(NO_CLIENT);
-            self.relay.last_values = if self.relay.transaction.wrote {
-                LastValues::Discarded
-            } else {
-                LastValues::Unread
-            };
-        }
-        self.own_sequences(effect)
-    }
-
-    /// Whether nothing of ours may go before the next statement in its transaction. It may commit by itself, or it is a simple
-    /// query, after which PostgreSQL 18 would leave that transaction open.
-    pub(crate) fn must_come_first(&self, effect: Effect) -> bool {
-        let exchange = &self.relay.exchange;
-        let stays_simple = exchange.query == SimpleQuery::Begun && effect != Effect::Write;
-        (effect >= Effect::Utility || stays_simple) && exchange.block == Status::Idle && exchange.last.is_none()
-    }
-
-    /// Makes sure that `currval` and `lastval` have only this client's latest values. An error is better than another number.
-    pub(crate) fn own_sequences(&mut self, effect: Effect) -> Sent {
-        let (own, exchange) = ((self.relay.id, self.relay.draws), &self.relay.exchange);
-        if self.backend.last_draw.is_none_or(|last| last == own) || exchange.block == Status::Failed {
-            return Ok(());
-        }
-        if self.must_come_first(effect) {
-            self.drain()?;
-            self.backend.internal_query(InternalQuery::Restore, "DISCARD SEQUENCES");
-            self.backend.last_draw = None;
-            return Err(Stalled);
-        }
-        self.insert("DISCARD SEQUENCES", Answer::Discarded);
-        self.backend.last_draw = None;
-        Ok(())
-    }
+/// After two meanings the connection suits no other client.
+pub(crate) fn binds_types(binding: &mut Binding<'_>) {
+    let (now, before) = (binding.relay.meaning(), binding.backend.types_for);
+    binding.backend.types_for = Some(if before.is_none_or(|meaning| meaning == now) {
+        now
+    } else {
+        !binding.relay.id
+    });
 }

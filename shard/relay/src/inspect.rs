@@ -7,13 +7,12 @@ use std::collections::BTreeSet;
 
 use synapse_shard_classify::{Cache, Code, Effect, SessionEffect, Suspicion};
 
-use crate::Binding;
-use crate::backend::{Answer, InternalQuery, Pin};
-use crate::requests::{Sent, Stalled};
-use crate::settings::{WITHOUT_WAITING, from_hex, hex, literal};
-use crate::settle::{Change, NOT_KEPT};
+use crate::backend::{InternalQuery, Pin};
+use crate::settings::{NOT_KEPT, WITHOUT_WAITING, from_hex, hex, literal};
+use crate::settle::Change;
 use crate::state::{Phase, Status};
 use crate::wire::{Field, Response};
+use crate::{Binding, Sent, Stalled, effects, settle};
 
 /// A session that would need more names keeps its connection instead.
 const NAMES_MAX: usize = 4096;
@@ -48,163 +47,162 @@ pub(crate) struct Inspection {
     pub(crate) called: BTreeSet<String>,
 }
 
-impl Binding<'_> {
-    pub(crate) fn inspection(&mut self) -> &mut Inspection {
-        self.backend.inspection.get_or_insert_with(|| {
-            Box::new(Inspection {
-                suspicion: Suspicion::Unproven,
-                settings: BTreeSet::new(),
-                may_hold: false,
-                may_have_new_code: false,
-                called: BTreeSet::new(),
-            })
+pub(crate) fn inspection<'a>(binding: &'a mut Binding<'_>) -> &'a mut Inspection {
+    binding.backend.inspection.get_or_insert_with(|| {
+        Box::new(Inspection {
+            suspicion: Suspicion::Unproven,
+            settings: BTreeSet::new(),
+            may_hold: false,
+            may_have_new_code: false,
+            called: BTreeSet::new(),
         })
-    }
+    })
+}
 
-    pub(crate) fn suspect(&mut self, suspicion: Suspicion, settings: &BTreeSet<String>) {
-        self.backend.has_run_opaque_code |= suspicion == Suspicion::Opaque;
-        self.relay.transaction.reinterprets |= suspicion == Suspicion::Opaque;
-        let inspection = self.inspection();
-        inspection.suspicion = inspection.suspicion.max(suspicion);
-        inspection.may_hold |= suspicion != Suspicion::Sets;
-        if inspection.settings.len() > NAMES_MAX {
-            self.backend.pin = Pin::Lasting;
-        } else {
-            inspection.settings.extend(settings.iter().cloned());
-        }
+pub(crate) fn suspect(binding: &mut Binding<'_>, suspicion: Suspicion, settings: &BTreeSet<String>) {
+    binding.backend.has_run_opaque_code |= suspicion == Suspicion::Opaque;
+    binding.relay.transaction.reinterprets |= suspicion == Suspicion::Opaque;
+    let inspection = inspection(binding);
+    inspection.suspicion = inspection.suspicion.max(suspicion);
+    inspection.may_hold |= suspicion != Suspicion::Sets;
+    if inspection.settings.len() > NAMES_MAX {
+        binding.backend.pin = Pin::Lasting;
+    } else {
+        inspection.settings.extend(settings.iter().cloned());
     }
+}
 
-    /// The catalogue has changed in the middle of a turn. A statement may have waited for the lock of that very change.
-    pub fn may_have_run_new_code(&mut self, cache: &Cache) {
-        if !self.relay.is_idle() && self.relay.exchange.phase != Phase::Settling {
-            self.leaves(&cache.of_new_code());
-        }
+/// The catalogue has changed in the middle of a turn. A statement may have waited for the lock of that very change.
+pub fn may_have_run_new_code(binding: &mut Binding<'_>, cache: &Cache) {
+    if !binding.relay.is_idle() && binding.relay.exchange.phase != Phase::Settling {
+        effects::leaves(binding, &cache.of_new_code());
     }
+}
 
-    /// Dynamic SQL may run a statement's literals and parameters.
-    pub(crate) fn skim(&mut self, session_effects: &[SessionEffect], bytes: &[u8]) {
-        if session_effects
+/// Dynamic SQL may run a statement's literals and parameters.
+pub fn skim(binding: &mut Binding<'_>, session_effects: &[SessionEffect], bytes: &[u8]) {
+    if session_effects
+        .iter()
+        .any(|session_effect| matches!(session_effect, SessionEffect::Inspect(Suspicion::Opaque, _)))
+    {
+        suspect(binding, Suspicion::Opaque, &Code::skim(bytes).settings);
+    }
+}
+
+/// From now on the setting is asked for. An earlier value may be lost, and the client is warned if there is none.
+pub(crate) fn reads_setting(binding: &mut Binding<'_>, name: &str, effect: Effect) -> Sent {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.');
+    let unnamed = &binding.relay.unnamed;
+    let fits = unnamed.read.len() < READ_MAX && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_plain);
+    if !fits || unnamed.read.contains(name) {
+        return Ok(());
+    }
+    let is_in_doubt = unnamed.may_be_lost && !binding.is_bound() && binding.relay.settings.get(name).is_none();
+    let goes_alone = is_in_doubt && binding.relay.exchange.must_come_first(effect);
+    if goes_alone {
+        binding.drain()?;
+    }
+    binding.relay.unnamed.read.insert(name.to_owned());
+    let warn = format!(
+        "DO $$ BEGIN IF coalesce(pg_catalog.current_setting('{name}', true), '') OPERATOR(pg_catalog.=) '' THEN \
+         RAISE WARNING 'if dynamic SQL has set {name} in an earlier transaction, that value is lost' \
+         USING HINT = 'Connect with options=''-c synapse.pool=session'', or name the setting in a function.'; END IF; END $$"
+    );
+    if goes_alone {
+        binding.backend.internal_query(InternalQuery::Warn, &warn);
+        return Err(Stalled);
+    }
+    if is_in_doubt && binding.relay.exchange.block != Status::Failed {
+        binding.run(&warn);
+    }
+    Ok(())
+}
+
+/// The transaction is over. A pinned session is inspected only when it may have become free.
+pub(crate) fn begin(binding: &mut Binding<'_>) {
+    let Binding { relay, backend } = binding;
+    let stays = backend.pin == Pin::Lasting || backend.pin == Pin::Held && !relay.transaction.pin_in_doubt;
+    let Some(inspection) = backend.inspection.as_mut().filter(|_| !stays) else {
+        return settle::read_back(binding);
+    };
+    if std::mem::take(&mut inspection.may_have_new_code) {
+        let sql = format!(
+            "{WITHOUT_WAITING}SELECT {}, {} FROM {NEW_FUNCTIONS}",
+            hex("proname"),
+            hex(SOURCE)
+        );
+        return backend.internal_query(InternalQuery::NewCode, &sql);
+    }
+    let known = backend.settings.iter().map(|(name, _)| name);
+    relay.unnamed.may_be_lost |= inspection.suspicion == Suspicion::Opaque;
+    let named = inspection.settings.iter().chain(relay.transaction.changes.keys());
+    let named = named.chain(&relay.unnamed.read);
+    let sql = settings_query(&named.map(String::as_str).chain(known).chain(["role"]).collect());
+    let may_hold = inspection.may_hold;
+    backend.internal_query(InternalQuery::Inspect, &sql);
+    settle::ask_for_state(binding, may_hold);
+}
+
+/// What cannot be read stays where it is. But a role without the right to read the catalogue is not pinned on a mere doubt:
+/// all of its clients would be, at each migration.
+pub(crate) fn not_read(binding: &mut Binding<'_>, internal_query: InternalQuery, error: Response<'_>) {
+    let is_mere_doubt = internal_query == InternalQuery::NewCode || !has_changed_state(binding);
+    if error.field(Field::Code) != b"42501" || !is_mere_doubt {
+        binding.backend.pin = Pin::Lasting;
+    }
+}
+
+/// Whether a statement or a source of this transaction shows a change of the session's state.
+#[must_use]
+pub fn has_changed_state(binding: &Binding<'_>) -> bool {
+    let (transaction, inspection) = (&binding.relay.transaction, binding.backend.inspection.as_ref());
+    inspection.is_some_and(|inspection| inspection.suspicion > Suspicion::Unproven)
+        || !transaction.changes.is_empty()
+        || !binding.relay.exchange.session_effects.is_empty()
+        || transaction.pin_in_doubt
+}
+
+/// Adds the custom settings that code may have changed. Returns whether it may have changed others too.
+pub fn set_by_code(binding: &Binding<'_>, names: &mut BTreeSet<String>) -> bool {
+    let inspection = binding.backend.inspection.as_ref();
+    let inspection = inspection.filter(|inspection| inspection.suspicion > Suspicion::Unproven);
+    names.extend(
+        inspection
             .iter()
-            .any(|session_effect| matches!(session_effect, SessionEffect::Inspect(Suspicion::Opaque, _)))
-        {
-            self.suspect(Suspicion::Opaque, &Code::skim(bytes).settings);
-        }
-    }
+            .flat_map(|inspection| inspection.settings.iter().chain(&binding.relay.unnamed.read))
+            .cloned(),
+    );
+    inspection.is_some()
+}
 
-    /// From now on the setting is asked for. An earlier value may be lost, and the client is warned if there is none.
-    pub(crate) fn reads_setting(&mut self, name: &str, effect: Effect) -> Sent {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'.');
-        let unnamed = &self.relay.unnamed;
-        let fits = unnamed.read.len() < READ_MAX && name.len() <= NAME_BYTES_MAX && name.bytes().all(is_plain);
-        if !fits || unnamed.read.contains(name) {
-            return Ok(());
-        }
-        let is_in_doubt = unnamed.may_be_lost && !self.is_bound() && self.relay.settings.get(name).is_none();
-        let goes_alone = is_in_doubt && self.must_come_first(effect);
-        if goes_alone {
-            self.drain()?;
-        }
-        self.relay.unnamed.read.insert(name.to_owned());
-        let warn = format!(
-            "DO $$ BEGIN IF coalesce(pg_catalog.current_setting('{name}', true), '') OPERATOR(pg_catalog.=) '' THEN \
-             RAISE WARNING 'if dynamic SQL has set {name} in an earlier transaction, that value is lost' \
-             USING HINT = 'Connect with options=''-c synapse.pool=session'', or name the setting in a function.'; END IF; END $$"
-        );
-        if goes_alone {
-            self.backend.internal_query(InternalQuery::Warn, &warn);
-            return Err(Stalled);
-        }
-        if is_in_doubt && self.relay.exchange.block != Status::Failed {
-            self.insert(&warn, Answer::Hidden);
-        }
-        Ok(())
+pub(crate) fn take_new_source(binding: &mut Binding<'_>, row: Response<'_>) {
+    let [name, source] = decoded(row);
+    let code = Code::scan(&String::from_utf8_lossy(&source));
+    suspect(binding, Suspicion::Unproven, &code.settings);
+    // A trigger may have called it.
+    binding.relay.unnamed.may_be_lost |= code.pins();
+    if code.pins() && inspection(binding).called.contains(&*String::from_utf8_lossy(&name)) {
+        binding.backend.pin = Pin::Lasting;
     }
+}
 
-    /// The transaction is over. A pinned session is inspected only when it may have become free.
-    pub(crate) fn inspect(&mut self) {
-        let Binding { relay, backend } = self;
-        let stays = backend.pin == Pin::Lasting || backend.pin == Pin::Held && !relay.transaction.pin_in_doubt;
-        let Some(inspection) = backend.inspection.as_mut().filter(|_| !stays) else {
-            return self.read_back();
-        };
-        if std::mem::take(&mut inspection.may_have_new_code) {
-            let sql = format!(
-                "{WITHOUT_WAITING}SELECT {}, {} FROM {NEW_FUNCTIONS}",
-                hex("proname"),
-                hex(SOURCE)
-            );
-            return backend.internal_query(InternalQuery::NewCode, &sql);
+pub(crate) fn take_setting(binding: &mut Binding<'_>, row: Response<'_>) {
+    let Binding { relay, backend } = binding;
+    let [name, value] = decoded(row);
+    let (name, kind) = (&*String::from_utf8_lossy(&name), row.values().nth(2).flatten());
+    let (before, change) = (backend.settings.get(name), relay.transaction.changes.get_mut(name));
+    match (kind, change) {
+        _ if NOT_KEPT.contains(&name) => {}
+        (Some("set" | "privileged"), Some(change)) => *change = Change::Set,
+        _ if before == Some(&value) => {}
+        // A `SECURITY DEFINER` function may have set it. The client could not set it on another connection.
+        (Some("privileged"), None) if backend.reported.get("is_superuser") != Some(b"on") && before.is_none() => {
+            backend.pin = Pin::Lasting;
         }
-        let known = backend.settings.iter().map(|(name, _)| name);
-        relay.unnamed.may_be_lost |= inspection.suspicion == Suspicion::Opaque;
-        let named = inspection.settings.iter().chain(relay.transaction.changes.keys());
-        let named = named.chain(&relay.unnamed.read);
-        let sql = settings_query(&named.map(String::as_str).chain(known).chain(["role"]).collect());
-        let may_hold = inspection.may_hold;
-        backend.internal_query(InternalQuery::Inspect, &sql);
-        self.ask_for_state(may_hold);
-    }
-
-    /// What cannot be read stays where it is. But a role without the right to read the catalogue is not pinned on a mere doubt:
-    /// all of its clients would be, at each migration.
-    pub(crate) fn not_read(&mut self, internal_query: InternalQuery, error: Response<'_>) {
-        let is_mere_doubt = internal_query == InternalQuery::NewCode || !self.has_changed_state();
-        if error.field(Field::Code) != b"42501" || !is_mere_doubt {
-            self.backend.pin = Pin::Lasting;
-        }
-    }
-
-    /// Whether a statement or a source of this transaction shows a change of the session's state.
-    pub(crate) fn has_changed_state(&self) -> bool {
-        let (transaction, inspection) = (&self.relay.transaction, self.backend.inspection.as_ref());
-        inspection.is_some_and(|it| it.suspicion > Suspicion::Unproven)
-            || !transaction.changes.is_empty()
-            || !self.relay.exchange.session_effects.is_empty()
-            || transaction.pin_in_doubt
-    }
-
-    /// Adds the custom settings that code may have changed. Returns whether it may have changed others too.
-    pub(crate) fn set_by_code(&self, names: &mut BTreeSet<String>) -> bool {
-        let inspection = self.backend.inspection.as_ref();
-        let inspection = inspection.filter(|it| it.suspicion > Suspicion::Unproven);
-        names.extend(
-            inspection
-                .iter()
-                .flat_map(|it| it.settings.iter().chain(&self.relay.unnamed.read))
-                .cloned(),
-        );
-        inspection.is_some()
-    }
-
-    pub(crate) fn take_new_source(&mut self, row: Response<'_>) {
-        let [name, source] = decoded(row);
-        let code = Code::scan(&String::from_utf8_lossy(&source));
-        self.suspect(Suspicion::Unproven, &code.settings);
-        // A trigger may have called it.
-        self.relay.unnamed.may_be_lost |= code.pins();
-        if code.pins() && self.inspection().called.contains(&*String::from_utf8_lossy(&name)) {
-            self.backend.pin = Pin::Lasting;
-        }
-    }
-
-    pub(crate) fn take_setting(&mut self, row: Response<'_>) {
-        let Binding { relay, backend } = self;
-        let [name, value] = decoded(row);
-        let (name, kind) = (&*String::from_utf8_lossy(&name), row.values().nth(2).flatten());
-        let (before, change) = (backend.settings.get(name), relay.transaction.changes.get_mut(name));
-        match (kind, change) {
-            _ if NOT_KEPT.contains(&name) => {}
-            (Some("set" | "privileged"), Some(change)) => *change = Change::Set,
-            _ if before == Some(&value) => {}
-            // A `SECURITY DEFINER` function may have set it. The client could not set it on another connection.
-            (Some("privileged"), None) if backend.reported.get("is_superuser") != Some(b"on") && before.is_none() => {
-                backend.pin = Pin::Lasting;
-            }
-            (Some("set" | "privileged"), None) => backend.settings.set(name, &value),
-            // It was emptied or reset. Going back to the value of the startup message could bring a tenant back.
-            (Some("custom"), _) if before.is_some() && name != "role" => backend.settings.set(name, &value),
-            _ => drop(backend.settings.take(name)),
-        }
+        (Some("set" | "privileged"), None) => backend.settings.set(name, &value),
+        // It was emptied or reset. Going back to the value of the startup message could bring a tenant back.
+        (Some("custom"), _) if before.is_some() && name != "role" => backend.settings.set(name, &value),
+        _ => drop(backend.settings.take(name)),
     }
 }
 

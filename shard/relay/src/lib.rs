@@ -20,10 +20,8 @@
 //! - **Id first.** A commit that the grammar sees is sent only after the transaction's id has come back.
 //! - **Same answers.** A repeated transaction commits only if it has given every answer that the client has seen.
 //! - **No message without end.** A message can ask for something and then wait for it only a limited number of times.
-//! - **Our locks come first.** A statement that changes all cells waits for its turn before a server parses it, and locks its tables.
-//! - **The cell checks the route.** With several cells, `synapse.enter` precedes a transaction's first use of a shard.
 //!
-//! *What it is not.* It chooses cells and no server, does not commit in several of them, and does not find out what became of a commit.
+//! *What it is not.* It knows no cell and chooses no server: a [`Driver`] does. It does not find out what became of a commit.
 //!
 //! *Where to start.* [`Binding::advance`], then [`Binding::hear`], then [`Binding::lose`].
 #![expect(
@@ -31,53 +29,51 @@
     reason = "most kinds of messages are passed on unread"
 )]
 
-mod across;
 mod answers;
-mod aside;
 mod backend;
+mod binding;
 mod bound;
-mod broadcast;
-mod checks;
-mod commit;
+pub mod commit;
 mod defaults;
-mod first_cell;
-mod handover;
-mod inspect;
-mod keys;
+mod driver;
+pub mod effects;
+pub mod handover;
+mod idle;
+pub mod inspect;
+pub mod internal;
 mod loss;
-mod marks;
 mod memory;
-mod misrouted;
 mod names;
-mod one_node;
+pub mod one_node;
 mod output;
+mod own;
 mod relay;
 mod requests;
-mod routing;
-mod settings;
+pub mod sequences;
+pub mod settings;
 mod settle;
-mod span;
-mod split;
+mod spliced;
 mod state;
-mod statements;
-mod tenants;
+pub mod statements;
 mod types;
-mod unroutable;
 mod vouch;
-mod waiting;
 pub mod wire;
 
-pub use across::{Across, Outcome, PLAN_FOR_ROWS, Rest};
-pub use aside::{Aside, Keep, Room, Row};
 pub use backend::{Backend, FindPrepared};
-pub use bound::{Bound, Results};
-pub use broadcast::{EachCell, LOCK_BROADCASTS, locks_when_parsed};
+pub use binding::{Binding, Sent, Stalled};
+pub use bound::{Arguments, Bound, Results};
 pub use commit::CommitId;
-pub use loss::{Loss, rolled_back};
-pub use relay::{Binding, Need, Pooling, Relay, Step};
+pub use driver::{Direct, Driver};
+pub use internal::{InternalExchange, Keep, Row};
+pub use loss::{DIVERGED, Loss, rolled_back};
+pub use memory::Room;
+pub use names::{Description, Named, Names, Shape};
+pub use own::{Columns, End};
+pub use relay::{Need, Pooling, Relay, Step};
+pub use requests::{Ensured, NO_ARGUMENTS, Tag};
 pub use settings::Settings;
-pub use span::{End, Isolation, Task};
-pub use unroutable::too_late_for_cell;
+pub use spliced::Guard;
+pub use state::{Ended, Exchange, Flow, Phase, Status, Transaction};
 pub use vouch::Vouch;
 pub use wire::Problem;
 

@@ -2,17 +2,16 @@
 
 use synapse_shard_classify::{Cache, Effect, LongText};
 
-use crate::commit::Commit;
+use crate::commit::{Commit, CommitId};
 use crate::names::Names;
-use crate::relay::verdict;
-use crate::routing::Routing;
-use crate::state::{Exchange, Phase, QuorumWait, Status, Transaction};
-use crate::unroutable::too_late_for_cell;
+use crate::state::{Ended, Exchange, Phase, QuorumWait, Status, Transaction};
 use crate::wire::{FromClient, FromServer, Request, STATEMENT, text};
-use crate::{Binding, CommitId, Pooling, Problem, Relay, Step, Task};
+use crate::{Binding, Pooling, Problem, Relay, Step, inspect};
 
 /// A statement may be what brings its server down.
 pub(crate) const REPEATS_MAX: u8 = 2;
+/// The detail of the error of a transaction that has broken the law **same answers**.
+pub const DIVERGED: &str = "It was repeated, and gave other results than the client has seen.";
 
 /// What is known after a connection is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +45,7 @@ pub(crate) struct Interrupted {
 
 impl Relay {
     /// Whether a commit was sent, or may be among the messages that wait. `is_alone`: a write commits with its exchange.
-    fn may_commit(&mut self, is_alone: bool, cache: &mut Cache) -> bool {
+    pub fn may_commit(&mut self, is_alone: bool, cache: &mut Cache) -> bool {
         let (rest, mut has_bound) = (&self.input[self.cursor..], false);
         let later = rest.len() - Request::first(rest).map_or(0, Request::size);
         // No long text is parsed here.
@@ -58,13 +57,16 @@ impl Relay {
             has_bound |= message.tag == FromClient::Bind;
             match (message.tag, text(message.body).0) {
                 (FromClient::Execute, []) if has_bound => None,
-                (FromClient::Execute, portal) => self.transaction.portal(portal).map(|it| it.effect),
+                (FromClient::Execute, portal) => self.transaction.portal(portal).map(|verdict| verdict.effect),
                 (FromClient::FunctionCall, _) => Some(Effect::Utility),
-                _ => verdict(message, &mut self.names, cache, self.lexing).map(|it| it.effect),
+                _ => self
+                    .names
+                    .verdict(message, cache, self.lexing)
+                    .map(|verdict| verdict.effect),
             }
         });
         let harmless = if is_alone { Effect::Local } else { Effect::Utility };
-        effects.any(|it| it > harmless)
+        effects.any(|effect| effect > harmless)
     }
 }
 
@@ -72,10 +74,9 @@ impl Binding<'_> {
     /// Whether the session cannot go on with another connection. Session pooling promises to keep what nobody can see, too.
     #[must_use]
     pub fn is_bound(&self) -> bool {
-        let routing = self.relay.transaction.routing.as_ref();
         self.backend.is_pinned()
             || self.relay.pooling == Pooling::Session && self.backend.has_run_opaque_code
-            || routing.is_some_and(|it| it.span.is_home_bound)
+            || self.relay.transaction.is_bound_elsewhere
     }
 
     /// Whether the server works on a statement of the client.
@@ -90,11 +91,6 @@ impl Binding<'_> {
     pub fn needs_its_client(&mut self, cache: &mut Cache) -> bool {
         let is_alone = self.relay.exchange.block == Status::Idle;
         self.is_running() && !(is_alone && self.relay.transaction.wrote) && !self.relay.may_commit(is_alone, cache)
-    }
-
-    /// The same for a task. What runs in several cells commits only for a client that is there, or has sent `COMMIT`.
-    pub fn task_needs_its_client(&mut self, task: Task, cache: &mut Cache) -> bool {
-        !matches!(task, Task::Commit | Task::EachCell) && !self.relay.may_commit(false, cache)
     }
 
     /// Whether a commit is on its way that a failover may still void.
@@ -122,7 +118,7 @@ impl Binding<'_> {
     #[must_use]
     pub fn lose(&self) -> Loss {
         let relay = &*self.relay;
-        let leaves_state = self.has_changed_state();
+        let leaves_state = inspect::has_changed_state(self);
         match relay.transaction.commit {
             _ if self.backend.passing > 0 => Loss::Torn,
             _ if self.is_bound() => Loss::State,
@@ -158,31 +154,6 @@ impl Relay {
         self.exchange.quorum = self.exchange.quorum.max(QuorumWait::Cancelled);
     }
 
-    /// If the next message is only `BEGIN`, the client gets its command tag.
-    pub(crate) fn complete_lone_begin(&mut self, cache: &mut Cache) -> bool {
-        let first = Request::first(&self.input[self.cursor..]);
-        let Some(
-            query @ Request {
-                tag: FromClient::Query, ..
-            },
-        ) = first
-        else {
-            return false;
-        };
-        let sql = text(query.body).0.trim_ascii();
-        let is_lone = !sql.strip_suffix(b";").unwrap_or(sql).contains(&b';');
-        let is_begin = is_lone && cache.verdict(sql, self.lexing).effect == Effect::Begin;
-        if is_begin {
-            let is_start = sql.get(..5).is_some_and(|word| word.eq_ignore_ascii_case(b"start"));
-            self.output.push(
-                FromServer::CommandComplete,
-                if is_start { b"START TRANSACTION\0" } else { b"BEGIN\0" },
-            );
-            self.cursor += query.size();
-        }
-        is_begin
-    }
-
     /// The transaction under way must not be sent again.
     pub fn forbid_repeat(&mut self) {
         self.transaction.repeats = REPEATS_MAX;
@@ -199,31 +170,21 @@ impl Relay {
         }
         self.output.rewind();
         self.names.undo(0);
-        self.path.settle();
+        self.ended = self.ended.max(Ended::Attempt);
         let Transaction { from, repeats, .. } = self.transaction;
         (self.cursor, self.status, self.exchange) = (0, from, Exchange::default());
         self.transaction = Transaction {
             from,
             repeats: repeats + 1,
             reads_on_writer: self.transaction.reads_on_writer,
-            routing: self.transaction.routing.take().map(Routing::for_repeat),
             ..Transaction::default()
         };
     }
 
-    pub(crate) fn diverge(&mut self) {
-        let why = "It was repeated, and gave other results than the client has seen.";
-        if self
-            .transaction
-            .routing
-            .as_ref()
-            .is_some_and(|it| it.has_met_cell_late())
-        {
-            self.expect_reads();
-            return self.fail(too_late_for_cell(why));
-        }
-        let lasting = self.transaction.routing.as_ref().and_then(|it| it.divergence());
-        self.fail(lasting.unwrap_or_else(|| rolled_back(why)));
+    /// Begins a repeat for which no failure is to blame.
+    pub fn begin_again(&mut self) {
+        self.rewind();
+        self.transaction.repeats -= 1;
     }
 
     /// The commit that was in doubt has happened. The client gets the answers that were lost.
@@ -231,7 +192,7 @@ impl Relay {
         if let Some(warning) = warning {
             self.output.push(FromServer::Notice, &warning.body("WARNING"));
         }
-        let exchange = std::mem::take(&mut self.exchange);
+        let exchange = self.end_exchange();
         if let Some(tag) = exchange.owed {
             self.output.push(FromServer::CommandComplete, &tag);
         }
@@ -271,10 +232,8 @@ impl Relay {
     fn skip(&mut self, problem: &Problem) {
         self.output.push(FromServer::Error, &problem.body("ERROR"));
         self.output.finish();
-        self.exchange = Exchange {
-            phase: Phase::Skipping,
-            ..Exchange::default()
-        };
+        self.end_exchange();
+        self.exchange.phase = Phase::Skipping;
     }
 
     /// Drops the next message of an exchange that fails.
@@ -285,7 +244,9 @@ impl Relay {
         let (tag, size, effect) = (
             message.tag,
             message.size(),
-            verdict(message, &mut self.names, cache, self.lexing).map(|it| it.effect),
+            self.names
+                .verdict(message, cache, self.lexing)
+                .map(|verdict| verdict.effect),
         );
         match self.failure.take() {
             // The client wants what has happened.

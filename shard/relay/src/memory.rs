@@ -1,8 +1,8 @@
 //! What a session takes of the memory that all clients share.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use synapse_shard_buffers::Exhausted;
+use synapse_shard_buffers::{Exhausted, Share};
 use synapse_shard_classify::Statement;
 
 use crate::{Problem, Relay};
@@ -34,6 +34,13 @@ impl Relay {
         self.memory.shrink_to(messages);
     }
 
+    /// A room for at most so many bytes of rows.
+    #[must_use]
+    pub fn room(&self, limit: usize) -> Arc<Room> {
+        let taken = Mutex::new((self.memory.another(), 0));
+        Arc::new(Room { taken, limit })
+    }
+
     /// A statement counts once, however many clients have prepared it.
     pub(crate) fn reserve_for(&self, statement: &Statement) -> Result<(), Exhausted> {
         if statement.memory.get().is_none() {
@@ -42,6 +49,43 @@ impl Relay {
             statement.memory.get_or_init(|| Arc::new(share));
         }
         Ok(())
+    }
+}
+
+/// The memory for the rows of one statement. It is a share of what all clients have.
+#[derive(Debug)]
+pub struct Room {
+    /// With how many bytes of rows it has.
+    taken: Mutex<(Share, usize)>,
+    limit: usize,
+}
+
+impl Room {
+    /// On its way from one server to another a value is in so many buffers at once.
+    const COPIES: usize = 3;
+    /// The SQLSTATE of rows beyond its limit.
+    pub const FULL: &str = "54000";
+
+    /// Its rows have gone.
+    pub fn clear(&self) {
+        let (share, taken) = &mut *self.lock();
+        *taken = 0;
+        share.shrink_to(0);
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, (Share, usize)> {
+        self.taken.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    pub(crate) fn take(&self, bytes: usize) -> Result<(), Problem> {
+        let (share, taken) = &mut *self.lock();
+        *taken += bytes;
+        if *taken > self.limit {
+            let what = format!("the statement would gather more than {} kB of rows", self.limit / 1024);
+            let hint = "Filter these rows, join on shard keys, or raise [endpoint] gather-limit. EXPLAIN says why they travel.";
+            return Err(Problem::new(Room::FULL, what).hint(hint));
+        }
+        share.grow_to(Room::COPIES * *taken).map_err(out_of_memory)
     }
 }
 

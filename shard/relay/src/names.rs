@@ -3,11 +3,10 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use synapse_shard_classify::Statement;
-
+use synapse_shard_classify::{Cache, Lexing, Statement, Verdict};
 use synapse_shard_oids::FIRST_USER_OID;
 
-use crate::wire::{USER_TYPE, numbers, text};
+use crate::wire::{FromClient, Request, USER_TYPE, numbers, text};
 
 /// The server ignores the rest of a name (`NAMEDATALEN`).
 const NAME_BYTES_MAX: usize = 63;
@@ -16,20 +15,23 @@ const NAME_BYTES_MAX: usize = 63;
 const UNKNOWN: u32 = 705;
 
 /// Empty until the server has described the statement.
-pub(crate) type Shape = Arc<OnceLock<Description>>;
+pub type Shape = Arc<OnceLock<Description>>;
 
 /// The types of a statement's parameters and columns.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Description {
+pub struct Description {
     pub(crate) digest: u64,
-    /// By the numbers that the client knows.
-    pub(crate) parameters: Box<[u32]>,
+    /// The types of the parameters, by the numbers that the client knows.
+    pub parameters: Box<[u32]>,
 }
 
+/// A statement that a client has prepared.
 #[derive(Clone, Debug)]
-pub(crate) struct Named {
-    pub(crate) statement: Arc<Statement>,
-    pub(crate) shape: Shape,
+pub struct Named {
+    /// Its text and its verdict.
+    pub statement: Arc<Statement>,
+    /// Its description.
+    pub shape: Shape,
     /// Whether the client has asked for the description. It then decodes rows by what it was told.
     pub(crate) described: bool,
     /// Unless it is 0, no other `Parse` has this number, and so none shares the statement.
@@ -37,8 +39,9 @@ pub(crate) struct Named {
 }
 
 impl Named {
-    /// One that no server has seen.
-    pub(crate) fn new(statement: Arc<Statement>) -> Self {
+    /// A statement that no server has seen.
+    #[must_use]
+    pub fn new(statement: Arc<Statement>) -> Self {
         Named {
             statement,
             shape: Arc::default(),
@@ -68,9 +71,9 @@ impl Named {
     }
 }
 
-/// Changes are made when the message is sent, and undone if the server skips it.
+/// A client's prepared statements. Changes are made when the message is sent, and undone if the server skips it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Names {
+pub struct Names {
     unnamed: Option<Named>,
     named: HashMap<Box<[u8]>, Named>,
     undo: Vec<(Box<[u8]>, Option<Named>)>,
@@ -83,7 +86,34 @@ fn key(name: &[u8]) -> &[u8] {
 }
 
 impl Names {
-    pub(crate) fn get(&mut self, name: &[u8]) -> Option<&mut Named> {
+    /// The verdict on the statement that a message names.
+    pub fn verdict(&mut self, message: Request<'_>, cache: &mut Cache, lexing: Lexing) -> Option<Arc<Verdict>> {
+        let (first, rest) = text(message.body);
+        match message.tag {
+            FromClient::Query => Some(cache.verdict(first, lexing)),
+            FromClient::Parse => Some(Arc::clone(&cache.statement(rest, lexing).verdict)),
+            FromClient::Bind => Some(Arc::clone(&self.get(text(rest).0)?.statement.verdict)),
+            _ => None,
+        }
+    }
+
+    /// A `Query` ends the unnamed statement.
+    pub fn drop_unnamed(&mut self) {
+        self.set(b"", None);
+    }
+
+    /// The statement with this name.
+    #[must_use]
+    pub fn peek(&self, name: &[u8]) -> Option<&Named> {
+        if name.is_empty() {
+            self.unnamed.as_ref()
+        } else {
+            self.named.get(key(name))
+        }
+    }
+
+    /// The statement with this name, to change it.
+    pub fn get(&mut self, name: &[u8]) -> Option<&mut Named> {
         if name.is_empty() {
             self.unnamed.as_mut()
         } else {
@@ -96,7 +126,9 @@ impl Names {
     }
 
     pub(crate) fn unnamed_bytes(&self) -> usize {
-        self.unnamed.as_ref().map_or(0, |it| it.statement.definition.len())
+        self.unnamed
+            .as_ref()
+            .map_or(0, |named| named.statement.definition.len())
     }
 
     pub(crate) fn set(&mut self, name: &[u8], named: Option<Named>) {

@@ -1,26 +1,21 @@
 //! The state of a client's session.
 
-use std::sync::Arc;
-
 use synapse_shard_buffers::{Share, append, remove};
-use synapse_shard_classify::{Cache, Effect, Lexing, LongText, Verdict};
-use synapse_shard_map::{Map, Needs, Shard};
-use synapse_shard_oids::may_differ;
+use synapse_shard_classify::{Cache, Lexing, LongText};
 
-use crate::backend::{Backend, Taint};
+use crate::backend::Taint;
 use crate::defaults::Defaults;
-use crate::handover::LastValues;
 use crate::inspect::UnnamedSettings;
 use crate::loss::Interrupted;
 use crate::memory::out_of_memory;
-use crate::names::{Named, Names};
+use crate::names::Names;
 use crate::output::{HELD_BYTES_MAX, Output};
+use crate::sequences::LastValues;
 use crate::settings::Setters;
-use crate::state::{Exchange, Flow, Phase, Status, Transaction};
-use crate::tenants::Path;
+use crate::state::{Ended, Exchange, Flow, Phase, Status, Transaction};
 use crate::types::Numbers;
-use crate::wire::{FromClient, FromServer, HEADER, Request, header, numbers, text};
-use crate::{Problem, Settings, Task};
+use crate::wire::{FromClient, FromServer, HEADER, Request, header, text};
+use crate::{Backend, Problem, Settings};
 
 /// The longest message of a client. It is held in memory as a whole.
 const MESSAGE_BYTES_MAX: usize = 256 << 20;
@@ -41,7 +36,7 @@ pub enum Pooling {
 #[derive(Debug, Default)]
 pub struct Relay {
     pub(crate) id: u64,
-    /// That of the client, for the audit log.
+    /// The client's address, for the audit log.
     pub address: Option<std::net::SocketAddr>,
     pub(crate) pooling: Pooling,
     /// The client's messages from the start of its transaction, unless the record was given up.
@@ -49,22 +44,25 @@ pub struct Relay {
     /// The messages before this have gone to the server.
     pub(crate) cursor: usize,
     pub(crate) output: Output,
-    pub(crate) names: Names,
+    /// The statements that the client has prepared.
+    pub names: Names,
     pub(crate) numbers: Numbers,
     /// What the client asked for when it connected.
     pub(crate) startup: Settings,
-    /// That, and what it has set since.
+    /// The startup settings, and what the client has set since.
     pub(crate) settings: Settings,
     pub(crate) defaults: Defaults,
-    pub(crate) is_warned_of_reset: bool,
     pub(crate) unnamed: UnnamedSettings,
     pub(crate) setters: Setters,
     /// The `ParameterStatus` that it has been told.
     pub(crate) told: Settings,
-    pub(crate) lexing: Lexing,
+    /// How its server reads texts.
+    pub lexing: Lexing,
     pub(crate) status: Status,
-    pub(crate) transaction: Transaction,
-    pub(crate) exchange: Exchange,
+    /// Where its transaction stands.
+    pub transaction: Transaction,
+    /// Where its exchange stands.
+    pub exchange: Exchange,
     /// Where the client stands, while a repeat has not got that far.
     pub(crate) interrupted: Option<Box<Interrupted>>,
     /// The answer to the next exchange.
@@ -79,16 +77,11 @@ pub struct Relay {
     pub(crate) has_defined_code: bool,
     pub(crate) memory: Share,
     pub(crate) lasting_memory: Share,
-    /// `None` unless it routes its transactions to several cells.
-    pub(crate) map: Option<Arc<Map>>,
-    /// What the last transaction has needed that may have drawn from a sequence.
-    pub(crate) drawn_with: Option<Box<Needs>>,
-    /// That of the last transaction, until the endpoint has counted it.
-    pub(crate) used_shard: Option<Shard>,
-    pub(crate) routed: u64,
-    /// So many further transaction blocks take their snapshots in all cells with their first query.
-    pub(crate) reads_expected: u16,
-    pub(crate) path: Path,
+    /// Whether its transactions go to several servers at a time, whose numbers for types differ.
+    pub changes_servers: bool,
+    /// Further calls for the query that precedes each commit, each with a comma before it.
+    pub with_commit: &'static str,
+    pub(crate) ended: Ended,
 }
 
 /// What a session without a server connection needs.
@@ -111,7 +104,7 @@ pub enum Step {
     Idle,
     /// The session is over when its output is sent.
     End,
-    /// The connection is of no more use, perhaps with the server's last words. [`Binding::lose`] says what follows.
+    /// The connection is of no more use, perhaps with the server's last words. [`Binding::lose`](crate::Binding::lose) says what follows.
     Lost(Option<Box<Problem>>),
     /// The connection has to be closed. The client has its error, and goes on.
     Abandoned,
@@ -121,19 +114,10 @@ pub enum Step {
     Parse,
     /// The turn goes on when the cache has a catalogue that is not outdated.
     Catalog,
-    /// The transaction goes on in [`Relay::cell`]. The connection may go back unless it is pinned.
+    /// The transaction is repeated on another server. The connection may go back unless it is pinned.
     Elsewhere,
-    /// The turn goes on when the endpoint has done this with the transaction's connections.
-    Span(Task),
-}
-
-/// A session while it has a server connection.
-#[derive(Debug)]
-pub struct Binding<'a> {
-    /// The client's side.
-    pub relay: &'a mut Relay,
-    /// The server's side.
-    pub backend: &'a mut Backend,
+    /// The turn goes on when the [`Driver`](crate::Driver) has done the work for which it has stopped the relay.
+    Paused,
 }
 
 impl Relay {
@@ -213,6 +197,64 @@ impl Relay {
         std::mem::take(&mut self.exchanges)
     }
 
+    /// What has ended since the last call. A [`Driver`](crate::Driver) drops its own state for that.
+    pub fn take_ended(&mut self) -> Ended {
+        std::mem::take(&mut self.ended)
+    }
+
+    /// How many of the session's statements may have drawn from a sequence.
+    #[must_use]
+    pub fn draws(&self) -> u64 {
+        self.draws
+    }
+
+    /// The messages of this transaction that have gone to the server, and those that have not.
+    #[must_use]
+    pub fn messages(&self) -> (&[u8], &[u8]) {
+        self.input.split_at(self.cursor)
+    }
+
+    /// What the client has asked for when it connected, and has set since.
+    #[must_use]
+    pub fn settings(&self) -> &Settings {
+        &self.settings
+    }
+
+    /// The value of a setting that servers report, as the client knows it.
+    #[must_use]
+    pub fn reported(&self, name: &str) -> Option<&[u8]> {
+        self.told.get(name)
+    }
+
+    /// What the startup message of its server connections needs. It can grow at a [`Step::Unfit`].
+    pub fn own_defaults(&self) -> impl Iterator<Item = (&str, &[u8])> {
+        self.defaults.of_client(&self.startup)
+    }
+
+    /// Whether the client's own texts of this transaction may have done what cannot be prepared. The server knows the rest.
+    #[must_use]
+    pub fn may_notify(&self) -> bool {
+        let is_word = |word: &[u8]| word.eq_ignore_ascii_case(b"notify") || word.eq_ignore_ascii_case(b"listen");
+        self.output.unrecorded.is_some() || self.input.windows(6).any(is_word)
+    }
+
+    /// Gives the client a message.
+    pub fn show(&mut self, tag: FromServer, body: &[u8]) {
+        self.output.push(tag, body);
+    }
+
+    /// Lets the client see the messages of a long answer, once too many are held back.
+    pub fn release_if_long(&mut self) {
+        if self.output.held() >= HELD_BYTES_MAX {
+            self.output.release();
+        }
+    }
+
+    /// Gives the client a warning.
+    pub fn warn(&mut self, problem: &Problem) {
+        self.output.push(FromServer::Notice, &problem.body("WARNING"));
+    }
+
     /// Whether it has changed functions, triggers or the like since the last call.
     pub fn take_defined_code(&mut self) -> bool {
         std::mem::take(&mut self.has_defined_code)
@@ -227,7 +269,8 @@ impl Relay {
 
     /// The next message's text, if parsing it would hold up other clients.
     pub fn long_text(&self, cache: &mut Cache) -> Option<LongText> {
-        let message = Request::first(&self.input[self.cursor..]).filter(|it| it.size() > LongText::BYTES_MIN)?;
+        let message =
+            Request::first(&self.input[self.cursor..]).filter(|message| message.size() > LongText::BYTES_MIN)?;
         match message.tag {
             FromClient::Query => cache.long_text(text(message.body).0, self.lexing),
             FromClient::Parse => cache.long_text(text(text(message.body).1).0, self.lexing),
@@ -242,40 +285,9 @@ impl Relay {
     }
 
     /// A digest of all by which its next statement is read. A setting of the open transaction has no known value.
-    pub(crate) fn meaning(&self) -> u64 {
+    #[must_use]
+    pub fn meaning(&self) -> u64 {
         self.settings.meaning ^ if self.transaction.reinterprets { self.id } else { 0 }
-    }
-
-    /// Does what needs no server.
-    pub fn need(&mut self, cache: &mut Cache) -> Need {
-        if self.exchange.phase == Phase::Settling {
-            return Need::Server;
-        }
-        loop {
-            if !self.check_input() {
-                return Need::End;
-            }
-            let Some(message) = Request::first(&self.input[self.cursor..]) else {
-                self.forget_cancel();
-                return Need::Input;
-            };
-            let (tag, size) = (message.tag, message.size());
-            match tag {
-                FromClient::Terminate => return Need::End,
-                FromClient::Flush | FromClient::CopyData | FromClient::CopyDone | FromClient::CopyFail => {
-                    drop(self.input.drain(self.cursor..self.cursor + size))
-                }
-                _ if size > LongText::BYTES_MIN && self.long_text(cache).is_some() => return Need::Parse,
-                _ if self.failure.is_some() || self.exchange.phase == Phase::Skipping => self.refuse_next(cache),
-                FromClient::Parse if self.prepares_begin(cache) => {}
-                FromClient::Query if self.defers_begin(cache) => {}
-                _ if self.is_cancel_due && self.cancel_waiting(cache) => {}
-                _ => {
-                    self.choose_cell(cache);
-                    return Need::Server;
-                }
-            }
-        }
     }
 
     /// Ends the session if the next message is none that a server would take, or if there is no memory for it.
@@ -298,77 +310,9 @@ impl Relay {
         refusal.map(|problem| self.end(&problem)).is_none()
     }
 
-    /// Answers a lone `Parse` of `BEGIN`. pgbench waits for that in a thread whose other clients may hold the whole pool.
-    fn prepares_begin(&mut self, cache: &mut Cache) -> bool {
-        let next = |at| Request::all(&self.input[self.cursor..]).nth(at);
-        let (
-            Some(parse),
-            Some(
-                sync @ Request {
-                    tag: FromClient::Sync, ..
-                },
-            ),
-        ) = (next(0), next(1))
-        else {
-            return false;
-        };
-        let (name, definition) = text(parse.body);
-        let statement = cache.statement(definition, self.lexing);
-        if statement.verdict.effect != Effect::Begin || !self.is_idle() || self.names.count() > 0 {
-            return false;
-        }
-        self.names.set(name, Some(Named::new(statement)));
-        self.cursor += parse.size() + sync.size();
-        self.output.push(FromServer::ParseComplete, &[]);
-        self.finish(Status::Idle);
-        true
-    }
-
-    /// Whether the next exchange is a whole transaction that any node can answer. If so, its turn should be on a node that reads.
-    pub fn split(&mut self, cache: &mut Cache) -> bool {
-        let (mut parsed, mut executes, mut whole) = (Vec::new(), false, false);
-        for message in Request::all(&self.input[self.cursor..]) {
-            let (first, rest) = text(message.body);
-            let reads = match message.tag {
-                FromClient::Bind if parsed.contains(&text(rest).0) => true,
-                // No description will show the types. The client has those of the node that it has prepared on.
-                FromClient::Bind
-                    if !self
-                        .names
-                        .get(text(rest).0)
-                        .is_some_and(|named| named.has_common_types()) =>
-                {
-                    false
-                }
-                FromClient::Parse if numbers(text(rest).1).any(may_differ) => false,
-                FromClient::Query | FromClient::Parse | FromClient::Bind => {
-                    verdict(message, &mut self.names, cache, self.lexing).is_some_and(|it| it.effect == Effect::Read)
-                }
-                tag => matches!(
-                    tag,
-                    FromClient::Describe | FromClient::Execute | FromClient::Close | FromClient::Sync
-                ),
-            };
-            parsed.extend((message.tag == FromClient::Parse).then_some(first));
-            executes |= matches!(message.tag, FromClient::Query | FromClient::Execute);
-            whole = reads && matches!(message.tag, FromClient::Query | FromClient::Sync);
-            if whole || !reads {
-                break;
-            }
-        }
-        self.transaction.split = whole && executes && self.is_idle() && self.transaction.repeats == 0;
-        self.transaction.split
-    }
-
-    /// Whether the next turn of a reader has to be on the writer's node.
-    #[must_use]
-    pub fn reads_on_writer(&self) -> bool {
-        self.transaction.reads_on_writer
-    }
-
     /// Tells the client the settings that have changed.
     pub(crate) fn tell(&mut self, reported: &Settings) {
-        if *reported == self.told || self.transaction.split || self.output.is_repeating() {
+        if *reported == self.told || self.transaction.is_on_replica || self.output.is_repeating() {
             return;
         }
         for (name, value) in reported.beyond(&self.told) {
@@ -383,8 +327,13 @@ impl Relay {
     /// Ends the exchange. Nothing before will be repeated.
     pub(crate) fn finish(&mut self, status: Status) {
         self.output.push(FromServer::ReadyForQuery, &[status as u8]);
-        self.exchange = Exchange::default();
+        self.end_exchange();
         self.begin_record(status);
+    }
+
+    pub(crate) fn end_exchange(&mut self) -> Exchange {
+        self.ended = self.ended.max(Ended::Exchange);
+        std::mem::take(&mut self.exchange)
     }
 
     pub(crate) fn begin_record(&mut self, status: Status) {
@@ -393,27 +342,10 @@ impl Relay {
         self.names.settle(usize::MAX);
         self.release_memory();
         (self.status, self.interrupted) = (status, None);
-        self.path.settle();
-        self.used_shard = self.transaction.routing.as_ref().and_then(|it| it.last_shard());
+        self.ended = Ended::Transaction;
         self.transaction = Transaction {
             from: status,
             ..Transaction::default()
         };
-    }
-}
-
-/// The verdict on the statement that a message names.
-pub(crate) fn verdict(
-    message: Request<'_>,
-    names: &mut Names,
-    cache: &mut Cache,
-    lexing: Lexing,
-) -> Option<Arc<Verdict>> {
-    let (first, rest) = text(message.body);
-    match message.tag {
-        FromClient::Query => Some(cache.verdict(first, lexing)),
-        FromClient::Parse => Some(Arc::clone(&cache.statement(rest, lexing).verdict)),
-        FromClient::Bind => Some(Arc::clone(&names.get(text(rest).0)?.statement.verdict)),
-        _ => None,
     }
 }

@@ -4,39 +4,50 @@ use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Control, Effect, LongText, SessionEffect, Verdict};
 
-use crate::across::Outcome;
 use crate::backend::{Answer, Expected, Pin};
-use crate::broadcast::Tag;
-use crate::keys::Arguments;
 use crate::output::RECORD_BYTES_MAX;
-use crate::split::Splitting;
+use crate::spliced::{Guard, Spliced};
 use crate::state::{Flow, Phase, QuorumWait, SimpleQuery, Status};
+use crate::statements::ServerName;
 use crate::types::Rows;
 use crate::wire::{FromClient, PORTAL, Request, STATEMENT, parameter, put, text};
-use crate::{Binding, Problem, Step};
+use crate::{
+    Binding, Driver, Problem, Sent, Stalled, Step, commit, defaults, effects, inspect, one_node, sequences, statements,
+    types,
+};
 
 /// No more messages are taken while the server has not taken this many bytes.
 const OUTGOING_BYTES_MAX: usize = 64 << 10;
 /// The rest of a `Bind` without parameters, with results in text.
-pub(crate) const NO_ARGUMENTS: &[u8] = &[0; 6];
+pub const NO_ARGUMENTS: &[u8] = &[0; 6];
 /// The rest of an `Execute` for all rows.
 pub(crate) const ALL_ROWS: &[u8] = &[0; 4];
 
 /// The OIDs of `set_config` and `setseed`.
 const SETTERS: [u32; 2] = [2078, 1599];
 
-/// An `INSERT` takes a few for each of its cells, and no other message needs as many.
+/// A driver takes a few for each server of a statement, and the relay itself needs far fewer.
 const DETOURS_MAX: u16 = 2_000;
 
-/// The message waits for an answer of the server. It is tried again after each, from its start. So a step notes what it has sent
-/// in a way that no later step takes back, and changes nothing else before it has passed its last wait.
-pub(crate) struct Stalled;
+/// A client's statement that the server has, in the shape that the client knows.
+pub struct Ensured<'a> {
+    name: &'a [u8],
+    on_server: ServerName<'a>,
+    verdict: Option<Arc<Verdict>>,
+}
 
-pub(crate) type Sent = Result<(), Stalled>;
+/// When the client gets the command tag of an `Execute`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tag {
+    /// When it comes.
+    Shown,
+    /// It waits in [`Exchange::owed`](crate::Exchange::owed).
+    Owed,
+}
 
 impl Binding<'_> {
     /// Passes on as many of the client's messages as may go now. `None`: it waits for one side or the other.
-    pub fn advance(&mut self, cache: &mut Cache) -> Option<Step> {
+    pub fn advance(&mut self, cache: &mut Cache, driver: &mut dyn Driver) -> Option<Step> {
         while self.relay.step.is_none() && !self.relay.output.diverged && self.takes_messages() {
             if !self.relay.check_input() {
                 return Some(Step::End);
@@ -48,7 +59,7 @@ impl Binding<'_> {
             let rest = &input[self.relay.cursor..];
             let asked = self.backend.expected.len();
             let sent = Request::first(rest)
-                .filter(|message| self.request(*message, &rest[message.size()..], cache).is_ok())
+                .filter(|message| driver.request(self, *message, &rest[message.size()..], cache).is_ok())
                 .map(Request::size);
             self.relay.input = input;
             let Some(size) = sent else {
@@ -59,7 +70,8 @@ impl Binding<'_> {
         }
         let relay = &mut *self.relay;
         if relay.output.diverged {
-            relay.diverge();
+            let problem = driver.divergence(relay);
+            relay.fail(problem);
             return Some(Step::Abandoned);
         }
         if relay.cursor > RECORD_BYTES_MAX && !relay.output.is_repeating() {
@@ -68,12 +80,12 @@ impl Binding<'_> {
             relay.input.shrink_to(2 * RECORD_BYTES_MAX);
             relay.names.settle(relay.exchange.mark);
         }
-        relay.step.take().or_else(|| relay.span()?.take_task())
+        relay.step.take()
     }
 
     /// The law **no message without end**. The server owed so many answers before the attempt that has stalled.
     fn count_detour(&mut self, asked: usize) {
-        let is_detour = self.backend.expected.len() > asked || matches!(self.relay.step, Some(Step::Span(_)));
+        let is_detour = self.backend.expected.len() > asked || self.relay.step == Some(Step::Paused);
         self.relay.exchange.detours += u16::from(is_detour);
         if self.relay.exchange.detours > DETOURS_MAX {
             let what = "terminating connection because the endpoint keeps preparing a statement, and never runs it";
@@ -95,18 +107,16 @@ impl Binding<'_> {
         self.relay.takes_messages() && !internal_query && self.backend.outgoing.len() < OUTGOING_BYTES_MAX
     }
 
-    fn request(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
-        if self.relay.exchange.framing.tag == Tag::Awaited {
-            self.follow_before(message.tag)?;
-        }
+    /// Deals with a message that names no statement or portal, or that the server would skip. Returns true for any other, which is
+    /// then for [`Binding::pass`].
+    pub fn admit(&mut self, message: Request<'_>) -> Result<bool, Stalled> {
         let exchange = &mut self.relay.exchange;
         match (message.tag, exchange.phase) {
             (FromClient::Terminate, _) => self.relay.step = Some(Step::End),
             // The server ignores these during COPY.
             (FromClient::Flush | FromClient::Sync, _) if exchange.flow == Flow::Copying => {}
             (tag, _) if exchange.flow == Flow::Copying => {
-                self.mirror(message)?;
-                self.relay.exchange.flow = if tag == FromClient::CopyData {
+                exchange.flow = if tag == FromClient::CopyData {
                     Flow::Copying
                 } else {
                     Flow::Eager
@@ -130,24 +140,24 @@ impl Binding<'_> {
             (_, Phase::None) => {
                 (exchange.phase, exchange.block, exchange.mark) =
                     (Phase::Open, self.relay.status, self.relay.names.mark());
-                self.evict();
-                return self.within_exchange(message, following, cache);
+                statements::evict(self);
+                return self.within_exchange(message);
             }
             (_, Phase::Open | Phase::Closed | Phase::Settling) => {
-                return self.within_exchange(message, following, cache);
+                return self.within_exchange(message);
             }
         }
-        Ok(())
+        Ok(false)
     }
 
-    fn within_exchange(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
+    fn within_exchange(&mut self, message: Request<'_>) -> Result<bool, Stalled> {
         if message.tag == FromClient::Sync || self.relay.exchange.query == SimpleQuery::Converted {
-            return self.sync();
+            return self.sync().map(|()| false);
         }
-        self.goes_on_after_commit();
+        commit::goes_on_behind(self);
         if self.relay.exchange.quorum == QuorumWait::Off && self.relay.exchange.last.is_some() {
             self.drain()?;
-            self.end_maintenance();
+            effects::end_maintenance(self);
             return Err(Stalled);
         }
         let deallocates = |session_effect: &SessionEffect| {
@@ -161,27 +171,13 @@ impl Binding<'_> {
         }
         let begins_statement = matches!(message.tag, FromClient::Query | FromClient::Parse | FromClient::Bind);
         if begins_statement && !self.relay.exchange.session_effects.is_empty() {
-            self.goes_on_after_reset();
+            defaults::goes_on_after_reset(self);
         }
-        if self.relay.map.is_some() {
-            let (portal, limit) = text(message.body);
-            let limit = limit
-                .first_chunk()
-                .and_then(|it| u32::try_from(i32::from_be_bytes(*it)).ok());
-            let limit = limit.filter(|it| *it > 0);
-            if self.is_spread(message) {
-                return self.fetch(portal, limit.map(u64::from));
-            } else if self.is_split(message) {
-                let portal = (message.tag == FromClient::Execute).then_some(portal);
-                return self.split(portal, limit.map_or(usize::MAX, |it| it as usize));
-            }
-        }
-        if let Some(home) = self.relay.home().filter(|_| self.relay.exchange.across.is_none()) {
-            self.find_branch(message, home, cache)?;
-        }
-        if self.relay.map.is_some() {
-            self.before_parse(message, following, cache)?;
-        }
+        Ok(true)
+    }
+
+    /// Sends a message that [`Binding::admit`] has left.
+    pub fn pass(&mut self, message: Request<'_>, following: &[u8], cache: &mut Cache) -> Sent {
         let (first, rest) = text(message.body);
         let is_one_string = first.len() + 1 == message.body.len();
         match (message.tag, first) {
@@ -193,12 +189,20 @@ impl Binding<'_> {
             (tag @ (FromClient::Describe | FromClient::Close), _) if !is_one_string => {
                 self.send(tag, &[message.body], Answer::Passed)
             }
-            (FromClient::Query, _) => self.query(first, cache)?,
-            (FromClient::Parse, _) => self.parse(first, rest, cache),
-            (FromClient::Bind, _) => self.bind(first, rest, following, cache)?,
-            (FromClient::Execute, _) => self.execute(first, message.body)?,
-            (FromClient::Describe, [STATEMENT, name @ ..]) => self.describe(name, cache)?,
-            (FromClient::Close, [STATEMENT, name @ ..]) => self.close(name),
+            (FromClient::Query, _) => {
+                self.begin_query()?;
+                self.query(first, &cache.verdict(first, self.relay.lexing), |_| None)?;
+            }
+            (FromClient::Parse, _) => statements::parse(self, first, rest, cache),
+            (FromClient::Bind, _) => {
+                self.begin_bind()?;
+                let (name, arguments) = text(rest);
+                let statement = self.ensure_for_bind(name, following, cache)?;
+                self.bind(first, statement, arguments, |_| None)?;
+            }
+            (FromClient::Execute, _) => self.execute(message.body, Tag::Shown)?,
+            (FromClient::Describe, [STATEMENT, name @ ..]) => statements::describe(self, name, cache)?,
+            (FromClient::Close, [STATEMENT, name @ ..]) => statements::close(self, name),
             (FromClient::Close, [PORTAL, name @ ..]) => {
                 self.relay.transaction.portals.remove(name);
                 self.send(FromClient::Close, &[message.body], Answer::Passed);
@@ -209,48 +213,18 @@ impl Binding<'_> {
         Ok(())
     }
 
-    /// Whether this message asks for rows of several cells. In a failed transaction the server refuses it.
-    fn is_spread(&mut self, message: Request<'_>) -> bool {
-        let has_failed = self.relay.exchange.block == Status::Failed;
-        let Some(span) = self.relay.span().filter(|it| !it.spreads.is_empty()) else {
-            return false;
-        };
-        match (message.tag, text(message.body).0) {
-            (FromClient::Execute, name) => return span.spreads.contains(name) && !has_failed,
-            (FromClient::Close, [PORTAL, name @ ..]) | (FromClient::Bind, name) => drop(span.spreads.remove(name)),
-            _ => {}
-        }
-        false
-    }
-
-    /// Whether this message runs a statement that is split.
-    fn is_split(&mut self, message: Request<'_>) -> bool {
-        let portal = text(message.body).0;
-        if let Some(span) = self.relay.span().filter(|it| !it.splits.is_empty()) {
-            match (message.tag, portal) {
-                (FromClient::Execute, name) if span.splits.contains_key(name) => {
-                    self.relay.exchange.splitting = span.splits.remove(name);
-                }
-                (FromClient::Close, [PORTAL, name @ ..]) | (FromClient::Bind, name) => drop(span.splits.remove(name)),
-                _ => {}
-            }
-        }
-        self.relay.exchange.splitting.is_some()
-    }
-
     fn function_call(&mut self, call: &[u8], cache: &Cache) -> Sent {
         let function = call.first_chunk().copied().map_or(0, u32::from_be_bytes);
         let session_effects = cache.of_function_call(function);
-        self.route_call(function)?;
         if session_effects.contains(&SessionEffect::WritesLargeObject) {
-            self.refuse_large_object()?;
+            one_node::refuse_large_object(self)?;
         }
         if session_effects.contains(&SessionEffect::LastValue) {
-            self.own_sequences(Effect::Utility)?;
+            sequences::make_own(self, Effect::Utility)?;
         }
         self.drain()?;
-        self.runs(Effect::Utility)?;
-        self.leaves(&session_effects);
+        commit::runs(self, Effect::Utility)?;
+        effects::leaves(self, &session_effects);
         if SETTERS.contains(&function) {
             self.backend.pin = Pin::Lasting;
         }
@@ -258,35 +232,21 @@ impl Binding<'_> {
         Ok(())
     }
 
-    fn query(&mut self, sql: &[u8], cache: &mut Cache) -> Sent {
+    /// The message at the cursor is a `Query`. An error from now on is its own.
+    pub fn begin_query(&mut self) -> Sent {
         self.drain()?;
         self.relay.exchange.query = SimpleQuery::Begun;
-        if let Some(outcome) = self.outcome() {
-            return self.query_across(outcome, cache);
-        }
-        let verdict = cache.verdict(sql, self.relay.lexing);
-        let body = verdict.route.as_ref().and_then(|it| it.body.clone());
-        match body
-            .filter(|it| self.relay.map.is_some() && it.end <= sql.len() && self.relay.exchange.block != Status::Failed)
-        {
-            Some(body) => {
-                let body = self.cut_body(sql, body);
-                self.run_query(&body, &cache.verdict(&body, self.relay.lexing))
-            }
-            None => self.run_query(sql, &verdict),
-        }
+        Ok(())
     }
 
-    fn run_query(&mut self, sql: &[u8], verdict: &Arc<Verdict>) -> Sent {
-        let check = self.route(verdict, &Arguments::of_query(sql))?;
-        if check.as_ref().is_some_and(|it| it.is_split) {
-            self.relay.names.set(b"", None);
-            self.relay.exchange.splitting = Some(Splitting::of_query(verdict, sql));
-            return self.split(None, usize::MAX);
-        } else if check.as_ref().is_some_and(|it| it.is_across) {
-            self.begin_across(verdict, Arguments::of_query(sql), None)?;
-        }
-        self.provide_for(verdict)?;
+    /// Sends a `Query` that has begun. `guard` is called once, when nothing holds the text back any more.
+    pub fn query<'g>(
+        &mut self,
+        sql: &[u8],
+        verdict: &Verdict,
+        guard: impl FnOnce(&mut Binding<'_>) -> Option<Guard<'g>>,
+    ) -> Sent {
+        effects::provide_for(self, verdict)?;
         let is_first = !self.relay.transaction.commit.may_have_happened();
         let commits = self.relay.exchange.block == Status::Idle
             && (verdict.effect == Effect::Write || self.relay.transaction.wrote);
@@ -294,95 +254,106 @@ impl Binding<'_> {
         if !converts {
             self.drain()?;
         }
-        self.runs(if commits && !converts {
-            Effect::Unknown
-        } else {
-            verdict.effect
-        })?;
-        self.leaves(&verdict.session_effects);
-        self.note_controls(verdict);
-        self.skim(&verdict.session_effects, sql);
-        self.count_route(check.as_ref());
+        commit::runs(
+            self,
+            if commits && !converts {
+                Effect::Unknown
+            } else {
+                verdict.effect
+            },
+        )?;
+        effects::leaves(self, &verdict.session_effects);
+        inspect::skim(self, &verdict.session_effects, sql);
         self.relay.exchange.rows = Rows::of(&verdict.session_effects);
-        self.relay.names.set(b"", None);
+        self.relay.names.drop_unnamed();
         self.backend.has_unnamed = false;
-        if !converts {
-            let sql = self.with_check(check.as_ref(), sql, is_first);
-            self.close_exchange(FromClient::Query, &[&sql, b"\0"]);
-            return Ok(());
+        match (guard(self), converts) {
+            (None, true) => {}
+            (Some(guard), true) => self.run(&guard.sql),
+            (None, false) => {
+                self.close_exchange(FromClient::Query, &[sql, b"\0"]);
+                return Ok(());
+            }
+            (Some(guard), false) => {
+                let (spliced, sql) = Spliced::new(sql, guard, is_first);
+                self.relay.exchange.spliced = Some(Box::new(spliced));
+                self.close_exchange(FromClient::Query, &[&sql, b"\0"]);
+                return Ok(());
+            }
         }
-        self.send_check(check.as_ref());
         // In this form the commit is a message of its own.
         self.send(FromClient::Parse, &[b"\0", sql, &[0; 3]], Answer::Hidden);
         self.send(FromClient::Bind, &[b"\0\0", NO_ARGUMENTS], Answer::Hidden);
-        self.send(FromClient::Describe, &[b"P\0"], Answer::Columns);
-        self.send(FromClient::Execute, &[b"\0", ALL_ROWS], Answer::Rows);
-        self.relay.exchange.query = SimpleQuery::Converted;
-        self.sync()
+        self.execute_for_query(verdict);
+        self.end_query()
     }
 
-    fn bind(&mut self, portal: &[u8], rest: &[u8], following: &[u8], cache: &mut Cache) -> Sent {
-        if self.relay.exchange.parameters.is_some() {
-            self.drain()?;
+    /// The message at the cursor is a `Bind`. An earlier attempt may have asked for the types of its parameters.
+    pub fn begin_bind(&mut self) -> Sent {
+        match self.relay.exchange.parameters {
+            Some(_) => self.drain(),
+            None => Ok(()),
         }
-        let outcome = self.outcome();
-        if let Some(Outcome::Rest(rest)) = outcome {
-            let verdict = self.bind_across(portal, &rest, cache)?;
-            self.bound(portal, Some(verdict));
-            return Ok(());
-        }
-        let (name, arguments) = text(rest);
-        let (on_server, verdict) = self.ensure(name, following.first() == Some(&FromClient::Describe.into()), cache)?;
-        let check = outcome
-            .as_ref()
-            .map_or_else(|| self.route_bind(name, arguments), |_| Ok(None))?;
-        if check.as_ref().is_some_and(|it| it.is_across)
-            && let Some(named) = self.relay.names.get(name).cloned()
-        {
-            self.begin_across(
-                &named.statement.verdict,
-                Arguments::of_bind(&named, arguments),
-                Some(portal),
-            )?;
-        }
+    }
+
+    /// Makes sure that the server has the statement of that `Bind`.
+    pub fn ensure_for_bind<'a>(
+        &mut self,
+        name: &'a [u8],
+        following: &[u8],
+        cache: &mut Cache,
+    ) -> Result<Ensured<'a>, Stalled> {
+        let describes = following.first() == Some(&FromClient::Describe.into());
+        let (on_server, verdict) = statements::ensure(self, name, describes, cache)?;
+        Ok(Ensured {
+            name,
+            on_server,
+            verdict,
+        })
+    }
+
+    /// Sends that `Bind`. `guard` is called as for [`Binding::query`].
+    pub fn bind<'g>(
+        &mut self,
+        portal: &[u8],
+        Ensured {
+            name,
+            on_server,
+            verdict,
+        }: Ensured<'_>,
+        arguments: &[u8],
+        guard: impl FnOnce(&mut Binding<'_>) -> Option<Guard<'g>>,
+    ) -> Sent {
         let verdict = verdict.map(|verdict| with_arguments(verdict, arguments));
         if let Some(verdict) = verdict.as_ref().filter(|verdict| !verdict.session_effects.is_empty()) {
-            self.provide_for(verdict)?;
+            effects::provide_for(self, verdict)?;
             let definition = self
                 .relay
                 .names
                 .get(name)
-                .map(|it| Arc::clone(&it.statement.definition));
-            self.skim(&verdict.session_effects, definition.as_deref().unwrap_or_default());
-            self.skim(&verdict.session_effects, arguments);
+                .map(|named| Arc::clone(&named.statement.definition));
+            inspect::skim(
+                self,
+                &verdict.session_effects,
+                definition.as_deref().unwrap_or_default(),
+            );
+            inspect::skim(self, &verdict.session_effects, arguments);
         }
-        let is_split = check.as_ref().is_some_and(|it| it.is_split);
-        let splitting = self
-            .relay
-            .names
-            .get(name)
-            .filter(|_| is_split)
-            .map(|it| Splitting::of_bind(it, arguments));
-        let arguments = self.arguments(on_server.bytes(), verdict.as_deref(), arguments)?;
-        self.send_check(check.as_ref());
-        self.relay.exchange.framing.binds(check.as_ref());
+        let arguments = types::arguments(self, on_server.bytes(), verdict.as_deref(), arguments)?;
+        if let Some(guard) = guard(self) {
+            self.run(&guard.sql);
+        }
         self.send(
             FromClient::Bind,
             &[portal, b"\0", on_server.bytes(), b"\0", &arguments],
             Answer::Passed,
         );
-        self.count_route(check.as_ref());
-        if let Some(splitting) = splitting {
-            self.relay.routing().span.splits.insert(portal.into(), splitting);
-        } else if self.relay.exchange.across.take().is_some() {
-            self.relay.routing().span.spreads.insert(portal.into());
-        }
-        self.bound(portal, verdict);
+        self.name_portal(portal, verdict);
         Ok(())
     }
 
-    fn bound(&mut self, portal: &[u8], verdict: Option<Arc<Verdict>>) {
-        self.note_portal(portal);
+    /// Notes what the statement in a portal does.
+    pub fn name_portal(&mut self, portal: &[u8], verdict: Option<Arc<Verdict>>) {
         let transaction = &mut self.relay.transaction;
         match verdict {
             _ if portal.is_empty() => transaction.unnamed_portal = verdict,
@@ -391,16 +362,15 @@ impl Binding<'_> {
         }
     }
 
-    fn execute(&mut self, portal: &[u8], body: &[u8]) -> Sent {
+    /// Sends an `Execute` with this body.
+    pub fn execute(&mut self, body: &[u8], tag: Tag) -> Sent {
+        let portal = text(body).0;
         let verdict = self.relay.transaction.portal(portal);
         let effect = verdict.map_or(Effect::Utility, |verdict| verdict.effect);
-        let verdict = verdict
-            .filter(|it| !it.session_effects.is_empty() || !it.controls.is_empty() || self.relay.map.is_some())
-            .cloned();
-        self.runs(effect)?;
-        verdict.iter().for_each(|verdict| self.note_controls(verdict));
+        let verdict = verdict.filter(|verdict| !verdict.session_effects.is_empty()).cloned();
+        commit::runs(self, effect)?;
         let session_effects = verdict.as_ref().map_or(&[][..], |verdict| &verdict.session_effects);
-        self.leaves(session_effects);
+        effects::leaves(self, session_effects);
         if self.relay.translator().is_some() {
             self.send(
                 FromClient::Describe,
@@ -408,53 +378,20 @@ impl Binding<'_> {
                 Answer::Portal(Rows::of(session_effects)),
             );
         }
-        let answer = self.relay.exchange.framing.executes();
+        let answer = match tag {
+            Tag::Shown => Answer::Passed,
+            Tag::Owed => Answer::Rows,
+        };
         self.send(FromClient::Execute, &[body], answer);
         Ok(())
     }
 
     pub(crate) fn sync(&mut self) -> Sent {
         if self.relay.exchange.block == Status::Idle {
-            self.before_commit()?;
+            commit::ask_for_id(self)?;
         }
         self.close_exchange(FromClient::Sync, &[]);
         Ok(())
-    }
-
-    pub(crate) fn close_exchange(&mut self, tag: FromClient, parts: &[&[u8]]) {
-        self.send(tag, parts, Answer::Ready);
-        self.relay.exchange.phase = Phase::Closed;
-    }
-
-    pub(crate) fn drain(&mut self) -> Sent {
-        if self.backend.is_drained() {
-            Ok(())
-        } else {
-            Err(Stalled)
-        }
-    }
-
-    #[expect(clippy::inline_always, reason = "the number of parts is known at each call")]
-    #[inline(always)]
-    pub(crate) fn send(&mut self, tag: FromClient, parts: &[&[u8]], answer: Answer) {
-        put(&mut self.backend.outgoing, tag, parts);
-        self.backend.flushed = false;
-        self.backend.expected.push_back(Expected {
-            answer,
-            mark: self.relay.names.mark(),
-        });
-    }
-
-    /// Runs a statement of ours among the client's. It leaves the unnamed statement and portal alone.
-    pub(crate) fn insert(&mut self, sql: &str, answer: Answer) {
-        const OWN: &[u8] = b"synapse_own\0";
-        // An error may have left it behind.
-        self.send(FromClient::Close, &[b"S", OWN], Answer::Hidden);
-        self.send(FromClient::Parse, &[OWN, sql.as_bytes(), &[0; 3]], Answer::Hidden);
-        self.send(FromClient::Bind, &[OWN, OWN, NO_ARGUMENTS], Answer::Hidden);
-        self.send(FromClient::Execute, &[OWN, ALL_ROWS], answer);
-        self.send(FromClient::Close, &[b"P", OWN], Answer::Hidden);
-        self.send(FromClient::Close, &[b"S", OWN], Answer::Hidden);
     }
 }
 

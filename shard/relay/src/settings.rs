@@ -9,6 +9,15 @@ use synapse_shard_classify::Lexing;
 /// `RESET ALL` leaves these alone. They are set last, in this order, because they take rights away.
 pub(crate) const ROLES: [&str; 2] = ["session_authorization", "role"];
 
+/// The settings that cannot be set for a session.
+pub const NOT_KEPT: [&str; 5] = [
+    "is_superuser",
+    "in_hot_standby",
+    "transaction_isolation",
+    "transaction_read_only",
+    "transaction_deferrable",
+];
+
 /// Begins a query of ours. With a client's `SERIALIZABLE, READ ONLY, DEFERRABLE` it would wait for other transactions.
 pub(crate) const WITHOUT_WAITING: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ";
 
@@ -97,7 +106,8 @@ impl Settings {
     }
 
     /// The same until the end of the transaction.
-    pub(crate) fn local_calls(&self) -> String {
+    #[must_use]
+    pub fn local_calls(&self) -> String {
         self.calls_for(true)
     }
 
@@ -122,7 +132,7 @@ pub(crate) struct Setters {
 impl Setters {
     pub(crate) fn note(&mut self, settings: &Settings, startup: &Settings) {
         let names = settings.beyond(startup).map(|(name, _)| name);
-        self.changed = names.filter(|it| !ROLES.contains(it)).map(String::from).collect();
+        self.changed = names.filter(|name| !ROLES.contains(name)).map(String::from).collect();
     }
 
     /// Returns whether [`Setters::calls`] tries something new from now on.
@@ -155,7 +165,8 @@ fn set_as_any_role(name: &str, value: &[u8]) -> String {
 }
 
 /// An expression for a text. It means the same in every encoding, and with every `standard_conforming_strings`.
-pub(crate) fn literal(text: &[u8]) -> String {
+#[must_use]
+pub fn literal(text: &[u8]) -> String {
     if text
         .iter()
         .all(|byte| matches!(byte, b' '..=b'~') && !matches!(byte, b'\'' | b'\\'))
@@ -172,7 +183,8 @@ fn encoded(text: &[u8]) -> String {
 }
 
 /// An expression for a text, which [`from_hex`] reads in any client encoding.
-pub(crate) fn hex(text: &str) -> String {
+#[must_use]
+pub fn hex(text: &str) -> String {
     format!("pg_catalog.encode(pg_catalog.convert_to({text}, 'UTF8'), 'hex')")
 }
 
@@ -193,7 +205,9 @@ pub(crate) fn as_hex_if_set(name: &str) -> String {
     )
 }
 
-pub(crate) fn from_hex(hex: &str) -> Option<Vec<u8>> {
+/// The inverse of [`hex`].
+#[must_use]
+pub fn from_hex(hex: &str) -> Option<Vec<u8>> {
     (0..hex.len())
         .step_by(2)
         .map(|at| u8::from_str_radix(hex.get(at..at + 2)?, 16).ok())

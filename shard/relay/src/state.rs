@@ -6,42 +6,67 @@ use std::sync::Arc;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
 
 use crate::Problem;
-use crate::across::Stage;
-use crate::aside::Room;
-use crate::broadcast::Framing;
-use crate::checks::Spliced;
 use crate::commit::Commit;
 use crate::names::Shape;
 use crate::one_node::RoleWatch;
-use crate::routing::Routing;
 use crate::settle::Change;
-use crate::split::{Copying, Splitting};
+use crate::spliced::Spliced;
 use crate::types::Rows;
 
 /// What `ReadyForQuery` says.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum Status {
+pub enum Status {
+    /// No transaction block is open.
     #[default]
     Idle = b'I',
+    /// A transaction block is open.
     InBlock = b'T',
+    /// The open transaction block has failed.
     Failed = b'E',
 }
 
+impl Status {
+    pub(crate) fn of(ready_for_query: &[u8]) -> Self {
+        match ready_for_query {
+            b"I" => Status::Idle,
+            b"T" => Status::InBlock,
+            _ => Status::Failed,
+        }
+    }
+}
+
+/// What a session has ended. Each includes the one before.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Ended {
+    /// Nothing.
+    #[default]
+    Nothing,
+    /// An exchange.
+    Exchange,
+    /// An attempt at a transaction, which is repeated.
+    Attempt,
+    /// A transaction.
+    Transaction,
+}
+
+/// One attempt at a client's transaction.
 #[derive(Debug, Default)]
-pub(crate) struct Transaction {
+pub struct Transaction {
     /// The status before its first message.
     pub(crate) from: Status,
     pub(crate) repeats: u8,
-    pub(crate) wrote: bool,
+    /// Whether it may have written on the present connection.
+    pub wrote: bool,
     /// Whether it has run a statement that may be a `TRUNCATE`, or a change of the schema.
-    pub(crate) utility: bool,
+    pub utility: bool,
     pub(crate) commit: Commit,
-    /// Whether it runs on a node that only reads, although the client has asked for the writer.
-    pub(crate) split: bool,
+    /// Whether it runs on a node that only reads, although the client has asked for the writer. No type of a user passes there.
+    pub is_on_replica: bool,
     /// Whether it has to run on the writer's node, although the client has asked for a reader.
-    pub(crate) reads_on_writer: bool,
-    pub(crate) routing: Option<Box<Routing>>,
+    pub reads_on_writer: bool,
+    /// Whether another of its connections has state that cannot move.
+    pub is_bound_elsewhere: bool,
     pub(crate) roles: RoleWatch,
     /// Whether it may have moved a sequence otherwise than by a column's default.
     pub(crate) moves_sequences: bool,
@@ -58,7 +83,8 @@ pub(crate) struct Transaction {
 
 impl Transaction {
     /// The verdict on a portal's statement.
-    pub(crate) fn portal(&self, name: &[u8]) -> Option<&Arc<Verdict>> {
+    #[must_use]
+    pub fn portal(&self, name: &[u8]) -> Option<&Arc<Verdict>> {
         match name.is_empty() {
             true => self.unnamed_portal.as_ref(),
             false => self.portals.get(name),
@@ -66,25 +92,21 @@ impl Transaction {
     }
 }
 
+/// What a client sends up to `Sync` or `Query`, and the answers up to `ReadyForQuery`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Exchange {
-    pub(crate) phase: Phase,
+pub struct Exchange {
+    /// How far it has come.
+    pub phase: Phase,
     /// The status that its statements lead to if none fails.
-    pub(crate) block: Status,
-    /// Whether that block is ours. It joins several cells for a client that has opened none, and ends with the exchange.
-    pub(crate) is_implicit: bool,
+    pub block: Status,
+    /// Whether that block is ours. The driver has opened it for a client that has opened none, and ends it with the exchange.
+    pub is_implicit: bool,
     /// The endpoint has cancelled its statement. The client gets this error instead.
-    pub(crate) cancelled_for: Option<Box<Problem>>,
-    /// The statement at the cursor, if its rows go to several cells.
-    pub(crate) splitting: Option<Box<Splitting>>,
-    /// The same if it needs several cells otherwise.
-    pub(crate) across: Option<Box<Stage>>,
-    /// What the rows of its last such statement take, until the server has them.
-    pub(crate) room: Option<Arc<Room>>,
-    pub(crate) copying: Option<Box<Copying>>,
-    pub(crate) framing: Framing,
+    pub cancelled_for: Option<Box<Problem>>,
+    /// A statement of ours that runs before the server parses anything for the message at the cursor.
+    pub before_parse: Option<&'static str>,
     /// The effect of the last statement that it has executed.
-    pub(crate) last: Option<Effect>,
+    pub last: Option<Effect>,
     pub(crate) session_effects: Vec<SessionEffect>,
     /// The client knows of the changes of its names up to this mark.
     pub(crate) mark: usize,
@@ -98,17 +120,40 @@ pub(crate) struct Exchange {
     /// What the rows of its `Query` are.
     pub(crate) rows: Rows,
     pub(crate) spliced: Option<Box<Spliced>>,
-    pub(crate) flow: Flow,
+    /// When the client gets its answers.
+    pub flow: Flow,
     pub(crate) outcome: Outcome,
     pub(crate) quorum: QuorumWait,
     /// Another attempt may go better.
     pub(crate) again: bool,
     /// The command tag that the client gets if the commit succeeds.
-    pub(crate) owed: Option<Vec<u8>>,
+    pub owed: Option<Vec<u8>>,
 }
 
+impl Exchange {
+    /// Whether the next statement would be the first of a transaction, outside of a block.
+    #[must_use]
+    pub fn is_outside_transaction(&self) -> bool {
+        self.block == Status::Idle && self.last.is_none()
+    }
+
+    /// Whether the message at the cursor is a `Query` that has begun.
+    #[must_use]
+    pub fn is_in_query(&self) -> bool {
+        self.query == SimpleQuery::Begun
+    }
+
+    /// Whether nothing of ours may go before the next statement in its transaction. It may commit by itself, or it is a simple
+    /// query, after which PostgreSQL 18 would leave that transaction open.
+    pub(crate) fn must_come_first(&self, effect: Effect) -> bool {
+        let stays_simple = self.is_in_query() && effect != Effect::Write;
+        (effect >= Effect::Utility || stays_simple) && self.is_outside_transaction()
+    }
+}
+
+/// How far an exchange has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub enum Phase {
     /// The client has begun none.
     #[default]
     None,
@@ -124,13 +169,13 @@ pub(crate) enum Phase {
 
 /// When the client gets the answers of an exchange.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Flow {
+pub enum Flow {
     /// At its end, so that it can be repeated unseen.
     #[default]
     Held,
     /// At once: it waits for them before its `Sync`.
     Eager,
-    /// The same, and the server reads `CopyData`.
+    /// At once, and the server reads `CopyData`.
     Copying,
 }
 

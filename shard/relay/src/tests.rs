@@ -6,7 +6,7 @@ use synapse_shard_buffers::Share;
 use synapse_shard_classify::Cache;
 
 use crate::wire::{Field, Message, Response, put};
-use crate::{Backend, Binding, Loss, Need, Pooling, Problem, Relay, Settings, Step};
+use crate::{Backend, Binding, Direct, Loss, Need, Pooling, Problem, Relay, Settings, Step, handover};
 
 const COMMIT_ID: &str = "3|1|2|D\0\x02\0\0\0\x017\0\0\0\x041/2A|CSELECT 1\0|3|3";
 
@@ -53,9 +53,9 @@ impl Bench {
     /// Returns the tags that go to the server, and those that go to the client.
     fn client(&mut self, script: &str) -> String {
         self.relay.receive(&bytes(script));
-        if self.backend.is_none() && self.relay.need(&mut self.cache) == Need::Server {
+        if self.backend.is_none() && self.relay.need(&mut self.cache, &mut Direct) == Need::Server {
             self.backend = Some(Backend::default());
-            self.binding().unwrap().begin();
+            handover::begin(&mut self.binding().unwrap());
         }
         let mut sent = Vec::new();
         if let Some(backend) = &mut self.backend {
@@ -63,7 +63,7 @@ impl Bench {
                 relay: &mut self.relay,
                 backend,
             }
-            .advance(&mut self.cache);
+            .advance(&mut self.cache, &mut Direct);
             sent = std::mem::take(&mut backend.outgoing);
             assert!(
                 step != Some(Step::Idle) || !backend.is_busy() && sent.is_empty(),
@@ -71,7 +71,7 @@ impl Bench {
             );
             match step {
                 Some(Step::Idle | Step::Abandoned | Step::Unfit | Step::Elsewhere) => self.backend = None,
-                Some(Step::End | Step::Lost(_) | Step::Parse | Step::Catalog | Step::Span(_)) => *self = Bench::new(),
+                Some(Step::End | Step::Lost(_) | Step::Parse | Step::Catalog | Step::Paused) => *self = Bench::new(),
                 None => {}
             }
         }
@@ -82,7 +82,9 @@ impl Bench {
 
     fn server(&mut self, script: &str) -> String {
         for byte in bytes(script) {
-            self.binding().into_iter().for_each(|mut binding| binding.hear(&[byte]));
+            self.binding()
+                .into_iter()
+                .for_each(|mut binding| binding.hear(&[byte], &mut Direct));
         }
         self.client("")
     }
@@ -105,8 +107,8 @@ fn rows_that_come_together_are_passed_on_recorded_and_compared() {
             let hear = |bench: &mut Bench, script| {
                 let all = bytes(script);
                 let (some, rest) = all.split_at(cut.min(all.len()));
-                bench.binding().unwrap().hear(some);
-                bench.binding().unwrap().hear(rest);
+                bench.binding().unwrap().hear(some, &mut Direct);
+                bench.binding().unwrap().hear(rest, &mut Direct);
             };
             let mut bench = Bench::new();
             bench.client("QBEGIN\0|QTABLE t\0");
@@ -141,7 +143,7 @@ fn a_statement_whose_shared_name_changes_while_it_is_prepared_has_not_changed_it
 fn a_message_above_the_limit_is_refused_at_its_header() {
     let mut bench = Bench::new();
     bench.relay.receive(b"Q\x20\0\0\0");
-    assert_eq!(bench.relay.need(&mut bench.cache), Need::End);
+    assert_eq!(bench.relay.need(&mut bench.cache, &mut Direct), Need::End);
     assert_eq!(
         Response::first(bench.relay.output()).unwrap().field(Field::Code),
         b"54000"

@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 
 use synapse_shard_classify::{SessionEffect, Verdict};
-use synapse_shard_oids::{Cell, Format, Translator, Way};
+use synapse_shard_oids::{Cell, Format, Translator, Way, may_differ};
 
 use crate::backend::Answer;
-use crate::requests::Stalled;
+use crate::bound::Arguments;
+use crate::own::OWN;
 use crate::wire::{FromClient, FromServer, Response, formats, numbers, text, values};
-use crate::{Binding, Relay};
+use crate::{Binding, Relay, Stalled};
 
 /// What a session knows of types.
 #[derive(Debug, Default)]
@@ -51,17 +52,15 @@ impl Relay {
         self.numbers.are_known
     }
 
-    /// Whether its transaction runs on a node that only reads. No type of a user passes there.
-    #[must_use]
-    pub fn is_split(&self) -> bool {
-        self.transaction.split
-    }
-
     /// What it uses in this turn.
     #[must_use]
     pub fn translator(&self) -> Option<&Translator> {
-        let translating = self.numbers.translating.as_ref().filter(|_| !self.is_split());
-        translating.map(|it| &it.translator)
+        let translating = self
+            .numbers
+            .translating
+            .as_ref()
+            .filter(|_| !self.transaction.is_on_replica);
+        translating.map(|translating| &translating.translator)
     }
 
     /// Says how the numbers of the next server differ from the client's.
@@ -77,7 +76,7 @@ impl Relay {
         self.numbers
             .translating
             .as_ref()
-            .is_some_and(|it| !it.columns.is_empty())
+            .is_some_and(|translating| !translating.columns.is_empty())
     }
 
     /// Notes the description of the rows that come next, or that there are none.
@@ -90,7 +89,7 @@ impl Relay {
             Rows::Catalog => translator.catalog_cell(number, format(form)),
         };
         *columns = description.columns().map(cell).collect();
-        if self.transaction.split || columns.iter().all(|cell| *cell == Cell::Plain) {
+        if self.transaction.is_on_replica || columns.iter().all(|cell| *cell == Cell::Plain) {
             columns.clear();
         }
     }
@@ -100,7 +99,7 @@ impl Relay {
     pub(crate) fn for_client(&self, message: Response<'_>) -> Option<Vec<u8>> {
         let Translating { translator, columns } = self.numbers.translating.as_deref()?;
         match message.tag {
-            _ if self.is_split() => None,
+            _ if self.transaction.is_on_replica => None,
             FromServer::DataRow if !columns.is_empty() => {
                 translate(translator, columns, message.body, Way::ToClient).into()
             }
@@ -112,12 +111,36 @@ impl Relay {
                     end += name.len() + 19;
                     body[..end - 8]
                         .last_chunk_mut()
-                        .map(|it| translator.number(it, Way::ToClient));
+                        .map(|number| translator.number(number, Way::ToClient));
                 }
                 body.into()
             }
             _ => None,
         }
+    }
+
+    /// The body of an answer, with the numbers that the client knows.
+    #[must_use]
+    pub fn translated(&self, message: Response<'_>) -> Vec<u8> {
+        self.for_client(message).unwrap_or_else(|| message.body.to_vec())
+    }
+
+    /// The body of a `RowDescription` of an internal exchange that the client will get.
+    pub fn describe_to_client(&mut self, description: Response<'_>) -> Vec<u8> {
+        self.numbers.are_known |= description.has_user_type();
+        self.translated(description)
+    }
+
+    /// The types in a `ParameterDescription` of an internal exchange, by the numbers that the client knows from now on.
+    pub fn hear_parameters(&mut self, description: Response<'_>) -> Vec<u32> {
+        self.numbers.are_known |= numbers(description.body).any(may_differ);
+        numbers(&self.translated(description)).collect()
+    }
+
+    /// A `RowDescription` of an internal exchange says how its next rows are translated.
+    pub fn hear_columns(&mut self, description: Response<'_>) {
+        self.exchange.again |= self.transaction.is_on_replica && description.has_user_type();
+        self.expect_rows(description, Rows::Data);
     }
 
     /// The rest of a `Parse`, with the node's numbers.
@@ -129,50 +152,62 @@ impl Relay {
     }
 }
 
-impl Binding<'_> {
-    /// The rest of a `Bind`, with the node's numbers. If one may be in it, the server is asked for the types of the parameters first.
-    pub(crate) fn arguments<'a>(
-        &mut self,
-        statement: &[u8],
-        verdict: Option<&Verdict>,
-        arguments: &'a [u8],
-    ) -> Result<Cow<'a, [u8]>, Stalled> {
-        let (Some(translator), Some((codes, rest))) = (self.relay.translator().cloned(), formats(arguments)) else {
-            return Ok(arguments.into());
-        };
-        let format_of = |at: usize| codes.get(at).or(codes.first()).map_or(Format::Text, |it| format(it));
-        let names_a_type =
-            |at| verdict.is_some_and(|it| it.session_effects.contains(&SessionEffect::TypeByParameter(at)));
-        let may_change = |(at, value): (usize, Option<&[u8]>)| {
-            names_a_type(at) || format_of(at) == Format::Binary && value.is_some_and(|it| translator.may_change(it))
-        };
-        if !values(rest).enumerate().any(may_change) {
-            return Ok(arguments.into());
+/// The rest of a `Bind`, with the node's numbers. If one may be in it, the server is asked for the types of the parameters first.
+pub(crate) fn arguments<'a>(
+    binding: &mut Binding<'_>,
+    statement: &[u8],
+    verdict: Option<&Verdict>,
+    arguments: &'a [u8],
+) -> Result<Cow<'a, [u8]>, Stalled> {
+    let (Some(translator), Some((codes, rest))) = (binding.relay.translator().cloned(), formats(arguments)) else {
+        return Ok(arguments.into());
+    };
+    let format_of = |at: usize| {
+        codes
+            .get(at)
+            .or(codes.first())
+            .map_or(Format::Text, |code| format(code))
+    };
+    let names_a_type =
+        |at| verdict.is_some_and(|verdict| verdict.session_effects.contains(&SessionEffect::TypeByParameter(at)));
+    let may_change = |(at, value): (usize, Option<&[u8]>)| {
+        names_a_type(at) || format_of(at) == Format::Binary && value.is_some_and(|value| translator.may_change(value))
+    };
+    if !values(rest).enumerate().any(may_change) {
+        return Ok(arguments.into());
+    }
+    let Some(types) = binding.relay.exchange.parameters.take() else {
+        binding.send(FromClient::Describe, &[b"S", statement, b"\0"], Answer::Parameters);
+        binding.relay.exchange.parameters = Some(Vec::new());
+        binding.backend.flush();
+        return Err(Stalled);
+    };
+    let cell = |(at, number)| {
+        if names_a_type(at) {
+            Translator::type_cell(number, format_of(at))
+        } else {
+            translator.cell(number, format_of(at))
         }
-        let Some(types) = self.relay.exchange.parameters.take() else {
-            self.send(FromClient::Describe, &[b"S", statement, b"\0"], Answer::Parameters);
-            self.relay.exchange.parameters = Some(Vec::new());
-            self.backend.flush();
-            return Err(Stalled);
-        };
-        let cell = |(at, number)| {
-            if names_a_type(at) {
-                Translator::type_cell(number, format_of(at))
-            } else {
-                translator.cell(number, format_of(at))
-            }
-        };
-        let cells: Vec<Cell> = types.into_iter().enumerate().map(cell).collect();
-        let head = &arguments[..arguments.len() - rest.len()];
-        Ok([head, &translate(&translator, &cells, rest, Way::ToNode)]
-            .concat()
-            .into())
-    }
+    };
+    let cells: Vec<Cell> = types.into_iter().enumerate().map(cell).collect();
+    let head = &arguments[..arguments.len() - rest.len()];
+    Ok([head, &translate(&translator, &cells, rest, Way::ToNode)]
+        .concat()
+        .into())
+}
 
-    /// Notes the answer to that question.
-    pub(crate) fn note_parameters(&mut self, description: Response<'_>) {
-        self.relay.exchange.parameters = Some(numbers(description.body).collect());
-    }
+/// The rest of the `Bind` of a statement of ours, which declares the types of all its parameters.
+pub(crate) fn known_arguments<'a>(binding: &mut Binding<'_>, statement: &Arguments<'a>) -> Cow<'a, [u8]> {
+    let list = [b"\0", &statement.type_list()[..]].concat();
+    binding.relay.exchange.parameters = Some(numbers(&binding.relay.for_node(&list)[1..]).collect());
+    let rest = arguments(binding, OWN, None, statement.bound);
+    binding.relay.exchange.parameters = None;
+    rest.unwrap_or_else(|Stalled| unreachable!("the types are known"))
+}
+
+/// Notes the types of the parameters that [`arguments`] has asked for.
+pub(crate) fn note_parameters(binding: &mut Binding<'_>, description: Response<'_>) {
+    binding.relay.exchange.parameters = Some(numbers(description.body).collect());
 }
 
 /// By the code at the end of these bytes.

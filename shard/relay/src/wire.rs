@@ -6,8 +6,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use synapse_shard_oids::{FIRST_USER_OID, may_differ};
 
-pub use kinds::{Field, FromClient, FromServer};
-pub(crate) use kinds::{PORTAL, STATEMENT};
+pub use kinds::{Field, FromClient, FromServer, PORTAL, STATEMENT};
 
 /// A tag and a length.
 pub const HEADER: usize = 5;
@@ -65,12 +64,12 @@ impl<'a> Response<'a> {
     #[must_use]
     pub fn count(self) -> u64 {
         let last = text(self.body).0.rsplit(|byte| *byte == b' ').next();
-        last.and_then(|it| str::from_utf8(it).ok()?.parse().ok())
+        last.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok())
             .unwrap_or_default()
     }
 
     /// The values of a `DataRow` in text.
-    pub(crate) fn values(self) -> impl Iterator<Item = Option<&'a str>> {
+    pub fn values(self) -> impl Iterator<Item = Option<&'a str>> {
         values(self.body).map(|value| str::from_utf8(value?).ok())
     }
 
@@ -129,7 +128,7 @@ pub fn text(bytes: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// A count, and the numbers of so many types.
-pub(crate) fn numbers(bytes: &[u8]) -> impl Iterator<Item = u32> {
+pub fn numbers(bytes: &[u8]) -> impl Iterator<Item = u32> {
     let numbers = bytes.get(2..).unwrap_or_default().as_chunks().0;
     numbers.iter().copied().map(u32::from_be_bytes)
 }
@@ -146,7 +145,8 @@ pub fn values(bytes: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 /// The format codes of a `Bind` and the rest of it, from what follows its two names.
-pub(crate) fn formats(arguments: &[u8]) -> Option<(&[[u8; 2]], &[u8])> {
+#[must_use]
+pub fn formats(arguments: &[u8]) -> Option<(&[[u8; 2]], &[u8])> {
     let (count, rest) = arguments.split_first_chunk()?;
     let (codes, rest) = rest.split_at_checked(2 * usize::from(u16::from_be_bytes(*count)))?;
     Some((codes.as_chunks().0, rest))
@@ -243,7 +243,7 @@ impl Problem {
         let context = format!("W{context}");
         self.more = fields
             .chain([context.as_bytes()])
-            .flat_map(|it| it.iter().copied().chain([0]))
+            .flat_map(|field| field.iter().copied().chain([0]))
             .collect();
         self
     }

@@ -51,7 +51,13 @@ pub enum Outcome<E> {
     Unknown(E),
 }
 
-/// Commits a transaction. Of the branches that have written, that of `main` decides, or else the first.
+/// Of the cells that have written, `main` decides, or else the first. Only `main` has what cannot be prepared, such as notifications
+/// and temporary tables.
+pub fn deciding_cell(writers: impl Iterator<Item = CellName>) -> Option<CellName> {
+    writers.min_by_key(|cell| !cell.is_main())
+}
+
+/// Commits a transaction.
 pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> {
     let votes = join_all(branches.iter_mut().map(|it| it.vote(id))).await;
     let votes: Vec<Vote> = match votes.into_iter().collect() {
@@ -76,8 +82,8 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
         (true, true) => Kind::Carried,
         (true, false) => Kind::Final,
     };
-    // Only `main` has what cannot be prepared, such as notifications and temporary tables.
-    writers.sort_by_key(|it| !it.cell().is_main());
+    let deciding = deciding_cell(writers.iter().map(|branch| branch.cell()));
+    writers.sort_by_key(|branch| Some(branch.cell()) != deciding);
     let outcome = match writers.split_first_mut() {
         Some((decider, others)) => two_phases(id, kind, *decider, others).await,
         None => Outcome::Committed,

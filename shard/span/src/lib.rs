@@ -27,11 +27,13 @@
 mod commit;
 mod part;
 mod point;
+mod request;
 mod settle;
 mod waits;
 
-pub use commit::{Branch, Outcome, Vote, commit};
+pub use commit::{Branch, Outcome, Vote, commit, deciding_cell};
 pub use part::{Id, Kind, Part};
 pub use point::{Point, mark_all};
+pub use request::PartRequest;
 pub use settle::{Decision, Host, Question, Reply, Settler, Stored, answer, forget};
 pub use waits::{Backend, Graph, Name, Process, Wait};

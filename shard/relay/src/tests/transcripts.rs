@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use super::Bench;
 use crate::wire::{Field, FromClient, FromServer, Request, Response, put, text};
-use crate::{Backend, Binding, Need, Step};
+use crate::{Backend, Binding, Direct, Need, Step, handover};
 
 /// Messages as `Kind argument | Kind`.
 fn encode<K: From<u8> + Debug>(messages: &str) -> Vec<u8> {
@@ -57,7 +57,7 @@ impl Bench {
             ("client", messages) => self.relay.receive(&encode::<FromClient>(messages)),
             ("server", messages) => encode::<FromServer>(messages)
                 .chunks(1)
-                .for_each(|byte| self.binding().unwrap().hear(byte)),
+                .for_each(|byte| self.binding().unwrap().hear(byte, &mut Direct)),
             ("lose the server", _) => return vec![format!("  {:?}", self.lose())],
             ("forbid a repeat", _) => self.relay.forbid_repeat(),
             ("repeat", _) => drop(self.relay.repeat()),
@@ -66,14 +66,14 @@ impl Bench {
         }
         let mut lines = Vec::new();
         loop {
-            if self.backend.is_none() && self.relay.need(&mut self.cache) == Need::Server {
+            if self.backend.is_none() && self.relay.need(&mut self.cache, &mut Direct) == Need::Server {
                 self.backend = Some(Backend::default());
-                self.binding().unwrap().begin();
+                handover::begin(&mut self.binding().unwrap());
             }
             let (relay, Some(backend)) = (&mut self.relay, &mut self.backend) else {
                 break;
             };
-            let step = Binding { relay, backend }.advance(&mut self.cache);
+            let step = Binding { relay, backend }.advance(&mut self.cache, &mut Direct);
             lines.extend(line(
                 "server",
                 Request::all(&std::mem::take(&mut backend.outgoing)).map(request),

@@ -93,6 +93,6 @@ kinds! {
 }
 
 /// `Describe` and `Close` name a statement with this byte.
-pub(crate) const STATEMENT: u8 = b'S';
+pub const STATEMENT: u8 = b'S';
 /// They name a portal with this one.
-pub(crate) const PORTAL: u8 = b'P';
+pub const PORTAL: u8 = b'P';

@@ -1,0 +1,149 @@
+//! Commits a distributed transaction. `shard/span` has the steps, and `participant` takes them on the branches.
+
+mod deciding;
+mod participant;
+
+use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use ring::digest::{SHA256, digest};
+use synapse_engine_identity::CellName;
+use synapse_shard_relay::settings::literal;
+use synapse_shard_relay::{End, Problem, Stalled, rolled_back};
+use synapse_shard_span::{Id, Outcome};
+
+use crate::branches::ask::{Asker, Failure, refusal};
+use crate::branches::{Branches, turn_on};
+use crate::broadcast::follow;
+use crate::commit::participant::Participant;
+use crate::coordinator::Task;
+use crate::dispatcher::Turn;
+use crate::distributed::sync;
+use crate::distributed::sync::Begin;
+use crate::lock;
+use crate::port::{Cells, Connection, Counted, Host, Node};
+
+/// Before the vote of a change of all cells: the holder of the DDL lock need not ask to commit (`synapse.ask_to_commit`).
+const EXPECTS_CARRIER: &str = "SELECT pg_catalog.set_config('synapse.ddl_carried', 'on', true); ";
+
+/// What all branches of one commit share.
+struct Commit<'a, H> {
+    host: &'a H,
+    asker: Asker<'a, H>,
+    /// The id is its digest.
+    secret: u128,
+    /// An expression for the role that will commit a prepared branch, and therefore has to prepare it.
+    role: String,
+    /// Whether a quorum has only to store a commit. It has stored the rows of a prepared branch already.
+    is_quick: bool,
+    warning: Mutex<Option<Problem>>,
+    has_two_phases: AtomicBool,
+    /// The cells whose branches may have written, as far as the grammar can tell.
+    writers: Vec<CellName>,
+    /// The digests of the transaction's broadcasts.
+    batches: Vec<[u8; 32]>,
+    /// Whether the deciding branch is known to have done what cannot be prepared.
+    is_unpreparable: AtomicBool,
+}
+
+/// The client's transaction is to commit, unless it is a repeat that has not given all answers again.
+pub(crate) fn begin(turn: &mut Turn<'_>) -> Stalled {
+    if turn.binding.clear_for_commit() {
+        turn.pause(Task::Commit)
+    } else {
+        Stalled
+    }
+}
+
+/// [`Task::Commit`].
+pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), Failure> {
+    branches.park();
+    if branches.distributed().broadcasting.has_begun()
+        && let Some(problem) = refusal(follow::before_commit(branches).await)?
+    {
+        return branches.roll_back(End::Failed(problem)).await;
+    }
+    // Deferred triggers may read the settings.
+    if !branches.connections.parked.is_empty() {
+        branches.read_first(Begin::Plain).await?;
+    }
+    let first = branches.state().first_branch().ok_or(Failure::Lost)?;
+    branches.connections.activate(first);
+    let (shared, mut participants) = (Commit::of(branches), Vec::new());
+    let before_vote = if shared.batches.is_empty() { "" } else { EXPECTS_CARRIER };
+    for branch in branches.connections.all_mut() {
+        let vote = sync::vote(
+            &mut turn_on(branches.cells, branch),
+            (shared.writers.len() > 1).then(|| shared.id()),
+        );
+        participants.push(Participant::new(&shared, branch, before_vote.to_owned() + &vote));
+    }
+    let outcome = synapse_shard_span::commit(shared.id(), &mut participants).await;
+    drop(participants);
+    branches.attempts.was_unpreparable = shared.is_unpreparable.load(Relaxed) && !matches!(outcome, Outcome::Committed);
+    let (has_two_phases, warning) = (shared.has_two_phases.load(Relaxed), lock(&shared.warning).take());
+    shared.asker.finish(branches.relay());
+    let is_open = !branches.connections.active.is_closed();
+    let end = match outcome {
+        Outcome::Committed => {
+            if has_two_phases {
+                branches.host.count(Counted::TwoPhaseCommit);
+            }
+            End::Committed
+        }
+        Outcome::Aborted(Failure::Refused(problem)) if is_open => End::Failed(problem),
+        Outcome::Aborted(_) if is_open && branches.turn().binding.is_bound() => End::Failed(rolled_back(
+            "The session has state that cannot move, so the endpoint cannot repeat it.",
+        )),
+        Outcome::Unknown(Failure::Refused(problem)) if is_open => End::Unknown(problem),
+        Outcome::Aborted(failure) | Outcome::Unknown(failure @ Failure::Refused(_)) => return Err(failure),
+        Outcome::Unknown(Failure::Lost | Failure::ReleasedForRetry | Failure::Left) => {
+            unreachable!("the deciding branch says why it is in doubt")
+        }
+    };
+    branches.end(end, warning);
+    Ok(())
+}
+
+impl<'a, H: Host> Commit<'a, H> {
+    fn of(branches: &mut Branches<'a, impl Cells<Host = H>>) -> Self {
+        let mut writers = Vec::from_iter(branches.connections.all().map(|branch| branch.node().cell()));
+        writers.retain(|cell| branches.distributed().wrote_in(*cell));
+        let has_own_level = branches.relay().settings().get("synchronous_commit").is_some()
+            || branches.distributed().has_named("synchronous_commit");
+        let batches = branches.ledger.batches.clone();
+        let is_unpreparable =
+            !batches.is_empty() && (branches.attempts.was_unpreparable || branches.relay().may_notify());
+        Commit {
+            host: branches.host,
+            asker: branches.asker(),
+            secret: branches.host.random(),
+            role: branches
+                .relay()
+                .settings()
+                .get("role")
+                .map_or("NULL".to_owned(), literal),
+            is_quick: branches.cells.startup().get("synchronous_commit") == Some(b"remote_write") && !has_own_level,
+            warning: Mutex::default(),
+            has_two_phases: AtomicBool::new(false),
+            writers,
+            batches,
+            is_unpreparable: AtomicBool::new(is_unpreparable),
+        }
+    }
+
+    /// `synapse.note_commit` computes the same.
+    fn id(&self) -> Id {
+        let digest = digest(&SHA256, &self.secret.to_be_bytes());
+        Id(digest.as_ref().first_chunk().copied().map_or(0, i64::from_be_bytes))
+    }
+
+    fn note(&self, cells: &[CellName], decides: bool) -> String {
+        let cells = Vec::from_iter(cells.iter().map(|cell| format!("'{cell}'"))).join(", ");
+        format!(
+            "SELECT synapse.note_commit('{:032x}', ARRAY[{cells}], {decides})",
+            self.secret
+        )
+    }
+}

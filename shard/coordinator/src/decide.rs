@@ -1,0 +1,168 @@
+//! Has the router decide on a statement, and runs its decision.
+
+use std::sync::Arc;
+
+use synapse_shard_classify::Verdict;
+use synapse_shard_cut::{Broadcast, Obstacle, Route};
+use synapse_shard_map::{Found, ShardSet};
+use synapse_shard_oids::FIRST_USER_OID;
+use synapse_shard_relay::wire::{formats, values};
+use synapse_shard_relay::{Arguments, Problem, Relay, Sent, Stalled, Step};
+use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Values};
+
+use crate::checks::Check;
+use crate::dispatcher::Turn;
+use crate::routing::EVERYTHING;
+use crate::{broadcast, each_cell, multi_cell, one_cell, search_path};
+
+/// How a statement goes on in the present cell.
+pub(crate) enum Routed {
+    /// The relay sends it as it is, behind this check. Without one the server refuses it, or needs none.
+    Whole(Option<Check>),
+    /// The relay only binds it. [`split`](crate::split) runs it.
+    SplitInsert(Check),
+    /// [`multi_cell`](crate::multi_cell) takes it over.
+    MultiCellQuery,
+}
+
+/// Lets a statement go on only where its decision allows.
+pub(crate) fn statement(turn: &mut Turn<'_>, verdict: &Verdict, arguments: &Arguments<'_>) -> Result<Routed, Stalled> {
+    let route = usable_route(turn, verdict)?;
+    run(turn, route, arguments, Some(verdict))
+}
+
+/// A `Bind` names a statement that only the server can know. It may do anything.
+pub(crate) fn prepared_by_sql(turn: &mut Turn<'_>) -> Result<Option<Check>, Stalled> {
+    if !turn.binding.is_bound() {
+        return Ok(None);
+    }
+    match run(turn, Arc::new(Route::unparsed()), &Arguments::default(), None)? {
+        Routed::Whole(check) => Ok(check),
+        Routed::SplitInsert(_) | Routed::MultiCellQuery => unreachable!("only a text that was parsed is divided"),
+    }
+}
+
+/// A function call of the protocol names its function by a number, which each server gives by itself. Drivers use it for large
+/// objects.
+pub(crate) fn function_call(turn: &mut Turn<'_>, call: &[u8]) -> Sent {
+    let function = call.first_chunk().copied().map_or(0, u32::from_be_bytes);
+    let route = Route {
+        main: Some("a function call of the protocol".to_owned()),
+        obstacle: (function >= FIRST_USER_OID).then(|| Obstacle::Code(format!("the function {function}"))),
+        ..Route::default()
+    };
+    run(turn, Arc::new(route), &Arguments::default(), None).map(drop)
+}
+
+fn run(
+    turn: &mut Turn<'_>,
+    route: Arc<Route>,
+    arguments: &Arguments<'_>,
+    verdict: Option<&Verdict>,
+) -> Result<Routed, Stalled> {
+    if route.needs_block {
+        require_block(turn)?;
+    }
+    search_path::know(turn, &route)?;
+    multi_cell::expect_reads(turn, &route)?;
+    let demand = Demand::of(
+        &route,
+        &values_of(turn.binding.relay, arguments),
+        turn.state.path.needs(&route),
+    );
+    let (needs, schema) = (demand.needs, turn.distributed().broadcasting.schema());
+    broadcast::await_followers(turn, needs)?;
+    let decision = demand.decide(
+        turn.state.map.as_ref().expect("only a session with a map is routed"),
+        schema,
+    );
+    let placed = match decision {
+        Decision::OneCell(target) => one_cell::place(turn, target, needs, verdict).map(|()| Broadcast::None),
+        Decision::SplitInsert => return Ok(Routed::SplitInsert(Check::of(route, ShardSet::EMPTY))),
+        Decision::MultiCellQuery => return Ok(Routed::MultiCellQuery),
+        Decision::Broadcast(target, changes) => one_cell::place(turn, target, needs, verdict)
+            .and_then(|()| broadcast::begin(turn, &route, changes, verdict))
+            .and_then(|changes| each_cell::begin(turn, &route, arguments.sql, verdict).map(|()| changes)),
+        Decision::EachCell(target) => one_cell::place(turn, target, needs, verdict)
+            .and_then(|()| each_cell::begin(turn, &route, arguments.sql, verdict).map(|()| Broadcast::None)),
+        Decision::Refuse(Refusal { what, detail, hint }) => {
+            Err(Problem::new("0A000", what).detail(&detail).hint(&hint).into())
+        }
+    };
+    match placed {
+        Ok(broadcast) => Ok(Routed::Whole(Some(Check {
+            broadcast,
+            ..Check::of(route, needs.shards)
+        }))),
+        Err(Held::Stalled) => Err(Stalled),
+        Err(Held::Refused(problem)) => {
+            turn.binding.drain()?;
+            if demand.is_unreadable() {
+                turn.binding.let_server_read(arguments);
+            }
+            turn.binding.refuse(problem);
+            turn.binding.drain().map(|()| Routed::Whole(None))
+        }
+    }
+}
+
+/// Why a statement does not go on in the present cell.
+pub(crate) enum Held {
+    /// It waits, and is tried again.
+    Stalled,
+    /// The client gets this error.
+    Refused(Problem),
+}
+
+impl From<Stalled> for Held {
+    fn from(Stalled: Stalled) -> Self {
+        Held::Stalled
+    }
+}
+
+impl From<Problem> for Held {
+    fn from(problem: Problem) -> Self {
+        Held::Refused(problem)
+    }
+}
+
+/// Holds a statement back while the catalogue cannot explain its names.
+pub(crate) fn usable_route(turn: &mut Turn<'_>, verdict: &Verdict) -> Result<Arc<Route>, Stalled> {
+    let is_usable = |route: &Arc<Route>| !route.is_outdated || turn.state.find(EVERYTHING) == Found::Cell(turn.cell());
+    if let Some(route) = verdict.route.clone().filter(is_usable) {
+        return Ok(route);
+    }
+    turn.binding.drain()?;
+    turn.binding.stop(Step::Catalog);
+    Err(Stalled)
+}
+
+/// A server could not tell that a `DECLARE` lacks its block: a check or a further cell gives the statement one.
+fn require_block(turn: &mut Turn<'_>) -> Sent {
+    turn.binding.drain()?;
+    if !turn.exchange().is_outside_transaction() {
+        return Ok(());
+    }
+    let problem = Problem::new("25P01", "DECLARE CURSOR can only be used in transaction blocks");
+    turn.binding.refuse_statement(problem)
+}
+
+/// A statement's values, as the router reads them.
+pub(crate) fn values_of<'a>(relay: &Relay, arguments: &Arguments<'a>) -> Values<'a> {
+    let (codes, bound) = formats(arguments.bound).unwrap_or_default();
+    let parameter = |(at, value): (usize, _)| Parameter {
+        value,
+        is_binary: codes.get(at).or(codes.first()) == Some(&[0, 1]),
+        of_type: arguments.types.get(at).copied().unwrap_or_default(),
+    };
+    Values {
+        sql: arguments.sql,
+        parameters: values(bound).enumerate().map(parameter).collect(),
+        is_utf8: is_utf8(relay),
+    }
+}
+
+/// Whether the client's texts have the encoding of the endpoint.
+pub(crate) fn is_utf8(relay: &Relay) -> bool {
+    matches!(relay.reported("client_encoding"), Some(b"UTF8" | b"SQL_ASCII"))
+}

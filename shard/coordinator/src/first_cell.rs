@@ -1,0 +1,74 @@
+//! Finds the cell in which a transaction begins, before the session has a connection.
+
+use synapse_shard_classify::{Cache, LongText, Verdict};
+use synapse_shard_map::{Found, Needs, ShardSet};
+use synapse_shard_relay::wire::{FromClient, Request, text};
+use synapse_shard_relay::{Arguments, Named, Relay};
+use synapse_shard_router::Demand;
+
+use crate::decide::values_of;
+use crate::dispatcher::Dispatcher;
+use crate::one_cell::reads_last_value;
+use crate::routing::Stage;
+
+/// Answers a lone `BEGIN`, because only the next statement says where the transaction belongs.
+pub(crate) fn defer_begin(state: &mut Dispatcher, relay: &mut Relay, cache: &mut Cache) -> bool {
+    let is_deferred = state.routing.is_none() && relay.defer_begin(cache);
+    if is_deferred {
+        state.routing().stage = Stage::Deferred;
+    }
+    is_deferred
+}
+
+/// The session is about to get a connection. Its first statement with a key says in which cell.
+pub(crate) fn choose(state: &mut Dispatcher, relay: &mut Relay, cache: &mut Cache) {
+    if state.routing().needs.is_empty() {
+        state.routing().needs = first_needs(state, relay, cache).unwrap_or_default();
+    }
+    if state.routing().stage == Stage::Deferred {
+        state.routing().stage = Stage::Open;
+        relay.begin_again();
+    }
+}
+
+fn first_needs(state: &Dispatcher, relay: &Relay, cache: &mut Cache) -> Option<Needs> {
+    let needs_of = |verdict: &Verdict, arguments: Arguments<'_>| {
+        // An outdated route names `main`, which may be away. The turn waits for the catalogue wherever it begins.
+        let route = verdict.route.as_ref().filter(|route| !route.is_outdated)?;
+        let needs = Demand::of(route, &values_of(relay, &arguments), state.path.needs(route)).needs;
+        Some(match reads_last_value(verdict) && needs.is_empty() {
+            true => state.drawn_with.as_deref().copied().unwrap_or_default(),
+            false => needs,
+        })
+    };
+    let mut parsed = Vec::new();
+    for (at, message) in Request::all(relay.messages().1).enumerate() {
+        let (first, rest) = text(message.body);
+        let needs = match message.tag {
+            FromClient::Query | FromClient::Parse if at > 0 && message.size() > LongText::BYTES_MIN => return None,
+            FromClient::Query => needs_of(&cache.verdict(first, relay.lexing), Arguments::of_query(first))?,
+            FromClient::Parse => {
+                parsed.push((first, Named::new(cache.statement(rest, relay.lexing))));
+                continue;
+            }
+            FromClient::Bind => {
+                let (name, bound) = text(rest);
+                let new = parsed
+                    .iter()
+                    .rev()
+                    .find(|(parsed, _)| *parsed == name)
+                    .map(|(_, named)| named);
+                let mut named = new.or_else(|| relay.names.peek(name))?.clone();
+                cache.refresh(&mut named.statement, relay.lexing);
+                needs_of(&named.statement.verdict, Arguments::of_bind(&named, bound))?
+            }
+            FromClient::Sync => return None,
+            _ => continue,
+        };
+        if !needs.is_empty() || message.tag == FromClient::Query {
+            let is_possible = needs.shards != ShardSet::ALL && !matches!(state.find(needs), Found::Several(..));
+            return is_possible.then_some(needs);
+        }
+    }
+    None
+}

@@ -1,0 +1,237 @@
+//! A statement that needs several cells (decision 33). The coordinator has it planned, and its fragments answered.
+//!
+//! Then either a final query takes the place of the client's statement, in the client's own portal. Or each cell has a portal, whose
+//! rows the coordinator streams. In that case the client's statement is only bound, so that it is described as on one server.
+//!
+//! ```text
+//! plans: describe, ask for meanings, plan -> snapshots: bind in each cell until they agree -> stages: gather -> final query, or stream
+//! ```
+
+mod explain;
+pub(crate) mod locks;
+pub(crate) mod plans;
+pub(crate) mod retries;
+pub(crate) mod run;
+pub(crate) mod snapshots;
+mod stages;
+pub(crate) mod stream;
+mod write;
+
+use std::sync::Arc;
+
+use synapse_shard_classify::{Cache, Effect, Verdict};
+use synapse_shard_cut::Route;
+use synapse_shard_map::{Found, Needs, ShardSet};
+use synapse_shard_relay::{Arguments, Bound, NO_ARGUMENTS, Problem, Room, Sent, Stalled, Status, effects, inspect};
+
+use crate::checks::Check;
+use crate::coordinator::Task;
+use crate::decide::Routed;
+use crate::dispatcher::Turn;
+use crate::routing::EVERYTHING;
+use crate::{broadcast, checks, decide, distributed, split};
+
+/// What comes before and after a query of many gathered rows is planned.
+const PLAN_FOR_ROWS: [&str; 2] = [
+    "SELECT synapse.plan_for_rows(true)",
+    "SELECT synapse.plan_for_rows(false)",
+];
+
+/// What the client has sent.
+#[derive(Clone, Debug)]
+pub(crate) struct Query {
+    bound: Bound,
+    verdict: Arc<Verdict>,
+    /// `None` for a simple query.
+    portal: Option<Box<[u8]>>,
+}
+
+/// What the coordinator has made of the message at the cursor.
+#[derive(Clone, Debug)]
+pub(crate) enum Answered {
+    /// This runs in its place.
+    Final(Arc<FinalQuery>),
+    /// The cells have their portals.
+    Bound,
+    /// The client has its rows, and gets this command tag. Without one there are more.
+    Rows(Option<String>),
+}
+
+/// The statement that takes the place of the client's.
+#[derive(Debug)]
+pub(crate) struct FinalQuery {
+    /// With the rows of the fragments.
+    bound: Bound,
+    /// The memory of those rows.
+    room: Arc<Room>,
+    /// For a query that names no table any more: the verdict on the client's, and a name because of which it needs `main`. Any
+    /// other statement is judged and routed as the client's would be.
+    read: Option<(Arc<Verdict>, Option<String>)>,
+    /// Whether it is planned between the two calls of [`PLAN_FOR_ROWS`].
+    has_many_rows: bool,
+}
+
+/// Whether a transaction has said that it will read all cells.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Reads {
+    #[default]
+    Unknown,
+    /// It is that of `pg_dump`, which says so too late, or one of its session has failed for that. The coordinator has had
+    /// [`Task::Snapshots`], and may have left it undone.
+    Guessed,
+    Announced,
+    /// The coordinator has had [`Task::Snapshots`].
+    Prepared,
+}
+
+/// Has all cells take their snapshots with the first query of a transaction that will read them.
+///
+/// A lock takes no snapshot, so this waits for the next query. `pg_dump` reads `pg_class` before it locks. Vacuum changes that in
+/// place, so a repeat from there would give other answers.
+pub(crate) fn expect_reads(turn: &mut Turn<'_>, route: &Route) -> Sent {
+    let (reads, is_query) = (turn.distributed().reads, route.crossing.is_some());
+    let is_expected = turn.state.reads_expected > 0
+        && turn.exchange().block == Status::InBlock
+        && turn.state.first_branch().is_none();
+    let is_dump = || turn.binding.relay.reported("application_name") == Some(b"pg_dump");
+    let next = match reads {
+        Reads::Unknown | Reads::Guessed if route.announces_reads => {
+            turn.distributed().reads = Reads::Announced;
+            return Ok(());
+        }
+        Reads::Unknown if is_query && (is_expected || is_dump()) => Reads::Guessed,
+        Reads::Announced if is_query => Reads::Prepared,
+        Reads::Unknown | Reads::Guessed | Reads::Announced | Reads::Prepared => return Ok(()),
+    };
+    turn.binding.drain()?;
+    turn.distributed().reads = next;
+    turn.state.reads_expected -= u16::from(is_expected);
+    if turn.exchange().block == Status::InBlock && matches!(turn.state.find(EVERYTHING), Found::Several(..)) {
+        return Err(turn.pause(Task::Snapshots));
+    }
+    Ok(())
+}
+
+/// Has the coordinator take the statement at the cursor over. Returns only in a transaction that has failed.
+pub(crate) fn begin(
+    turn: &mut Turn<'_>,
+    verdict: &Arc<Verdict>,
+    arguments: Arguments<'_>,
+    portal: Option<&[u8]>,
+) -> Sent {
+    turn.binding.drain()?;
+    if turn.has_failed() {
+        return Ok(());
+    }
+    broadcast::await_followers(
+        turn,
+        Needs {
+            main: false,
+            shards: ShardSet::ALL,
+        },
+    )?;
+    let bound = if portal.is_some() {
+        arguments.bound
+    } else {
+        NO_ARGUMENTS
+    };
+    Err(turn.pause(Task::MultiCellQuery(Query {
+        bound: Arguments { bound, ..arguments }.to_bound(),
+        verdict: Arc::clone(verdict),
+        portal: portal.map(Box::from),
+    })))
+}
+
+/// Ends a `Query` that the coordinator has worked on.
+pub(crate) fn end_query(turn: &mut Turn<'_>, answered: Answered, cache: &mut Cache) -> Sent {
+    match answered {
+        Answered::Final(query) => {
+            let (verdict, routed) = query.route(turn, cache)?;
+            if matches!(routed, Routed::SplitInsert(_)) && !verdict.has_parameters {
+                turn.state.progress.multi_cell = None;
+                return split::query(turn, &verdict, &query.bound.sql);
+            }
+            query.bind(turn, b"", &verdict, routed)?;
+            synapse_shard_relay::commit::runs(&mut turn.binding, verdict.effect)?;
+            effects::leaves(&mut turn.binding, &verdict.session_effects);
+            distributed::note_statement(turn, &verdict);
+            turn.binding.execute_for_query(&verdict);
+        }
+        Answered::Bound | Answered::Rows(None) => unreachable!("a Query gets all its rows"),
+        Answered::Rows(Some(tag)) => {
+            synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Read)?;
+            turn.state.progress.multi_cell = None;
+            turn.exchange().owed = Some((tag + "\0").into_bytes());
+        }
+    }
+    turn.binding.end_query()
+}
+
+/// Ends a `Bind` whose statement has been replaced.
+pub(crate) fn end_bind(turn: &mut Turn<'_>, portal: &[u8], query: &FinalQuery, cache: &mut Cache) -> Sent {
+    let (verdict, routed) = query.route(turn, cache)?;
+    let check = query.bind(turn, portal, &verdict, routed)?;
+    turn.state.progress.framing.binds(check.as_ref());
+    turn.binding.name_portal(portal, Some(verdict));
+    Ok(())
+}
+
+/// An `Execute` of a portal that the cells have.
+pub(crate) fn fetch(turn: &mut Turn<'_>, portal: &[u8], limit: Option<u64>) -> Sent {
+    turn.binding.drain()?;
+    let Some(Answered::Rows(tag)) = turn.state.progress.multi_cell.take() else {
+        return Err(turn.pause(Task::Fetch(portal.into(), limit)));
+    };
+    synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Read)?;
+    turn.binding.end_execute(tag.as_deref());
+    Ok(())
+}
+
+impl FinalQuery {
+    fn route(&self, turn: &mut Turn<'_>, cache: &mut Cache) -> Result<(Arc<Verdict>, Routed), Stalled> {
+        let verdict = match self.read.clone() {
+            Some((mut verdict, main)) => {
+                Arc::make_mut(&mut verdict).route = Some(Arc::new(Route {
+                    main,
+                    ..Route::default()
+                }));
+                verdict
+            }
+            None => cache.verdict(&self.bound.sql, turn.binding.relay.lexing),
+        };
+        let routed = decide::statement(turn, &verdict, &self.bound.arguments())?;
+        Ok((verdict, routed))
+    }
+
+    /// Returns the check that has gone before it.
+    fn bind(
+        &self,
+        turn: &mut Turn<'_>,
+        portal: &[u8],
+        verdict: &Verdict,
+        routed: Routed,
+    ) -> Result<Option<Check>, Stalled> {
+        let Routed::Whole(check) = routed else {
+            let what = "the INSERT has a subquery or a LIMIT, and its rows lie in several cells or have no plain key";
+            let hint = "Send a statement for each shard key, or use INSERT ... SELECT.";
+            return turn
+                .binding
+                .refuse_statement(Problem::new("0A000", what).hint(hint))
+                .map(|()| None);
+        };
+        effects::provide_for(&mut turn.binding, verdict)?;
+        inspect::skim(&mut turn.binding, &verdict.session_effects, &self.bound.sql);
+        if let Some(check) = &check {
+            checks::send(turn, check);
+        }
+        if self.has_many_rows {
+            turn.binding.run(PLAN_FOR_ROWS[0]);
+        }
+        turn.binding.bind_instead(portal, &self.bound);
+        if self.has_many_rows {
+            turn.binding.run(PLAN_FOR_ROWS[1]);
+        }
+        (turn.state.progress.multi_cell, turn.state.progress.room) = (None, Some(Arc::clone(&self.room)));
+        Ok(check)
+    }
+}

@@ -1,0 +1,136 @@
+//! Gathers the rows of a statement's fragments, stage by stage. Each cell has one portal, with a row for each of its stages.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_classify::Effect;
+use synapse_shard_gather::{PartColumn, Site, Strays};
+use synapse_shard_relay::wire::{FromServer, values};
+use synapse_shard_relay::{Bound, Results, Room, internal};
+
+use crate::branches::Branches;
+use crate::branches::ask::Failure;
+use crate::multi_cell::PLAN_FOR_ROWS;
+use crate::multi_cell::run::{Run, Touch, messages, note_piece};
+use crate::multi_cell::snapshots::Assignment;
+use crate::port::{Cells, Host};
+
+/// The name of that portal.
+pub(super) const FRAGMENTS: &[u8] = b"synapse_parts";
+/// The name of the portal of a fragment that reads only gathered rows.
+const ON_ROWS: &[u8] = b"synapse_on_rows";
+const FEED: &str = "SELECT pg_catalog.set_config($1, $2, true) IS NULL";
+
+pub(super) async fn gather(
+    branches: &mut Branches<'_, impl Cells>,
+    run: &mut Run,
+    assignment: &Assignment,
+) -> Result<(), Failure> {
+    let plan = Arc::clone(&run.plan);
+    for stage in 0..plan.parts.iter().map(|fragment| fragment.stage + 1).max().unwrap_or(0) {
+        let mut asked = Vec::new();
+        for (&cell, answers) in &assignment.answers {
+            let own = assignment.fragments_in(cell, &plan);
+            let due = Vec::from_iter(own.iter().copied().filter(|at| plan.parts[*at].stage == stage));
+            let stages = Vec::from_iter(own.iter().map(|at| plan.parts[*at].stage));
+            let fed_from = stages
+                .iter()
+                .copied()
+                .filter(|earlier| *earlier < stage)
+                .max()
+                .unwrap_or(0);
+            let is_new = |column: &&PartColumn| (fed_from..stage).contains(&plan.parts[column.part].stage);
+            if !due.is_empty() {
+                feed(
+                    branches,
+                    cell,
+                    run,
+                    &Vec::from_iter(answers.settings.iter().filter(is_new).copied()),
+                )?;
+                let rows = stages.iter().any(|later| *later > stage).then_some(1);
+                internal::execute(&mut branches.turn_in(cell)?.binding, FRAGMENTS, rows);
+                asked.push((cell, due));
+            }
+            // Statements that lock rows in one order of the cells do not wait for each other in a circle.
+            if plan.locks {
+                take_rows(branches, run, std::mem::take(&mut asked)).await?;
+            }
+        }
+        take_rows(branches, run, asked).await?;
+        for at in 0..plan.parts.len() {
+            if plan.parts[at].site == Site::Rest && plan.parts[at].stage == stage {
+                let cell = assignment.of_fragments[at][0];
+                put_on_rows(branches, cell, run, at)?;
+                take_rows(branches, run, vec![(cell, vec![at])]).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Gives a cell these columns as settings of its transaction.
+pub(super) fn feed(
+    branches: &mut Branches<'_, impl Cells>,
+    cell: CellName,
+    run: &Run,
+    columns: &[PartColumn],
+) -> Result<(), Failure> {
+    let mut turn = branches.turn_in(cell)?;
+    for column in columns {
+        internal::run(
+            &mut turn.binding,
+            &Bound::of(FEED, &[column.setting().as_bytes(), run.gathered.get(*column)]),
+        );
+    }
+    Ok(())
+}
+
+/// Has a cell run a fragment that reads only the rows of other fragments.
+fn put_on_rows(branches: &mut Branches<'_, impl Cells>, cell: CellName, run: &Run, at: usize) -> Result<(), Failure> {
+    let printed = run.plan.answers(
+        &[at],
+        run.parameters(),
+        Strays::None,
+        branches.host.limits().gather_bytes,
+    );
+    let (mut turn, verdict) = (branches.turn_in(cell)?, &run.query.verdict);
+    note_piece(&mut turn, verdict, Touch::changes_if(verdict.effect > Effect::Local));
+    if run.gathered.are_many() {
+        internal::run(&mut turn.binding, &Bound::of(PLAN_FOR_ROWS[0], &[]));
+    }
+    internal::bind(&mut turn.binding, ON_ROWS, &run.bound(&printed, Results::Text));
+    if run.gathered.are_many() {
+        internal::run(&mut turn.binding, &Bound::of(PLAN_FOR_ROWS[1], &[]));
+    }
+    internal::execute(&mut turn.binding, ON_ROWS, None);
+    Ok(())
+}
+
+/// The last row of each of these cells has the arrays of these fragments.
+async fn take_rows(
+    branches: &mut Branches<'_, impl Cells>,
+    run: &mut Run,
+    asked: Vec<(CellName, Vec<usize>)>,
+) -> Result<(), Failure> {
+    let cells = Vec::from_iter(asked.iter().map(|(cell, _)| *cell));
+    let mut answers = branches.rows_of(&cells, &run.room).await;
+    if let Err(Failure::Refused(problem)) = &mut answers
+        && problem.code == Room::FULL
+        && problem.routine().is_empty()
+    {
+        let tables = run.plan.parts.iter().flat_map(|fragment| fragment.tables.split(", "));
+        let tables = BTreeSet::from_iter(tables.filter(|name| !name.is_empty()));
+        problem.message += &format!(" of {}", Vec::from_iter(tables).join(", "));
+    }
+    for ((_, fragments), answer) in asked.into_iter().zip(answers?) {
+        let row = messages(&answer, FromServer::DataRow).last().ok_or(Failure::Lost)?;
+        let columns = fragments
+            .into_iter()
+            .flat_map(|part| (0..run.plan.parts[part].columns).map(move |at| PartColumn { part, at }));
+        for (column, array) in columns.zip(values(row.body)) {
+            run.gathered.add(column, array);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,409 @@
+//! An `INSERT` whose rows lie in several cells runs once in each. A server first computes the keys that the router cannot read.
+//!
+//! The client's own statement is only parsed and bound, so it fails and is described as on one server.
+
+pub(crate) mod copy;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::iter::repeat;
+use std::sync::Arc;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_classify::{Effect, SessionEffect, Verdict};
+use synapse_shard_cut::{Route, Source, Split, with_one_clock};
+use synapse_shard_map::{Found, Needs, Shard, ShardSet};
+use synapse_shard_relay::wire::{FromServer, Response, formats, numbers, text, values};
+use synapse_shard_relay::{
+    Arguments, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
+};
+use synapse_shard_router::Target;
+
+use crate::checks::Check;
+use crate::decide::{Held, values_of};
+use crate::dispatcher::Turn;
+use crate::{checks, distributed, one_cell};
+
+/// The rows of `RETURNING` wait in memory, because mappers match them with their objects by position.
+const RETURNED_BYTES_MAX: usize = 64 << 20;
+
+/// A statement that is split, from its `Bind` or `Query` on.
+#[derive(Debug)]
+pub(crate) struct Splitting {
+    verdict: Arc<Verdict>,
+    sql: Arc<[u8]>,
+    /// The types of its parameters, as the client has given them.
+    declared: Vec<u32>,
+    /// The server's description.
+    shape: Shape,
+    /// The rest of its `Bind`.
+    bound: Vec<u8>,
+    step: SplitStep,
+    /// For each row: its shard, and its key as SQL if a server has computed that.
+    keys: Vec<(Option<Shard>, Option<Vec<u8>>)>,
+    /// The rows whose keys are being computed.
+    computing: VecDeque<usize>,
+    last_draw: LastDraw,
+    fragments: Vec<Fragment>,
+    /// How many fragments have been sent.
+    sent: usize,
+    /// How many have been answered.
+    answered: usize,
+    inserted: u64,
+    returned_bytes: usize,
+    /// The rows that the client has still to get.
+    returned: VecDeque<Vec<u8>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SplitStep {
+    Bound,
+    Described,
+    Computed,
+    Divided,
+    Answered,
+}
+
+/// Where `lastval` finds what one server would answer.
+#[derive(Clone, Copy, Debug)]
+enum LastDraw {
+    /// In the cell of the last row.
+    Row,
+    /// Where that row's key was computed.
+    Key,
+    /// Nowhere: one server would have drawn the key after another column.
+    Both,
+}
+
+/// The statement with the rows of one cell.
+#[derive(Debug)]
+struct Fragment {
+    shards: ShardSet,
+    sql: Vec<u8>,
+    /// The numbers of its rows in the client's statement.
+    rows: Vec<usize>,
+    returned: Vec<Vec<u8>>,
+}
+
+impl Splitting {
+    fn of_query(verdict: &Arc<Verdict>, sql: &[u8]) -> Box<Self> {
+        Box::new(Splitting {
+            verdict: Arc::clone(verdict),
+            sql: sql.into(),
+            declared: Vec::new(),
+            shape: Shape::default(),
+            bound: NO_ARGUMENTS.to_vec(),
+            step: SplitStep::Bound,
+            keys: Vec::new(),
+            computing: VecDeque::new(),
+            last_draw: LastDraw::Row,
+            fragments: Vec::new(),
+            sent: 0,
+            answered: 0,
+            inserted: 0,
+            returned_bytes: 0,
+            returned: VecDeque::new(),
+        })
+    }
+
+    pub(crate) fn of_bind(named: &Named, bound: &[u8]) -> Box<Self> {
+        let (sql, types) = text(&named.statement.definition);
+        let mut splitting = Splitting::of_query(&named.statement.verdict, sql);
+        (splitting.declared, splitting.bound) = (numbers(types).collect(), bound.to_vec());
+        if named.shape.get().is_some() {
+            (splitting.shape, splitting.step) = (Arc::clone(&named.shape), SplitStep::Described);
+        }
+        splitting
+    }
+
+    fn route(&self) -> &Arc<Route> {
+        self.verdict
+            .route
+            .as_ref()
+            .expect("only a statement with a route is split")
+    }
+
+    fn split(&self) -> &Split {
+        self.route()
+            .split
+            .as_ref()
+            .expect("the router splits only what has a way to")
+    }
+
+    /// A fragment lacks some parameters, so their types are given.
+    fn arguments<'a>(&'a self, sql: &'a [u8]) -> Arguments<'a> {
+        let described = self.shape.get().map(|shape| shape.parameters.to_vec());
+        let types = described.unwrap_or_else(|| self.declared.clone());
+        Arguments {
+            sql,
+            types,
+            bound: &self.bound,
+        }
+    }
+
+    /// Takes a row of the query for keys, or an answer to a fragment.
+    pub(crate) fn hear(&mut self, message: Response<'_>, relay: &Relay) {
+        match (
+            message.tag,
+            self.computing.pop_front_if(|_| message.tag == FromServer::DataRow),
+        ) {
+            (_, Some(row)) => {
+                let mut values = values(message.body);
+                let (key, shard) = (values.next().flatten(), values.next().flatten());
+                let shard = shard.and_then(|digits| Some(Shard(str::from_utf8(digits).ok()?.parse().ok()?)));
+                self.keys[row] = (shard, key.map(<[u8]>::to_vec));
+                self.last_draw = match values.next().flatten() {
+                    Some(b"row") => LastDraw::Row,
+                    Some(b"key") => LastDraw::Key,
+                    _ => LastDraw::Both,
+                };
+            }
+            _ if self.step != SplitStep::Divided => {}
+            (FromServer::DataRow, None) => {
+                let row = relay.translated(message);
+                self.returned_bytes += row.len();
+                if self.returned_bytes <= RETURNED_BYTES_MAX {
+                    self.fragments[self.answered].returned.push(row);
+                }
+            }
+            (FromServer::CommandComplete, None) => {
+                self.inserted += message.count();
+                self.answered += 1;
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends the next fragment, or what has to come before it.
+    fn insert(&mut self, turn: &mut Turn<'_>) -> Sent {
+        if self.step == SplitStep::Bound {
+            turn.binding
+                .ask_for_description(&self.arguments(&self.sql), &self.shape);
+            self.step = SplitStep::Described;
+            return Err(Stalled);
+        }
+        if self.step == SplitStep::Described {
+            self.read_keys(turn)?;
+        }
+        if self.step == SplitStep::Computed {
+            let Some(mut fragments) = self.divide(turn) else {
+                return turn.binding.refuse_statement(cannot_divide());
+            };
+            if self.verdict.session_effects.contains(&SessionEffect::Draws) {
+                // `currval` is to find what the last row has drawn.
+                fragments.sort_by_key(|fragment| fragment.rows.last() == self.keys.len().checked_sub(1).as_ref());
+            }
+            (self.fragments, self.step) = (fragments, SplitStep::Divided);
+        }
+        if let Some(fragment) = self.fragments.get(self.sent) {
+            self.begin_fragment(turn, fragment.shards)?;
+            let columns = if turn.exchange().is_in_query() && self.sent == 0 {
+                Columns::Shown
+            } else {
+                Columns::Hidden
+            };
+            turn.binding.run_instead(&self.arguments(&fragment.sql), columns);
+            self.sent += 1;
+            return Err(Stalled);
+        }
+        if self.returned_bytes > RETURNED_BYTES_MAX {
+            let problem = Problem::new("54000", "an INSERT into several cells has returned more than 64 MB");
+            return turn
+                .binding
+                .refuse_statement(problem.hint("Return fewer columns, or insert fewer rows at once."));
+        }
+        // `ON CONFLICT` and triggers can leave rows out. Nothing says which, so the others of that cell may come too early.
+        let numbered = |fragment: Fragment| {
+            fragment
+                .rows
+                .into_iter()
+                .chain(repeat(usize::MAX))
+                .zip(fragment.returned)
+        };
+        let mut all = Vec::from_iter(std::mem::take(&mut self.fragments).into_iter().flat_map(numbered));
+        all.sort_by_key(|(number, _)| *number);
+        (self.returned, self.step) = (all.into_iter().map(|(_, row)| row).collect(), SplitStep::Answered);
+        Ok(())
+    }
+
+    /// The server in use computes what the router cannot read.
+    fn read_keys(&mut self, turn: &mut Turn<'_>) -> Sent {
+        let given = values_of(turn.binding.relay, &self.arguments(&self.sql));
+        let shards = match &self.split().source {
+            Source::Values(rows) => given.shards_of_rows(self.route(), rows),
+            Source::Arrays | Source::Listed(_) | Source::Copy => match given.shards(self.route()) {
+                Some(shards) => shards.into_iter().map(Some).collect(),
+                None => return turn.binding.refuse_statement(cannot_divide()),
+            },
+        };
+        let missing = Vec::from_iter((0..shards.len()).filter(|row| shards[*row].is_none()));
+        if !missing.is_empty() {
+            let Some(sql) = self.split().rows(&self.sql).map(|rows| rows.keys_of(&missing)) else {
+                return turn.binding.refuse_statement(cannot_divide());
+            };
+            effects::provide_for(&mut turn.binding, &self.verdict)?;
+            synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
+            effects::leaves(&mut turn.binding, &self.verdict.session_effects);
+            effects::leaves(&mut turn.binding, &[SessionEffect::MovesSequence]);
+            turn.routing().has_answered();
+            let bound = &with_results_as_text(&self.bound);
+            turn.binding.run_instead(
+                &Arguments {
+                    bound,
+                    ..self.arguments(&sql)
+                },
+                Columns::Hidden,
+            );
+        }
+        self.keys = shards.into_iter().map(|shard| (shard, None)).collect();
+        (self.computing, self.step) = (missing.into(), SplitStep::Computed);
+        turn.binding.drain()
+    }
+
+    /// The cell in use comes first. It also gets the rows without a key, and refuses them.
+    fn divide(&self, turn: &Turn<'_>) -> Option<Vec<Fragment>> {
+        let (split, all) = (
+            self.split(),
+            ShardSet::from_iter(self.keys.iter().filter_map(|(shard, _)| *shard)),
+        );
+        let (rows, mut cells) = (split.rows(&self.sql), by_cells(turn, all));
+        cells.resize(cells.len().max(1), ShardSet::EMPTY);
+        let fragment = |(at, shards): (usize, ShardSet)| {
+            let has = |row: &usize| self.keys[*row].0.map_or(at == 0, |shard| shards.contains(shard));
+            let numbers = Vec::from_iter((0..self.keys.len()).filter(has));
+            let sql = match (&split.source, at) {
+                (Source::Values(_), _) => {
+                    let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
+                    rows.as_ref()?.only(&keyed)
+                }
+                (Source::Arrays | Source::Listed(_) | Source::Copy, 0) => {
+                    split.filtered(&self.sql, &(all - shards).bits(), true)?
+                }
+                (Source::Arrays | Source::Listed(_) | Source::Copy, _) => {
+                    split.filtered(&self.sql, &shards.bits(), false)?
+                }
+            };
+            Some(Fragment {
+                rows: numbers,
+                returned: Vec::new(),
+                shards,
+                sql: with_one_clock(sql),
+            })
+        };
+        cells.into_iter().enumerate().map(fragment).collect()
+    }
+
+    /// Lets a fragment go on only in its cell, which checks the route.
+    fn enter(&self, turn: &mut Turn<'_>, shards: ShardSet) -> Sent {
+        if shards != ShardSet::EMPTY {
+            let target = cell_of(turn, shards).map_or(Target::Unknown, Target::Cell);
+            match one_cell::place(turn, target, Needs { main: false, shards }, Some(&self.verdict)) {
+                Ok(()) => {}
+                Err(Held::Stalled) => return Err(Stalled),
+                Err(Held::Refused(problem)) => return turn.binding.refuse_statement(problem),
+            }
+        }
+        checks::send(turn, &Check::of(Arc::clone(self.route()), shards));
+        Ok(())
+    }
+
+    fn begin_fragment(&self, turn: &mut Turn<'_>, shards: ShardSet) -> Sent {
+        self.enter(turn, shards)?;
+        effects::provide_for(&mut turn.binding, &self.verdict)?;
+        synapse_shard_relay::commit::runs(&mut turn.binding, Effect::Write)?;
+        distributed::note_statement(turn, &self.verdict);
+        let (binding, is_draw) = (&mut turn.binding, |effect: &SessionEffect| {
+            *effect == SessionEffect::Draws
+        });
+        let (draws, rest): (Vec<_>, Vec<_>) = self.verdict.session_effects.iter().cloned().partition(is_draw);
+        effects::leaves(binding, &rest);
+        match self.last_draw {
+            LastDraw::Row => effects::leaves(binding, &draws),
+            LastDraw::Key if sequences::has_last_draw(binding) => {}
+            LastDraw::Key => sequences::disown(binding),
+            LastDraw::Both => {
+                effects::leaves(binding, &draws);
+                sequences::disown(binding);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Begins to split the `Query` at the cursor.
+pub(crate) fn query(turn: &mut Turn<'_>, verdict: &Arc<Verdict>, sql: &[u8]) -> Sent {
+    turn.binding.relay.names.drop_unnamed();
+    turn.state.progress.splitting = Some(Splitting::of_query(verdict, sql));
+    step(turn, None, None)
+}
+
+/// Takes the next step of the statement at the cursor: a `Query`, or an `Execute` of a portal for so many rows.
+pub(crate) fn step(turn: &mut Turn<'_>, portal: Option<&[u8]>, limit: Option<u64>) -> Sent {
+    turn.binding.drain()?;
+    let Some(mut splitting) = turn.state.progress.splitting.take() else {
+        return Ok(());
+    };
+    let is_copy = splitting.split().source == Source::Copy;
+    let sent = match splitting.step {
+        _ if is_copy => copy::step(turn, &splitting),
+        SplitStep::Answered => Ok(()),
+        SplitStep::Bound | SplitStep::Described | SplitStep::Computed | SplitStep::Divided => splitting.insert(turn),
+    };
+    // After a start over there is no exchange.
+    if sent.is_err() && turn.exchange().phase != Phase::None {
+        turn.state.progress.splitting = Some(splitting);
+        return turn.binding.drain().and(sent);
+    } else if sent.is_err() || is_copy {
+        return sent;
+    }
+    let limit = limit
+        .filter(|_| portal.is_some())
+        .and_then(|rows| usize::try_from(rows).ok());
+    let count = splitting.returned.len().min(limit.unwrap_or(usize::MAX));
+    for row in splitting.returned.drain(..count) {
+        turn.binding.relay.show(FromServer::DataRow, &row);
+    }
+    let tag = format!("INSERT 0 {}", splitting.inserted);
+    let Some(portal) = portal else {
+        turn.exchange().owed = Some((tag + "\0").into_bytes());
+        return turn.binding.end_query();
+    };
+    turn.binding.end_execute((Some(count) != limit).then_some(&tag));
+    turn.distributed().splits.insert(portal.into(), splitting);
+    Ok(())
+}
+
+/// The cell that serves all these shards.
+fn cell_of(turn: &Turn<'_>, shards: ShardSet) -> Option<CellName> {
+    match turn.state.find(Needs { main: false, shards }) {
+        Found::Cell(cell) => Some(cell),
+        Found::Several(..) | Found::Unknown => None,
+    }
+}
+
+/// These shards by their cells, beginning with the one in use. Those that are between two cells count as another.
+fn by_cells(turn: &Turn<'_>, shards: ShardSet) -> Vec<ShardSet> {
+    let mut cells = BTreeMap::<(bool, Option<CellName>), ShardSet>::new();
+    for shard in shards.iter().map(|shard| ShardSet::from_iter([shard])) {
+        let cell = cell_of(turn, shard);
+        let set = cells.entry((cell != Some(turn.cell()), cell)).or_default();
+        *set = *set | shard;
+    }
+    cells.into_values().collect()
+}
+
+fn cannot_divide() -> Problem {
+    Problem::new(
+        "0A000",
+        "the statement has rows of several cells, and the endpoint cannot divide it",
+    )
+    .hint("Send a plain INSERT ... VALUES, or a statement for each shard key.")
+}
+
+/// The rest of a `Bind` without its formats for results.
+fn with_results_as_text(bound: &[u8]) -> Vec<u8> {
+    let rest = formats(bound).map_or(&[][..], |(_, rest)| rest);
+    let length = 2 + values(rest)
+        .map(|value| 4 + value.map_or(0, <[u8]>::len))
+        .sum::<usize>();
+    [&bound[..bound.len().min(bound.len() - rest.len() + length)], &[0; 2]].concat()
+}

@@ -1,0 +1,290 @@
+//! The world around a session: the rules of a transcript, a clock that jumps, and the cells' writers.
+
+use std::future::{pending, poll_fn};
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use synapse_engine_identity::CellName;
+use synapse_shard_classify::Catalog;
+use synapse_shard_cut::{KeyType, Kind, Relation, Sharded, Tables};
+use synapse_shard_map::{Key, Map, Placement, ShardSet, Version};
+use synapse_shard_relay::{CommitId, Problem};
+use synapse_shard_span::{Backend, PartRequest};
+
+use crate::{Counted, Host, Limits, Node, Plans, WriterAnswer, lock};
+
+#[derive(Clone, Default)]
+pub(super) struct World {
+    script: Arc<Mutex<Script>>,
+    plans: Arc<Plans>,
+}
+
+#[derive(Default)]
+struct Script {
+    /// A cell, a part of a statement or the name of a request, and what happens at that. Each rule holds once.
+    rules: Vec<(CellName, String, String)>,
+    log: Vec<String>,
+    now: Duration,
+    /// When the earliest sleep ends.
+    alarm: Option<Duration>,
+    /// The cell of the key 2, once that has moved.
+    moved: Option<CellName>,
+}
+
+impl World {
+    /// Takes a line such as `b at PREPARE: fails 53200`.
+    pub(super) fn add_rule(&self, line: &str) {
+        let (head, action) = line.split_once(": ").expect(line);
+        let (cell, at) = head.split_once(" at ").expect(line);
+        lock(&self.script)
+            .rules
+            .push((cell.parse().unwrap(), at.to_owned(), action.to_owned()));
+    }
+
+    pub(super) fn take_rule(&self, cell: CellName, what: &str) -> Option<String> {
+        let rules = &mut lock(&self.script).rules;
+        let found = rules.iter().position(|(of, at, _)| *of == cell && what.contains(at))?;
+        Some(rules.remove(found).2)
+    }
+
+    /// The rules that nothing has met.
+    pub(super) fn take_rules(&self) -> Vec<String> {
+        lock(&self.script)
+            .rules
+            .drain(..)
+            .map(|(cell, at, _)| format!("{cell} at {at}"))
+            .collect()
+    }
+
+    pub(super) fn log(&self, line: String) {
+        lock(&self.script).log.push(line);
+    }
+
+    pub(super) fn take_log(&self) -> Vec<String> {
+        std::mem::take(&mut lock(&self.script).log)
+    }
+
+    pub(super) fn move_two(&self, to: CellName) {
+        lock(&self.script).moved = Some(to);
+    }
+
+    pub(super) fn map(&self) -> Map {
+        let ([b, c], moved) = (["b", "c"].map(|name| name.parse().unwrap()), lock(&self.script).moved);
+        let owners = [(moved.unwrap_or(b), 2), (c, 3)];
+        let of = |cell| {
+            ShardSet::from_iter(
+                owners
+                    .iter()
+                    .filter(|(owner, _)| *owner == cell)
+                    .map(|(_, key)| Key::Integer(*key).shard()),
+            )
+        };
+        let (mut map, version) = (Map::default(), Version(1 + u64::from(moved.is_some())));
+        for (cell, serves) in [(CellName::MAIN, ShardSet::ALL - of(b) - of(c)), (b, of(b)), (c, of(c))] {
+            map.hear(Placement {
+                cell,
+                version,
+                serves,
+                moving: None,
+            });
+        }
+        map
+    }
+
+    pub(super) fn node(&self, cell: CellName) -> Writer {
+        Writer {
+            cell,
+            world: self.clone(),
+        }
+    }
+
+    /// Runs a future. Whenever it waits, the clock jumps to the end of the next sleep.
+    pub(super) fn block_on<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = pin!(work);
+        loop {
+            if let Poll::Ready(done) = work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+                return done;
+            }
+            let mut script = lock(&self.script);
+            script.now = script
+                .alarm
+                .take()
+                .unwrap_or_else(|| panic!("it waits for ever after {:#?}", script.log));
+        }
+    }
+}
+
+impl Host for World {
+    type Node = Writer;
+
+    fn now(&self) -> Duration {
+        lock(&self.script).now
+    }
+
+    async fn sleep(&self, time: Duration) {
+        let end = self.now() + time;
+        let has_ended = |_: &mut Context<'_>| {
+            let mut script = lock(&self.script);
+            if script.now >= end {
+                return Poll::Ready(());
+            }
+            script.alarm = Some(script.alarm.map_or(end, |alarm| alarm.min(end)));
+            Poll::Pending
+        };
+        poll_fn(has_ended).await;
+    }
+
+    fn random(&self) -> u128 {
+        1
+    }
+
+    async fn compute<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        Some(work())
+    }
+
+    fn limits(&self) -> Limits {
+        Limits {
+            wait: Duration::from_secs(30),
+            query: None,
+            gather_bytes: 1 << 20,
+        }
+    }
+
+    fn catalog(&self) -> (u64, Arc<Catalog>) {
+        let sharded = Sharded {
+            key: "k".to_owned(),
+            key_type: KeyType::Integer,
+            position: 0,
+            foreign_keys: Vec::new(),
+            keys_of_cells: Vec::new(),
+        };
+        let (mut catalog, mut tables) = (Catalog::default(), Tables::default());
+        for (name, kind) in [("a", Kind::Sharded(sharded)), ("r", Kind::Reference)] {
+            let schema = "public".to_owned();
+            tables
+                .relations
+                .insert(name.to_owned(), vec![Relation { schema, kind }]);
+        }
+        catalog.tables = Some(tables);
+        (1, Arc::new(catalog))
+    }
+
+    fn plans(&self) -> &Plans {
+        &self.plans
+    }
+
+    fn count(&self, event: Counted) {
+        self.log(format!("counted: {event:?}"));
+    }
+
+    fn writer(&self, cell: CellName) -> Option<Writer> {
+        Some(self.node(cell))
+    }
+
+    async fn await_writer(&self, cell: CellName) -> Writer {
+        self.node(cell)
+    }
+
+    fn serves(&self, _: CellName) -> bool {
+        true
+    }
+
+    /// Only a rule makes a session wait for a connection.
+    async fn may_wait_in_circle(&self, _: CellName) {
+        self.sleep(Duration::from_secs(1)).await;
+    }
+
+    async fn ask_outcome(&self, node: &Writer, _: CommitId) -> Result<Option<Option<Problem>>, Problem> {
+        let outcome = self
+            .take_rule(node.cell, "Outcome")
+            .expect("a rule says what has become of the commit");
+        self.log(format!("nodes of {}: Outcome <{outcome}>", node.cell));
+        match &*outcome {
+            "committed" => Ok(Some(None)),
+            "aborted" => Ok(None),
+            _ => Err(Problem::new("08007", "the transaction may have committed")),
+        }
+    }
+
+    fn interruption(&self) -> Option<Problem> {
+        None
+    }
+
+    fn cancel_done(&self) {}
+
+    fn wake(&self) {}
+
+    fn add_branch(&self, _: CellName, _: Backend) {}
+
+    fn waits(&self, _: bool) {}
+
+    fn yields(&self, _: bool) {}
+
+    fn take_deadlock(&self) -> Option<Problem> {
+        None
+    }
+}
+
+/// A cell's writer. It grants every request, unless a rule says that it `refuses`, `is silent` or `is gone`.
+#[derive(Clone)]
+pub(super) struct Writer {
+    cell: CellName,
+    world: World,
+}
+
+impl Writer {
+    fn hear(&self, request: &PartRequest) -> Option<String> {
+        let request = format!("{request:?}");
+        let name = request.split('(').next().unwrap();
+        let (rule, line) = (
+            self.world.take_rule(self.cell, name),
+            format!("writer of {}: {name}", self.cell),
+        );
+        self.world
+            .log(rule.iter().fold(line, |line, rule| format!("{line} <{rule}>")));
+        rule
+    }
+}
+
+impl Node for Writer {
+    fn cell(&self) -> CellName {
+        self.cell
+    }
+
+    async fn ask(&self, request: PartRequest) -> Option<WriterAnswer> {
+        match (self.hear(&request).as_deref(), request) {
+            (None, PartRequest::Ready | PartRequest::ReadyToCarry(_)) => Some(WriterAnswer::Stream(1)),
+            (None, _) => Some(WriterAnswer::Whether(true)),
+            (Some("refuses"), _) => Some(WriterAnswer::Refused("the script says so".to_owned())),
+            (Some("is silent"), _) => pending().await,
+            (Some("is gone"), _) => None,
+            (Some(other), _) => panic!("no writer {other}"),
+        }
+    }
+
+    fn tell(&self, request: PartRequest) {
+        self.hear(&request);
+    }
+
+    fn is_gone(&self) -> bool {
+        false
+    }
+
+    async fn gone(&self) {
+        pending().await
+    }
+
+    fn carries(&self) -> bool {
+        true
+    }
+
+    fn proves_order(&self) -> bool {
+        true
+    }
+
+    fn other_locale(&self) -> Option<String> {
+        None
+    }
+}

@@ -1,0 +1,85 @@
+//! Statements of ours within the text of a client's `Query`. No message can come before a `Query` in its transaction.
+
+use crate::wire::{Field, FromServer, Response, text};
+
+/// A `SELECT` that has to run before a client's statement, in its transaction. The client sees only its errors.
+#[derive(Debug)]
+pub struct Guard<'a> {
+    /// Its first column has the name [`Guard::COLUMN`].
+    pub sql: String,
+    /// The offsets in the text of a `Query` at which it runs.
+    pub places: &'a [usize],
+}
+
+impl Guard<'_> {
+    /// The name of the column by which its answer is known among those of a `Query`.
+    pub const COLUMN: &'static str = "synapse: the route";
+}
+
+/// The guards within the `Query` under way.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Spliced {
+    /// Where they begin in the client's text, in characters.
+    places: Vec<usize>,
+    length: usize,
+    is_answering: bool,
+    /// Whether nothing of the exchange had committed before.
+    pub(crate) is_first: bool,
+}
+
+impl Spliced {
+    /// Returns the text with its guards too.
+    pub(crate) fn new(sql: &[u8], guard: Guard<'_>, is_first: bool) -> (Self, Vec<u8>) {
+        let (statement, mut text, mut done) = (guard.sql + ";", Vec::new(), 0);
+        for place in guard.places {
+            text.extend([&sql[done..*place], statement.as_bytes()].concat());
+            done = *place;
+        }
+        text.extend(&sql[done..]);
+        let characters = |place: &usize| String::from_utf8_lossy(&sql[..*place]).chars().count();
+        let spliced = Spliced {
+            places: guard.places.iter().map(characters).collect(),
+            length: statement.len(),
+            is_answering: false,
+            is_first,
+        };
+        (spliced, text)
+    }
+
+    /// Whether a message answers a guard.
+    pub(crate) fn hides(&mut self, message: Response<'_>) -> bool {
+        match message.tag {
+            FromServer::RowDescription => {
+                self.is_answering = text(message.body.get(2..).unwrap_or_default()).0 == Guard::COLUMN.as_bytes();
+                self.is_answering
+            }
+            FromServer::DataRow => self.is_answering,
+            FromServer::CommandComplete => std::mem::take(&mut self.is_answering),
+            _ => false,
+        }
+    }
+
+    pub(crate) fn is_answering(&self) -> bool {
+        self.is_answering
+    }
+
+    /// The body of an error or a notice, with its position in the client's own text.
+    pub(crate) fn for_client(&self, message: Response<'_>) -> Vec<u8> {
+        let field = |field: &[u8]| match field.strip_prefix(&[Field::Position.into()]) {
+            Some(digits) => {
+                let position: usize = String::from_utf8_lossy(digits).parse().unwrap_or_default();
+                let back = |position: usize, place: &usize| match position > *place {
+                    true => position.saturating_sub(self.length).max(place + 1),
+                    false => position,
+                };
+                [
+                    &field[..1],
+                    self.places.iter().fold(position, back).to_string().as_bytes(),
+                ]
+                .concat()
+            }
+            None => field.to_vec(),
+        };
+        Vec::from_iter(message.body.split(|byte| *byte == 0).map(field)).join(&0)
+    }
+}

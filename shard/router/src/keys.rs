@@ -1,0 +1,225 @@
+//! Reads the shard keys of a statement from its text and its parameters.
+
+use std::ops::Range;
+
+use synapse_shard_classify::literals;
+use synapse_shard_cut::{Key, KeyType, Origin, Route, Source, Value};
+use synapse_shard_map::{Key as Hashed, Shard};
+use synapse_shard_oids::FIRST_USER_OID;
+
+/// The OIDs of the types whose equality with a key is that of the key's own type. Each is followed by its array.
+const INTEGERS: [u32; 6] = [21, 1005, 23, 1007, 20, 1016];
+const TEXTS: [u32; 4] = [25, 1009, 1043, 1015];
+const UUIDS: [u32; 2] = [2950, 2951];
+const NUMERIC: u32 = 1700;
+/// The server infers the type of such a parameter.
+const INFERRED: [u32; 2] = [0, 705];
+
+/// Whether a key is a parameter without a type that the statement uses otherwise too. The first use gives it its type
+/// (`parse_param.c`), and as `char(5)` or `real` it has another value.
+#[must_use]
+pub fn has_key_of_other_use(route: &Route, declared: impl Iterator<Item = u32>) -> bool {
+    if !route.shares_keys {
+        return false;
+    }
+    let declared = Vec::from_iter(declared);
+    let is_inferred = |at: usize| declared.get(at).is_none_or(|number| INFERRED.contains(number));
+    route
+        .keys
+        .iter()
+        .any(|key| matches!(key.value, Value::Parameter(at) if is_inferred(at)))
+}
+
+/// Where the values of a statement are.
+#[derive(Debug, Default)]
+pub struct Values<'a> {
+    /// Its text, with the literals.
+    pub sql: &'a [u8],
+    /// The values that its `Bind` has.
+    pub parameters: Vec<Parameter<'a>>,
+    /// Whether the client has the encoding of the database.
+    pub is_utf8: bool,
+}
+
+/// The value of a parameter.
+#[derive(Clone, Copy, Debug)]
+pub struct Parameter<'a> {
+    /// `None` for NULL.
+    pub value: Option<&'a [u8]>,
+    /// Whether it has the binary format.
+    pub is_binary: bool,
+    /// The OID of its type, or 0.
+    pub of_type: u32,
+}
+
+impl Values<'_> {
+    /// The shards of a route's keys, in their order. `None` if one cannot be read.
+    #[must_use]
+    pub fn shards(&self, route: &Route) -> Option<Vec<Shard>> {
+        let (literals, mut shards) = (self.literals(route.keys.iter()), Vec::new());
+        for key in &route.keys {
+            self.read(route, key, &literals, &mut shards)?;
+        }
+        Some(shards)
+    }
+
+    /// The shard of each row of an `INSERT` with these keys. `None` for a row whose key a server has to compute.
+    #[must_use]
+    pub fn shards_of_rows(&self, route: &Route, rows: &[Option<Key>]) -> Vec<Option<Shard>> {
+        let (literals, mut found) = (self.literals(rows.iter().flatten()), Vec::new());
+        let shard = |key: &Option<Key>| self.read(route, key.as_ref()?, &literals, &mut found).and(found.pop());
+        rows.iter().map(shard).collect()
+    }
+
+    /// Where the literals of the text are, if one of these keys is among them.
+    fn literals<'k>(&self, mut keys: impl Iterator<Item = &'k Key>) -> Vec<Range<usize>> {
+        let has_literals = keys.any(|key| matches!(key.value, Value::Literal(_)));
+        has_literals.then(|| literals(self.sql)).flatten().unwrap_or_default()
+    }
+
+    /// Adds the shards of one key.
+    fn read(&self, route: &Route, key: &Key, literals: &[Range<usize>], shards: &mut Vec<Shard>) -> Option<()> {
+        let can_compute = matches!(&route.split, Some(split) if matches!(split.source, Source::Values(_)));
+        let reader = Reader {
+            key,
+            is_utf8: self.is_utf8,
+            is_computed_in_doubt: can_compute && key.origin == Origin::Inserted,
+        };
+        match &key.value {
+            Value::Constant(value) => reader.text(value.as_bytes(), shards),
+            Value::Literal(at) => match self.sql.get(literals.get(*at)?.clone())? {
+                [b'\'', value @ .., b'\''] => reader.text(value, shards),
+                digits => reader
+                    .text(digits, shards)
+                    .filter(|()| key.key_type == KeyType::Integer),
+            },
+            Value::Parameter(at) => {
+                // A key is never NULL, and the server refuses a parameter that is missing.
+                let Some(&Parameter {
+                    value: Some(value),
+                    is_binary,
+                    of_type,
+                }) = self.parameters.get(*at)
+                else {
+                    return Some(());
+                };
+                // Another use of the parameter may have given it its type.
+                let is_alone = || route.parameters.iter().filter(|used| *used == at).nth(1).is_none();
+                let is_readable = match of_type {
+                    _ if reader.has_type(of_type) => true,
+                    _ if key.origin == Origin::Inserted && !reader.may_convert(of_type) => true,
+                    NUMERIC => !is_binary && key.key_type == KeyType::Integer,
+                    _ => INFERRED.contains(&of_type) && (!is_binary || is_alone()),
+                };
+                match (is_readable, is_binary) {
+                    (false, _) => None,
+                    (true, false) => reader.text(value, shards),
+                    (true, true) => reader.binary(value, shards),
+                }
+            }
+        }
+    }
+}
+
+/// Hashes the values of one key. Its methods return `None` for all but the plain spellings.
+struct Reader<'a> {
+    key: &'a Key,
+    is_utf8: bool,
+    /// Whether the key is stored, and a server can say how.
+    is_computed_in_doubt: bool,
+}
+
+impl Reader<'_> {
+    /// Whether to leave a parameter of another type to a server. An application's own type is mostly the key's domain.
+    fn may_convert(&self, number: u32) -> bool {
+        self.is_computed_in_doubt && number < FIRST_USER_OID && !INFERRED.contains(&number)
+    }
+
+    fn has_type(&self, number: u32) -> bool {
+        match self.key.key_type {
+            KeyType::Integer => INTEGERS.contains(&number),
+            KeyType::Text => TEXTS.contains(&number),
+            KeyType::Uuid => UUIDS.contains(&number),
+        }
+    }
+
+    fn text(&self, value: &[u8], shards: &mut Vec<Shard>) -> Option<()> {
+        if self.key.origin != Origin::Array {
+            shards.push(self.one_text(value)?);
+            return Some(());
+        }
+        let mut rest = value.strip_prefix(b"{")?.strip_suffix(b"}")?;
+        while !rest.trim_ascii().is_empty() {
+            let (element, after) = match rest.trim_ascii_start() {
+                [b'"', quoted @ ..] => {
+                    let end = memchr::memchr(b'"', quoted)?;
+                    (Some(&quoted[..end]), quoted[end + 1..].trim_ascii_start())
+                }
+                plain => {
+                    let (element, after) = plain.split_at(memchr::memchr(b',', plain).unwrap_or(plain.len()));
+                    let element = Some(element.trim_ascii())
+                        .filter(|word| !word.iter().any(|byte| b"{}\"\x0b".contains(byte)))?;
+                    // With `array_nulls = off` it is a text.
+                    let is_null = element.eq_ignore_ascii_case(b"null") && self.key.key_type != KeyType::Text;
+                    (Some(element).filter(|_| !is_null), after)
+                }
+            };
+            if let Some(element) = element {
+                shards.push(self.one_text(element).filter(|_| !element.contains(&b'\\'))?);
+            }
+            rest = if after.is_empty() {
+                after
+            } else {
+                after.strip_prefix(b",")?
+            };
+        }
+        Some(())
+    }
+
+    fn one_text(&self, value: &[u8]) -> Option<Shard> {
+        match self.key.key_type {
+            KeyType::Integer => Some(Hashed::Integer(str::from_utf8(value.trim_ascii()).ok()?.parse().ok()?).shard()),
+            KeyType::Text => self.one_binary(value),
+            KeyType::Uuid => {
+                let digits = Vec::from_iter(value.iter().copied().filter(|byte| !b"{-}".contains(byte)));
+                let digits = str::from_utf8(&digits).ok().filter(|digits| digits.len() == 32)?;
+                self.one_binary(&u128::from_str_radix(digits, 16).ok()?.to_be_bytes())
+            }
+        }
+    }
+
+    fn binary(&self, value: &[u8], shards: &mut Vec<Shard>) -> Option<()> {
+        if self.key.origin != Origin::Array {
+            shards.push(self.one_binary(value)?);
+            return Some(());
+        }
+        // Dimensions, flags, the type of the elements, and the bounds of each dimension.
+        let ([dimensions, _, of_type], _) = value.as_chunks().0.split_first_chunk()?;
+        let mut rest = value.get(12 + 8 * usize::try_from(u32::from_be_bytes(*dimensions)).ok()?..)?;
+        while let Some((length, after)) = rest.split_first_chunk() {
+            let length = usize::try_from(i32::from_be_bytes(*length)).ok();
+            let element;
+            (element, rest) = after.split_at_checked(length.unwrap_or_default())?;
+            if length.is_some() {
+                shards.push(self.one_binary(element)?);
+            }
+        }
+        self.has_type(u32::from_be_bytes(*of_type)).then_some(())
+    }
+
+    fn one_binary(&self, value: &[u8]) -> Option<Shard> {
+        let key = match (self.key.key_type, value.len()) {
+            (KeyType::Integer, 2) => Hashed::Integer(i16::from_be_bytes(value.try_into().ok()?).into()),
+            (KeyType::Integer, 4) => Hashed::Integer(i32::from_be_bytes(value.try_into().ok()?).into()),
+            (KeyType::Integer, _) => Hashed::Integer(i64::from_be_bytes(value.try_into().ok()?)),
+            // `varchar(n)` may drop these.
+            (KeyType::Text, _) if self.is_computed_in_doubt && value.ends_with(b" ") => return None,
+            (KeyType::Text, _) => Hashed::Text((self.is_utf8 || value.is_ascii()).then_some(value)?),
+            (KeyType::Uuid, _) => Hashed::Uuid(value.try_into().ok()?),
+        };
+        Some(key.shard())
+    }
+}
+
+#[cfg(test)]
+mod tests;
