@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
+use synapse_bin_api::{Reply, Request};
 use synapse_engine_sandbox::NodeRecord;
 use synapse_wal_types::Lsn;
 
@@ -81,10 +82,7 @@ impl Daemon {
     }
 
     pub(crate) async fn status(&self) -> anyhow::Result<Status> {
-        let url = format!("{}/v1/status", self.api);
-        let body = self
-            .ask(move |agent| agent.get(url).call()?.body_mut().read_to_string())
-            .await?;
+        let body = self.ask(Request::get(format!("{}/v1/status", self.api))).await?;
         serde_json::from_str(&body).with_context(|| format!("cannot read the status of {}: {body}", self.node))
     }
 
@@ -99,10 +97,7 @@ impl Daemon {
             node: String,
             state: String,
         }
-        let url = format!("{}/v1/members", self.api);
-        let body = self
-            .ask(move |agent| agent.get(url).call()?.body_mut().read_to_string())
-            .await?;
+        let body = self.ask(Request::get(format!("{}/v1/members", self.api))).await?;
         let members: Members = serde_json::from_str(&body).context("cannot read the members")?;
         let known = members.members.into_iter().find(|member| member.node == other);
         Ok(known.map(|member| member.state))
@@ -111,28 +106,16 @@ impl Daemon {
     /// Pauses (`hold`) or resumes (`resume`) shipping from this node to `to`.
     pub(crate) async fn link(&self, change: &str, to: &str) -> anyhow::Result<()> {
         let token = std::fs::read_to_string(&self.token_file).context("cannot read the API's token")?;
-        let bearer = format!("Bearer {}", token.trim());
         let url = format!("{}/v1/link/{change}", self.api);
         let body = serde_json::json!({ "from": self.node, "to": to }).to_string();
-        let post = move |agent: ureq::Agent| {
-            let request = agent
-                .post(url)
-                .header("authorization", bearer)
-                .header("content-type", "application/json");
-            request.send(body)?.body_mut().read_to_string()
-        };
-        self.ask(post).await.map(|_| ())
+        self.ask(Request::post(url, body).token(&token)).await.map(|_| ())
     }
 
-    async fn ask(
-        &self,
-        ask: impl FnOnce(ureq::Agent) -> Result<String, ureq::Error> + Send + 'static,
-    ) -> anyhow::Result<String> {
-        let config = ureq::Agent::config_builder().timeout_global(Some(ANSWER_MAX)).build();
-        let answer = tokio::task::spawn_blocking(move || ask(ureq::Agent::from(config)));
-        answer
-            .await?
-            .with_context(|| format!("the daemon of {} on {} did not do it", self.node, self.api))
+    /// The body of the answer. A refusal is an error.
+    async fn ask(&self, request: Request) -> anyhow::Result<String> {
+        let reply = request.send(ANSWER_MAX).await.and_then(Reply::error_for_status);
+        let reply = reply.with_context(|| format!("the daemon of {} on {} did not do it", self.node, self.api))?;
+        Ok(reply.body)
     }
 }
 

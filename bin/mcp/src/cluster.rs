@@ -6,6 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use synapse_bin_api::Request;
 
 use crate::Error;
 
@@ -53,24 +54,17 @@ impl Api {
         let token = tokio::fs::read_to_string(&self.token_file).await;
         let token =
             token.map_err(|error| Error::Refused(format!("cannot read {}: {error}", self.token_file.display())))?;
-        let url = format!("{}{path}", self.url);
-        let asked = tokio::task::spawn_blocking(move || {
-            let config = ureq::Agent::config_builder().timeout_global(Some(PATIENCE));
-            let agent = ureq::Agent::from(config.http_status_as_error(false).build());
-            let request = agent
-                .get(&url)
-                .header("Authorization", format!("Bearer {}", token.trim()));
-            let mut answer = request.call()?;
-            Ok((answer.status(), answer.body_mut().read_to_string()?))
-        });
-        let lost =
-            |error: ureq::Error| Error::Unreachable(format!("{}: {error}; hint: is synapsed running there?", self.url));
-        let (status, body) = asked.await.expect("a request does not panic").map_err(lost)?;
-        match serde_json::from_str(&body) {
-            Ok(Value::Object(document)) if status.is_success() => Ok(document),
+        let request = Request::get(format!("{}{path}", self.url)).token(&token);
+        let lost = |error| Error::Unreachable(format!("{}: {error}; hint: is synapsed running there?", self.url));
+        let reply = request.send(PATIENCE).await.map_err(lost)?;
+        match serde_json::from_str(&reply.body) {
+            Ok(Value::Object(document)) if reply.is_success() => Ok(document),
             // A list gets the name of its route.
-            Ok(list) if status.is_success() => Ok(Map::from_iter([(path.trim_start_matches("/v1/").to_owned(), list)])),
-            Ok(_) | Err(_) => Err(Error::Refused(format!("the daemon has answered {status}: {body}"))),
+            Ok(list) if reply.is_success() => Ok(Map::from_iter([(path.trim_start_matches("/v1/").to_owned(), list)])),
+            Ok(_) | Err(_) => {
+                let (status, body) = (reply.status_text(), reply.body);
+                Err(Error::Refused(format!("the daemon has answered {status}: {body}")))
+            }
         }
     }
 }

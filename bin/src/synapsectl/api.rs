@@ -1,6 +1,5 @@
 //! Requests to the daemon's API, over plain HTTP on loopback.
 
-use std::io::{BufRead, BufReader, Read};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use anyhow::Context;
 use clap::Args;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use synapse_bin_api::{Error, Reply, Request};
 use synapse_engine_node::Config;
 
 use crate::exit::{Exit, Failure};
@@ -31,12 +31,6 @@ pub(crate) struct Reach {
     /// The file with the API token, which changes need [default: from --config, else $SYNAPSE_TOKEN_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
-}
-
-/// An answer with any status.
-pub(crate) struct Reply {
-    pub(crate) status: u16,
-    pub(crate) body: String,
 }
 
 #[derive(Deserialize)]
@@ -80,8 +74,7 @@ impl Reach {
                     .hint("give --token-file or --config, or set $SYNAPSE_TOKEN_FILE")
             })?,
         };
-        let token = std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))?;
-        Ok(token.trim().to_owned())
+        std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
     }
 
     /// The token's file, unless it is only that of a configuration.
@@ -96,37 +89,32 @@ impl Reach {
         path: &str,
         patience: Duration,
     ) -> anyhow::Result<(T, String)> {
-        let (url, token) = (self.url(path)?, format!("Bearer {}", self.token()?));
-        reply(&url, agent(patience).get(&url).header("Authorization", token).call())?.parse()
+        parse(Call::new(Request::get(self.url(path)?).token(&self.token()?)).send(patience)?)
     }
 
     /// Sends a GET request. An answer with any status counts as success.
     pub(crate) fn get(&self, path: &str, patience: Duration) -> anyhow::Result<Reply> {
-        let url = self.url(path)?;
-        reply(&url, get(&agent(patience), &url, self.token().ok().as_deref()))
+        Ok(self.question(path)?.send(patience)?)
     }
 
     /// Sends a GET request and parses the answer. An error status is an error.
     pub(crate) fn ask<T: DeserializeOwned>(&self, path: &str, patience: Duration) -> anyhow::Result<(T, String)> {
-        self.get(path, patience)?.parse()
+        parse(self.get(path, patience)?)
     }
 
-    /// A GET request whose answer comes line by line.
+    /// A GET request. The token goes only to a daemon that asks for it.
     pub(crate) fn question(&self, path: &str) -> anyhow::Result<Call> {
-        Ok(Call {
-            url: self.url(path)?,
-            token: self.token().ok(),
-            body: None,
-        })
+        let request = Request::get(self.url(path)?);
+        Ok(Call::new(match self.token() {
+            Ok(token) => request.token_on_demand(&token),
+            Err(_) => request,
+        }))
     }
 
-    /// A request that changes something and whose answer comes line by line.
+    /// A request that changes something.
     pub(crate) fn changing(&self, path: &str, body: &serde_json::Value) -> anyhow::Result<Call> {
-        Ok(Call {
-            url: self.url(path)?,
-            token: Some(self.token()?),
-            body: Some(body.to_string()),
-        })
+        let request = Request::post(self.url(path)?, body.to_string());
+        Ok(Call::new(request.token(&self.token()?)))
     }
 
     /// Sends a request that changes something.
@@ -138,126 +126,71 @@ impl Reach {
         self.change_slowly(path, body, PATIENCE)
     }
 
-    /// The same for one that takes long.
+    /// Sends a request that changes something and may take long.
     pub(crate) fn change_slowly<T: DeserializeOwned>(
         &self,
         path: &str,
         body: &serde_json::Value,
         patience: Duration,
     ) -> anyhow::Result<(T, String)> {
-        let url = self.url(path)?;
-        let request = post(&agent(patience), &url, &self.token()?);
-        reply(&url, request.send(body.to_string()))?.parse()
+        parse(self.changing(path, body)?.send(patience)?)
     }
 }
 
-/// A request to a daemon that can be sent from another thread.
+/// A request to a daemon that can be sent from another thread. Its failures have exit codes.
 #[derive(Debug)]
-pub(crate) struct Call {
-    url: String,
-    token: Option<String>,
-    /// That of a request which changes something.
-    body: Option<String>,
-}
+pub(crate) struct Call(Request);
 
 impl Call {
+    fn new(request: Request) -> Call {
+        Call(request.body_bytes_max(BODY_MAX))
+    }
+
     /// Sends the request, and passes the answer's lines to `take` as they come, until `take` returns false.
     pub(crate) fn follow(self, patience: Duration, mut take: impl FnMut(String) -> bool) -> anyhow::Result<()> {
-        let Call { url, token, body } = self;
-        let agent = agent(patience);
-        let answer = match body {
-            None => get(&agent, &url, token.as_deref()),
-            Some(body) => post(&agent, &url, &token.unwrap_or_default()).send(body),
-        };
-        let mut answer = answer.map_err(|error| lost(&url, error))?;
-        let status = answer.status().as_u16();
-        if Exit::of_status(status) != Exit::Done {
-            let body = read(&mut answer).map_err(|error| lost(&url, error))?;
-            return Err(Reply { status, body }.refusal(Exit::of_status(status)).into());
+        let response = self.0.open(patience).map_err(|error| self.lost(&error))?;
+        if Exit::of_status(response.status()) != Exit::Done {
+            let reply = response.read().map_err(|error| self.lost(&error))?;
+            return Err(refusal(&reply).into());
         }
-        let lines = answer.body_mut().with_config().limit(u64::MAX).reader();
-        let mut lines = BufReader::new(lines);
-        loop {
-            let mut line = String::new();
-            let read = lines.by_ref().take(BODY_MAX).read_line(&mut line);
-            match read {
-                Ok(0) => return Ok(()),
-                Ok(_) if take(line) => {}
-                Ok(_) => return Ok(()),
-                Err(error) => return Err(Failure::new(Exit::Unreachable, format!("{url}: {error}")).into()),
+        for line in response.lines(BODY_MAX) {
+            if !take(line.map_err(|error| self.unreachable(&error))?) {
+                break;
             }
         }
+        Ok(())
+    }
+
+    fn send(&self, patience: Duration) -> Result<Reply, Failure> {
+        self.0.send_blocking(patience).map_err(|error| self.lost(&error))
+    }
+
+    fn unreachable(&self, error: &Error) -> Failure {
+        Failure::new(Exit::Unreachable, format!("{}: {error}", self.0.url()))
+    }
+
+    fn lost(&self, error: &Error) -> Failure {
+        self.unreachable(error).hint("is synapsed running there?")
     }
 }
 
-/// The token goes only to a daemon that asks for it. Another one answers also if it is revoked, or of another node.
-fn get(agent: &ureq::Agent, url: &str, token: Option<&str>) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> {
-    let answer = agent.get(url).call()?;
-    match token.filter(|_| answer.status() == ureq::http::StatusCode::UNAUTHORIZED) {
-        Some(token) => agent.get(url).header("Authorization", format!("Bearer {token}")).call(),
-        None => Ok(answer),
+/// The body, parsed as `T` and as it came. If the status is not one of success, the error has the daemon's own message.
+fn parse<T: DeserializeOwned>(reply: Reply) -> anyhow::Result<(T, String)> {
+    if !reply.is_success() {
+        return Err(refusal(&reply).into());
     }
+    let value = serde_json::from_str(&reply.body).context("cannot read the daemon's answer")?;
+    Ok((value, reply.body))
 }
 
-fn post(agent: &ureq::Agent, url: &str, token: &str) -> ureq::RequestBuilder<ureq::typestate::WithBody> {
-    agent
-        .post(url)
-        .header("Authorization", format!("Bearer {token}"))
-        .header("Content-Type", "application/json")
-}
-
-impl Reply {
-    /// The body, parsed as `T` and as it came. If the status is not one of success, the error has the daemon's own
-    /// message.
-    fn parse<T: DeserializeOwned>(self) -> anyhow::Result<(T, String)> {
-        match Exit::of_status(self.status) {
-            Exit::Done => {
-                let value = serde_json::from_str(&self.body).context("cannot read the daemon's answer")?;
-                Ok((value, self.body))
-            }
-            exit @ (Exit::No | Exit::Usage | Exit::Unreachable | Exit::TimedOut | Exit::Refused) => {
-                Err(self.refusal(exit).into())
-            }
-        }
+fn refusal(Reply { status, body }: &Reply) -> Failure {
+    match serde_json::from_str::<Refusal>(body) {
+        Ok(Refusal { error, hint }) => Failure::of_daemon(*status, error, hint),
+        Err(_) => Failure::new(
+            Exit::of_status(*status),
+            format!("the daemon answered {status} {}", body.trim()),
+        ),
     }
-
-    fn refusal(&self, exit: Exit) -> Failure {
-        match serde_json::from_str::<Refusal>(&self.body) {
-            Ok(Refusal {
-                error,
-                hint: Some(hint),
-            }) => Failure::new(exit, error).hint(hint),
-            Ok(Refusal { error, hint: None }) => Failure::new(exit, error),
-            Err(_) => Failure::new(
-                exit,
-                format!("the daemon answered {} {}", self.status, self.body.trim()),
-            ),
-        }
-    }
-}
-
-fn agent(patience: Duration) -> ureq::Agent {
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(patience))
-        .http_status_as_error(false);
-    config.build().into()
-}
-
-fn reply(url: &str, answer: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> anyhow::Result<Reply> {
-    let mut answer = answer.map_err(|error| lost(url, error))?;
-    let body = read(&mut answer).map_err(|error| lost(url, error))?;
-    Ok(Reply {
-        status: answer.status().as_u16(),
-        body,
-    })
-}
-
-fn read(answer: &mut ureq::http::Response<ureq::Body>) -> Result<String, ureq::Error> {
-    answer.body_mut().with_config().limit(BODY_MAX).read_to_string()
-}
-
-fn lost(url: &str, error: ureq::Error) -> Failure {
-    Failure::new(Exit::Unreachable, format!("{url}: {error}")).hint("is synapsed running there?")
 }
 
 /// An environment variable that is set and not empty. make exports unset variables as empty ones.

@@ -72,8 +72,8 @@ impl Failure {
         }
     }
 
-    /// A failure that is reported within an answer that comes line by line.
-    pub(crate) fn of_line(status: u16, error: impl Into<String>, hint: Option<String>) -> Self {
+    /// A failure that the daemon reports, as its answer or as a line of it.
+    pub(crate) fn of_daemon(status: u16, error: impl Into<String>, hint: Option<String>) -> Self {
         Failure {
             exit: Exit::of_status(status),
             error: error.into(),

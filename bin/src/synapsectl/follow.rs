@@ -80,7 +80,7 @@ pub(crate) async fn follow(call: Call, patience: Duration) -> anyhow::Result<Fol
                 Some(Line::Table(table)) => tables.push(table),
                 Some(Line::Done(done)) => break Ended::Done(done),
                 Some(Line::Failed { status, error, hint }) => {
-                    break Ended::Failed(Failure::of_line(status, error, hint));
+                    break Ended::Failed(Failure::of_daemon(status, error, hint));
                 }
                 None => break Ended::Failed(cut_short()),
             },

@@ -3,11 +3,14 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use synapse_bin_api::{Reply, Request};
 
 use super::Cluster;
 
 /// The timeout for answers. No answer that a test asks for takes this long.
 const ANSWER_MAX: Duration = Duration::from_secs(150);
+/// The largest answer that is read.
+const BODY_BYTES_MAX: u64 = 64 << 20;
 
 /// An answer of any HTTP status.
 #[derive(Debug)]
@@ -26,8 +29,7 @@ impl Answer {
 impl Cluster {
     /// GETs a path of a node's API; `Err` when nobody answers.
     pub(crate) async fn get(&self, node: &str, path: &str) -> Result<Answer, String> {
-        let url = format!("{}{path}", self.node(node).api);
-        ask(move |agent| agent.get(&url).call()).await
+        ask(Request::get(format!("{}{path}", self.node(node).api))).await
     }
 
     /// POSTs JSON, with the token.
@@ -35,14 +37,7 @@ impl Cluster {
         let record = self.node(node);
         let url = format!("{}{path}", record.api);
         let token = std::fs::read_to_string(&record.token_file).unwrap();
-        let asked = ask(move |agent| {
-            agent
-                .post(&url)
-                .header("authorization", format!("Bearer {}", token.trim()))
-                .header("content-type", "application/json")
-                .send(body.to_string())
-        });
-        asked
+        ask(Request::post(url, body.to_string()).token(&token))
             .await
             .unwrap_or_else(|error| panic!("{node} does not answer: {error}"))
     }
@@ -134,24 +129,9 @@ impl Cluster {
     }
 }
 
-async fn ask<F>(call: F) -> Result<Answer, String>
-where
-    F: FnOnce(ureq::Agent) -> Result<ureq::http::Response<ureq::Body>, ureq::Error> + Send + 'static,
-{
-    let asked = tokio::task::spawn_blocking(move || {
-        let config = ureq::Agent::config_builder()
-            .timeout_global(Some(ANSWER_MAX))
-            .http_status_as_error(false)
-            .build();
-        let mut response = call(ureq::Agent::from(config))?;
-        let text = response.body_mut().with_config().limit(64 << 20).read_to_string()?;
-        Ok::<_, ureq::Error>(Answer {
-            status: response.status().as_u16(),
-            text,
-        })
-    });
-    asked
-        .await
-        .expect("asking does not panic")
-        .map_err(|error| error.to_string())
+async fn ask(request: Request) -> Result<Answer, String> {
+    match request.body_bytes_max(BODY_BYTES_MAX).send(ANSWER_MAX).await {
+        Ok(Reply { status, body }) => Ok(Answer { status, text: body }),
+        Err(error) => Err(error.to_string()),
+    }
 }

@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
+use synapse_bin_api::{Error, Reply, Request};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_postgres::{Client, NoTls};
@@ -10,6 +11,12 @@ use tokio_postgres::{Client, NoTls};
 use crate::cluster::{Cluster, Server, What};
 use crate::raw::Raw;
 use crate::{has, start};
+
+/// GETs a path of an endpoint that has no server. A refusal is an error.
+fn get_from(address: &str, path: &str) -> Result<Reply, Error> {
+    let request = Request::get(format!("http://{address}{path}"));
+    request.send_blocking(Duration::from_secs(150))?.error_for_status()
+}
 
 async fn psql(cluster: &Cluster, node: &str, more: &str) -> String {
     let dsn = format!(
@@ -221,15 +228,15 @@ async fn an_endpoint_without_a_server_tells_its_state_and_when_its_certificate_e
     let metrics = format!("127.0.0.1:{}", cluster.port("n1") + 3);
     let keys = format!("[api]\nmetrics-listen = '{metrics}'");
     let (_endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], &keys).await;
-    let get = |path: &str| ureq::get(format!("http://{metrics}{path}")).call();
-    let scrape = || get("/metrics").unwrap().body_mut().read_to_string().unwrap();
+    let get = |path: &str| get_from(&metrics, path);
+    let scrape = || get("/metrics").unwrap().body;
     let page = scrape();
     let name = "synapse_certificate_seconds{certificate=\"node\"} ";
     let left = page.lines().find_map(|line| line.strip_prefix(name)).expect(&page);
     assert_eq!(left.parse::<u64>().unwrap() / (365 * 86_400), 1, "just below two years");
     has(&page, "\nsynapse_endpoint_paused 0\n");
     has(&page, "\nsynapse_endpoint_moving_shards 0\n");
-    let says_no = |check: &str| matches!(get(&format!("/check/{check}")), Err(ureq::Error::StatusCode(503)));
+    let says_no = |check: &str| matches!(get(&format!("/check/{check}")), Err(Error::Status(503)));
     let serves = async || get("/check/writer-port").ok();
     cluster.until("the writer port serves", serves).await;
     assert!(says_no("reader-port") && says_no("writer"));
@@ -249,8 +256,8 @@ async fn an_endpoint_without_a_server_renews_its_certificate_until_it_is_revoked
     let metrics = format!("127.0.0.1:{}", cluster.port("n1") + 3);
     let keys = format!("[api]\nmetrics-listen = '{metrics}'");
     let (_endpoint, port) = cluster.standalone(&[cluster.node("n1").link.clone()], &keys).await;
-    let get = |path: &str| ureq::get(format!("http://{metrics}{path}")).call().ok();
-    let page = get("/metrics").unwrap().body_mut().read_to_string().unwrap();
+    let get = |path: &str| get_from(&metrics, path).ok();
+    let page = get("/metrics").unwrap().body;
     let days = |metric: &str| {
         let name = format!("{metric}{{certificate=\"node\"}} ");
         let seconds = page.lines().find_map(|line| line.strip_prefix(&name)).expect(&page);

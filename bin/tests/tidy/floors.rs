@@ -60,6 +60,7 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-provision", 11),
     ("synapse-engine-sandbox", 11),
     ("synapse-engine-audit", 0),
+    ("synapse-bin-api", 0),
     ("synapse-bin-console", 0),
     ("synapse-bin-mcp", 3),
     ("synapse-bin-backup", 12),
@@ -102,6 +103,7 @@ const IMPURE: &[&str] = &[
     "rand",
     "rustix",
     "ureq",
+    "synapse-bin-api",
 ];
 
 /// What a pure package's `clippy.toml` must ban. That file replaces the root's, so it must repeat the root's bans.

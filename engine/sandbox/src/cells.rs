@@ -40,12 +40,7 @@ impl Sandbox {
         let token = std::fs::read_to_string(&node.token_file).map_err(Error::io("read", &node.token_file))?;
         let request = serde_json::json!({ "cell": cell, "confirm": true }).to_string();
         loop {
-            let answer = http::post(
-                format!("{}/v1/cells/add", node.api),
-                token.trim().to_owned(),
-                request.clone(),
-            )
-            .await?;
+            let answer = http::post(format!("{}/v1/cells/add", node.api), &token, request.clone()).await?;
             if serde_json::from_str::<serde_json::Value>(&answer.body).is_ok_and(|it| it["done"] == true) {
                 return Ok(());
             } else if began.elapsed() > ADD_MAX {

@@ -29,7 +29,7 @@ fn a_failure_speaks_in_the_daemons_words() {
         body: "{\"error\": \"no\", \"hint\": \"add --confirm\"}".to_owned(),
     };
     assert_eq!(
-        reply.parse::<serde_json::Value>().unwrap_err().to_string(),
+        parse::<serde_json::Value>(reply).unwrap_err().to_string(),
         "no\nhint: add --confirm"
     );
     let strange = Reply {
@@ -37,7 +37,7 @@ fn a_failure_speaks_in_the_daemons_words() {
         body: "oops\n".to_owned(),
     };
     assert_eq!(
-        strange.parse::<serde_json::Value>().unwrap_err().to_string(),
+        parse::<serde_json::Value>(strange).unwrap_err().to_string(),
         "the daemon answered 500 oops"
     );
 }
