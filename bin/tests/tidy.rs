@@ -1,4 +1,5 @@
-//! Checks the shape of the project: which packages use which, how large files are, and what must not be written.
+//! Checks the shape of the project: which packages use which, how large files and types are, and what must not be
+//! written.
 //!
 //! Every check is a function from text to complaints, so that tests can show that it complains about bad input.
 #![cfg(test)]
@@ -13,6 +14,8 @@ mod layout;
 mod links;
 #[path = "tidy/manifests.rs"]
 mod manifests;
+#[path = "tidy/objects.rs"]
+mod objects;
 #[path = "tidy/prerequisites.rs"]
 mod prerequisites;
 #[path = "tidy/reference.rs"]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::{assert_none, packages};
+use super::{Package, assert_none, packages};
 
 /// From this many lines on a file needs a reason for its size.
 const LINES_WARN: usize = 500;
@@ -25,11 +25,13 @@ const BANNED: &[(&str, &str)] = &[
 ];
 
 /// One source file.
-struct Source {
-    path: PathBuf,
-    text: String,
+pub(super) struct Source {
+    /// The directory of its package.
+    pub(super) package: PathBuf,
+    pub(super) path: PathBuf,
+    pub(super) text: String,
     /// Whether it is compiled for tests only.
-    is_test: bool,
+    pub(super) is_test: bool,
 }
 
 fn check_length(path: &Path, text: &str) -> Vec<String> {
@@ -62,11 +64,15 @@ fn check_words(path: &Path, text: &str) -> Vec<String> {
 }
 
 fn check_unwrap(path: &Path, text: &str) -> Vec<String> {
-    let before_tests = text.find("#[cfg(test)]\nmod tests {").map_or(text, |at| &text[..at]);
-    let unwraps = code_lines(before_tests).filter(|(_, line)| line.contains(".unwrap()"));
+    let unwraps = code_lines(before_tests(text)).filter(|(_, line)| line.contains(".unwrap()"));
     unwraps
         .map(|(number, _)| format!("{}:{}: .unwrap() outside of tests", path.display(), number + 1))
         .collect()
+}
+
+/// A file without the module of tests at its end.
+pub(super) fn before_tests(text: &str) -> &str {
+    text.find("#[cfg(test)]\nmod tests {").map_or(text, |at| &text[..at])
 }
 
 /// Lines that are not comments, with their index.
@@ -85,14 +91,17 @@ fn test_modules(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-fn sources() -> Vec<Source> {
+pub(super) fn sources() -> Vec<Source> {
+    let sources: Vec<Source> = packages().iter().flat_map(sources_of).collect();
+    assert!(sources.len() > 50, "the walk found only {} files", sources.len());
+    sources
+}
+
+fn sources_of(package: &Package) -> Vec<Source> {
     let mut files = Vec::new();
-    for package in packages() {
-        for directory in ["src", "tests", "benches", "examples"] {
-            collect(&package.directory().join(directory), &mut files);
-        }
+    for directory in ["src", "tests", "benches", "examples"] {
+        collect(&package.directory().join(directory), &mut files);
     }
-    assert!(files.len() > 50, "the walk found only {} files", files.len());
     let files: Vec<(PathBuf, String)> = files
         .into_iter()
         .map(|path| {
@@ -107,6 +116,7 @@ fn sources() -> Vec<Source> {
     files
         .into_iter()
         .map(|(path, text)| Source {
+            package: package.directory().to_owned(),
             is_test: is_test(&path, &tests),
             path,
             text,
