@@ -49,7 +49,7 @@ macro_rules! a_test_for_each {
 /// Tests all laws one after the other on one server, because that server takes a while to start.
 macro_rules! each_in_turn {
     ($open:expr => $($law:ident)*) => {
-        $(laws::$law(&$open(stringify!($law)).await).await;)*
+        synapse_wal_testing::cases!($(laws::$law(&$open(stringify!($law)).await)),*)
     };
 }
 

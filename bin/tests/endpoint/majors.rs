@@ -1,5 +1,7 @@
 //! What the catalogues of two major versions mean by the same flag.
 
+use synapse_wal_testing::cases;
+
 use crate::cluster::{Cluster, Server};
 use crate::{has, start};
 
@@ -14,8 +16,10 @@ async fn change_roles(cluster: &Cluster, node: &str, sql: &str) {
 async fn memberships_and_constraints_mean_the_same_on_15_and_18() {
     let cluster = start(&[Server::Major("15"), Server::Eighteen], "").await;
     cluster.by_role::<2>().await;
-    the_daemon_builds_an_index_without_the_right_to_take_its_role(&cluster).await;
-    differences_of_18_are_found(&cluster).await;
+    cases!(
+        the_daemon_builds_an_index_without_the_right_to_take_its_role(&cluster),
+        differences_of_18_are_found(&cluster)
+    );
 
     change_roles(&cluster, "n1", "CREATE ROLE clerk IN ROLE app").await;
     change_roles(&cluster, "n1", "ALTER ROLE clerk NOINHERIT").await;

@@ -1,5 +1,7 @@
 //! Roles from presets.
 
+use synapse_wal_testing::cases;
+
 use crate::cluster::{Cluster, Server};
 use crate::raw::Raw;
 use crate::{has, start};
@@ -96,9 +98,11 @@ async fn a_preset_holds_on_all_nodes_and_for_later_tables() {
         list,
         "bot agent yes notes report readonly yes - shop app yes all tables"
     );
-    nothing_leads_around_a_table(&cluster, &mut app).await;
-    is_rotated_and_dropped(&cluster, writer, other).await;
-    is_told_and_recorded(&cluster, &mut app).await;
+    cases!(
+        nothing_leads_around_a_table(&cluster, &mut app),
+        is_rotated_and_dropped(&cluster, writer, other),
+        is_told_and_recorded(&cluster, &mut app)
+    );
 }
 
 async fn nothing_leads_around_a_table(cluster: &Cluster, app: &mut Raw) {

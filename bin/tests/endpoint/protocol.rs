@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use synapse_wal_testing::volume;
+use synapse_wal_testing::{cases, volume};
 
 use crate::cluster::{Cluster, Server};
 use crate::raw::Raw;
@@ -105,12 +105,14 @@ async fn compare(cluster: &Cluster, seed: u64) {
 async fn the_traps_of_other_poolers_are_avoided() {
     let cluster = start(&[Server::Own], "pool-size = 1").await;
     let (one, other) = (&mut cluster.client("n1").await, &mut cluster.client("n1").await);
-    a_connection_stays_until_sync(&cluster, one, other).await;
-    a_slow_client_keeps_its_rows(&cluster, one, other).await;
-    a_cancel_hits_only_its_client(&cluster, one, other).await;
-    copy_works_in_both_protocols(one).await;
-    a_changed_table_spoils_no_statement_for_ever(one, other).await;
-    a_parameter_keeps_its_type_when_its_column_changes(one, other).await;
+    cases!(
+        a_connection_stays_until_sync(&cluster, one, other),
+        a_slow_client_keeps_its_rows(&cluster, one, other),
+        a_cancel_hits_only_its_client(&cluster, one, other),
+        copy_works_in_both_protocols(one),
+        a_changed_table_spoils_no_statement_for_ever(one, other),
+        a_parameter_keeps_its_type_when_its_column_changes(one, other)
+    );
     for n in 0..600 {
         one.run(&format!("Pm{n} SELECT {n}|S")).await;
     }

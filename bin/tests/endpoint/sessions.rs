@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
-use synapse_wal_testing::volume;
+use synapse_wal_testing::{cases, volume};
 
 use crate::cluster::{Cluster, Server};
 use crate::twin::Twin;
@@ -108,10 +108,12 @@ async fn clients_of_one_connection_get_the_answers_of_their_own_connections() {
             client.send("P SELECT 1 / 0|B|E|Q SELECT 2|S|Q SELECT 3").await;
             assert_eq!(client.read("ZZ").await, "1 E22012 ZI T (3) SELECT 1 ZI");
         }
-        new_code_counts_at_once(&cluster).await;
-        plain_statements_go_alone(&cluster).await;
-        a_setting_that_may_be_lost_gives_a_warning(&cluster).await;
-        a_cached_sequence_gives_no_value_of_another_client(&cluster).await;
+        cases!(
+            new_code_counts_at_once(&cluster),
+            plain_statements_go_alone(&cluster),
+            a_setting_that_may_be_lost_gives_a_warning(&cluster),
+            a_cached_sequence_gives_no_value_of_another_client(&cluster)
+        );
         cluster
             .sql(
                 "n1",

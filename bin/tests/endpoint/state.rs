@@ -1,5 +1,7 @@
 //! Session state in transaction pooling: a client keeps its own, and never sees another's.
 
+use synapse_wal_testing::cases;
+
 use crate::cluster::{Cluster, Server};
 use crate::raw::Raw;
 use crate::{has, start};
@@ -23,8 +25,7 @@ async fn a_client_keeps_its_state_and_sees_nobody_elses() {
         )
         .await;
         let other = &mut cluster.client("n1").await;
-        settings(&cluster, one, other).await;
-        pins(&cluster, one).await;
+        cases!(settings(&cluster, one, other), pins(&cluster, one));
         cluster
             .client("n1")
             .await

@@ -1,17 +1,27 @@
 //! What a test that fails leaves for `.ci/runner`, and for the person who looks for the cause.
 
+use std::any::Any;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 /// Logs lie at most so far below the directory of a cluster.
 const DEPTH_MAX: usize = 3;
+/// How the panic of a test that has run out of time begins. `.ci/runner` looks for it.
+const OUT_OF_TIME: &str = "out of time:";
 
 /// Fails a test whose wait has reached its deadline. The gate runs such a test once more, so a wrong result must never
 /// be reported this way.
 #[track_caller]
 pub fn out_of_time(what: impl Display) -> ! {
-    panic!("out of time: {what}")
+    panic!("{OUT_OF_TIME} {what}")
+}
+
+/// Whether a panic comes from [`out_of_time`].
+pub(crate) fn is_out_of_time(panic: &(dyn Any + Send)) -> bool {
+    panic
+        .downcast_ref::<String>()
+        .is_some_and(|message| message.starts_with(OUT_OF_TIME))
 }
 
 /// The logs below a scratch directory. If this is dropped by a failing test, they are copied to

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use synapse_wal_testing::cases;
+
 use super::routes::transcript;
 use super::{B, FAILS_OVER, start_cells, without};
 use crate::cluster::{Cluster, Server, What};
@@ -73,12 +75,14 @@ async fn schema_roles_and_reference_rows_change_in_three_cells_as_on_one_server(
     open(&cluster, &[("b1", 1), ("c1", 3)]).await;
     let wrong = transcript(&cluster, include_str!("broadcasts.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    roles_follow(&cluster).await;
-    policies_follow(&cluster).await;
-    writers_of_one_row_take_turns(&cluster).await;
-    all_are_equal(&cluster, &["n1", "b1", "c1"]).await;
-    differences_are_found(&cluster).await;
-    a_removed_cell_is_not_needed(cluster).await;
+    cases!(
+        roles_follow(&cluster),
+        policies_follow(&cluster),
+        writers_of_one_row_take_turns(&cluster),
+        all_are_equal(&cluster, &["n1", "b1", "c1"]),
+        differences_are_found(&cluster),
+        a_removed_cell_is_not_needed(&mut cluster)
+    );
 }
 
 async fn differences_are_found(cluster: &Cluster) {
@@ -183,7 +187,7 @@ async fn writers_of_one_row_take_turns(cluster: &Cluster) {
     tokio::join!(write("n1"), write("b1"), write("c1"));
 }
 
-async fn a_removed_cell_is_not_needed(mut cluster: Cluster) {
+async fn a_removed_cell_is_not_needed(cluster: &mut Cluster) {
     for (arguments, wanted) in [
         ("cell remove main --confirm", "so it stays"),
         ("cell remove c --confirm", "synapsectl cell drain c"),

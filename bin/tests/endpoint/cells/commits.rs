@@ -1,6 +1,7 @@
 //! The law **one commit decides**: each participant of a commit is lost between its two phases.
 
 use rustix::process::Signal;
+use synapse_wal_testing::cases;
 use tokio_postgres::Client;
 
 use super::bank::{self, Load, PREPARED, Told};
@@ -206,8 +207,10 @@ async fn transfers_stay_whole_when_writers_fail_over_between_the_phases() {
         load.goes_on(&cluster).await;
     }
     let mut all = load.stop().await;
-    a_handover_waits_for_no_lock_of_those_who_wait_for_it(&cluster).await;
-    a_void_second_phase_is_done_again(&mut cluster, &mut told).await;
+    cases!(
+        a_handover_waits_for_no_lock_of_those_who_wait_for_it(&cluster),
+        a_void_second_phase_is_done_again(&mut cluster, &mut told)
+    );
     all.append(&mut told);
     bank::audit(&cluster, &[&MAIN, &B], &all).await;
 }

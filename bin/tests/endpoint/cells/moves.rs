@@ -1,5 +1,6 @@
 //! Shards move while they are written, and what is in a move's way is named.
 
+use synapse_wal_testing::cases;
 use tokio_postgres::Client;
 
 use super::shop::Shop;
@@ -84,7 +85,7 @@ async fn evens_and_drains(cluster: &Cluster, shop: &mut Shop) {
 
 #[tokio::test]
 async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
-    let cluster = start_cells(&[Server::Own; 2], &[Server::Own], STAYS).await;
+    let mut cluster = start_cells(&[Server::Own; 2], &[Server::Own], STAYS).await;
     let (mut main, mut b) = (cluster.cell_client("n1").await, cluster.cell_client("b1").await);
     main.value(&format!("{TABLE}; INSERT INTO s VALUES (1, 1), (2, 2)"))
         .await;
@@ -121,9 +122,11 @@ async fn a_move_names_what_is_in_its_way_and_waits_for_every_member() {
     b.value("SET synapse.ddl = 'cell'; ALTER TABLE s DROP r").await;
     keeps_rows_that_were_in_the_target(&cluster, &shard).await;
     let (writer, _) = cluster.writer_of(&["n1", "n2"]).await;
-    waits_and_is_cancelled(&cluster, &writer, &shard).await;
-    keeps_what_a_peer_has_begun(&cluster, &writer, &shard).await;
-    keeps_equal_keys_apart(cluster, &shard).await;
+    cases!(
+        waits_and_is_cancelled(&cluster, &writer, &shard),
+        keeps_what_a_peer_has_begun(&cluster, &writer, &shard),
+        keeps_equal_keys_apart(&mut cluster, &shard)
+    );
 }
 
 /// The running servers stand in for restored ones.
@@ -264,7 +267,7 @@ async fn keeps_what_a_peer_has_begun(cluster: &Cluster, writer: &str, shard: &st
 }
 
 /// With `per_cell`, two cells can give one key to two rows.
-async fn keeps_equal_keys_apart(mut cluster: Cluster, shard: &str) {
+async fn keeps_equal_keys_apart(cluster: &mut Cluster, shard: &str) {
     let (mut main, mut b) = (cluster.cell_client("n1").await, cluster.cell_client("b1").await);
     has(&cluster.ctl("n1", &["shard", "of", "1"]).await, " b ");
     has(&main.query("INSERT INTO s VALUES (4, 1)").await, "E57P99");

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use rustix::process::Signal;
+use synapse_wal_testing::cases;
 use tokio::process::Child;
 
 use super::statements::WAITING;
@@ -63,9 +64,11 @@ async fn a_read_of_several_cells_has_no_commit_without_the_one_before_it() {
         drop(gate);
         has(&reader.read("Z").await.replace(' ', ""), wanted);
     }
-    a_snapshot_that_is_too_old_for_a_further_cell_is_not_used(&mut reader, &mut writer).await;
-    a_transaction_with_one_snapshot_gives_up_no_lock(&cluster).await;
-    reads_go_on_while_both_cells_commit_as_fast_as_they_can(&cluster).await;
+    cases!(
+        a_snapshot_that_is_too_old_for_a_further_cell_is_not_used(&mut reader, &mut writer),
+        a_transaction_with_one_snapshot_gives_up_no_lock(&cluster),
+        reads_go_on_while_both_cells_commit_as_fast_as_they_can(&cluster)
+    );
 }
 
 #[tokio::test]

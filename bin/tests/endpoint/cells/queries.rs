@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
+use synapse_wal_testing::cases;
 use tokio::process::Command;
 use tokio_postgres::types::Type;
 
@@ -95,7 +96,7 @@ async fn a_key_of_another_type_is_hashed_as_it_is_stored(cluster: &Cluster) {
 /// The law **whole or not at all**.
 #[tokio::test]
 async fn no_read_sees_half_of_a_transfer_or_a_shard_twice() {
-    let cluster = start_cells(&[Server::Own], &[Server::Eighteen], "wait-timeout = '3m'").await;
+    let mut cluster = start_cells(&[Server::Own], &[Server::Eighteen], "wait-timeout = '3m'").await;
     bank::open(&cluster, &["n1", "b1"]).await;
     let (mut load, is_over) = (
         Load::start(&["n1", "b1"].map(|it| cluster.port(it))),
@@ -125,11 +126,13 @@ async fn no_read_sees_half_of_a_transfer_or_a_shard_twice() {
         !metrics.contains("synapse_endpoint_snapshots_repeated_total 0"),
         "no read has met a commit"
     );
-    a_stray_note_does_not_stop_reads_for_good(&cluster).await;
-    a_dump_of_an_unsharded_table_needs_only_main(cluster).await;
+    cases!(
+        a_stray_note_does_not_stop_reads_for_good(&cluster),
+        a_dump_of_an_unsharded_table_needs_only_main(&mut cluster)
+    );
 }
 
-async fn a_dump_of_an_unsharded_table_needs_only_main(mut cluster: Cluster) {
+async fn a_dump_of_an_unsharded_table_needs_only_main(cluster: &mut Cluster) {
     cluster.kill("b1", What::Both).await;
     cluster.until_status("n1", "warnings", "of cell b is down").await;
     let uri = format!("postgresql://app@127.0.0.1:{}/app", cluster.port("n1"));

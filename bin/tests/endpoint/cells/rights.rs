@@ -1,5 +1,7 @@
 //! The law **a preset can do no more than its rights**: it makes no cells differ, and stops no other client.
 
+use synapse_wal_testing::cases;
+
 use super::start_cells;
 use crate::cluster::{Cluster, Server};
 use crate::has;
@@ -41,10 +43,12 @@ async fn a_preset_makes_no_cells_differ_and_stops_no_other_client() {
     shop.value("INSERT INTO items VALUES (1, 'A'), (2, 'B')").await;
     shop.value("INSERT INTO codes VALUES (1, 'one')").await;
 
-    settings_count_only_for_owners(&cluster).await;
-    only_a_write_is_noted(&cluster).await;
-    temporary_code_is_its_sessions_own(&cluster, &mut shop).await;
-    our_locks_are_taken_back(&cluster, &mut shop).await;
+    cases!(
+        settings_count_only_for_owners(&cluster),
+        only_a_write_is_noted(&cluster),
+        temporary_code_is_its_sessions_own(&cluster, &mut shop),
+        our_locks_are_taken_back(&cluster, &mut shop)
+    );
     has(&cluster.ctl("n1", &["cell", "verify"]).await, "exit 0");
 }
 

@@ -4,6 +4,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use rustix::process::Signal;
+use synapse_wal_testing::cases;
 
 use super::start_cells;
 use crate::cluster::{Cluster, Server};
@@ -63,9 +64,11 @@ async fn a_statement_with_its_key_finds_its_cell_and_no_other_is_answered_wrongl
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     let unknown = Raw::try_connect(cluster.port("n1"), &[("synapse.cell", "c")]).await;
     has(&unknown.err().unwrap(), "knows no cell c");
-    no_schema_change_misplaces_a_row(&mut b).await;
-    a_new_table_is_routed_at_once(&cluster, twin.pooled).await;
-    a_stale_map_is_noticed_by_the_cell(&cluster).await;
+    cases!(
+        no_schema_change_misplaces_a_row(&mut b),
+        a_new_table_is_routed_at_once(&cluster, twin.pooled),
+        a_stale_map_is_noticed_by_the_cell(&cluster)
+    );
 }
 
 /// Plays a text like `routes.txt`. Returns what has differed.

@@ -2,6 +2,7 @@
 
 use futures_util::future::join_all;
 use synapse_shard_relay::wire::put;
+use synapse_wal_testing::cases;
 
 use super::{bank, start_cells};
 use crate::cluster::{Cluster, Server};
@@ -88,12 +89,14 @@ async fn a_write_sees_a_transfer_in_all_cells_or_in_none() {
         assert!(answer.contains(tag), "{write}: {answer} {}", client.error);
         assert_eq!(client.value(zero).await, "0", "{write}");
     }
-    no_row_is_deleted_for_what_was_read_before_it_came(&cluster).await;
-    a_row_is_followed_to_its_new_key(&cluster).await;
-    writes_of_all_cells_lose_no_update_and_meet_no_deadlock(&cluster).await;
-    a_large_write_outlasts_a_commit_and_gives_way_in_a_deadlock(&cluster).await;
-    a_row_is_followed_without_the_policies_of_an_update(&cluster).await;
-    only_a_role_that_may_change_a_row_locks_it(&cluster).await;
+    cases!(
+        no_row_is_deleted_for_what_was_read_before_it_came(&cluster),
+        a_row_is_followed_to_its_new_key(&cluster),
+        writes_of_all_cells_lose_no_update_and_meet_no_deadlock(&cluster),
+        a_large_write_outlasts_a_commit_and_gives_way_in_a_deadlock(&cluster),
+        a_row_is_followed_without_the_policies_of_an_update(&cluster),
+        only_a_role_that_may_change_a_row_locks_it(&cluster)
+    );
 }
 
 async fn no_row_is_deleted_for_what_was_read_before_it_came(cluster: &Cluster) {

@@ -1,5 +1,7 @@
 //! A schema for each tenant: its tables need no key column, and the search path finds their cell.
 
+use synapse_wal_testing::cases;
+
 use super::routes::transcript;
 use super::start_cells;
 use crate::cluster::{Cluster, Server};
@@ -70,8 +72,10 @@ async fn tenants_with_their_own_schemas_move_and_are_answered_as_by_one_server()
 
     let wrong = transcript(&cluster, include_str!("tenants.txt")).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    a_session_follows_its_tenant_back(&cluster, &shards).await;
-    a_new_node_gets_the_tenants(&cluster).await;
+    cases!(
+        a_session_follows_its_tenant_back(&cluster, &shards),
+        a_new_node_gets_the_tenants(&cluster)
+    );
 }
 
 async fn a_session_follows_its_tenant_back(cluster: &Cluster, shards: &str) {

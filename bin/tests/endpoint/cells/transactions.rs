@@ -3,6 +3,7 @@
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
+use synapse_wal_testing::cases;
 
 use super::routes::transcript;
 use super::{bank, start_cells};
@@ -50,9 +51,11 @@ async fn a_transaction_in_three_cells_gives_the_answers_of_one_server() {
             .await
             > 10.0
     );
-    the_youngest_of_a_deadlock_fails(&cluster).await;
-    undone_work_keeps_no_lock(&cluster).await;
-    full_pools_do_not_wait_for_each_other(&cluster).await;
+    cases!(
+        the_youngest_of_a_deadlock_fails(&cluster),
+        undone_work_keeps_no_lock(&cluster),
+        full_pools_do_not_wait_for_each_other(&cluster)
+    );
 }
 
 /// Each has several pieces of data, and all but the first fail somewhere. Returns what has differed.
