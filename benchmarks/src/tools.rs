@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
+use postgres_protocol::escape::escape_literal;
 
 use crate::owner::Owner;
 use crate::plain::PlainServer;
@@ -128,7 +129,7 @@ impl BackRest {
 /// everything that it has written so far.
 pub(crate) async fn archive_with(server: &PlainServer, command: &str) -> anyhow::Result<()> {
     let client = sql::connect(server.port, sql::DATABASE).await?;
-    let set = format!("ALTER SYSTEM SET archive_command = '{}'", command.replace('\'', "''"));
+    let set = format!("ALTER SYSTEM SET archive_command = {}", escape_literal(command));
     sql::run(&client, &[set.as_str(), "SELECT pg_reload_conf()"]).await?;
     archived(server).await
 }

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 use tokio_postgres::{Client, Row, ToStatement};
 
 use crate::error::{Error, Result};
-use crate::name::quoted;
 use crate::shape::Shape;
 
 /// The unique indexes and exclusion constraints of a table, except the index of its key.
@@ -193,7 +193,7 @@ fn constraint(table: &Table, row: &Row) -> std::result::Result<(Constraint, Elem
     let element = Element {
         sql: row.try_get(4)?,
         column: column.and_then(|name| table.column(&name)),
-        operator: format!("OPERATOR({}.{operator})", quoted(&schema)),
+        operator: format!("OPERATOR({}.{operator})", escape_identifier(&schema)),
         collation: row.try_get(8)?,
     };
     let name: String = row.try_get(0)?;

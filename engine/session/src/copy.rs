@@ -2,13 +2,14 @@
 
 use bytes::Bytes;
 use futures_util::{SinkExt, Stream, TryStreamExt};
+use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Socket};
 
 use crate::error::{Error, Result};
-use crate::name::{literal, relation};
+use crate::name::relation;
 use crate::owner::{Until, act_as_ourselves, act_as_owner};
 use crate::render;
 use crate::session::{Options, connect};
@@ -45,7 +46,7 @@ impl DisplacedTable {
 
     /// The SQL condition that a row belongs to `table`.
     fn is_of(table: &Table) -> String {
-        let (schema, name) = (literal(&table.schema), literal(&table.name));
+        let (schema, name) = (escape_literal(&table.schema), escape_literal(&table.name));
         format!("table_schema = {schema} AND table_name = {name}")
     }
 }
@@ -66,8 +67,8 @@ impl CopySource {
         <T::TlsConnect as TlsConnect<Socket>>::Future: Send,
     {
         let client = connect(config, tls, options).await?;
-        let name = snapshot.replace('\'', "''");
-        let sql = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '{name}'");
+        let name = escape_literal(snapshot);
+        let sql = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT {name}");
         client
             .batch_execute(&sql)
             .await

@@ -1,26 +1,21 @@
 //! Names and types as they stand in SQL.
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{Table, TableColumn};
 
-/// A name in double quotes.
-pub(crate) fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
-
-/// A string.
-pub(crate) fn literal(text: &str) -> String {
-    format!("'{}'", text.replace('\'', "''"))
-}
-
 /// The table with its schema.
 pub(crate) fn relation(table: &Table) -> String {
-    format!("{}.{}", quoted(&table.schema), quoted(&table.name))
+    format!(
+        "{}.{}",
+        escape_identifier(&table.schema),
+        escape_identifier(&table.name)
+    )
 }
 
 /// A list of columns.
 pub(crate) fn list(table: &Table, columns: &[ColumnId]) -> String {
-    let names: Vec<String> = columns.iter().map(|c| quoted(&table.at(*c).name)).collect();
+    let names: Vec<String> = columns.iter().map(|c| escape_identifier(&table.at(*c).name)).collect();
     names.join(", ")
 }
 
@@ -32,7 +27,7 @@ pub(crate) fn compared_type(column: &TableColumn) -> String {
 /// The assignment of a text to a column of the row `t`. As on the node that has written, a value that stays as it is passes
 /// no constraint of a domain.
 pub(crate) fn assignment(column: &TableColumn, text: &str) -> String {
-    let (name, cast) = (quoted(&column.name), cast_type(&column.type_sql));
+    let (name, cast) = (escape_identifier(&column.name), cast_type(&column.type_sql));
     if column.base_type_sql.is_none() {
         return format!("{name} = {text}::{cast}");
     }

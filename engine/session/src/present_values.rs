@@ -4,12 +4,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use futures_util::TryStreamExt;
+use postgres_protocol::escape::escape_identifier;
 use postgres_types::{ToSql, Type};
 use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::{Batch, Image, Table};
 
 use crate::error::{Error, Result};
-use crate::name::{cast_type, quoted, relation};
+use crate::name::{cast_type, relation};
 use crate::render::{self, Op};
 use crate::rows::arrays;
 use crate::texts::{Raw, Texts};
@@ -89,7 +90,7 @@ impl<'a> Transaction<'_> {
                     "{}::{} AS {}",
                     parameter(text),
                     cast_type(&column.type_sql),
-                    quoted(&column.name)
+                    escape_identifier(&column.name)
                 )
             });
             let values: Vec<String> = values.collect();
@@ -114,7 +115,7 @@ impl<'a> Transaction<'_> {
         let Some((made, _)) = made else { return Ok(Vec::new()) };
         let wanted: Vec<String> = columns
             .iter()
-            .map(|c| format!("r.{}::pg_catalog.text", quoted(&table.at(*c).name)))
+            .map(|c| format!("r.{}::pg_catalog.text", escape_identifier(&table.at(*c).name)))
             .collect();
         let sql = format!(
             "SELECT m.made IS NULL, {} FROM (SELECT {made} AS made) AS m, \

@@ -17,10 +17,11 @@ pub(crate) use whole::{copy_in, copy_out, delete_others, lock_tables, send_old_r
 
 use std::fmt::Write as _;
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::{KeyClass, Table};
 
-use crate::name::{assignment, cast_type, compared_type, list, quoted, relation};
+use crate::name::{assignment, cast_type, compared_type, list, relation};
 use crate::shape::Shape;
 
 /// A statement over rows of one table.
@@ -149,7 +150,7 @@ pub(crate) fn statement(op: Op, table: &Table, columns: &[ColumnId], shape: &Sha
         }
         Op::Read => {
             let wanted = columns[count..].iter().fold(String::new(), |sql, id| {
-                sql + ", t." + &quoted(&table.at(*id).name) + "::text"
+                sql + ", t." + &escape_identifier(&table.at(*id).name) + "::text"
             });
             format!("SELECT u.ord{wanted} FROM {rows} JOIN ONLY {name} AS t ON {}", key())
         }
@@ -217,7 +218,7 @@ fn key_equals_of(alias: &str, table: &Table, columns: &[ColumnId], shape: &Shape
     for ((id, operator), collation) in table.key.iter().zip(&shape.operators).zip(&shape.collations) {
         let at = columns.iter().position(|c| c == id).map_or(0, |at| at + first);
         let separator = if sql.is_empty() { "" } else { " AND " };
-        let column = quoted(&table.at(*id).name);
+        let column = escape_identifier(&table.at(*id).name);
         let value = compared(table, *id, at);
         let collate = collation.as_ref().map_or(String::new(), |c| format!(" COLLATE {c}"));
         let _ = write!(sql, "{separator}{alias}.{column} {operator} {value}{collate}");
@@ -229,7 +230,7 @@ fn key_equals_of(alias: &str, table: &Table, columns: &[ColumnId], shape: &Shape
 /// on.
 fn has(table: &Table, columns: &[ColumnId], first: usize) -> String {
     let each = columns.iter().zip(first..).map(|(id, at)| {
-        let column = quoted(&table.at(*id).name);
+        let column = escape_identifier(&table.at(*id).name);
         format!(" AND t.{column} IS NOT DISTINCT FROM {}", compared(table, *id, at))
     });
     each.collect()

@@ -9,12 +9,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::TableId;
 use synapse_engine_plan::Table;
 use tokio_postgres::{Client, Statement};
 
 use crate::error::{Error, Result};
-use crate::name::{literal, relation};
+use crate::name::relation;
 
 /// Each takes memory in the backend, and a round trip to prepare. Further tables have none, and are always checked.
 const SENTINELS_MAX: usize = 256;
@@ -54,7 +55,7 @@ impl Sentinels {
             Some(_) | None => {}
         }
         // The parser makes constants of both texts.
-        let name = literal(&relation(table));
+        let name = escape_literal(&relation(table));
         let sql = format!("SELECT nullif('now'::timestamptz, now()), {name}::regclass::oid");
         let statement = client.prepare(&sql).await;
         let sentinel = Sentinel {

@@ -1,6 +1,8 @@
 //! The settings of all of our sessions. They are set explicitly, so that defaults of a role, a database or a server
 //! have no effect.
 
+use postgres_protocol::escape::escape_literal;
+
 use crate::owner::OWN;
 
 /// Settings that give a value's text the same meaning in all of our sessions, the walsender's included: `name`,
@@ -76,7 +78,7 @@ pub(crate) fn set(settings: &[(&str, &str)]) -> String {
         // `search_path` and `datestyle` take a list of words, which must not be quoted as one string.
         let quoted = match *name {
             "search_path" | "datestyle" => (*value).to_owned(),
-            _ => format!("'{}'", value.replace('\'', "''")),
+            _ => escape_literal(value),
         };
         sql.push_str("SET ");
         sql.push_str(name);

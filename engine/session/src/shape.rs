@@ -1,10 +1,11 @@
 //! How a table's key is compared: read from the catalogue once per table.
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_plan::Table;
 use tokio_postgres::{Client, ToStatement};
 
 use crate::error::{Error, Result};
-use crate::name::{list, quoted};
+use crate::name::list;
 
 /// A table's key as its unique index compares it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,7 +124,7 @@ impl Part {
         Ok(Part {
             index: row.try_get(0)?,
             column: row.try_get(1)?,
-            operator: format!("OPERATOR({}.{operator})", quoted(&schema)),
+            operator: format!("OPERATOR({}.{operator})", escape_identifier(&schema)),
             collation: row.try_get(4)?,
             deferrable: row.try_get(5)?,
         })

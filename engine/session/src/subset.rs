@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{SinkExt, StreamExt, TryStreamExt};
+use postgres_protocol::escape::escape_identifier;
 use postgres_types::{ToSql, Type};
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
@@ -16,7 +17,7 @@ use tokio_postgres::Client;
 
 use crate::array::{Text, TextArray};
 use crate::error::{Error, Result};
-use crate::name::{cast_type, list, quoted, relation};
+use crate::name::{cast_type, list, relation};
 use crate::owner::{Until, act_as_ourselves, act_as_owner, see_names};
 use crate::render;
 use crate::shape::Shape;
@@ -112,7 +113,7 @@ impl Subset {
             number += usize::from(value.is_some());
             match value {
                 Some(_) => format!("${number}::{}", cast_type(&column.type_sql)),
-                None => quoted(&column.name),
+                None => escape_identifier(&column.name),
             }
         });
         let new = Vec::from_iter(new).join(", ");

@@ -3,6 +3,7 @@
 
 use std::error::Error as StdError;
 
+use postgres_protocol::escape::escape_identifier;
 use postgres_types::{FromSql, ToSql, Type};
 use synapse_engine_change::Value;
 use synapse_engine_identity::ColumnId;
@@ -11,7 +12,7 @@ use tokio_postgres::Client;
 
 use crate::array::Text;
 use crate::error::{Error, Result};
-use crate::name::{cast_type, compared_type, quoted, relation};
+use crate::name::{cast_type, compared_type, relation};
 use crate::shape::Shape;
 
 /// A row's values in the columns asked for. `None` is NULL.
@@ -37,7 +38,7 @@ impl<'a> FromSql<'a> for Raw {
 pub async fn row_texts(client: &Client, table: &Table, key: &Row<'_>, columns: &[ColumnId]) -> Result<Option<Texts>> {
     let wanted: Vec<String> = columns
         .iter()
-        .map(|c| format!("t.{}::text", quoted(&table.at(*c).name)))
+        .map(|c| format!("t.{}::text", escape_identifier(&table.at(*c).name)))
         .collect();
     let sql = format!(
         "SELECT {} FROM ONLY {} AS t WHERE {}",
@@ -67,7 +68,7 @@ pub async fn row_texts(client: &Client, table: &Table, key: &Row<'_>, columns: &
 pub async fn send_again(client: &Client, table: &Table, key: &Row<'_>, columns: &[ColumnId]) -> Result<bool> {
     let anew = columns.iter().map(|column| {
         let column = table.at(*column);
-        let (name, cast) = (quoted(&column.name), cast_type(&column.type_sql));
+        let (name, cast) = (escape_identifier(&column.name), cast_type(&column.type_sql));
         format!("{name} = (t.{name}::text || '')::{cast}")
     });
     let anew: Vec<String> = anew.collect();
@@ -89,7 +90,11 @@ async fn by_key(client: &Client, table: &Table) -> Result<String> {
     let conditions = table.key.iter().enumerate().map(|(at, id)| {
         let (column, collation) = (table.at(*id), shape.collations[at].as_ref());
         let collate = collation.map_or_else(String::new, |name| format!(" COLLATE {name}"));
-        let (name, operator, cast) = (quoted(&column.name), &shape.operators[at], compared_type(column));
+        let (name, operator, cast) = (
+            escape_identifier(&column.name),
+            &shape.operators[at],
+            compared_type(column),
+        );
         format!("t.{name}{collate} {operator} ${}::text::{cast}", at + 1)
     });
     let conditions: Vec<String> = conditions.collect();

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+pub(crate) use postgres_protocol::escape::escape_identifier as identifier;
+
 /// The daemon's role.
 pub(crate) const ROLE: &str = include_str!("../sql/role.sql");
 /// The rights for base backups.
@@ -213,11 +215,6 @@ pub fn all_facts(with_kinds: bool) -> String {
 
 /// Returns a row if the database can have sharded tables. One that version 0.1.0 has set up cannot.
 pub const HAS_KINDS: &str = "SELECT WHERE to_regclass('synapse.kinds') IS NOT NULL";
-
-/// An identifier for use in SQL.
-pub(crate) fn identifier(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
-}
 
 #[cfg(test)]
 mod tests {

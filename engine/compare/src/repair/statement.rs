@@ -1,9 +1,10 @@
 //! The SQL of repairs. Keys are passed as in `verify`: `$1`, `$2`, …, one `text[]` for each key column.
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_local::messages::{Act, TablePart};
 use synapse_engine_setup::{Catalog, Column, Generated, IdentityColumn, Table};
 
-use crate::verify::statement::{from, ident, key_texts, wanted_on, wanted_rows};
+use crate::verify::statement::{from, key_texts, wanted_on, wanted_rows};
 
 /// Logs repaired rows. Parameters: table, source and repairing node, then keys, rows before and rows after as arrays of
 /// JSON.
@@ -58,7 +59,7 @@ fn assignments(table: &Table, part: &TablePart) -> Option<String> {
     let may_be_set = |c: &&Column| c.generated == Generated::No && c.identity != IdentityColumn::Always;
     let is_key = |c: &Column| part.key.contains(&c.name);
     let anew = |c: &Column| {
-        let name = ident(&c.name);
+        let name = escape_identifier(&c.name);
         let value = format!("format('%s', t.{name})::{}", c.type_name);
         format!("{name} = CASE WHEN t.{name} IS DISTINCT FROM NULL THEN {value} END")
     };
@@ -74,7 +75,7 @@ fn assignments(table: &Table, part: &TablePart) -> Option<String> {
     // Any column will do. Key columns come last because updating one takes a stronger lock.
     let mut settable: Vec<&Column> = table.columns.iter().filter(may_be_set).collect();
     settable.sort_by_key(|c| is_key(c));
-    let name = ident(&settable.first()?.name);
+    let name = escape_identifier(&settable.first()?.name);
     Some(format!("{name} = t.{name}"))
 }
 

@@ -1,6 +1,7 @@
 //! The SQL that reads rows for a comparison. Every value is converted by its type's own output function, under fixed
 //! settings.
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_local::messages::TablePart;
 use synapse_engine_setup::{Catalog, Column, TypeKind};
 
@@ -10,7 +11,10 @@ const FIRST_USER_OID: u32 = 16_384;
 /// A row as text. Different rows have different text, because a record's text quotes its fields and distinguishes NULL
 /// from the empty string.
 fn record(columns: &[String]) -> String {
-    let columns: Vec<String> = columns.iter().map(|column| format!("t.{}", ident(column))).collect();
+    let columns: Vec<String> = columns
+        .iter()
+        .map(|column| format!("t.{}", escape_identifier(column)))
+        .collect();
     format!("ROW({})::text", columns.join(", "))
 }
 
@@ -33,7 +37,11 @@ fn bucket_of(md5: &str, buckets: u32) -> String {
 
 /// Reads the table alone: partitions and child tables are compared as tables of their own.
 pub fn from(part: &TablePart) -> String {
-    format!("FROM ONLY {}.{} AS t", ident(&part.schema), ident(&part.table))
+    format!(
+        "FROM ONLY {}.{} AS t",
+        escape_identifier(&part.schema),
+        escape_identifier(&part.table)
+    )
 }
 
 /// Selects for each bucket its number, the count of rows, and the sums of both halves of the rows' digests as text.
@@ -90,13 +98,17 @@ pub fn rows(part: &TablePart, catalog: &Catalog) -> String {
 /// as in [`rows`].
 pub fn values(part: &TablePart, catalog: &Catalog) -> String {
     let each = |form: &dyn Fn(String) -> String| {
-        let columns: Vec<String> = part.columns.iter().map(|c| form(format!("t.{}", ident(c)))).collect();
+        let columns: Vec<String> = part
+            .columns
+            .iter()
+            .map(|c| form(format!("t.{}", escape_identifier(c))))
+            .collect();
         format!("ARRAY[{}]::text[]", columns.join(", "))
     };
     let json = each(&|column| format!("coalesce(to_json({column})::text, 'null')"));
     let digests = each(&|column| format!("md5(ROW({column})::text)"));
     let key = if part.key.is_empty() { &part.columns } else { &part.key };
-    let key: Vec<String> = key.iter().map(|c| format!("t.{}", ident(c))).collect();
+    let key: Vec<String> = key.iter().map(|c| format!("t.{}", escape_identifier(c))).collect();
     let key_json = format!("(SELECT row_to_json(x.*)::text FROM (SELECT {}) x)", key.join(", "));
     if part.key.is_empty() {
         let r = row_md5(part);
@@ -115,7 +127,7 @@ pub(crate) fn key_texts(part: &TablePart) -> String {
     let texts: Vec<String> = part
         .key
         .iter()
-        .map(|column| text(&format!("t.{}", ident(column))))
+        .map(|column| text(&format!("t.{}", escape_identifier(column))))
         .collect();
     texts.join(", ")
 }
@@ -143,7 +155,7 @@ pub(crate) fn wanted_on(part: &TablePart, catalog: &Catalog) -> String {
     let table = catalog.find(&part.schema, &part.table);
     let mut conditions = Vec::new();
     for (at, column) in part.key.iter().enumerate() {
-        let (name, wanted) = (format!("t.{}", ident(column)), format!("w.k{}", at + 1));
+        let (name, wanted) = (format!("t.{}", escape_identifier(column)), format!("w.k{}", at + 1));
         conditions.push(format!("{} = {wanted}", text(&name)));
         if let Some(column) = table
             .and_then(|table| table.column(column))
@@ -161,10 +173,6 @@ fn has_builtin_equality(column: &Column) -> bool {
         TypeKind::Base => column.base.oid.0 < FIRST_USER_OID && !column.base.is_array(),
         TypeKind::Composite | TypeKind::Domain | TypeKind::Pseudo => false,
     }
-}
-
-pub(crate) fn ident(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Whether the replicated tables hold rows.
 
 use futures_util::future::BoxFuture;
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_setup::{Pattern, SCHEMA};
@@ -55,8 +56,7 @@ pub fn count_rows<'a>(shared: &'a Shared, client: &'a Client) -> BoxFuture<'a, R
 
 /// A table's name for SQL.
 pub(super) fn name(schema: &str, table: &str) -> String {
-    let quoted = |name: &str| format!("\"{}\"", name.replace('"', "\"\""));
-    format!("{}.{}", quoted(schema), quoted(table))
+    format!("{}.{}", escape_identifier(schema), escape_identifier(table))
 }
 
 /// The configured exclusions.

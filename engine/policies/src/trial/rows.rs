@@ -1,5 +1,6 @@
 //! The rows on which a function is tried: a sample of the table, and other values that its columns may have.
 
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 use synapse_engine_identity::Hlc;
 use synapse_engine_local::clock;
 use synapse_engine_local::error::Error;
@@ -36,8 +37,12 @@ impl Shape {
             AND (to_jsonb(k) -> 'conenforced') IS DISTINCT FROM 'false'";
         let checks = transaction.query(sql, &[&i64::from(table.oid.0)]).await?;
         Ok(Shape {
-            relation: format!("{}.{}", quoted(&table.schema), quoted(&table.name)),
-            name: quoted(&table.name),
+            relation: format!(
+                "{}.{}",
+                escape_identifier(&table.schema),
+                escape_identifier(&table.name)
+            ),
+            name: escape_identifier(&table.name),
             key: columns.iter().map(|column| keys.contains(&column.name)).collect(),
             columns,
             checks: checks.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?,
@@ -63,19 +68,15 @@ impl Shape {
         let columns = self
             .columns
             .iter()
-            .map(|column| format!("{r}.{}", quoted(&column.name)));
+            .map(|column| format!("{r}.{}", escape_identifier(&column.name)));
         columns.collect::<Vec<_>>().join(", ")
     }
-}
-
-fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// A sample of rows from all parts of the table.
 pub(super) async fn sample(transaction: &Transaction<'_>, shape: &Shape) -> Result<Vec<Row>, Error> {
     let columns = shape.columns.iter().map(|column| {
-        let name = quoted(&column.name);
+        let name = escape_identifier(&column.name);
         format!("coalesce(to_jsonb(t.{name})::text, 'null')")
     });
     let relation = &shape.relation;
@@ -85,8 +86,8 @@ pub(super) async fn sample(transaction: &Transaction<'_>, shape: &Shape) -> Resu
     );
     let percent = format!(
         "least(100, 100.0 * {SAMPLE_BLOCKS} * current_setting('block_size')::bigint \
-         / greatest(pg_relation_size('{}'), 1))",
-        relation.replace('\'', "''")
+         / greatest(pg_relation_size({}), 1))",
+        escape_literal(relation)
     );
     let scattered = format!("{select} TABLESAMPLE SYSTEM ({percent}) ORDER BY random() LIMIT {SAMPLE_ROWS}");
     let mut rows = transaction.query(&scattered, &[]).await?;

@@ -1,15 +1,17 @@
 //! Foreign keys and their rows as SQL. `p` is a row that is referred to, `c` a row that refers, and `u` a row that is
 //! sent.
 
+use postgres_protocol::escape::{escape_identifier, escape_literal};
+
 use super::{ForeignKey, Pair, Related};
-use crate::name::{cast_type, quoted};
+use crate::name::cast_type;
 
 impl Related {
     /// The table for a `FROM` clause: with its partitions, but without tables that inherit from it, because foreign
     /// keys ignore those.
     #[must_use]
     pub fn rows(&self) -> String {
-        let name = format!("{}.{}", quoted(&self.schema), quoted(&self.name));
+        let name = format!("{}.{}", escape_identifier(&self.schema), escape_identifier(&self.name));
         if self.partitioned { name } else { format!("ONLY {name}") }
     }
 
@@ -36,7 +38,7 @@ impl Related {
     #[must_use]
     pub fn of_image(&self, image: &str) -> String {
         let values = self.columns.iter().map(|(name, type_sql)| {
-            let (key, column) = (literal(name), quoted(name));
+            let (key, column) = (escape_literal(name), escape_identifier(name));
             format!("({image} ->> {key})::{} AS {column}", cast_type(type_sql))
         });
         format!("SELECT {}", values.collect::<Vec<_>>().join(", "))
@@ -45,11 +47,11 @@ impl Related {
     /// The INSERT statement for the row whose image is `image`.
     #[must_use]
     pub fn insert_image(&self, image: &str) -> String {
-        let names: Vec<String> = self.columns.iter().map(|(name, _)| quoted(name)).collect();
+        let names: Vec<String> = self.columns.iter().map(|(name, _)| escape_identifier(name)).collect();
         format!(
             "INSERT INTO {}.{} ({}) OVERRIDING SYSTEM VALUE {}",
-            quoted(&self.schema),
-            quoted(&self.name),
+            escape_identifier(&self.schema),
+            escape_identifier(&self.name),
             names.join(", "),
             self.of_image(image)
         )
@@ -81,7 +83,7 @@ impl ForeignKey {
                 same,
                 ..
             } = pair;
-            format!("p.{} {same} u.c{at}::{parent_type}", quoted(parent))
+            format!("p.{} {same} u.c{at}::{parent_type}", escape_identifier(parent))
         })
     }
 
@@ -91,11 +93,17 @@ impl ForeignKey {
         let values = self.columns.iter().map(
             |Pair {
                  parent, parent_type, ..
-             }| { format!("(d.image ->> {})::{parent_type} AS {}", literal(parent), quoted(parent)) },
+             }| {
+                format!(
+                    "(d.image ->> {})::{parent_type} AS {}",
+                    escape_literal(parent),
+                    escape_identifier(parent)
+                )
+            },
         );
         let values = values.collect::<Vec<_>>().join(", ");
         let leaves = self.parent.leaves.iter();
-        let leaves = leaves.map(|(schema, name)| format!("({}, {})", literal(schema), literal(name)));
+        let leaves = leaves.map(|(schema, name)| format!("({}, {})", escape_literal(schema), escape_literal(name)));
         let of_parent = match leaves.collect::<Vec<_>>().join(", ") {
             none if none.is_empty() => "false".to_owned(),
             leaves => format!("(d.table_schema, d.table_name) IN ({leaves})"),
@@ -118,20 +126,27 @@ impl ForeignKey {
                 equal,
                 ..
             } = pair;
-            format!("u.c{at}::{parent_type} {equal} c.{}", quoted(child))
+            format!("u.c{at}::{parent_type} {equal} c.{}", escape_identifier(child))
         })
     }
 
     /// The SQL condition that `c` refers to `p`.
     #[must_use]
     pub(crate) fn child_refers_to_parent(&self) -> String {
-        self.all(|_, pair| format!("p.{} {} c.{}", quoted(&pair.parent), pair.equal, quoted(&pair.child)))
+        self.all(|_, pair| {
+            format!(
+                "p.{} {} c.{}",
+                escape_identifier(&pair.parent),
+                pair.equal,
+                escape_identifier(&pair.child)
+            )
+        })
     }
 
     /// The SQL condition that `c` refers to something. With MATCH FULL, either all of the columns are NULL or none.
     #[must_use]
     pub fn child_refers(&self) -> String {
-        self.all(|_, pair| format!("c.{} IS NOT NULL", quoted(&pair.child)))
+        self.all(|_, pair| format!("c.{} IS NOT NULL", escape_identifier(&pair.child)))
     }
 
     /// SQL expressions for the texts of the referencing columns of `c`.
@@ -155,7 +170,7 @@ impl ForeignKey {
 /// The SQL expression for these columns of a row as a JSON object of texts. `alias` names the row.
 #[must_use]
 pub fn part_of_image(alias: &str, columns: &[&str]) -> String {
-    let names = columns.iter().map(|name| literal(name));
+    let names = columns.iter().map(|name| escape_literal(name));
     let values = columns.iter().map(|name| text_of(alias, name));
     let array = |elements: Vec<String>| format!("ARRAY[{}]::text[]", elements.join(", "));
     format!("jsonb_object({}, {})", array(names.collect()), array(values.collect()))
@@ -164,10 +179,6 @@ pub fn part_of_image(alias: &str, columns: &[&str]) -> String {
 /// The SQL expression for a value as its type's output function prints it, which is how the stream has it. NULL stays
 /// NULL.
 pub(crate) fn text_of(alias: &str, column: &str) -> String {
-    let column = format!("{alias}.{}", quoted(column));
+    let column = format!("{alias}.{}", escape_identifier(column));
     format!("CASE WHEN {column} IS DISTINCT FROM NULL THEN format('%s', {column}) END")
-}
-
-fn literal(name: &str) -> String {
-    format!("'{}'", name.replace('\'', "''"))
 }

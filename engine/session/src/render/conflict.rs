@@ -1,11 +1,12 @@
 //! The statement that writes conflicts into `synapse.conflict_log`.
 
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 use synapse_engine_replication::Kind;
 
 use crate::conflicts::IMAGE_BYTES_MAX;
-use crate::name::{literal, quoted, relation};
+use crate::name::relation;
 
 /// Columns that are sent beside the key: table, kind, policy, verdict, remote image, and two stamps.
 pub(super) const COLUMNS: usize = 5 + 2 * STAMP_COLUMNS;
@@ -28,18 +29,18 @@ pub(super) fn log(table: &Table, key: &[ColumnId], rows: &str, key_equals: &str)
         .map(|column| column.name.as_str())
         .collect();
     let shown = |name: &&str| {
-        let column = format!("t.{}", quoted(name));
+        let column = format!("t.{}", escape_identifier(name));
         format!("CASE WHEN {column} IS DISTINCT FROM NULL THEN format('%s', {column}) END")
     };
     let image = array(writable.iter().map(shown));
-    let image_names = array(writable.iter().map(|name| literal(name)));
-    let key_names = array(key.iter().map(|id| literal(&table.at(*id).name)));
+    let image_names = array(writable.iter().map(|name| escape_literal(name)));
+    let key_names = array(key.iter().map(|id| escape_literal(&table.at(*id).name)));
     let key_values = array((0..key.len()).map(|at| format!("u.c{at}")));
     let columns: Vec<String> = (0..5).map(sent).collect();
     let [table_name, kind, policy, verdict, remote] = &columns[..] else {
         unreachable!("five columns were named")
     };
-    let met_a_delete = MET_A_DELETE.map(|kind| literal(kind.name())).join(", ");
+    let met_a_delete = MET_A_DELETE.map(|kind| escape_literal(kind.name())).join(", ");
     // OFFSET keeps the image from being computed once for each use.
     format!(
         "INSERT INTO synapse.conflict_log (table_name, key, kind, policy, verdict, remote, local_stamp, remote_stamp, local) \

@@ -1,9 +1,8 @@
 //! Statements for `synapse.displaced`, whose images have a table's columns by name.
 
+use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
-
-use crate::name::literal;
 
 /// Reads displaced rows of a table. `$1` and `$2` name the table. `$3` tells whether all rows are wanted; if not, `$4`
 /// lists them. With `locked` the statement also locks the rows.
@@ -18,7 +17,7 @@ pub(crate) fn displaced(table: &Table, locked: bool) -> DisplacedSql {
     let columns: Vec<ColumnId> = writable
         .filter_map(|(at, _)| u16::try_from(at).ok().map(ColumnId))
         .collect();
-    let name = |id: &ColumnId| literal(&table.at(*id).name);
+    let name = |id: &ColumnId| escape_literal(&table.at(*id).name);
     let there: Vec<String> = columns
         .iter()
         .map(|id| format!("pg_catalog.jsonb_exists(image, {})", name(id)))
@@ -42,7 +41,7 @@ pub(crate) fn put_displaced(table: &Table, columns: &[ColumnId]) -> String {
     let parameters: Vec<String> = (3..7 + count).map(|at| format!("${at}")).collect();
     let names: Vec<String> = (0..count).map(|at| format!("c{at}")).collect();
     let object = |ids: &[ColumnId], first: usize| {
-        let names: Vec<String> = ids.iter().map(|id| literal(&table.at(*id).name)).collect();
+        let names: Vec<String> = ids.iter().map(|id| escape_literal(&table.at(*id).name)).collect();
         let values: Vec<String> = (first..first + ids.len()).map(|at| format!("u.c{at}")).collect();
         format!(
             "jsonb_object(ARRAY[{}]::text[], ARRAY[{}]::text[])",

@@ -5,12 +5,13 @@
 //! that differs from the table's. In all statements `k0`, `k1`, … are the key, and `e0`, `e1`, … what a constraint
 //! compares.
 
+use postgres_protocol::escape::{escape_identifier, escape_literal};
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
 use super::rows;
 use crate::constraints::{Constraint, Constraints, Element, Source};
-use crate::name::{compared_type, list, literal, quoted, relation};
+use crate::name::{compared_type, list, relation};
 
 /// For how many elements nulls get conditions of their own. There are sixteen conditions at most.
 const PARTED_MAX: usize = 4;
@@ -39,7 +40,7 @@ pub(crate) fn answered(table: &Table) -> Vec<ColumnId> {
 pub(crate) fn standing(table: &Table, constraints: &Constraints, constraint: &Constraint) -> String {
     let outer = outer(table);
     let compared = Compared {
-        key: |at: usize| quoted(&table.at(table.key[at]).name),
+        key: |at: usize| escape_identifier(&table.at(table.key[at]).name),
         element: |at: usize| constraint.elements[at].sql.clone(),
         outer,
     };
@@ -54,7 +55,7 @@ pub(crate) fn standing(table: &Table, constraints: &Constraints, constraint: &Co
             "SELECT {} FROM ONLY {} AS {} WHERE {held} AND {condition} AND {differs}",
             wanted.join(", "),
             relation(table),
-            quoted(&table.name)
+            escape_identifier(&table.name)
         )
     });
     let branches: Vec<String> = branches.collect();
@@ -74,7 +75,7 @@ pub(crate) fn apart(table: &Table, constraints: &Constraints, constraint: &Const
         element: |at: usize| format!("x.e{at}"),
         outer,
     };
-    let cell = |id: ColumnId, _: usize| format!("(d.image ->> {})", literal(&table.at(id).name));
+    let cell = |id: ColumnId, _: usize| format!("(d.image ->> {})", escape_literal(&table.at(id).name));
     let of_displaced = values(table, constraints, constraint, &cell);
     let differs = compared.differs(table, constraints);
     let branches = compared.excludes(constraint).into_iter().map(|condition| {
@@ -90,8 +91,8 @@ pub(crate) fn apart(table: &Table, constraints: &Constraints, constraint: &Const
          SELECT d.row_id, NULL::pg_catalog.int8, e.* FROM (SELECT row_id, image FROM synapse.displaced \
          WHERE table_schema = {} AND table_name = {} OFFSET 0) AS d CROSS JOIN LATERAL ({of_displaced}) AS e) {}",
         images(table, constraints, constraint),
-        literal(&table.schema),
-        literal(&table.name),
+        escape_literal(&table.schema),
+        escape_literal(&table.name),
         branches.join(" UNION ALL ")
     )
 }
@@ -178,7 +179,7 @@ fn values(
     cell: &dyn Fn(ColumnId, usize) -> String,
 ) -> String {
     let key = table.key.iter().enumerate();
-    let key = key.map(|(at, id)| format!("{} AS k{at}", quoted(&table.at(*id).name)));
+    let key = key.map(|(at, id)| format!("{} AS k{at}", escape_identifier(&table.at(*id).name)));
     let elements = constraint.elements.iter().enumerate();
     let elements = elements.map(|(at, element)| format!("{} AS e{at}", element.sql));
     let wanted: Vec<String> = key.chain(elements).collect();
@@ -190,7 +191,7 @@ fn values(
         "SELECT {} FROM {} AS {}{held}",
         wanted.join(", "),
         row(table, constraints, constraint, cell),
-        quoted(&table.name)
+        escape_identifier(&table.name)
     )
 }
 
@@ -209,7 +210,7 @@ fn row(
             "{}::{} AS {}",
             cell(*id, at),
             compared_type(column),
-            quoted(&column.name)
+            escape_identifier(&column.name)
         )
     });
     let columns: Vec<String> = columns.collect();
@@ -218,7 +219,7 @@ fn row(
         return columns;
     }
     let attributes = constraints.attributes.iter().map(|attribute| match &attribute.source {
-        Source::Written => quoted(&attribute.name),
+        Source::Written => escape_identifier(&attribute.name),
         Source::Stored(expression) => format!("({expression})"),
         Source::Virtual => "NULL".to_owned(),
     });
@@ -227,7 +228,7 @@ fn row(
         "pg_catalog.unnest(ARRAY[(SELECT ROW({})::{} FROM {columns} AS {})])",
         attributes.join(", "),
         relation(table),
-        quoted(&table.name)
+        escape_identifier(&table.name)
     )
 }
 

@@ -1,9 +1,10 @@
 //! Tables without a key: exactly one row that is equal in every column.
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
-use crate::name::{assignment, compared_type, quoted, relation};
+use crate::name::{assignment, compared_type, relation};
 
 /// Deletes one row that equals the parameters, which are those of `old`.
 pub(crate) fn keyless_delete(table: &Table, old: &[ColumnId]) -> String {
@@ -35,7 +36,7 @@ fn one_equal(table: &Table, old: &[ColumnId]) -> String {
         .iter()
         .enumerate()
         .map(|(at, id)| {
-            let column = quoted(&table.at(*id).name);
+            let column = escape_identifier(&table.at(*id).name);
             let value = value(table, *id, at);
             format!("x.{column}::text COLLATE \"C\" IS NOT DISTINCT FROM ({value})::text COLLATE \"C\"")
         })

@@ -1,10 +1,11 @@
 //! Whole tables: lock, truncate, copy.
 
+use postgres_protocol::escape::escape_literal;
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Table;
 
 use super::{key_equals, rows};
-use crate::name::{list, literal, relation};
+use crate::name::{list, relation};
 use crate::shape::Shape;
 
 /// Takes the lock that TRUNCATE needs.
@@ -22,7 +23,9 @@ pub(crate) fn truncate<'a>(tables: impl Iterator<Item = &'a Table>) -> String {
 
 /// As [`truncate`], for a role that does not own the tables.
 pub(crate) fn truncate_by_function<'a>(tables: impl Iterator<Item = &'a Table>) -> String {
-    let (schemas, names): (Vec<String>, Vec<String>) = tables.map(|t| (literal(&t.schema), literal(&t.name))).unzip();
+    let (schemas, names): (Vec<String>, Vec<String>) = tables
+        .map(|t| (escape_literal(&t.schema), escape_literal(&t.name)))
+        .unzip();
     format!(
         "SELECT synapse.on_tables('truncate', ARRAY[{}]::text[], ARRAY[{}]::text[])",
         schemas.join(", "),
@@ -32,7 +35,7 @@ pub(crate) fn truncate_by_function<'a>(tables: impl Iterator<Item = &'a Table>) 
 
 /// Sets REPLICA IDENTITY FULL on a table, so that its old rows are sent whole. For a role that does not own the table.
 pub(crate) fn send_old_rows(schema: &str, table: &str) -> String {
-    let (schema, table) = (literal(schema), literal(table));
+    let (schema, table) = (escape_literal(schema), escape_literal(table));
     format!("SELECT synapse.on_tables('send old rows', ARRAY[{schema}]::text[], ARRAY[{table}]::text[])")
 }
 

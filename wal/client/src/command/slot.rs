@@ -1,8 +1,8 @@
 use std::str::FromStr;
 
+use postgres_protocol::escape::escape_identifier;
 use synapse_wal_types::{Lsn, SlotName, TimelineId};
 
-use super::quote;
 use crate::connection::{Connection, ResultSet, ServerVersion};
 use crate::error::Error;
 
@@ -169,7 +169,7 @@ fn parse<T: FromStr>(text: Option<String>) -> Result<Option<T>, ()> {
 
 /// Quotes a slot's name. It may start with a digit, which the grammar accepts only in quotes.
 fn quoted(name: &SlotName) -> String {
-    quote::identifier(name.as_str())
+    escape_identifier(name.as_str())
 }
 
 fn create(name: &SlotName, life: SlotLife) -> String {

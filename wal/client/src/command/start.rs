@@ -1,3 +1,4 @@
+use postgres_protocol::escape::escape_identifier;
 use synapse_wal_types::{Lsn, SlotName, TimelineId};
 
 use super::quote;
@@ -95,7 +96,7 @@ impl Connection {
     pub async fn start_physical(mut self, options: PhysicalStart) -> Result<Started, Error> {
         let slot = options
             .slot
-            .map(|slot| format!(" SLOT {}", quote::identifier(slot.as_str())))
+            .map(|slot| format!(" SLOT {}", escape_identifier(slot.as_str())))
             .unwrap_or_default();
         let timeline = options
             .timeline
@@ -177,7 +178,7 @@ pub(super) fn logical(
             list.push("origin 'none'".to_owned());
         }
     }
-    let slot = quote::identifier(slot.as_str());
+    let slot = escape_identifier(slot.as_str());
     Ok(format!(
         "START_REPLICATION SLOT {slot} LOGICAL {start} ({})",
         list.join(", ")

@@ -1,7 +1,7 @@
 use bytes::Bytes;
+use postgres_protocol::escape::escape_identifier;
 use synapse_wal_types::{Lsn, SystemId, TimelineId};
 
-use super::quote;
 use crate::connection::{Connection, ResultSet};
 use crate::error::Error;
 
@@ -67,7 +67,7 @@ impl Connection {
             command: "SHOW",
             expected: "one value",
         };
-        let rows = self.rows(&format!("SHOW {}", quote::identifier(parameter))).await?;
+        let rows = self.rows(&format!("SHOW {}", escape_identifier(parameter))).await?;
         rows.into_iter().flatten().next().flatten().ok_or(wrong)
     }
 
