@@ -246,3 +246,22 @@ async fn the_script_waits_for_no_transaction_if_all_is_up_to_date() {
         client.batch_execute(transaction).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn a_view_is_replaced_only_if_its_meaning_changes() {
+    let define = |query: &str| format!("SELECT synapse.define_view('synapse.sample', '{query}')");
+    for server in Server::each(FIT) {
+        let mut client = server.database("app").await;
+        install(&mut client, &wanted()).await.unwrap();
+        let settings = "SET lock_timeout = '5s'; SET synapse.ddl = 'ignore'";
+        client.batch_execute(settings).await.unwrap();
+        client.batch_execute(&define("SELECT 1 AS n")).await.unwrap();
+        let reader = server.connect("app").await;
+        reader.batch_execute("BEGIN; TABLE synapse.sample").await.unwrap();
+        client.batch_execute(&define("SELECT 1\n    AS n")).await.unwrap();
+        reader.batch_execute("COMMIT").await.unwrap();
+        client.batch_execute(&define("SELECT 2 AS n")).await.unwrap();
+        let row = reader.query_one("TABLE synapse.sample", &[]).await.unwrap();
+        assert_eq!(row.get::<_, i32>(0), 2);
+    }
+}
