@@ -22,6 +22,8 @@ mod prerequisites;
 mod reference;
 #[path = "tidy/sources.rs"]
 mod sources;
+#[path = "tidy/sql.rs"]
+mod sql;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

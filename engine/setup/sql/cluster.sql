@@ -1,5 +1,5 @@
--- What applications and monitoring see of the cluster. The daemon writes the members when one comes, goes, fails or returns, and
--- reports positions only to the server itself, as a standby does: an idle cluster writes nothing.
+-- What applications and monitoring see of the cluster. The daemon writes the members when one comes, goes, fails or
+-- returns, and reports positions only to the server itself, as a standby does: an idle cluster writes nothing.
 CREATE TABLE IF NOT EXISTS synapse.members (
     node        text    PRIMARY KEY,
     incarnation bigint  NOT NULL,
@@ -10,8 +10,8 @@ CREATE TABLE IF NOT EXISTS synapse.members (
     leads       boolean NOT NULL
 );
 
--- On a node with [endpoint] the daemon reports to the server what a quorum has. What all nodes have applied stands in the name of
--- one of its sessions, which costs no WAL. Null on other nodes.
+-- On a node with [endpoint] the daemon reports to the server what a quorum has. What all nodes have applied stands in
+-- the name of one of its sessions, which costs no WAL. Null on other nodes.
 CREATE OR REPLACE FUNCTION synapse.applied_by_all(p_walsender integer) RETURNS pg_lsn
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -19,9 +19,10 @@ AS $$
       FROM pg_stat_get_activity(p_walsender) w JOIN pg_stat_get_activity(NULL) a USING (usesysid, datid)
 $$;
 
--- How far this node's own stream is read, durable in the journal, and applied by all other nodes. No row while the daemon
--- does not read it.
-CREATE OR REPLACE FUNCTION synapse.own_stream(OUT captured pg_lsn, OUT durable pg_lsn, OUT applied pg_lsn, OUT applied_lag interval)
+-- How far this node's own stream is read, durable in the journal, and applied by all other nodes.
+-- No row while the daemon does not read it.
+CREATE OR REPLACE FUNCTION synapse.own_stream(OUT captured pg_lsn, OUT durable pg_lsn,
+                                              OUT applied pg_lsn, OUT applied_lag interval)
 RETURNS SETOF record
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -43,7 +44,8 @@ $$;
 
 CREATE OR REPLACE VIEW synapse.cluster_nodes AS
 SELECT m.node, m.node = n.node AS is_local, m.incarnation, m.address, m.place,
-       CASE WHEN m.state = 'left' OR EXISTS (SELECT FROM synapse.own_stream()) THEN m.state ELSE 'unknown' END AS state, m.drained, m.leads
+       CASE WHEN m.state = 'left' OR EXISTS (SELECT FROM synapse.own_stream()) THEN m.state ELSE 'unknown' END AS state,
+       m.drained, m.leads
   FROM synapse.members m, synapse.node n;
 COMMENT ON VIEW synapse.cluster_nodes IS
     'SynapseDB: the members of the cluster; the state is unknown while synapsed does not run here';
@@ -55,12 +57,15 @@ SELECT c.node, c.is_local, c.state,
   FROM synapse.cluster_nodes c
   LEFT JOIN synapse.own_stream() o ON c.is_local
  WHERE c.state <> 'left';
-COMMENT ON VIEW synapse.replication_status IS
-    'SynapseDB: up to where in the WAL of each other node this one has applied it, and up to where all others have applied this one';
+COMMENT ON VIEW synapse.replication_status IS 'SynapseDB: up to where in the WAL of each other node this one has '
+                                              'applied it, and up to where all others have applied this one';
 
 CREATE OR REPLACE FUNCTION synapse.check_quorum() RETURNS boolean
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ SELECT count(*) FILTER (WHERE c.state IN ('alive', 'suspect')) * 2 > count(*) FROM synapse.cluster_nodes c WHERE c.state <> 'left' $$;
+AS $$
+    SELECT count(*) FILTER (WHERE c.state IN ('alive', 'suspect')) * 2 > count(*)
+      FROM synapse.cluster_nodes c WHERE c.state <> 'left'
+$$;
 COMMENT ON FUNCTION synapse.check_quorum() IS 'SynapseDB: whether this node reaches a majority of the members';
 
 CREATE OR REPLACE FUNCTION synapse.wait_for_peers(timeout interval DEFAULT '30 s') RETURNS boolean
@@ -82,8 +87,8 @@ BEGIN
         PERFORM pg_sleep(0.01), pg_stat_clear_snapshot();
     END LOOP;
 END $$;
-COMMENT ON FUNCTION synapse.wait_for_peers(interval) IS
-    'SynapseDB: waits until all other nodes have applied what was committed here before the call; false if that takes too long';
+COMMENT ON FUNCTION synapse.wait_for_peers(interval) IS 'SynapseDB: waits until all other nodes have applied what was '
+                                                        'committed here before the call; false if that takes too long';
 
 REVOKE ALL ON FUNCTION synapse.own_stream(), synapse.applied_of(text, bigint) FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.own_stream(), synapse.applied_of(text, bigint) TO pg_monitor;

@@ -1,13 +1,16 @@
--- New code commits only when the endpoints know that their copy of the catalogue is outdated (engine/writer/src/announce.rs).
+-- New code commits only when the endpoints know that their copy of the catalogue is outdated
+-- (engine/writer/src/announce.rs).
 --
--- The daemon holds advisory lock 6 while endpoints trust their copy. A transaction takes lock 5 to say that it is about to commit
--- code, and waits for lock 6. It does so in a deferred trigger, because endpoints are slow until it has ended.
+-- The daemon holds advisory lock 6 while endpoints trust their copy. A transaction takes lock 5 to say that it is about
+-- to commit code, and waits for lock 6.
+-- It does so in a deferred trigger, because endpoints are slow until it has ended.
 
 CREATE OR REPLACE FUNCTION synapse.announce_code() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '3s'
 AS $$
 BEGIN
-    -- SET CONSTRAINTS has called it, and the transaction's next statement needs a route. Its last take_broadcast calls it again.
+    -- SET CONSTRAINTS has called it, and the transaction's next statement needs a route.
+    -- Its last take_broadcast calls it again.
     IF synapse.noted('broadcasts', NULL) IS NOT NULL THEN
         PERFORM synapse.note('announce_code', NULL), synapse.note('announces_later', 'on');
         RETURN NULL;
@@ -23,7 +26,8 @@ END $$;
 
 -- Whether a statement may give a name more code to run. A table needs a function for that, or set_config (2078).
 CREATE OR REPLACE FUNCTION synapse.on_code() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 BEGIN
     IF tg_tag !~ '^(CREATE|ALTER) (?!SEQUENCE)' OR synapse.noted('announce_code', NULL) IS NOT NULL
@@ -39,8 +43,8 @@ BEGIN
     END IF;
 END $$;
 
--- For the daemon: whether code is about to commit. It returns when that is not p_was, or after a quarter of a second. It takes
--- lock 6 when the last such transaction has ended.
+-- For the daemon: whether code is about to commit. It returns when that is not p_was, or after a quarter of a second.
+-- It takes lock 6 when the last such transaction has ended.
 CREATE OR REPLACE FUNCTION synapse.await_code(p_was boolean) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

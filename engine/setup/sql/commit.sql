@@ -8,9 +8,10 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_trigger WHERE (tgrelid, tgname) = ('synapse.commit_calls'::regclass, p_function)) THEN
-        EXECUTE format('CREATE CONSTRAINT TRIGGER %1$I AFTER INSERT ON synapse.commit_calls INITIALLY DEFERRED FOR EACH ROW '
-                       'WHEN (new.function = %1$L) EXECUTE FUNCTION synapse.%1$I(); '
-                       'ALTER TABLE synapse.commit_calls ENABLE ALWAYS TRIGGER %1$I', p_function);
+        EXECUTE format('CREATE CONSTRAINT TRIGGER %1$I AFTER INSERT ON synapse.commit_calls INITIALLY DEFERRED '
+                       'FOR EACH ROW WHEN (new.function = %1$L) EXECUTE FUNCTION synapse.%1$I(); '
+                       'ALTER TABLE synapse.commit_calls ENABLE ALWAYS TRIGGER %1$I',
+                       p_function);
     END IF;
 END $$;
 

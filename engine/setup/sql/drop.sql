@@ -1,5 +1,5 @@
--- What is said of a table here goes with the table. Which tables and columns were dropped, and when, is kept: peers ask it
--- for rows that were on their way, and that nobody needs any more.
+-- What is said of a table here goes with the table. Which tables and columns were dropped, and when, is kept: peers ask
+-- it for rows that were on their way, and that nobody needs any more.
 CREATE TABLE IF NOT EXISTS synapse.dropped (
     id          bigint      GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     schema_name text        NOT NULL,
@@ -27,7 +27,8 @@ BEGIN
     FOR v_gone IN
         SELECT address_names[1] AS schema, address_names[2] AS "table", address_names[3] AS "column"
           FROM pg_event_trigger_dropped_objects()
-         WHERE object_type IN ('table', 'table column') AND NOT is_temporary AND NOT synapse.is_local_schema(address_names[1])
+         WHERE object_type IN ('table', 'table column') AND NOT is_temporary
+           AND NOT synapse.is_local_schema(address_names[1])
     LOOP
         -- A drop that travels comes behind all its rows.
         INSERT INTO synapse.dropped (schema_name, table_name, column_name)
@@ -37,17 +38,21 @@ BEGIN
              WHERE table_schema = v_gone.schema AND table_name = v_gone."table" AND image ? v_gone."column";
             CONTINUE;
         END IF;
-        -- A DELETE alone would say that the application gives the rows up, on all nodes: nobody's rows are nobody's to give up.
+        -- A DELETE alone would say that the application gives the rows up, on all nodes: nobody's rows are
+        -- nobody's to give up.
         UPDATE synapse.displaced SET origin = '' WHERE table_schema = v_gone.schema AND table_name = v_gone."table";
         DELETE FROM synapse.displaced WHERE table_schema = v_gone.schema AND table_name = v_gone."table";
         DELETE FROM synapse.rivals WHERE table_schema = v_gone.schema AND table_name = v_gone."table";
         DELETE FROM synapse.orphans WHERE (schema_name, table_name) = (v_gone.schema, v_gone."table")
                                        OR (child_schema, child_table) = (v_gone.schema, v_gone."table");
     END LOOP;
-    IF EXISTS (SELECT FROM pg_event_trigger_dropped_objects() WHERE object_type = 'publication' AND object_name = 'synapse') THEN
-        -- Without it what is written here goes nowhere, and up to PostgreSQL 17 the stream could never be read past this point.
+    IF EXISTS (SELECT FROM pg_event_trigger_dropped_objects()
+                WHERE object_type = 'publication' AND object_name = 'synapse') THEN
+        -- Without it what is written here goes nowhere, and up to PostgreSQL 17 the stream could never be read
+        -- past this point.
         PERFORM synapse.publish();
-        RAISE WARNING 'synapse: the publication synapse stands again: without it no other node would see what is written here'
+        RAISE WARNING 'synapse: the publication synapse stands again: '
+                      'without it no other node would see what is written here'
             USING HINT = 'synapsectl node detach takes this node out, and the publication with it.';
     END IF;
     -- No peer is farther behind than journals reach.

@@ -3,33 +3,44 @@
 -- pg_dump leaves out the members of an extension, and their privileges as far as pg_init_privs has them. So they are
 -- recorded as members of plpgsql, which every database has. ALTER EXTENSION does the same, but takes no publication.
 
--- What others have put into the schema is no member: a CASCADE that reached it would drop the extension. Nor is running()
--- while it belongs to the role of a peer's statement.
+-- What others have put into the schema is no member: a CASCADE that reached it would drop the extension. Nor is
+-- running() while it belongs to the role of a peer's statement.
 CREATE OR REPLACE FUNCTION synapse.own_objects() RETURNS TABLE (class oid, object oid)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT classid, objid FROM pg_depend
      WHERE (refclassid, refobjid, deptype) = ('pg_namespace'::regclass, 'synapse'::regnamespace, 'n')
-       AND CASE classid WHEN 'pg_class'::regclass THEN (SELECT replace(relname, '_id_seq', '')::name FROM pg_class WHERE oid = objid)
-                        WHEN 'pg_proc'::regclass THEN (SELECT proname FROM pg_proc WHERE oid = objid AND NOT (proname = 'running' AND prosecdef))
-                        WHEN 'pg_type'::regclass THEN (SELECT typname FROM pg_type WHERE oid = objid) END = ANY ('{{names}}')
+       AND CASE classid WHEN 'pg_class'::regclass
+                        THEN (SELECT replace(relname, '_id_seq', '')::name FROM pg_class WHERE oid = objid)
+                        WHEN 'pg_proc'::regclass
+                        THEN (SELECT proname FROM pg_proc WHERE oid = objid AND NOT (proname = 'running' AND prosecdef))
+                        WHEN 'pg_type'::regclass THEN (SELECT typname FROM pg_type WHERE oid = objid) END
+           = ANY ('{{names}}')
     UNION SELECT tableoid, oid FROM pg_namespace WHERE nspname = 'synapse'
     UNION SELECT tableoid, oid FROM pg_publication WHERE pubname = 'synapse'
     UNION SELECT e.tableoid, e.oid FROM pg_event_trigger e JOIN pg_proc p ON p.oid = evtfoid
            WHERE pronamespace = 'synapse'::regnamespace
 $$;
 
--- The daemon's role may run some of PostgreSQL's own functions, and another server lacks that role. With p_hidden these grants
--- count as made by initdb, whose own are for OIDs below 16384.
+-- The daemon's role may run some of PostgreSQL's own functions, and another server lacks that role. With p_hidden these
+-- grants count as made by initdb, whose own are for OIDs below 16384.
 CREATE OR REPLACE FUNCTION synapse.note_daemons_grants(p_hidden boolean) RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     WITH wanted (object, acl) AS MATERIALIZED (
-        SELECT objoid, ARRAY(SELECT item FROM unnest(initprivs) AS item, aclexplode(ARRAY[item]) WHERE grantee < 16384)
-                    || ARRAY(SELECT item FROM unnest(proacl) AS item, aclexplode(ARRAY[item]) g WHERE p_hidden AND g.grantee >= 16384
-                                AND g.grantee IN (SELECT grantee FROM pg_proc s, aclexplode(s.proacl) WHERE s.oid = to_regproc('synapse.sweep')))
-          FROM pg_init_privs JOIN pg_proc p ON (classoid, objoid) = (p.tableoid, p.oid) WHERE objoid < 16384)
-    UPDATE pg_init_privs SET initprivs = acl FROM wanted WHERE (classoid, objoid) = ('pg_proc'::regclass, object) AND initprivs <> acl
+        SELECT objoid,
+               ARRAY(SELECT item FROM unnest(initprivs) AS item, aclexplode(ARRAY[item]) WHERE grantee < 16384)
+               || ARRAY(SELECT item
+                          FROM unnest(proacl) AS item, aclexplode(ARRAY[item]) g
+                         WHERE p_hidden AND g.grantee >= 16384
+                           AND g.grantee IN (SELECT grantee
+                                               FROM pg_proc s, aclexplode(s.proacl)
+                                              WHERE s.oid = to_regproc('synapse.sweep')))
+          FROM pg_init_privs JOIN pg_proc p ON (classoid, objoid) = (p.tableoid, p.oid)
+         WHERE objoid < 16384)
+    UPDATE pg_init_privs SET initprivs = acl
+      FROM wanted
+     WHERE (classoid, objoid) = ('pg_proc'::regclass, object) AND initprivs <> acl
 $$;
 
 CREATE OR REPLACE FUNCTION synapse.hide_from_dumps() RETURNS void
@@ -47,7 +58,8 @@ BEGIN
             UNION ALL SELECT 0, proacl FROM pg_proc WHERE (tableoid, oid) = (class, object)) AS now (part, acl)
          WHERE acl IS DISTINCT FROM
                (SELECT initprivs FROM pg_init_privs WHERE (objoid, classoid, objsubid) = (object, class, part))),
-    deleted AS (DELETE FROM pg_init_privs USING changed WHERE (objoid, classoid, objsubid) = (object, class, part) RETURNING 1)
+    deleted AS (
+        DELETE FROM pg_init_privs USING changed WHERE (objoid, classoid, objsubid) = (object, class, part) RETURNING 1)
     -- The count makes the DELETE run first. The server refuses ON CONFLICT on a catalogue.
     INSERT INTO pg_init_privs SELECT object, class, part, 'e', acl FROM changed
      WHERE acl IS NOT NULL AND (SELECT count(*) FROM deleted) >= 0;
@@ -58,8 +70,10 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.show_in_dumps() RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
-    DELETE FROM pg_depend USING synapse.own_objects()
-     WHERE (classid, objid, deptype) = (class, object, 'e') AND refobjid = (SELECT oid FROM pg_extension WHERE extname = 'plpgsql');
+    DELETE FROM pg_depend
+     USING synapse.own_objects()
+     WHERE (classid, objid, deptype) = (class, object, 'e')
+       AND refobjid = (SELECT oid FROM pg_extension WHERE extname = 'plpgsql');
     DELETE FROM pg_init_privs USING synapse.own_objects() WHERE (objoid, classoid) = (object, class);
     SELECT synapse.note_daemons_grants(false);
 $$;
@@ -86,8 +100,9 @@ DO $$
 DECLARE
     t record;
 BEGIN
-    FOR t IN SELECT * FROM (VALUES ('synapse_dump_1', 'ddl_command_start', ''),
-                                   ('synapse_dump_2', 'ddl_command_end', ', ''GRANT'', ''REVOKE''')) AS v(name, event, more)
+    FOR t IN SELECT *
+               FROM (VALUES ('synapse_dump_1', 'ddl_command_start', ''),
+                            ('synapse_dump_2', 'ddl_command_end', ', ''GRANT'', ''REVOKE''')) AS v(name, event, more)
               WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = name)
     LOOP
         EXECUTE pg_catalog.format($sql$

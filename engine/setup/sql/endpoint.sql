@@ -7,7 +7,8 @@ CREATE TABLE IF NOT EXISTS synapse.voided (
     changes      jsonb       NOT NULL,
     PRIMARY KEY (origin, lsn)
 );
-COMMENT ON TABLE synapse.voided IS 'SynapseDB: commits of this node that had reached no quorum at a failover, and were taken back';
+COMMENT ON TABLE synapse.voided IS 'SynapseDB: commits of this node that had reached no quorum at a failover, '
+                                   'and were taken back';
 
 -- With ANY, or with more names than it waits for, the server would acknowledge a commit that no quorum has.
 CREATE OR REPLACE FUNCTION synapse.require_all_standbys() RETURNS void
@@ -22,8 +23,8 @@ BEGIN
     END IF;
 END $$;
 
--- An endpoint calls it before a commit. A schema change or a TRUNCATE could not be taken back; p_look says that one is likely.
--- By the lock the daemon sees that such a transaction can still commit.
+-- An endpoint calls it before a commit. A schema change or a TRUNCATE could not be taken back; p_look says that one is
+-- likely. By the lock the daemon sees that such a transaction can still commit.
 CREATE OR REPLACE FUNCTION synapse.provisional(p_look boolean) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -31,7 +32,8 @@ BEGIN
     IF current_setting('synapse.ddl_replicates', true) <> '' THEN
         PERFORM synapse.ask_to_commit();
     END IF;
-    IF pg_current_xact_id_if_assigned() IS NULL OR current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
+    IF pg_current_xact_id_if_assigned() IS NULL
+       OR current_setting('synchronous_commit') NOT IN ('remote_write', 'remote_apply') THEN
         RETURN false;
     ELSIF current_setting('synchronous_standby_names') <> '"synapsed capture"' THEN
         PERFORM synapse.require_all_standbys();
@@ -39,7 +41,8 @@ BEGIN
     IF current_setting('synchronous_standby_names') = '' OR current_setting('synapse.ddl_replicates', true) <> '' THEN
         RETURN false;
     ELSIF p_look THEN
-        IF EXISTS (SELECT FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode = 'AccessExclusiveLock') THEN
+        IF EXISTS (SELECT FROM pg_locks
+                    WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode = 'AccessExclusiveLock') THEN
             RETURN false;
         END IF;
     END IF;
@@ -55,7 +58,8 @@ BEGIN
                     WHERE s.database = current_database() AND w.sync_state IN ('sync', 'quorum')
                       AND synapse.applied_by_all(w.pid) IS NOT NULL) THEN
         RAISE object_not_in_prerequisite_state USING MESSAGE = 'commits on this node cannot wait for a quorum',
-            HINT = 'synapsed must run with an [endpoint] section, and the server needs synchronous_standby_names = ''"synapsed capture"''.';
+            HINT = 'synapsed must run with an [endpoint] section, '
+                   'and the server needs synchronous_standby_names = ''"synapsed capture"''.';
     END IF;
     PERFORM synapse.require_all_standbys();
     IF NOT synapse.check_quorum() THEN
@@ -65,7 +69,9 @@ BEGIN
 END $$;
 
 -- It runs with the caller's rights and search path.
-CREATE OR REPLACE FUNCTION synapse.execute_with_quorum(sql text, types text[] DEFAULT '{}', arguments jsonb[] DEFAULT '{}') RETURNS bigint
+CREATE OR REPLACE FUNCTION synapse.execute_with_quorum(sql text, types text[] DEFAULT '{}',
+                                                       arguments jsonb[] DEFAULT '{}')
+RETURNS bigint
 LANGUAGE plpgsql
 AS $$
 DECLARE
@@ -77,10 +83,14 @@ BEGIN
     PERFORM synapse.require_quorum();
     -- USING takes a fixed number of values, so the block is made for this call.
     SELECT ' USING ' || string_agg(format('(SELECT v FROM pg_catalog.jsonb_to_record(%L) AS r (v %s))',
-                                          jsonb_build_object('v', a.value), format_type(a.type::regtype, -1)), ', ' ORDER BY a.n)
-      INTO v_using FROM unnest(types, arguments) WITH ORDINALITY a (type, value, n);
-    EXECUTE format('DO %L', format('DECLARE n bigint; BEGIN EXECUTE %L%s; GET DIAGNOSTICS n = ROW_COUNT; '
-                                   'PERFORM pg_catalog.set_config(''synapse.rows'', n::text, true); END', sql, v_using));
+                                          jsonb_build_object('v', a.value), format_type(a.type::regtype, -1)), ', '
+                                   ORDER BY a.n)
+      INTO v_using
+      FROM unnest(types, arguments) WITH ORDINALITY a (type, value, n);
+    EXECUTE format('DO %L',
+                   format('DECLARE n bigint; BEGIN EXECUTE %L%s; GET DIAGNOSTICS n = ROW_COUNT; '
+                          'PERFORM pg_catalog.set_config(''synapse.rows'', n::text, true); END',
+                          sql, v_using));
     IF current_setting('synchronous_commit') <> 'remote_apply' THEN
         SET LOCAL synchronous_commit = remote_write;
     END IF;
@@ -89,8 +99,11 @@ END $$;
 COMMENT ON FUNCTION synapse.execute_with_quorum(text, text[], jsonb[]) IS
     'SynapseDB: runs a statement and returns its number of rows; the commit of the transaction waits for a quorum';
 
--- False for a role that is missing, or that can reach more than its own data: the daemon must not be able to become such a one.
-CREATE OR REPLACE FUNCTION synapse.follow_password(p_key bytea, p_role text, p_secret text, p_until text, p_login boolean) RETURNS boolean
+-- False for a role that is missing, or that can reach more than its own data: the daemon must not be able to
+-- become such a one.
+CREATE OR REPLACE FUNCTION synapse.follow_password(p_key bytea, p_role text, p_secret text,
+                                                   p_until text, p_login boolean)
+RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -101,12 +114,14 @@ BEGIN
         RETURN false;
     END IF;
     EXECUTE format('ALTER ROLE %I %s PASSWORD %L', p_role, CASE WHEN p_login THEN 'LOGIN' ELSE 'NOLOGIN' END, p_secret)
-        || (SELECT CASE WHEN coalesce(rolvaliduntil, 'infinity') = p_until::timestamptz THEN '' ELSE format(' VALID UNTIL %L', p_until) END
-              FROM pg_roles WHERE oid = v_role);
+            || (SELECT CASE WHEN coalesce(rolvaliduntil, 'infinity') = p_until::timestamptz THEN ''
+                            ELSE format(' VALID UNTIL %L', p_until) END
+                  FROM pg_roles WHERE oid = v_role);
     RETURN true;
 END $$;
 
--- A commit keeps its locks while it waits for capture. If decoding needs one, neither would ever go on. Returns the processes that it has released.
+-- A commit keeps its locks while it waits for capture. If decoding needs one, neither would ever go on. Returns the
+-- processes that it has released.
 CREATE OR REPLACE FUNCTION synapse.free_capture(p_key bytea) RETURNS SETOF int
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
@@ -120,5 +135,6 @@ BEGIN
      WHERE CASE WHEN a.wait_event = 'SyncRep' THEN pg_cancel_backend(a.pid) END;
 END $$;
 
-REVOKE ALL ON FUNCTION synapse.require_all_standbys, synapse.follow_password, synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
+REVOKE ALL ON FUNCTION synapse.require_all_standbys, synapse.follow_password,
+    synapse.free_capture, synapse.applied_by_all FROM PUBLIC;
 GRANT EXECUTE ON FUNCTION synapse.provisional, synapse.require_quorum, synapse.execute_with_quorum TO PUBLIC;

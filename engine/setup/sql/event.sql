@@ -1,7 +1,7 @@
 -- New tables and sequences are made fit in the transaction that creates them. Whatever goes wrong here is a warning:
 -- the application's statement never fails because of us.
--- Columns that this transaction has added to a table with rows, and whose default is another value on each node: a time, a random
--- one, or a number of a sequence.
+-- Columns that this transaction has added to a table with rows, and whose default is another value on each node: a
+-- time, a random one, or a number of a sequence.
 CREATE OR REPLACE FUNCTION synapse.columns_apart(p_table oid) RETURNS SETOF text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -39,8 +39,11 @@ BEGIN
                     SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass
                     UNION SELECT h.inhrelid FROM pg_inherits h JOIN touched t ON t.oid = h.inhparent)
                 SELECT oid FROM touched
-                UNION SELECT d.objid FROM pg_depend d JOIN touched t ON t.oid = d.refobjid
-                 WHERE d.classid = 'pg_class'::regclass AND d.refclassid = 'pg_class'::regclass AND d.deptype IN ('a', 'i')
+                UNION
+                SELECT d.objid
+                  FROM pg_depend d JOIN touched t ON t.oid = d.refobjid
+                 WHERE d.classid = 'pg_class'::regclass
+                   AND d.refclassid = 'pg_class'::regclass AND d.deptype IN ('a', 'i')
             LOOP
                 PERFORM synapse.adopt_table(v_object);
                 v_moved := synapse.adopt_sequence(v_object) IS NOT DISTINCT FROM 'disjoint' OR v_moved;
@@ -48,11 +51,14 @@ BEGIN
                 v_touched := v_touched || v_object;
             END LOOP;
             -- The writer's part of a CYCLE depends on the tables' keys.
-            PERFORM synapse.adopt_sequence(seqrelid) FROM pg_sequence
-              WHERE CASE WHEN seqcycle THEN EXISTS (SELECT FROM synapse.numbered WHERE sequence = seqrelid AND relation = ANY (v_touched)) END;
+            PERFORM synapse.adopt_sequence(seqrelid)
+               FROM pg_sequence
+              WHERE CASE WHEN seqcycle THEN EXISTS (
+                             SELECT FROM synapse.numbered WHERE sequence = seqrelid AND relation = ANY (v_touched)) END;
             PERFORM synapse.guard_table(oid) FROM pg_class WHERE oid = ANY (v_touched) AND relkind IN ('r', 'p');
             IF v_moved AND tg_tag LIKE 'ALTER %' AND current_query() ~* '\mrestart\s+(with\s+)?-?\d' THEN
-                RAISE WARNING 'synapse: the number after RESTART does not hold, because rows have such numbers, or another node may give them'
+                RAISE WARNING 'synapse: the number after RESTART does not hold, because rows have such numbers, '
+                              'or another node may give them'
                     USING HINT = 'To keep all nodes at N or beyond: ALTER SEQUENCE name START WITH N RESTART.';
             END IF;
             IF tg_tag = 'ALTER TABLE' AND EXISTS (
@@ -60,13 +66,17 @@ BEGIN
                  WHERE d.classid = 'pg_class'::regclass AND t.tgenabled IN ('A', 'R') AND NOT t.tgisinternal
                    AND (SELECT pronamespace FROM pg_proc WHERE oid = t.tgfoid) <> 'synapse'::regnamespace)
             THEN
-                RAISE WARNING 'synapse: this table has triggers that fire on rows of other nodes too: what they write then stays on the node where they fire, and nodes differ'
-                    USING HINT = 'Leave triggers that write as they are made: ENABLE TRIGGER, not ENABLE ALWAYS or ENABLE REPLICA.';
+                RAISE WARNING 'synapse: this table has triggers that fire on rows of other nodes too: '
+                              'what they write then stays on the node where they fire, and nodes differ'
+                    USING HINT = 'Leave triggers that write as they are made: '
+                                 'ENABLE TRIGGER, not ENABLE ALWAYS or ENABLE REPLICA.';
             END IF;
             FOR v_column IN SELECT synapse.columns_apart(objid) FROM pg_event_trigger_ddl_commands()
                              WHERE tg_tag = 'ALTER TABLE' AND object_type = 'table' AND NOT v_travels LOOP
-                RAISE WARNING 'synapse: each node gives the rows that stand values of its own in the new column %', v_column
-                    USING HINT = 'Add it without a default on every node, fill it on one, wait, and set the default then.';
+                RAISE WARNING 'synapse: each node gives the rows that stand values of its own in the new column %',
+                              v_column
+                    USING HINT = 'Add it without a default on every node, fill it on one, wait, '
+                                 'and set the default then.';
             END LOOP;
         END IF;
         PERFORM set_config('synapse.adopting', 'off', true);

@@ -5,20 +5,21 @@ CREATE OR REPLACE FUNCTION synapse.is_local_schema(p_schema name) RETURNS boolea
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$ SELECT p_schema IN ('synapse', 'information_schema') OR p_schema ~ '^pg_' $$;
 
--- Whether the columns of an index can tell a row apart at a peer: streams carry no generated column before PostgreSQL 18.
--- From 18 on a column can be NOT NULL for new rows only, and have any number of NULLs.
+-- Whether the columns of an index can tell a row apart at a peer: streams carry no generated column before PostgreSQL
+-- 18. From 18 on a column can be NOT NULL for new rows only, and have any number of NULLs.
 CREATE OR REPLACE FUNCTION synapse.is_sent(p_index pg_index) RETURNS boolean
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT NOT EXISTS (SELECT FROM unnest(p_index.indkey::int2[]) WITH ORDINALITY AS k(attnum, position)
                          JOIN pg_attribute a ON a.attrelid = p_index.indrelid AND a.attnum = k.attnum
                         WHERE k.position <= p_index.indnkeyatts AND a.attgenerated <> '')
-       AND NOT EXISTS (SELECT FROM pg_constraint WHERE conrelid = p_index.indrelid AND contype = 'n' AND NOT convalidated
-                          AND conkey[1] = ANY (p_index.indkey[:p_index.indnkeyatts - 1]))
+           AND NOT EXISTS (SELECT FROM pg_constraint
+                            WHERE conrelid = p_index.indrelid AND contype = 'n' AND NOT convalidated
+                              AND conkey[1] = ANY (p_index.indkey[:p_index.indnkeyatts - 1]))
 $$;
 
--- The unique index that identifies the rows of a table without a primary key, if one does: the same on every node that has the
--- same indexes.
+-- The unique index that identifies the rows of a table without a primary key, if one does: the same on every node that
+-- has the same indexes.
 CREATE OR REPLACE FUNCTION synapse.unique_key(p_table oid) RETURNS oid
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -50,10 +51,12 @@ DECLARE
     v_want  "char";
 BEGIN
     SELECT c.relreplident,
-           EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary AND i.indisvalid AND i.indimmediate
-                                            AND synapse.is_sent(i)),
-           EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisreplident AND i.indisvalid AND i.indimmediate
-                                            AND synapse.is_sent(i)),
+           EXISTS (SELECT FROM pg_index i
+                    WHERE i.indrelid = c.oid AND i.indisprimary AND i.indisvalid AND i.indimmediate
+                      AND synapse.is_sent(i)),
+           EXISTS (SELECT FROM pg_index i
+                    WHERE i.indrelid = c.oid AND i.indisreplident AND i.indisvalid AND i.indimmediate
+                      AND synapse.is_sent(i)),
            NOT EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attgenerated = 'v')
       INTO v_now, v_key, v_index, v_full
       FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -78,16 +81,20 @@ BEGIN
     IF v_want = 'f' AND NOT v_full THEN
         v_other := synapse.unique_key(p_table);
         IF v_other IS NULL THEN
-            RAISE WARNING 'synapse: PostgreSQL refuses UPDATE and DELETE on %, which has no key and a virtual generated column',
-                p_table::regclass USING HINT = 'Give it a primary key, or store the generated column.';
+            RAISE WARNING 'synapse: PostgreSQL refuses UPDATE and DELETE on %, '
+                          'which has no key and a virtual generated column',
+                          p_table::regclass
+                USING HINT = 'Give it a primary key, or store the generated column.';
         ELSE
             v_want := 'i';
         END IF;
     END IF;
     IF v_want <> v_now THEN
         EXECUTE format('ALTER TABLE %s REPLICA IDENTITY %s', p_table::regclass,
-                       CASE v_want WHEN 'f' THEN 'FULL' WHEN 'd' THEN 'DEFAULT'
-                                   ELSE format('USING INDEX %I', (SELECT relname FROM pg_class WHERE oid = v_other)) END);
+                       CASE v_want WHEN 'f' THEN 'FULL'
+                                   WHEN 'd' THEN 'DEFAULT'
+                                   ELSE format('USING INDEX %I',
+                                               (SELECT relname FROM pg_class WHERE oid = v_other)) END);
     END IF;
     IF v_want = v_base THEN
         DELETE FROM synapse.identities WHERE relation = p_table;
@@ -95,7 +102,10 @@ BEGIN
         INSERT INTO synapse.identities (relation, original, ours) VALUES (p_table, v_base, v_want)
         ON CONFLICT (relation) DO UPDATE SET original = excluded.original, ours = excluded.ours;
     END IF;
-    RETURN CASE WHEN v_want = v_now THEN NULL WHEN v_want = 'f' THEN 'full' WHEN v_want = 'd' THEN 'default' ELSE 'index' END;
+    RETURN CASE WHEN v_want = v_now THEN NULL
+                WHEN v_want = 'f' THEN 'full'
+                WHEN v_want = 'd' THEN 'default'
+                ELSE 'index' END;
 END $$;
 
 -- Gives a table back the identity it had before us.
@@ -119,10 +129,12 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.tables_to_adopt() RETURNS SETOF oid
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+    SELECT c.oid
+      FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
      WHERE c.relkind = 'r' AND c.relpersistence = 'p' AND c.oid >= 16384 AND NOT synapse.is_local_schema(n.nspname)
        AND (EXISTS (SELECT FROM synapse.identities t WHERE t.relation = c.oid)
-            OR c.relreplident = 'f' AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attgenerated = 'v')
+            OR c.relreplident = 'f'
+               AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attgenerated = 'v')
             OR c.relreplident <> 'f' AND NOT EXISTS (
                 SELECT FROM pg_index i
                  WHERE i.indrelid = c.oid AND i.indisvalid AND i.indimmediate AND synapse.is_sent(i)

@@ -1,37 +1,57 @@
--- Advisory locks need no privilege, so any session can take ours (ddl/state.sql has the list). The daemon ends those that must not.
+-- Advisory locks need no privilege, so any session can take ours (ddl/state.sql has the list).
+-- The daemon ends those that must not.
 
 CREATE OR REPLACE FUNCTION synapse.may_write_references(p_role oid) RETURNS boolean
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT EXISTS (SELECT FROM synapse.kinds WHERE kind = 'reference'
-                      AND (has_any_column_privilege(p_role, relation, 'INSERT, UPDATE') OR has_table_privilege(p_role, relation, 'DELETE, TRUNCATE')))
+    SELECT EXISTS (SELECT FROM synapse.kinds
+                    WHERE kind = 'reference'
+                      AND (has_any_column_privilege(p_role, relation, 'INSERT, UPDATE')
+                           OR has_table_privilege(p_role, relation, 'DELETE, TRUNCATE')))
 $$;
 
 -- The sessions of applications that hold or want one of our locks, and cannot need it:
 --
 -- * Only the daemon takes these keys exclusively. Such a session is ended at once.
--- * The others are taken for a change of the schema, of roles or of a reference table. A reader of a preset that keeps others waiting
---   with one is ended if p_before has it. So is any role that keeps a new writer from lock 4, which is_writer() takes for a moment.
+-- * The others are taken for a change of the schema, of roles or of a reference table. A reader of a preset that keeps
+--   others waiting with one is ended if p_before has it. So is any role that keeps a new writer from lock 4, which
+--   is_writer() takes for a moment.
 --
 -- A prepared transaction has no process, and is only named.
-CREATE OR REPLACE FUNCTION synapse.end_intruders(p_before integer[]) RETURNS TABLE (process integer, role name, key text, is_ended boolean)
+CREATE OR REPLACE FUNCTION synapse.end_intruders(p_before integer[])
+RETURNS TABLE (process integer, role name, key text, is_ended boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$ BEGIN RETURN QUERY
     WITH ours AS MATERIALIZED (
-        SELECT pid, classid, objid, granted, mode = 'ExclusiveLock' AND (classid, objid) NOT IN ((1400456200, 3), (1400456200, 8)) AS is_the_daemons
-          FROM pg_locks WHERE locktype = 'advisory' AND objsubid = 2 AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND (classid = 1400456200 AND objid BETWEEN 1 AND 10 OR classid BETWEEN 1400456201 AND 1400456220 OR (classid, objid) = (1937337968, 1886547830))),
+        SELECT pid, classid, objid, granted,
+               mode = 'ExclusiveLock' AND (classid, objid) NOT IN ((1400456200, 3), (1400456200, 8)) AS is_the_daemons
+          FROM pg_locks
+         WHERE locktype = 'advisory' AND objsubid = 2
+           AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+           AND (classid = 1400456200 AND objid BETWEEN 1 AND 10
+                OR classid BETWEEN 1400456201 AND 1400456220
+                OR (classid, objid) = (1937337968, 1886547830))),
     -- The daemon only tries 5 and 6, so it is not seen to wait.
     suspects AS MATERIALIZED (
-        SELECT * FROM ours l WHERE is_the_daemons OR classid = 1400456200 AND granted
-           AND (objid IN (5, 6) OR EXISTS (SELECT FROM ours w WHERE (w.classid, w.objid) = (l.classid, l.objid) AND NOT w.granted))),
+        SELECT * FROM ours l
+         WHERE is_the_daemons
+            OR classid = 1400456200 AND granted
+               AND (objid IN (5, 6)
+                    OR EXISTS (SELECT FROM ours w
+                                WHERE (w.classid, w.objid) = (l.classid, l.objid) AND NOT w.granted))),
     intruders AS MATERIALIZED (
-        SELECT s.pid, pg_get_userbyid(usesysid) AS role, min(format('(%s, %s)', classid, objid)) AS key, bool_or(is_the_daemons) AS is_sure
+        SELECT s.pid, pg_get_userbyid(usesysid) AS role,
+               min(format('(%s, %s)', classid, objid)) AS key, bool_or(is_the_daemons) AS is_sure
           FROM suspects s LEFT JOIN pg_stat_get_activity(NULL) a ON a.pid = s.pid
          WHERE CASE WHEN s.pid IS NULL THEN is_the_daemons
-                    WHEN usesysid IS NULL OR wait_event = 'SyncRep' OR has_function_privilege(usesysid, 'synapse.sweep(boolean)', 'EXECUTE') THEN false
+                    WHEN usesysid IS NULL OR wait_event = 'SyncRep'
+                         OR has_function_privilege(usesysid, 'synapse.sweep(boolean)', 'EXECUTE')
+                    THEN false
                     WHEN is_the_daemons OR objid = 4 THEN true
-                    ELSE synapse.is_preset_reader(pg_get_userbyid(usesysid)) AND NOT (objid IN (8, 9) AND synapse.may_write_references(usesysid)) END
+                    ELSE synapse.is_preset_reader(pg_get_userbyid(usesysid))
+                         AND NOT (objid IN (8, 9) AND synapse.may_write_references(usesysid)) END
          GROUP BY 1, 2)
-    SELECT pid, i.role, i.key, coalesce(CASE WHEN is_sure OR pid = ANY (p_before) THEN pg_terminate_backend(pid) END, false) FROM intruders i;
+    SELECT pid, i.role, i.key,
+           coalesce(CASE WHEN is_sure OR pid = ANY (p_before) THEN pg_terminate_backend(pid) END, false)
+      FROM intruders i;
 END $$;

@@ -18,7 +18,10 @@ CREATE UNLOGGED TABLE IF NOT EXISTS synapse.answer (
 
 CREATE OR REPLACE FUNCTION synapse.request_digest(p_request text) RETURNS bigint
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
-AS $$ SELECT ('x' || left(encode(sha256(convert_to(p_request, 'UTF8')), 'hex'), 16))::bit(64)::bigint & 9223372036854775807 $$;
+AS $$
+    SELECT ('x' || left(encode(sha256(convert_to(p_request, 'UTF8')), 'hex'), 16))::bit(64)::bigint
+           & 9223372036854775807
+$$;
 
 -- Whether a session waits for the answer to exactly this request: asked by the daemon.
 CREATE OR REPLACE FUNCTION synapse.request_waits(p_request text) RETURNS boolean
@@ -125,8 +128,10 @@ BEGIN
         IF v_answer.request IS NOT NULL THEN
             IF clock_timestamp() > v_begun + interval '90 s' THEN
                 PERFORM setval('synapse.request', 0);
-                RAISE EXCEPTION 'synapsed has taken up the request, and has not answered within 90 s: the policy may be set, or not'
-                    USING ERRCODE = 'connection_exception', HINT = '`synapsectl table list` shows which policy is in force.';
+                RAISE EXCEPTION 'synapsed has taken up the request, and has not answered within 90 s: '
+                                'the policy may be set, or not'
+                    USING ERRCODE = 'connection_exception',
+                          HINT = '`synapsectl table list` shows which policy is in force.';
             END IF;
         ELSIF clock_timestamp() > v_begun + interval '20 s' THEN
             -- First withdrawn, then looked at once more: the daemon looks the other way round.
@@ -137,7 +142,8 @@ BEGIN
                     USING ERRCODE = 'connection_exception',
                           HINT = 'Is synapsed of this node running? `synapsectl status` shows how far it has read.';
             END IF;
-        ELSIF NOT v_pushed AND clock_timestamp() > v_emitted + interval '200 ms' AND pg_current_wal_flush_lsn() < v_lsn THEN
+        ELSIF NOT v_pushed AND clock_timestamp() > v_emitted + interval '200 ms'
+              AND pg_current_wal_flush_lsn() < v_lsn THEN
             PERFORM synapse.flush_wal();
             v_pushed := true;
         END IF;

@@ -1,5 +1,5 @@
--- From 18 on PostgreSQL refuses the application's UPDATE and DELETE where the replica identity holds a generated column that is
--- not published: those that are stored are.
+-- From 18 on PostgreSQL refuses the application's UPDATE and DELETE where the replica identity holds a generated column
+-- that is not published: those that are stored are.
 CREATE OR REPLACE FUNCTION synapse.publish() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -12,7 +12,8 @@ BEGIN
     END IF;
     IF v_now IS NULL THEN
         EXECUTE format('CREATE PUBLICATION synapse FOR ALL TABLES WITH (%s)', v_with);
-    ELSIF NOT v_now @> '{"pubinsert": true, "pubupdate": true, "pubdelete": true, "pubtruncate": true, "pubviaroot": false}'
+    ELSIF NOT v_now @> '{"pubinsert": true, "pubupdate": true, "pubdelete": true, "pubtruncate": true, '
+                       '"pubviaroot": false}'
           OR coalesce(v_now ->> 'pubgencols', 's') <> 's' THEN
         EXECUTE format('ALTER PUBLICATION synapse SET (%s)', v_with);
     END IF;

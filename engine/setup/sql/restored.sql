@@ -11,19 +11,27 @@ BEGIN
     SET LOCAL session_replication_role = replica;
     FOR t IN SELECT relation, synapse.spell_served(nspname, relname) AS served
                FROM synapse.kinds JOIN pg_class r ON r.oid = relation JOIN pg_namespace n ON n.oid = relnamespace
-              WHERE kind = 'sharded' AND relkind = 'r' AND EXISTS (SELECT FROM synapse.placement WHERE stage IS NOT NULL)
+              WHERE kind = 'sharded' AND relkind = 'r'
+                AND EXISTS (SELECT FROM synapse.placement WHERE stage IS NOT NULL)
     LOOP
         EXECUTE format('DELETE FROM ONLY %s c WHERE NOT %s', t.relation, t.served);
     END LOOP;
 
-    -- The new nodes get other places, so each must know what the old ones have drawn. The place -1 is that of the writers of main.
+    -- The new nodes get other places, so each must know what the old ones have drawn.
+    -- The place -1 is that of the writers of main.
     CREATE TEMPORARY TABLE synapse_used ON COMMIT DROP AS
         SELECT sequence::text AS name, place, upto FROM synapse.drawn WHERE place >= 0 OR synapse.is_main()
-        UNION ALL SELECT sequence::text, writer_place, upto FROM synapse.drawn, synapse.node WHERE place = -1 AND writer_place IS NOT NULL
+        UNION ALL
+        SELECT sequence::text, writer_place, upto
+          FROM synapse.drawn, synapse.node
+         WHERE place = -1 AND writer_place IS NOT NULL
         UNION ALL SELECT * FROM synapse.own_drawn();
     -- A node that was not restored may have known more. Its rows tell.
     FOR c IN SELECT * FROM synapse.counting WHERE used AND NOT cycle LOOP
-        INSERT INTO pg_temp.synapse_used SELECT c.sequence::regclass, -1, c.sign * it FROM synapse.taken(c, c.start, c.writers_end, true) AS it WHERE it IS NOT NULL;
+        INSERT INTO pg_temp.synapse_used
+        SELECT c.sequence::regclass, -1, c.sign * it
+          FROM synapse.taken(c, c.start, c.writers_end, true) AS it
+         WHERE it IS NOT NULL;
         v_to := c.high;
         FOR v_round IN 1 .. 100 LOOP
             v_to := synapse.taken(c, coalesce(c.writers_end + 1, c.start), v_to, true);
@@ -46,8 +54,10 @@ BEGIN
     SELECT current_setting('synapse.point') AS point, n.cell, max_nodes, p.version, serves, v_drawn AS drawn,
            NULL::jsonb AS all_drawn, NULL::text[] AS cells, (SELECT settings FROM synapse.balance) AS balance,
            (TABLE synapse.declared) AS kinds,
-           jsonb_build_object('policies', (SELECT jsonb_agg(it) FROM synapse.policies it), 'displaced', (SELECT jsonb_agg(it) FROM synapse.displaced it),
-                              'rivals', (SELECT jsonb_agg(it) FROM synapse.rivals it), 'skipped', (SELECT jsonb_agg(it) FROM synapse.skipped it),
+           jsonb_build_object('policies', (SELECT jsonb_agg(it) FROM synapse.policies it),
+                              'displaced', (SELECT jsonb_agg(it) FROM synapse.displaced it),
+                              'rivals', (SELECT jsonb_agg(it) FROM synapse.rivals it),
+                              'skipped', (SELECT jsonb_agg(it) FROM synapse.skipped it),
                               'voided', (SELECT jsonb_agg(it) FROM synapse.voided it),
                               'orphans', (SELECT jsonb_agg(it ORDER BY id) FROM synapse.orphans it)) AS kept,
            (SELECT coalesce(jsonb_agg(v), '[]') FROM synapse.schema_versions v) AS versions

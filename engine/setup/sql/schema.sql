@@ -1,6 +1,8 @@
--- What a node keeps in its own database. None of it but the policies is replicated: capture leaves the schema out by name.
+-- What a node keeps in its own database.
+-- None of it but the policies is replicated: capture leaves the schema out by name.
 --
--- The script runs beside applications, so it locks nothing that is up to date. ALTER TABLE and CREATE INDEX lock before they look.
+-- The script runs beside applications, so it locks nothing that is up to date.
+-- ALTER TABLE and CREATE INDEX lock before they look.
 CREATE SCHEMA IF NOT EXISTS synapse;
 COMMENT ON SCHEMA synapse IS 'SynapseDB: the state of this node; removed by synapsectl node detach';
 
@@ -37,7 +39,8 @@ CREATE TABLE IF NOT EXISTS synapse.policies (
 );
 -- What becomes of its rows that are left without what they refer to; null: as before.
 DO $$ BEGIN
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.policies'::regclass AND attname = 'foreign_keys') THEN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.policies'::regclass AND attname = 'foreign_keys') THEN
         ALTER TABLE synapse.policies ADD foreign_keys text;
     END IF;
 END $$;
@@ -71,9 +74,11 @@ CREATE TABLE IF NOT EXISTS synapse.orphans (
     state        text        NOT NULL DEFAULT 'waiting',
     problem      text
 );
--- Whether it went because another row displaced it: then it is in synapse.displaced, until it comes back or is given up.
+-- Whether it went because another row displaced it: then it is in synapse.displaced, until it comes back
+-- or is given up.
 DO $$ BEGIN
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.orphans'::regclass AND attname = 'displaced') THEN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.orphans'::regclass AND attname = 'displaced') THEN
         ALTER TABLE synapse.orphans ADD displaced boolean NOT NULL DEFAULT false;
     END IF;
 END $$;
@@ -85,8 +90,8 @@ CREATE TABLE IF NOT EXISTS synapse.identities (
     ours     "char"   NOT NULL
 );
 
--- Sequences that version 0.1.0 made disjoint by a wider step: what their owner wrote, and what it made of it. Each goes from here
--- when it is given back what its owner wrote.
+-- Sequences that version 0.1.0 made disjoint by a wider step: what their owner wrote, and what it made of it. Each goes
+-- from here when it is given back what its owner wrote.
 CREATE TABLE IF NOT EXISTS synapse.sequences (
     sequence      regclass PRIMARY KEY,
     increment     bigint   NOT NULL,
@@ -99,17 +104,20 @@ CREATE TABLE IF NOT EXISTS synapse.sequences (
     our_max       bigint   NOT NULL
 );
 
--- Whether nodes of this cluster have counted in such steps, and may still do so: so it is where that version set up this database.
+-- Whether nodes of this cluster have counted in such steps, and may still do so: so it is where that version set up
+-- this database.
 DO $$ BEGIN
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.node'::regclass AND attname = 'strided') THEN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.node'::regclass AND attname = 'strided') THEN
         ALTER TABLE synapse.node ADD COLUMN strided boolean NOT NULL DEFAULT false;
         UPDATE synapse.node SET strided = true;
     END IF;
 END $$;
 
--- Where each sequence counts on this node. From low to high it may be seen without a word, and all of that counts as handed out; up to
--- free no other node's numbers stand in its way. Its state is 'own', or 'cached' while sessions may still hold numbers of before, or
--- 'exhausted' or 'too_narrow' when no number is this node's alone. Up to floor numbers are of before it was placed.
+-- Where each sequence counts on this node. From low to high it may be seen without a word, and all of that counts as
+-- handed out; up to free no other node's numbers stand in its way. Its state is 'own', or 'cached' while sessions may
+-- still hold numbers of before, or 'exhausted' or 'too_narrow' when no number is this node's alone.
+-- Up to floor numbers are of before it was placed.
 CREATE TABLE IF NOT EXISTS synapse.reserved (
     sequence regclass PRIMARY KEY,
     ordinal  integer NOT NULL,
@@ -120,11 +128,13 @@ CREATE TABLE IF NOT EXISTS synapse.reserved (
     floor    bigint
 );
 
--- `counts`: 'alone' in a cluster without a single writer, else for the 'cluster' on the writer, and for the 'node' on the others.
--- `home`: where it stood before it counted for the cluster. `bounds`: the positions whose next number is in its window.
--- `writer_place`: the place whose windows a writer takes beyond its first one. Null until the cluster has a single writer.
+-- `counts`: 'alone' in a cluster without a single writer, else for the 'cluster' on the writer, and for the 'node' on
+-- the others. `home`: where it stood before it counted for the cluster. `bounds`: the positions whose next number is in
+-- its window. `writer_place`: the place whose windows a writer takes beyond its first one.
+-- Null until the cluster has a single writer.
 DO $$ BEGIN
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'counts') THEN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'counts') THEN
         ALTER TABLE synapse.reserved ADD counts text NOT NULL DEFAULT 'alone', ADD home bigint, ADD bounds numrange;
         ALTER TABLE synapse.node ADD IF NOT EXISTS writer_place integer;
     END IF;
@@ -132,19 +142,26 @@ END $$;
 
 -- `reached`: how far the writers have come before, in case the application sets it back.
 DO $$ BEGIN
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'reached') THEN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.reserved'::regclass AND attname = 'reached') THEN
         ALTER TABLE synapse.reserved ADD reached bigint;
     END IF;
 END $$;
 
 DO $$ BEGIN
-    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = 'synapse.node'::regclass AND attname = 'cell') THEN
+    IF NOT EXISTS (SELECT FROM pg_catalog.pg_attribute
+                    WHERE attrelid = 'synapse.node'::regclass AND attname = 'cell') THEN
         ALTER TABLE synapse.node ADD cell text NOT NULL DEFAULT 'main';
     END IF;
 END $$;
 
 -- How far a sequence was drawn by the nodes of each place, and by the writers, whose place is -1.
-CREATE TABLE IF NOT EXISTS synapse.drawn (sequence regclass, place integer, upto bigint NOT NULL, PRIMARY KEY (sequence, place));
+CREATE TABLE IF NOT EXISTS synapse.drawn (
+    sequence regclass,
+    place    integer,
+    upto     bigint NOT NULL,
+    PRIMARY KEY (sequence, place)
+);
 
 -- On the writer: the positions from low to high are reserved with a quorum, and those in `wanted` are about to be.
 CREATE TABLE IF NOT EXISTS synapse.spans (
@@ -160,8 +177,8 @@ CREATE TABLE IF NOT EXISTS synapse.spans (
 -- Origins are shared by all databases of a server: only those noted here are ours to drop.
 CREATE TABLE IF NOT EXISTS synapse.origins (name text PRIMARY KEY);
 
--- Conflicts as they were decided here, for people to look at. An image is an object of texts as the server writes them, null
--- where there is no row, and a string that says so where it was too large.
+-- Conflicts as they were decided here, for people to look at. An image is an object of texts as the server writes them,
+-- null where there is no row, and a string that says so where it was too large.
 CREATE TABLE IF NOT EXISTS synapse.conflict_log (
     id           bigint      GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
     table_name   text        NOT NULL,
@@ -176,10 +193,10 @@ CREATE TABLE IF NOT EXISTS synapse.conflict_log (
     resolved_at  timestamptz NOT NULL DEFAULT clock_timestamp()
 );
 
--- Rows that lost against rows that exclude them through a unique index or an exclusion constraint: they are in their table
--- on no node, and come back when what stands in their way goes. The applier of each node writes its own. row_id is the
--- hash of the key; the image is an object of all writable columns' texts as the server writes them; origin and hlc are
--- of the row's latest known write; rivals are the keys of the rows in the way, for people.
+-- Rows that lost against rows that exclude them through a unique index or an exclusion constraint: they are in their
+-- table on no node, and come back when what stands in their way goes. The applier of each node writes its own. row_id
+-- is the hash of the key; the image is an object of all writable columns' texts as the server writes them; origin and
+-- hlc are of the row's latest known write; rivals are the keys of the rows in the way, for people.
 CREATE TABLE IF NOT EXISTS synapse.displaced (
     table_schema text        NOT NULL,
     table_name   text        NOT NULL,
@@ -199,8 +216,8 @@ DO $$ BEGIN
     END IF;
 END $$;
 
--- Which rows stand in the way of a displaced one: their hashes and the texts of their keys, and their latest known writes as of when that was last
--- looked at.
+-- Which rows stand in the way of a displaced one: their hashes and the texts of their keys, and their latest known
+-- writes as of when that was last looked at.
 CREATE TABLE IF NOT EXISTS synapse.rivals (
     table_schema text   NOT NULL,
     table_name   text   NOT NULL,

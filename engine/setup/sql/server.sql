@@ -1,9 +1,6 @@
-SELECT current_setting('server_version_num')::int AS version,
-       current_setting('wal_level') AS wal_level,
-       current_setting('track_commit_timestamp') AS track_commit_timestamp,
-       current_setting('fsync') AS fsync,
-       current_setting('full_page_writes') AS full_page_writes,
-       current_setting('server_encoding') AS encoding,
+SELECT current_setting('server_version_num')::int AS version, current_setting('wal_level') AS wal_level,
+       current_setting('track_commit_timestamp') AS track_commit_timestamp, current_setting('fsync') AS fsync,
+       current_setting('full_page_writes') AS full_page_writes, current_setting('server_encoding') AS encoding,
        coalesce(current_setting('idle_replication_slot_timeout', true), '0') AS idle_slot_timeout,
        current_setting('max_slot_wal_keep_size') AS slot_keep_size,
        (SELECT array_agg(name::text) FROM pg_settings WHERE pending_restart) AS pending,
@@ -16,11 +13,8 @@ SELECT current_setting('server_version_num')::int AS version,
                 current_setting('max_replication_slots'))::int AS origins_max,
        current_setting('max_active_replication_origins', true) IS NOT NULL AS origins_apart,
        (SELECT count(*)::int FROM pg_replication_origin WHERE NOT starts_with(roname, 'synapse_')) AS origins_used,
-       pg_is_in_recovery() AS standby,
-       current_user::text AS role,
-       current_database()::text AS database,
-       r.rolsuper AS superuser,
-       r.rolreplication AS replication,
+       pg_is_in_recovery() AS standby, current_user::text AS role,
+       current_database()::text AS database, r.rolsuper AS superuser, r.rolreplication AS replication,
        has_database_privilege(current_database(), 'CREATE') AS may_create,
        (SELECT array_agg(f.signature ORDER BY f.position) FROM unnest(ARRAY[
             'pg_replication_origin_create(text)', 'pg_replication_origin_drop(text)',
@@ -34,6 +28,7 @@ SELECT current_setting('server_version_num')::int AS version,
        ) AS denied_functions,
        EXISTS (SELECT FROM pg_publication WHERE pubname = 'synapse' AND puballtables) AS has_publication,
        EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse') AS has_event_trigger,
-       to_regclass('synapse.node') IS NOT NULL AND NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse_drop') AS outdated
+       to_regclass('synapse.node') IS NOT NULL
+       AND NOT EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse_drop') AS outdated
   FROM pg_roles r
  WHERE r.rolname = current_user

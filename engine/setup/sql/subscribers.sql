@@ -1,5 +1,5 @@
--- A publication FOR ALL TABLES would send the tables of this schema to subscribers that lack them. So it gets a list instead, which
--- an event trigger keeps whole. This comes before any row is written here.
+-- A publication FOR ALL TABLES would send the tables of this schema to subscribers that lack them. So it gets a list
+-- instead, which an event trigger keeps whole. This comes before any row is written here.
 CREATE TABLE IF NOT EXISTS synapse.wide_publications (publication oid PRIMARY KEY);
 
 -- PostgreSQL 14 has no lists of schemas.
@@ -16,8 +16,10 @@ BEGIN
              WHERE nspname !~ '^(pg_|synapse$|synapse_restored$|information_schema$)'
                AND NOT EXISTS (SELECT FROM pg_publication_namespace WHERE (pnpubid, pnnspid) = (p.oid, n.oid));
         ELSE
-            SELECT 'TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', ') INTO v_lacks FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-             WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND nspname !~ '^(pg_|synapse$|synapse_restored$|information_schema$)'
+            SELECT 'TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', ') INTO v_lacks
+              FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+             WHERE relkind IN ('r', 'p') AND relpersistence = 'p'
+               AND nspname !~ '^(pg_|synapse$|synapse_restored$|information_schema$)'
                AND NOT EXISTS (SELECT FROM pg_publication_rel WHERE (prpubid, prrelid) = (p.oid, c.oid));
         END IF;
         CONTINUE WHEN v_lacks IS NULL;
@@ -40,9 +42,11 @@ BEGIN
     DROP EVENT TRIGGER IF EXISTS synapse_publish;
     FOR p IN SELECT oid, pubname FROM pg_publication JOIN synapse.wide_publications ON publication = oid LOOP
         IF current_setting('server_version_num')::integer >= 150000 THEN
-            SELECT 'TABLES IN SCHEMA ' || string_agg(pnnspid::regnamespace::text, ', ') INTO v_has FROM pg_publication_namespace WHERE pnpubid = p.oid;
+            SELECT 'TABLES IN SCHEMA ' || string_agg(pnnspid::regnamespace::text, ', ') INTO v_has
+              FROM pg_publication_namespace WHERE pnpubid = p.oid;
         ELSE
-            SELECT 'TABLE ' || string_agg('ONLY ' || prrelid::regclass, ', ') INTO v_has FROM pg_publication_rel WHERE prpubid = p.oid;
+            SELECT 'TABLE ' || string_agg('ONLY ' || prrelid::regclass, ', ') INTO v_has
+              FROM pg_publication_rel WHERE prpubid = p.oid;
         END IF;
         EXECUTE CASE WHEN v_has IS NULL THEN '' ELSE format('ALTER PUBLICATION %I DROP %s', p.pubname, v_has) END;
         UPDATE pg_publication SET puballtables = true WHERE oid = p.oid;
@@ -59,8 +63,8 @@ BEGIN
         PERFORM synapse.publish_all();
         IF NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = 'synapse_publish') THEN
             CREATE EVENT TRIGGER synapse_publish ON ddl_command_end
-                WHEN TAG IN ('CREATE SCHEMA', 'CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO', 'ALTER TABLE', 'CREATE EXTENSION')
-                EXECUTE FUNCTION synapse.on_publishable();
+                WHEN TAG IN ('CREATE SCHEMA', 'CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO',
+                             'ALTER TABLE', 'CREATE EXTENSION') EXECUTE FUNCTION synapse.on_publishable();
             ALTER EVENT TRIGGER synapse_publish ENABLE ALWAYS;
         END IF;
     END IF;

@@ -1,6 +1,6 @@
 -- One pass over everything that wants a change. What somebody else holds locked is 'busy' and left for the next pass;
--- a pass never waits longer than the caller's lock_timeout for one object. After some hundred sequences it ends with 'more': each takes a
--- place in the server's table of locks.
+-- a pass never waits longer than the caller's lock_timeout for one object. After some hundred sequences it ends with
+-- 'more': each takes a place in the server's table of locks.
 CREATE OR REPLACE FUNCTION synapse.sweep(p_release boolean)
 RETURNS TABLE (object text, kind text, outcome text, detail text)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -10,7 +10,8 @@ DECLARE
     v_sequences integer := 0;
 BEGIN
     PERFORM set_config('synapse.adopting', 'on', true);
-    DELETE FROM synapse.identities t WHERE NOT EXISTS (SELECT FROM pg_class c WHERE c.oid = t.relation AND c.relkind = 'r');
+    DELETE FROM synapse.identities t
+     WHERE NOT EXISTS (SELECT FROM pg_class c WHERE c.oid = t.relation AND c.relkind = 'r');
     DELETE FROM synapse.sequences t WHERE NOT EXISTS (SELECT FROM pg_sequence s WHERE s.seqrelid = t.sequence);
     DELETE FROM synapse.reserved t WHERE NOT EXISTS (SELECT FROM pg_sequence s WHERE s.seqrelid = t.sequence);
     DELETE FROM synapse.drawn t WHERE NOT EXISTS (SELECT FROM pg_sequence s WHERE s.seqrelid = t.sequence);

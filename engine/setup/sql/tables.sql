@@ -1,6 +1,6 @@
--- What only a table's owner may do, for the daemon's role, which owns none: a closed list of acts, each on tables that are named.
--- No code of the application runs in them: a TRUNCATE that fires triggers in apply sessions is refused, because it would have
--- this function's rights.
+-- What only a table's owner may do, for the daemon's role, which owns none: a closed list of acts, each on tables that
+-- are named. No code of the application runs in them: a TRUNCATE that fires triggers in apply sessions is refused,
+-- because it would have this function's rights.
 CREATE OR REPLACE FUNCTION synapse.on_tables(p_act text, p_schemas text[], p_names text[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -25,7 +25,8 @@ BEGIN
                                                       AND t.tgfoid <> 'synapse.fenced()'::regprocedure) THEN
                     RAISE insufficient_privilege USING
                         MESSAGE = format('%s has a trigger on TRUNCATE that fires for rows of peers too', v_table.name),
-                        HINT = 'Make it an ordinary one with ALTER TABLE ENABLE TRIGGER, or let the daemon''s role own the table.';
+                        HINT = 'Make it an ordinary one with ALTER TABLE ENABLE TRIGGER, '
+                               'or let the daemon''s role own the table.';
                 END IF;
             WHEN 'fence' THEN
                 EXECUTE format('CREATE TRIGGER synapse_joining BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %s '

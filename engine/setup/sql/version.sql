@@ -1,5 +1,6 @@
--- Which definition of the table `rel` this is: its id, and the transactions that wrote the rows of its columns and indexes.
--- ANALYZE and VACUUM leave these as they are, and so does a change of the replica identity between the primary key and all columns.
+-- Which definition of the table `rel` this is: its id, and the transactions that wrote the rows of its columns and
+-- indexes. ANALYZE and VACUUM leave these as they are, and so does a change of the replica identity between the primary
+-- key and all columns.
 (SELECT rel.oid || '.' || coalesce(sum(hashint8extended((a.xmin::text::bigint << 16) + a.attnum, 0)), 0)
    FROM pg_attribute a WHERE a.attrelid = rel.oid AND a.attnum > 0)
 || (SELECT '.' || coalesce(sum(hashint8extended(i.xmin::text::bigint, i.indexrelid::bigint)), 0)

@@ -1,6 +1,7 @@
 -- Which code each name can run. A row says: using `name` in the way `how` leads to `what`, which is a `kind`.
 --   how:  call, read, write, implicit, login
---   kind: call, read or write of another name; source, immutable, typed or opaque for a function's text; setting; known for nothing
+--   kind: call, read or write of another name; source, immutable, typed or opaque for a function's text; setting;
+--         known for nothing
 -- `space` is the schema of what has the name.
 WITH own AS (
     SELECT p.*, lanname, (SELECT extname FROM pg_depend d JOIN pg_extension e ON e.oid = d.refobjid
@@ -18,32 +19,56 @@ expressions (how, relation, tree) AS (
     UNION ALL SELECT 'write', polrelid, polwithcheck FROM pg_policy
     UNION ALL SELECT 'read', polrelid, polqual FROM pg_policy),
 trees (how, name, space, tree, printed) AS (
-    SELECT how, relname, relnamespace, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, relation) END
-      FROM expressions JOIN pg_class c ON c.oid = relation WHERE tree IS NOT NULL
+    SELECT how, relname, relnamespace, tree::text,
+           CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, relation) END
+      FROM expressions JOIN pg_class c ON c.oid = relation
+     WHERE tree IS NOT NULL
     UNION ALL SELECT CASE ev_type WHEN '1' THEN 'read' ELSE 'write' END, relname, relnamespace, t,
                      CASE WHEN t LIKE '%:funcid 2078 %' THEN substr(pg_get_ruledef(r.oid), length('CREATE ')) END
       FROM pg_rewrite r JOIN pg_class c ON c.oid = ev_class, concat(ev_action, ev_qual) t
      WHERE r.oid >= 16384 AND relkind <> 'm' AND relnamespace <> 'synapse'::regnamespace
-    UNION ALL SELECT 'write', relname, relnamespace, tgqual::text, CASE WHEN tgqual::text LIKE '%:funcid 2078 %' THEN pg_get_triggerdef(g.oid) END
-      FROM pg_trigger g JOIN pg_class c ON c.oid = tgrelid WHERE tgqual IS NOT NULL
-    UNION ALL SELECT 'call', proname, pronamespace, t, CASE WHEN t LIKE '%:funcid 2078 %' THEN concat(pg_get_function_arguments(oid), ';', pg_get_function_sqlbody(oid)) END
+    UNION ALL
+    SELECT 'write', relname, relnamespace, tgqual::text,
+           CASE WHEN tgqual::text LIKE '%:funcid 2078 %' THEN pg_get_triggerdef(g.oid) END
+      FROM pg_trigger g JOIN pg_class c ON c.oid = tgrelid
+     WHERE tgqual IS NOT NULL
+    UNION ALL
+    SELECT 'call', proname, pronamespace, t,
+           CASE WHEN t LIKE '%:funcid 2078 %'
+                THEN concat(pg_get_function_arguments(oid), ';', pg_get_function_sqlbody(oid)) END
       FROM own, concat(prosqlbody, proargdefaults) t WHERE t <> ''
-    UNION ALL SELECT 'read', typname, typnamespace, tree::text, CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, 0) END
-      FROM pg_type t, LATERAL (SELECT typdefaultbin UNION ALL SELECT conbin FROM pg_constraint WHERE contypid = t.oid) e (tree)
+    UNION ALL
+    SELECT 'read', typname, typnamespace, tree::text,
+           CASE WHEN tree::text LIKE '%:funcid 2078 %' THEN pg_get_expr(tree, 0) END
+      FROM pg_type t,
+           LATERAL (SELECT typdefaultbin UNION ALL SELECT conbin FROM pg_constraint WHERE contypid = t.oid) e (tree)
      WHERE t.oid >= 16384 AND typtype = 'd' AND tree IS NOT NULL),
 mentions AS (
     SELECT DISTINCT how, name, space, m[1] AS field, m[2]::oid AS id
       FROM trees, regexp_matches(tree, ':(funcid|aggfnoid|winfnoid|relid|resulttype) (\d+)', 'g') m),
 calls (how, name, space, function) AS (
     SELECT how, name, space, id FROM mentions WHERE field IN ('funcid', 'aggfnoid', 'winfnoid')
-    UNION ALL SELECT 'write', relname, relnamespace, tgfoid FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid WHERE NOT tgisinternal
-    UNION ALL SELECT 'write', relname, relnamespace, 'nextval'::regproc::oid FROM pg_attribute JOIN pg_class c ON c.oid = attrelid WHERE attidentity <> ''
+    UNION ALL
+    SELECT 'write', relname, relnamespace, tgfoid
+      FROM pg_trigger JOIN pg_class c ON c.oid = tgrelid
+     WHERE NOT tgisinternal
+    UNION ALL
+    SELECT 'write', relname, relnamespace, 'nextval'::regproc::oid
+      FROM pg_attribute JOIN pg_class c ON c.oid = attrelid
+     WHERE attidentity <> ''
     UNION ALL SELECT 'login', '', 0, evtfoid FROM pg_event_trigger WHERE evtevent = 'login'
-    UNION ALL SELECT 'implicit', '', 0, oid FROM own
-               WHERE extension IS NULL AND oid IN (SELECT oprcode::oid FROM pg_operator WHERE NOT pg_is_other_temp_schema(oprnamespace)
-                     UNION ALL SELECT castfunc FROM pg_cast WHERE NOT EXISTS (
-                         SELECT FROM pg_type t WHERE t.oid IN (castsource, casttarget) AND pg_is_other_temp_schema(typnamespace)))
-    UNION ALL SELECT 'call', proname, pronamespace, refobjid FROM own JOIN pg_depend ON (classid, objid, refclassid) = ('pg_proc'::regclass, own.oid, classid)),
+    UNION ALL
+    SELECT 'implicit', '', 0, oid FROM own
+     WHERE extension IS NULL
+       AND oid IN (SELECT oprcode::oid FROM pg_operator WHERE NOT pg_is_other_temp_schema(oprnamespace)
+                   UNION ALL
+                   SELECT castfunc FROM pg_cast
+                    WHERE NOT EXISTS (
+                              SELECT FROM pg_type t
+                               WHERE t.oid IN (castsource, casttarget) AND pg_is_other_temp_schema(typnamespace)))
+    UNION ALL
+    SELECT 'call', proname, pronamespace, refobjid
+      FROM own JOIN pg_depend ON (classid, objid, refclassid) = ('pg_proc'::regclass, own.oid, classid)),
 values_of (how, name, space, type) AS (
     SELECT how, name, space, id FROM mentions WHERE field = 'resulttype'
     UNION ALL SELECT CASE relkind WHEN 'c' THEN 'read' ELSE 'write' END, relname, relnamespace, atttypid
@@ -56,44 +81,70 @@ declared (function, type) AS (
     SELECT DISTINCT proname, m[1]::name
       FROM (SELECT *, count(*) OVER (PARTITION BY proname, prosrc) AS copies FROM own
              WHERE lanname = 'plpgsql' AND NOT pg_is_other_temp_schema(pronamespace)) p,
-           regexp_matches(lower(prosrc), '\mdeclare\M(.*?)\mbegin\M', 'g') part, regexp_matches(part[1], '\s"?(\w+)', 'g') m
+           regexp_matches(lower(prosrc), '\mdeclare\M(.*?)\mbegin\M', 'g') part,
+           regexp_matches(part[1], '\s"?(\w+)', 'g') m
      WHERE copies = 1 AND concat(proconfig) !~ 'search_path'),
 ambiguous (type) AS (
-    SELECT typname FROM pg_type t WHERE oid >= 16384 AND typname IN (SELECT type FROM declared) AND NOT pg_is_other_temp_schema(typnamespace) GROUP BY 1
-    HAVING count(DISTINCT coalesce((SELECT string_agg(concat_ws(' ', attname, atttypid, atttypmod), ',' ORDER BY attnum) FROM pg_attribute
-                                     WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped), t.oid::text)) > 1),
+    SELECT typname FROM pg_type t
+     WHERE oid >= 16384 AND typname IN (SELECT type FROM declared) AND NOT pg_is_other_temp_schema(typnamespace)
+     GROUP BY 1
+    HAVING count(DISTINCT coalesce((SELECT string_agg(concat_ws(' ', attname, atttypid, atttypmod), ',' ORDER BY attnum)
+                                      FROM pg_attribute
+                                     WHERE attrelid = typrelid AND attnum > 0 AND NOT attisdropped),
+                                   t.oid::text)) > 1),
 -- A write of the first relation writes the second.
 writes (source, target) AS (
     SELECT inhparent, inhrelid FROM pg_inherits
-    UNION ALL SELECT confrelid, conrelid FROM pg_constraint WHERE confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')
-    UNION ALL SELECT ev_class, refobjid FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
-               WHERE r.oid >= 16384),
+    UNION ALL
+    SELECT confrelid, conrelid FROM pg_constraint WHERE confupdtype IN ('c', 'n', 'd') OR confdeltype IN ('c', 'n', 'd')
+    UNION ALL
+    SELECT ev_class, refobjid
+      FROM pg_rewrite r JOIN pg_depend ON (classid, objid, refclassid) = (r.tableoid, r.oid, 'pg_class'::regclass)
+     WHERE r.oid >= 16384),
 leads (how, name, space, kind, what) AS (
-    SELECT 'read', relname::text, relnamespace, 'known', '' COLLATE "C" FROM pg_class WHERE relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't'
-    UNION ALL SELECT 'call', proname, pronamespace, 'known', '' FROM pg_proc WHERE pronamespace <> 'synapse'::regnamespace
-    UNION ALL SELECT 'call', proname, pronamespace, CASE WHEN lanname IN ('sql', 'plpgsql') THEN 'source' ELSE 'opaque' END, prosrc FROM own
-           -- C code is believed if it says that it changes nothing, and that of these extensions is known.
-           WHERE lanname NOT IN ('c', 'internal') OR provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto', 'moddatetime')
-    UNION ALL SELECT 'call', proname, pronamespace, 'immutable', '' FROM own WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
+    SELECT 'read', relname::text, relnamespace, 'known', '' COLLATE "C"
+      FROM pg_class
+     WHERE relkind NOT IN ('i', 'I', 't') AND relpersistence <> 't'
+    UNION ALL
+    SELECT 'call', proname, pronamespace, 'known', '' FROM pg_proc WHERE pronamespace <> 'synapse'::regnamespace
+    UNION ALL
+    SELECT 'call', proname, pronamespace,
+           CASE WHEN lanname IN ('sql', 'plpgsql') THEN 'source' ELSE 'opaque' END, prosrc
+      FROM own
+     -- C code is believed if it says that it changes nothing, and that of these extensions is known.
+     WHERE lanname NOT IN ('c', 'internal')
+        OR provolatile = 'v' AND coalesce(extension, '') NOT IN ('uuid-ossp', 'pgcrypto', 'moddatetime')
+    UNION ALL
+    SELECT 'call', proname, pronamespace, 'immutable', ''
+      FROM own
+     WHERE provolatile = 'i' AND lanname NOT IN ('c', 'internal')
     UNION ALL SELECT 'call', function, 0, 'typed', '' FROM declared JOIN ambiguous USING (type)
     UNION ALL SELECT how, name, space, 'source', printed FROM trees WHERE printed IS NOT NULL
     -- The bytes of a constant that current_setting is called with, behind its header.
-    UNION ALL SELECT how, name, space, 'setting', m[1] FROM trees,
-                     regexp_matches(tree, ':funcid (?:2077|3294) [^{]*\{CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\]', 'g') m
+    UNION ALL
+    SELECT how, name, space, 'setting', m[1]
+      FROM trees, regexp_matches(tree, ':funcid (?:2077|3294) [^{]*\{CONST [^[}]*\[(?: -?\d+){4} ([-0-9 ]+)\]', 'g') m
     UNION ALL SELECT how, name, space, 'call', proname FROM calls JOIN pg_proc p ON p.oid = function
     -- What lasts, and calls a temporary function, may do anything.
     UNION ALL SELECT how, name, space, 'source', 'execute' FROM calls JOIN own ON own.oid = function
                WHERE pg_is_other_temp_schema(pronamespace) AND space <> pronamespace
-    UNION ALL SELECT 'call', proname, pronamespace, 'source', 'execute' FROM own
-               WHERE prosrc ~* '\mpg_temp"?\."?\w+"?\(' AND prosrc !~* '\mcreate\M' AND NOT pg_is_other_temp_schema(pronamespace)
+    UNION ALL
+    SELECT 'call', proname, pronamespace, 'source', 'execute'
+      FROM own
+     WHERE prosrc ~* '\mpg_temp"?\."?\w+"?\(' AND prosrc !~* '\mcreate\M' AND NOT pg_is_other_temp_schema(pronamespace)
     UNION ALL SELECT how, name, space, 'read', typname FROM values_of JOIN pg_type t ON t.oid = type WHERE type >= 16384
     UNION ALL SELECT how, name, space, CASE how WHEN 'call' THEN 'write' ELSE 'read' END, relname
                 FROM mentions JOIN pg_class c ON c.oid = id WHERE field = 'relid'
-    UNION ALL SELECT 'write', s.relname, s.relnamespace, 'write', t.relname FROM writes JOIN pg_class s ON s.oid = source JOIN pg_class t ON t.oid = target)
+    UNION ALL
+    SELECT 'write', s.relname, s.relnamespace, 'write', t.relname
+      FROM writes JOIN pg_class s ON s.oid = source JOIN pg_class t ON t.oid = target)
 
 -- Any role can create temporary code. It must not change what a lasting name means for other sessions.
-SELECT DISTINCT how, name, kind, what, pg_is_other_temp_schema(space) AS is_temporary FROM leads
+SELECT DISTINCT how, name, kind, what, pg_is_other_temp_schema(space) AS is_temporary
+  FROM leads
  WHERE CASE WHEN NOT pg_is_other_temp_schema(space) THEN true
-            WHEN how = 'call' THEN NOT EXISTS (SELECT FROM pg_proc WHERE proname = name::name AND NOT pg_is_other_temp_schema(pronamespace))
-            ELSE NOT EXISTS (SELECT FROM pg_type WHERE typname = name::name AND NOT pg_is_other_temp_schema(typnamespace)
+            WHEN how = 'call' THEN NOT EXISTS (
+                SELECT FROM pg_proc WHERE proname = name::name AND NOT pg_is_other_temp_schema(pronamespace))
+            ELSE NOT EXISTS (SELECT FROM pg_type
+                              WHERE typname = name::name AND NOT pg_is_other_temp_schema(typnamespace)
                              UNION ALL SELECT FROM pg_class WHERE relname = name::name AND relpersistence <> 't') END

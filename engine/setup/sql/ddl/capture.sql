@@ -1,7 +1,8 @@
 -- The event triggers' functions. Unlike those of event.sql they fail the statement: what cannot travel must not commit.
 
--- Only a function without SECURITY DEFINER and SET sees the caller's role and settings. It runs right before each function that
--- reads its note, so no code of the caller comes between them. The caller chooses the search path, so every name has its schema.
+-- Only a function without SECURITY DEFINER and SET sees the caller's role and settings. It runs right before each
+-- function that reads its note, so no code of the caller comes between them.
+-- The caller chooses the search path, so every name has its schema.
 CREATE OR REPLACE FUNCTION synapse.note_caller() RETURNS event_trigger
 LANGUAGE plpgsql
 AS $$
@@ -11,22 +12,28 @@ BEGIN
     IF v_refusal IS NOT NULL THEN
         RAISE insufficient_privilege USING MESSAGE = v_refusal, HINT = synapse.how_to_trust(current_user);
     END IF;
-    IF tg_event OPERATOR(pg_catalog.=) 'ddl_command_end' AND tg_tag OPERATOR(pg_catalog.~) '^(CREATE|REFRESH) MATERIALIZED VIEW$' THEN
+    IF tg_event OPERATOR(pg_catalog.=) 'ddl_command_end'
+       AND tg_tag OPERATOR(pg_catalog.~) '^(CREATE|REFRESH) MATERIALIZED VIEW$' THEN
         PERFORM synapse.note_contents();
     END IF;
-    IF pg_catalog.current_setting('synapse.ddl', true) OPERATOR(pg_catalog.=) ANY ('{ignore, replay}'::pg_catalog.text[]) THEN
+    IF pg_catalog.current_setting('synapse.ddl', true)
+       OPERATOR(pg_catalog.=) ANY ('{ignore, replay}'::pg_catalog.text[]) THEN
         RETURN;
     END IF;
     PERFORM pg_catalog.set_config('synapse.ddl_caller', pg_catalog.concat(pg_catalog.jsonb_build_object(
                 'role', current_user, 'schemas', pg_catalog.concat(pg_catalog.current_schemas(true)),
                 'settings', pg_catalog.jsonb_object_agg(name, pg_catalog.current_setting(name)))), true)
-       FROM pg_catalog.unnest('{search_path, TimeZone, DateStyle, IntervalStyle, standard_conforming_strings, array_nulls, xmloption,
-                                transform_null_equals, extra_float_digits, bytea_output, default_tablespace, default_table_access_method,
-                                default_toast_compression, default_text_search_config, lc_monetary, lc_numeric, lc_time,
-                                timezone_abbreviations, xmlbinary, quote_all_identifiers}'::pg_catalog.text[]) AS name;
+       FROM pg_catalog.unnest(
+                '{search_path, TimeZone, DateStyle, IntervalStyle, standard_conforming_strings, array_nulls, xmloption,
+                  transform_null_equals, extra_float_digits, bytea_output, default_tablespace,
+                  default_table_access_method, default_toast_compression, default_text_search_config, lc_monetary,
+                  lc_numeric, lc_time, timezone_abbreviations, xmlbinary,
+                  quote_all_identifiers}'::pg_catalog.text[]) AS name;
 END $$;
 
-CREATE OR REPLACE FUNCTION synapse.emit(p_kind text, p_summary text DEFAULT NULL, p_body jsonb DEFAULT NULL, p_table oid DEFAULT NULL) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.emit(p_kind text, p_summary text DEFAULT NULL,
+                                        p_body jsonb DEFAULT NULL, p_table oid DEFAULT NULL)
+RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET enable_seqscan = off SET jit = off
 AS $$
 DECLARE
@@ -36,13 +43,14 @@ BEGIN
     p_body := synapse.with_id(p_kind, p_body);
     PERFORM synapse.remember(p_kind, p_summary, p_body) WHERE p_kind IN ('run', 'later', 'end');
     PERFORM synapse.audit(p_kind, p_summary, p_body);
-    INSERT INTO synapse.ddl_outbox (kind, summary, body, schema_name, table_name) VALUES (p_kind, p_summary, p_body, v_names[1], v_names[2])
+    INSERT INTO synapse.ddl_outbox (kind, summary, body, schema_name, table_name)
+    VALUES (p_kind, p_summary, p_body, v_names[1], v_names[2])
     RETURNING id INTO v_id;
     DELETE FROM synapse.ddl_outbox WHERE id = v_id;
 END $$;
 
--- Whether a statement is one of its own. Those that an extension's script or a REFRESH runs are not: the peer's run them again.
--- p_step is 1 at a start, -1 at an end, and 0 between them.
+-- Whether a statement is one of its own. Those that an extension's script or a REFRESH runs are not: the peer's run
+-- them again. p_step is 1 at a start, -1 at an end, and 0 between them.
 CREATE OR REPLACE FUNCTION synapse.is_captured(p_tag text, p_step integer) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -67,20 +75,24 @@ AS $$
                 WHEN p_tag IN ('CREATE TABLE AS', 'SELECT INTO') AND NOT synapse.makes_temporary(s) THEN 'ahead' END
 $$;
 
--- Only this node has the index that a failed CONCURRENTLY has left. IF NOT EXISTS would take it for a finished one, and a rewrite would finish it.
+-- Only this node has the index that a failed CONCURRENTLY has left.
+-- IF NOT EXISTS would take it for a finished one, and a rewrite would finish it.
 CREATE OR REPLACE FUNCTION synapse.refuse_invalid(p_indexes oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.refuse_ddl(format('index %s is invalid, and the other nodes may lack it', c.oid::regclass),
-                               format('Run DROP INDEX CONCURRENTLY IF EXISTS %s on this node, then try again.', c.oid::regclass), '55000')
+                               format('Run DROP INDEX CONCURRENTLY IF EXISTS %s on this node, then try again.',
+                                      c.oid::regclass),
+                               '55000')
        FROM pg_index JOIN pg_class c ON c.oid = indexrelid
       WHERE indexrelid = ANY (p_indexes) AND NOT indisvalid AND relkind = 'i' AND relpersistence <> 't'
         AND NOT EXISTS (SELECT FROM pg_stat_progress_create_index WHERE relid = indrelid);
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.ddl_starts() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     v_context text;
@@ -96,23 +108,33 @@ BEGIN
     s := synapse.present_ddl(tg_tag, v_context, false);
     PERFORM synapse.refuse_scans();
     -- The statement may need roles that this transaction has changed.
-    PERFORM synapse.follow_roles(true) FROM synapse.roles_before WHERE pid = pg_backend_pid() AND started = synapse.session_start();
-    PERFORM synapse.note('dropped', NULL), synapse.note('idle', synapse.idle_table(tg_tag, s)), synapse.note('seen', changes::text) FROM synapse.ddl_count;
+    PERFORM synapse.follow_roles(true)
+       FROM synapse.roles_before
+      WHERE pid = pg_backend_pid() AND started = synapse.session_start();
+    PERFORM synapse.note('dropped', NULL), synapse.note('idle', synapse.idle_table(tg_tag, s)),
+            synapse.note('seen', changes::text)
+       FROM synapse.ddl_count;
     IF tg_tag = 'CREATE INDEX' AND s.shape ~ '^create[a-z ]* if not exists ' THEN
         PERFORM synapse.refuse_invalid(ARRAY(
-            SELECT indexrelid FROM synapse.named(s) n JOIN pg_index ON indrelid = n.relation JOIN pg_class c ON c.oid = indexrelid
-             WHERE c.relname = synapse.bare(s.words[array_position(s.words, 'exists') + 1])));
+                    SELECT indexrelid
+                      FROM synapse.named(s) n
+                      JOIN pg_index ON indrelid = n.relation
+                      JOIN pg_class c ON c.oid = indexrelid
+                     WHERE c.relname = synapse.bare(s.words[array_position(s.words, 'exists') + 1])));
     END IF;
     -- CONCURRENTLY commits on its way, and may take hours. It asks again at its end. DROP INDEX must not write before.
     IF synapse.is_concurrent(s) THEN
         PERFORM synapse.require_each_cell() WHERE NOT synapse.seems_local(tg_tag, s);
-        PERFORM synapse.ask('{}', '{}', synapse.roles_of(s)) WHERE tg_tag <> 'DROP INDEX' AND NOT synapse.seems_local(tg_tag, s);
-    ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s) AND synapse.noted('idle', NULL) IS NULL THEN
+        PERFORM synapse.ask('{}', '{}', synapse.roles_of(s))
+          WHERE tg_tag <> 'DROP INDEX' AND NOT synapse.seems_local(tg_tag, s);
+    ELSIF tg_tag <> 'REFRESH MATERIALIZED VIEW' AND NOT synapse.seems_local(tg_tag, s)
+          AND synapse.noted('idle', NULL) IS NULL THEN
         -- Names have their meaning once the earlier changes of peers are here.
         PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', synapse.roles_of(s));
         v_behind := synapse.shared_tables(ARRAY(SELECT synapse.tables_behind(tg_tag, s)));
         PERFORM synapse.note('adds', synapse.only_adds(tg_tag, s)::text) WHERE synapse.misses_nodes();
-        PERFORM synapse.ask(synapse.shared_tables(array_agg(oid)) || v_behind, synapse.shared_tables(array_agg(oid) FILTER (WHERE readers)), '{}')
+        PERFORM synapse.ask(synapse.shared_tables(array_agg(oid)) || v_behind,
+                            synapse.shared_tables(array_agg(oid) FILTER (WHERE readers)), '{}')
            FROM synapse.tables_ahead(tg_tag, s);
         PERFORM synapse.note('adds', NULL);
         -- A local writer must not commit rows of the old form behind this statement.
@@ -137,7 +159,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.refuse_nested() RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT synapse.refuse_ddl('a function changes the schema while CREATE TABLE AS runs', 'Call the function in a statement of its own.')
+    SELECT synapse.refuse_ddl('a function changes the schema while CREATE TABLE AS runs',
+                              'Call the function in a statement of its own.')
      WHERE synapse.noted('opened', NULL) IS NOT NULL
 $$;
 
@@ -145,16 +168,21 @@ CREATE OR REPLACE FUNCTION synapse.ddl_drops() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET quote_all_identifiers = off
 AS $$
 BEGIN
-    IF synapse.ddl_way() = 'replay' AND synapse.noted('replaying', '') !~ 'EXTENSION' OR synapse.is_captured(tg_tag, 0) THEN
-        PERFORM synapse.note('dropped', jsonb_agg(jsonb_build_object('oid', objid, 'type', object_type, 'identity', object_identity,
-                    'name', object_type || ' ' || array_to_string(address_names, '.'), 'original', original AND objsubid = 0))::text)
+    IF synapse.ddl_way() = 'replay' AND synapse.noted('replaying', '') !~ 'EXTENSION'
+       OR synapse.is_captured(tg_tag, 0) THEN
+        PERFORM synapse.note('dropped',
+                             jsonb_agg(jsonb_build_object(
+                                 'oid', objid, 'type', object_type, 'identity', object_identity,
+                                 'name', object_type || ' ' || array_to_string(address_names, '.'),
+                                 'original', original AND objsubid = 0))::text)
            FROM pg_event_trigger_dropped_objects()
-          WHERE (original OR normal OR object_type ~ '^table( column)?$|view$') AND NOT is_temporary AND object_identity !~ 'pg_temp[_0-9]*[.]'
-            AND coalesce(schema_name, address_names[1]) <> 'synapse';
+          WHERE (original OR normal OR object_type ~ '^table( column)?$|view$') AND NOT is_temporary
+            AND object_identity !~ 'pg_temp[_0-9]*[.]' AND coalesce(schema_name, address_names[1]) <> 'synapse';
     END IF;
 END $$;
 
--- Takes the turn and the fences that the start has not foreseen. The locks of this transaction say which tables it may have changed.
+-- Takes the turn and the fences that the start has not foreseen.
+-- The locks of this transaction say which tables it may have changed.
 CREATE OR REPLACE FUNCTION synapse.secure(p_tag text, s synapse.statement, p_objects oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -163,15 +191,19 @@ DECLARE
     -- A lock is twice its relation, plus one if it stops readers.
     v_seen    bigint[] := synapse.noted('locks', '{}');
     v_new     bigint[];
-    v_dropped oid[] := ARRAY(SELECT (d ->> 'oid')::oid FROM jsonb_array_elements(synapse.noted('dropped', '[]')::jsonb) AS d WHERE d ->> 'type' = 'table'
+    v_dropped oid[] := ARRAY(SELECT (d ->> 'oid')::oid
+                               FROM jsonb_array_elements(synapse.noted('dropped', '[]')::jsonb) AS d
+                              WHERE d ->> 'type' = 'table'
                              EXCEPT SELECT unnest(synapse.noted('made', '{}')::oid[]));
 BEGIN
     PERFORM synapse.note('left', CASE p_tag WHEN 'ALTER TABLE' THEN 'The partition is half detached here: use FINALIZE.'
-                                            ELSE 'An invalid index is left here: drop it.' END) WHERE synapse.is_concurrent(s);
+                                            ELSE 'An invalid index is left here: drop it.' END)
+      WHERE synapse.is_concurrent(s);
     PERFORM synapse.ask('{}', '{}', synapse.roles_of(s));
     IF synapse.is_concurrent(s) THEN
         RETURN;
-    ELSIF v_late AND (SELECT changes - 1 FROM synapse.ddl_count) IS DISTINCT FROM synapse.noted('seen', NULL)::bigint THEN
+    ELSIF v_late
+          AND (SELECT changes - 1 FROM synapse.ddl_count) IS DISTINCT FROM synapse.noted('seen', NULL)::bigint THEN
         PERFORM synapse.refuse_ddl('another schema change ran at the same time', 'Run it again.', '40001');
     END IF;
     IF p_tag IN ('CREATE TABLE', 'CREATE TABLE AS', 'SELECT INTO') THEN
@@ -183,13 +215,16 @@ BEGIN
         PERFORM synapse.require_all_nodes(synapse.shared_tables(ARRAY(SELECT (unnest(v_seen) / 2)::oid)))
           WHERE p_tag ~ '^(ALTER (?!SEQUENCE)|DROP |CREATE (INDEX|TRIGGER|POLICY|RULE))';
     END IF;
-    SELECT array_agg(item) INTO v_new FROM (
-        SELECT relation::bigint * 2 + (mode = 'AccessExclusiveLock')::integer FROM pg_locks
-         WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
-        EXCEPT SELECT unnest(v_seen)) AS locks(item);
+    SELECT array_agg(item) INTO v_new
+      FROM (SELECT relation::bigint * 2 + (mode = 'AccessExclusiveLock')::integer
+              FROM pg_locks
+             WHERE pid = pg_backend_pid() AND locktype = 'relation'
+               AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+            EXCEPT SELECT unnest(v_seen)) AS locks(item);
     PERFORM synapse.note('locks', (v_seen || v_new)::text),
             synapse.ask(synapse.shared_tables(array_agg((item / 2)::oid)),
-                        synapse.shared_tables(array_agg((item / 2)::oid) FILTER (WHERE item % 2 = 1)) || v_dropped, '{}')
+                        synapse.shared_tables(array_agg((item / 2)::oid) FILTER (WHERE item % 2 = 1)) || v_dropped,
+                        '{}')
        FROM unnest(v_new) AS item;
     PERFORM synapse.note('adds', NULL);
 END $$;
@@ -198,7 +233,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.summary(s synapse.statement) RETURNS text
 LANGUAGE sql IMMUTABLE
 AS $$
-    SELECT regexp_replace(left(s.text, least(s.starts[array_position(s.words, '''')] - 1, 100)), E'[ \t\r\n]+', ' ', 'g')
+    SELECT regexp_replace(left(s.text, least(s.starts[array_position(s.words, '''')] - 1, 100)),
+                          E'[ \t\r\n]+', ' ', 'g')
            || CASE WHEN '''' = ANY (s.words) OR length(s.text) > 100 THEN '...' ELSE '' END
 $$;
 
@@ -208,35 +244,47 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_body    jsonb := synapse.noted('caller', NULL)::jsonb - 'schemas';
-    v_dropped jsonb := jsonb_path_query_array(synapse.noted('dropped', '[]')::jsonb, '$[*] ? (@.original == true).identity');
+    v_dropped jsonb := jsonb_path_query_array(synapse.noted('dropped', '[]')::jsonb,
+                                              '$[*] ? (@.original == true).identity');
     v_summary text := synapse.summary(s);
     o         record;
-    v_table   oid := (SELECT objid FROM pg_event_trigger_ddl_commands() WHERE object_type ~ 'table$|^index$|view$' LIMIT 1);
+    v_table   oid :=
+        (SELECT objid FROM pg_event_trigger_ddl_commands() WHERE object_type ~ 'table$|^index$|view$' LIMIT 1);
     v_text    text;
 BEGIN
     IF synapse.noted('idle', NULL) IS NOT NULL AND synapse.noted('idle', NULL) = synapse.idle_table(p_tag, s) THEN
         RETURN false;
     END IF;
-    SELECT coalesce(array_agg(class), '{}') AS classes, coalesce(array_agg(object), '{}') AS objects, bool_and(local) AS all_local,
+    SELECT coalesce(array_agg(class), '{}') AS classes,
+           coalesce(array_agg(object), '{}') AS objects, bool_and(local) AS all_local,
            bool_or(local OR pg_my_temp_schema() <> 0 AND synapse.uses_temporary(class, object)) AS some_local
-      INTO o FROM synapse.objects_of(p_tag, s);
+      INTO o
+      FROM synapse.objects_of(p_tag, s);
     IF o.all_local OR s.shape ~ '^(grant|revoke) .* on (large object|[a-z]+ (pg_temp|synapse) [.]) '
        OR p_tag <> 'DROP OWNED' AND v_dropped = '[]' AND NOT EXISTS (SELECT FROM pg_event_trigger_ddl_commands())
           AND (p_tag LIKE 'DROP %' OR s.shape ~ '^[a-z ]* if (not )?exists ') THEN
         -- A CONCURRENTLY that has failed in another cell has left its index there only.
-        IF s.shape ~ '^drop index if exists ' AND o.all_local IS NOT TRUE AND synapse.noted('broadcasts', NULL) IS NOT NULL THEN
-            PERFORM synapse.keep('run', v_body || jsonb_build_object('text', s.text)) WHERE synapse.must_broadcast('schema change refused: it');
+        IF s.shape ~ '^drop index if exists ' AND o.all_local IS NOT TRUE
+           AND synapse.noted('broadcasts', NULL) IS NOT NULL THEN
+            PERFORM synapse.keep('run', v_body || jsonb_build_object('text', s.text))
+              WHERE synapse.must_broadcast('schema change refused: it');
         END IF;
         RETURN false;
     ELSIF s.text IS NULL THEN
-        PERFORM synapse.refuse_ddl(format('the text of this %s is not known', p_tag),
-                                   'Run it directly or from PL/pgSQL. A function in LANGUAGE sql needs a name that no other has.');
-    ELSIF o.some_local OR p_tag !~ '^(DROP|CREATE TABLE AS|SELECT INTO)' AND pg_my_temp_schema() <> 0
-          AND (s.shape ~ ' pg_temp [.] ' OR EXISTS (SELECT FROM synapse.named(s) WHERE temporary AND lead = 'like')) THEN
-        PERFORM synapse.refuse_ddl('it uses a temporary object, which the other nodes do not have', 'Make that object an ordinary one, and drop it afterwards.');
+        PERFORM synapse.refuse_ddl(
+                    format('the text of this %s is not known', p_tag),
+                    'Run it directly or from PL/pgSQL. A function in LANGUAGE sql needs a name that no other has.');
+    ELSIF o.some_local
+          OR p_tag !~ '^(DROP|CREATE TABLE AS|SELECT INTO)' AND pg_my_temp_schema() <> 0
+             AND (s.shape ~ ' pg_temp [.] '
+                  OR EXISTS (SELECT FROM synapse.named(s) WHERE temporary AND lead = 'like')) THEN
+        PERFORM synapse.refuse_ddl('it uses a temporary object, which the other nodes do not have',
+                                   'Make that object an ordinary one, and drop it afterwards.');
     END IF;
     PERFORM synapse.refuse_nested();
-    v_body := jsonb_set(v_body, '{settings}', synapse.with_trust(v_body -> 'settings' || synapse.own_settings(s, v_table), (v_body ->> 'role')::name));
+    v_body := jsonb_set(v_body, '{settings}',
+                        synapse.with_trust(v_body -> 'settings' || synapse.own_settings(s, v_table),
+                                           (v_body ->> 'role')::name));
     IF p_tag IN ('CREATE MATERIALIZED VIEW', 'REFRESH MATERIALIZED VIEW') THEN
         v_body := v_body || jsonb_build_object('view', v_table::regclass, 'contents', synapse.noted('contents', NULL));
     END IF;
@@ -248,23 +296,34 @@ BEGIN
     PERFORM synapse.secure(p_tag, s, o.objects);
     IF p_tag = 'CREATE INDEX' AND synapse.is_concurrent(s) THEN
         v_body := jsonb_set(v_body, '{settings, default_tablespace}',
-                            to_jsonb(concat((SELECT spcname FROM pg_class c JOIN pg_tablespace t ON t.oid = reltablespace WHERE c.oid = v_table))));
-        PERFORM synapse.emit('later', v_summary, v_body || jsonb_build_object('index', v_table::regclass,
-                             'unique on', (SELECT indrelid::regclass FROM pg_index WHERE indexrelid = v_table AND indisunique),
-                             'text', regexp_replace(pg_get_indexdef(v_table), ' INDEX ', ' INDEX CONCURRENTLY ')));
+                            to_jsonb(concat((SELECT spcname
+                                               FROM pg_class c JOIN pg_tablespace t ON t.oid = reltablespace
+                                              WHERE c.oid = v_table))));
+        PERFORM synapse.emit('later', v_summary,
+                             v_body
+                             || jsonb_build_object(
+                                 'index', v_table::regclass,
+                                 'unique on',
+                                 (SELECT indrelid::regclass FROM pg_index WHERE indexrelid = v_table AND indisunique),
+                                 'text', regexp_replace(pg_get_indexdef(v_table), ' INDEX ', ' INDEX CONCURRENTLY ')));
         RETURN true;
     END IF;
-    v_text := CASE
-        WHEN p_tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN synapse.table_text(v_table)
-        -- Its list may name temporary objects, or an index that a failed CONCURRENTLY has left.
-        WHEN p_tag IN ('DROP TABLE', 'DROP VIEW', 'DROP SEQUENCE', 'DROP INDEX') THEN
-             concat(p_tag, ' IF EXISTS ', (SELECT string_agg(d, ', ') FROM jsonb_array_elements_text(v_dropped) AS d), substring(s.shape FROM ' cascade$'))
-        ELSE synapse.portable(p_tag, s, v_table) END;
+    v_text := CASE WHEN p_tag IN ('CREATE TABLE AS', 'SELECT INTO') THEN synapse.table_text(v_table)
+                   -- Its list may name temporary objects, or an index that a failed CONCURRENTLY has left.
+                   WHEN p_tag IN ('DROP TABLE', 'DROP VIEW', 'DROP SEQUENCE', 'DROP INDEX')
+                   THEN concat(p_tag, ' IF EXISTS ',
+                               (SELECT string_agg(d, ', ') FROM jsonb_array_elements_text(v_dropped) AS d),
+                               substring(s.shape FROM ' cascade$'))
+                   ELSE synapse.portable(p_tag, s, v_table) END;
     PERFORM synapse.empty_first(s);
-    v_body := v_body || jsonb_build_object('tag', p_tag, 'text', v_text,
-        'roles', (SELECT jsonb_object_agg(rolname, rolcanlogin) FROM pg_roles WHERE oid IN (SELECT unnest(synapse.roles_of(s)))),
-        'sequences', ARRAY(SELECT jsonb_build_object('name', seqrelid::regclass, 'min', seqmin, 'max', seqmax, 'start', seqstart)
-                             FROM pg_sequence WHERE seqrelid = ANY (o.objects) AND p_tag LIKE 'ALTER %'),
+    v_body := v_body || jsonb_build_object(
+        'tag', p_tag, 'text', v_text,
+        'roles',
+        (SELECT jsonb_object_agg(rolname, rolcanlogin) FROM pg_roles WHERE oid IN (SELECT unnest(synapse.roles_of(s)))),
+        'sequences', ARRAY(
+            SELECT jsonb_build_object('name', seqrelid::regclass, 'min', seqmin, 'max', seqmax, 'start', seqstart)
+              FROM pg_sequence
+             WHERE seqrelid = ANY (o.objects) AND p_tag LIKE 'ALTER %'),
         'print', synapse.fingerprint(p_tag, o.classes, o.objects));
     PERFORM synapse.emit('run', v_summary, v_body);
     IF NOT synapse.is_concurrent(s) THEN
@@ -282,7 +341,8 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.ddl_ends() RETURNS event_trigger
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET lc_messages = 'C' SET jit = off SET plan_cache_mode = force_generic_plan
 SET DateStyle = 'ISO, MDY' SET extra_float_digits = 3 SET quote_all_identifiers = off
 AS $$
 DECLARE
@@ -291,7 +351,8 @@ DECLARE
     v_hint    text;
 BEGIN
     IF tg_tag ~ '^(CREATE |ALTER (TABLE|VIEW)|SELECT INTO|REVOKE)' THEN
-        PERFORM synapse.grant_presets() WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
+        PERFORM synapse.grant_presets()
+          WHERE EXISTS (SELECT FROM pg_default_acl WHERE defaclrole = 'pg_read_all_data'::regrole);
     END IF;
     IF NOT synapse.is_captured(tg_tag, -1) THEN
         RETURN;

@@ -1,4 +1,5 @@
--- The latest changes of the schema and of roles. A node that is copied again takes those that it has missed (decision 34).
+-- The latest changes of the schema and of roles.
+-- A node that is copied again takes those that it has missed (decision 34).
 
 -- A change has the same `id` on all nodes. `place` is no sequence, because that would change the caller's lastval().
 CREATE TABLE IF NOT EXISTS synapse.ddl_history (
@@ -28,24 +29,30 @@ BEGIN
     IF v_id IS NULL THEN
         RETURN;
     END IF;
-    INSERT INTO synapse.ddl_history (id, kind, summary, body) VALUES (v_id, p_kind, p_summary, p_body) ON CONFLICT DO NOTHING;
+    INSERT INTO synapse.ddl_history (id, kind, summary, body)
+    VALUES (v_id, p_kind, p_summary, p_body)
+    ON CONFLICT DO NOTHING;
     -- One change in 256 makes room. It waits for nobody, and cannot fail to serialize.
     IF v_id LIKE '00%' AND current_setting('transaction_isolation') = 'read committed' THEN
-        DELETE FROM synapse.ddl_history WHERE id IN (
-            SELECT id FROM synapse.ddl_history WHERE place < (SELECT place FROM synapse.ddl_history ORDER BY place DESC OFFSET 10000 LIMIT 1)
-               FOR UPDATE SKIP LOCKED);
+        DELETE FROM synapse.ddl_history
+         WHERE id IN (SELECT id FROM synapse.ddl_history
+                       WHERE place < (SELECT place FROM synapse.ddl_history ORDER BY place DESC OFFSET 10000 LIMIT 1)
+                         FOR UPDATE SKIP LOCKED);
     END IF;
 END $$;
 
--- What members have in common before their first change. A node that has never been a member has no row, and misses nothing.
+-- What members have in common before their first change.
+-- A node that has never been a member has no row, and misses nothing.
 CREATE OR REPLACE FUNCTION synapse.begin_history() RETURNS void
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
-AS $$ INSERT INTO synapse.ddl_history (id, kind) SELECT 'start', 'start' WHERE NOT EXISTS (TABLE synapse.ddl_history) $$;
+AS $$
+    INSERT INTO synapse.ddl_history (id, kind) SELECT 'start', 'start' WHERE NOT EXISTS (TABLE synapse.ddl_history)
+$$;
 
 -- Carries out a row of a peer's history. The tables are empty, so an index needs no CONCURRENTLY.
 CREATE OR REPLACE FUNCTION synapse.catch_up(p_key bytea, p_row jsonb, p_passwords boolean) RETURNS SETOF text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'replay' SET session_replication_role = replica
-SET client_min_messages = error SET lock_timeout = '10s'
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'replay'
+SET session_replication_role = replica SET client_min_messages = error SET lock_timeout = '10s'
 AS $$
 DECLARE
     v_body jsonb := p_row -> 'body';
@@ -55,7 +62,8 @@ BEGIN
         RETURN QUERY SELECT synapse.replay_roles(p_key, v_body, p_passwords);
         RETURN;
     ELSIF p_row ->> 'kind' = 'later' THEN
-        v_body := v_body || jsonb_build_object('text', regexp_replace(v_body ->> 'text', ' INDEX CONCURRENTLY ', ' INDEX '));
+        v_body := v_body
+                  || jsonb_build_object('text', regexp_replace(v_body ->> 'text', ' INDEX CONCURRENTLY ', ' INDEX '));
     END IF;
     PERFORM synapse.replay(p_key, 'run', p_row ->> 'summary', v_body);
 END $$;
@@ -67,5 +75,6 @@ AS $$
     SELECT synapse.require_key(p_key);
     DELETE FROM synapse.ddl_history;
     INSERT INTO synapse.ddl_history (id, kind, summary, body)
-    SELECT id, kind, summary, body FROM unnest(p_rows) AS it, jsonb_populate_record(NULL::synapse.ddl_history, it::jsonb);
+    SELECT id, kind, summary, body
+      FROM unnest(p_rows) AS it, jsonb_populate_record(NULL::synapse.ddl_history, it::jsonb);
 $$;

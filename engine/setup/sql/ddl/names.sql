@@ -1,5 +1,5 @@
--- What a statement names, read from its words before it runs. These are guesses. A table that they miss is fenced when the statement
--- has ended (capture.sql), so a wrong guess costs time or a refusal, never rows.
+-- What a statement names, read from its words before it runs. These are guesses. A table that they miss is fenced when
+-- the statement has ended (capture.sql), so a wrong guess costs time or a refusal, never rows.
 
 CREATE OR REPLACE FUNCTION synapse.bare(p_word text) RETURNS name
 LANGUAGE sql IMMUTABLE
@@ -16,14 +16,17 @@ DECLARE
     v_in   oid[];
 BEGIN
     FOR i IN 2 .. coalesce(cardinality(w), 0) LOOP
-        CONTINUE WHEN w[i] IN ('if', 'only', 'table', '(') OR w[i] = 'of' AND w[i - 1] = 'partition' OR NOT (
-            w[i - 1] IN ('table', 'only', 'exists', 'references', 'on', 'of', 'partition', 'inherit', 'like', 'index', 'concurrently',
-                         'view', 'sequence', 'type', 'domain', 'schema', 'extension')
-            OR w[i - 1] = ',' AND w[1] IN ('drop', 'grant', 'revoke'));
+        CONTINUE WHEN w[i] IN ('if', 'only', 'table', '(')
+                      OR w[i] = 'of' AND w[i - 1] = 'partition'
+                      OR NOT (w[i - 1] IN ('table', 'only', 'exists', 'references', 'on', 'of',
+                                           'partition', 'inherit', 'like', 'index', 'concurrently',
+                                           'view', 'sequence', 'type', 'domain', 'schema', 'extension')
+                              OR w[i - 1] = ',' AND w[1] IN ('drop', 'grant', 'revoke'));
         place := i;
         lead := w[i - 1];
         name := synapse.bare(w[i + CASE w[i + 1] WHEN '.' THEN 2 ELSE 0 END]);
-        v_in := ARRAY(SELECT CASE p WHEN 'pg_temp' THEN pg_my_temp_schema() ELSE to_regnamespace(quote_ident(p))::oid END
+        v_in := ARRAY(SELECT CASE p WHEN 'pg_temp' THEN pg_my_temp_schema()
+                                    ELSE to_regnamespace(quote_ident(p))::oid END
                         FROM unnest(CASE w[i + 1] WHEN '.' THEN ARRAY[synapse.bare(w[i])::text] ELSE v_path END) AS p);
         SELECT c.oid, c.relpersistence = 't' INTO relation, temporary FROM pg_class c
          WHERE c.relname = name AND c.relnamespace = ANY (v_in) ORDER BY array_position(v_in, c.relnamespace) LIMIT 1;
@@ -42,9 +45,11 @@ DECLARE
 BEGIN
     IF s.shape ~ '^(grant|revoke|alter default|[a-z]+ policy) | owner to | authorization ' THEN
         v_names := v_names || ARRAY(
-            SELECT synapse.bare(w) FROM unnest(s.words, s.depths, ''::text || s.words) WITH ORDINALITY AS u(w, depth, lead, i)
-             WHERE depth = 0 AND (lead IN ('to', 'from', 'authorization', 'role')
-                                  OR lead = ',' AND i > coalesce(array_position(s.words, 'to'), array_position(s.words, 'from'))));
+            SELECT synapse.bare(w)
+              FROM unnest(s.words, s.depths, ''::text || s.words) WITH ORDINALITY AS u(w, depth, lead, i)
+             WHERE depth = 0
+               AND (lead IN ('to', 'from', 'authorization', 'role')
+                    OR lead = ',' AND i > coalesce(array_position(s.words, 'to'), array_position(s.words, 'from'))));
     END IF;
     RETURN ARRAY(SELECT oid FROM pg_roles WHERE rolname = ANY (v_names));
 END $$;
@@ -56,9 +61,14 @@ AS $$ SELECT coalesce(s.shape ~ '(^create( or replace)?| into)( global| local)? 
 
 CREATE OR REPLACE FUNCTION synapse.is_concurrent(s synapse.statement) RETURNS boolean
 LANGUAGE sql IMMUTABLE
-AS $$ SELECT coalesce(s.shape ~ '^(create( unique)?|drop) index concurrently | detach partition .* (concurrently|finalize)$', false) $$;
+AS $$
+    SELECT coalesce(
+               s.shape ~ '^(create( unique)?|drop) index concurrently | detach partition .* (concurrently|finalize)$',
+               false)
+$$;
 
--- Whether a statement is likely to change nothing that travels. It then begins without a turn, also while a peer is down.
+-- Whether a statement is likely to change nothing that travels.
+-- It then begins without a turn, also while a peer is down.
 CREATE OR REPLACE FUNCTION synapse.seems_local(p_tag text, s synapse.statement) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -78,13 +88,15 @@ BEGIN
         RETURN NOT EXISTS (SELECT FROM synapse.named(s) WHERE NOT temporary);
     END IF;
     RETURN p_tag NOT IN ('CREATE TABLE AS', 'SELECT INTO')
-       AND (s.shape ~ ' pg_temp [.] ' OR pg_my_temp_schema() <> 0 AND EXISTS (SELECT FROM synapse.named(s) WHERE temporary));
+           AND (s.shape ~ ' pg_temp [.] '
+                OR pg_my_temp_schema() <> 0 AND EXISTS (SELECT FROM synapse.named(s) WHERE temporary));
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.with_heirs(p_table oid) RETURNS SETOF oid
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    WITH RECURSIVE heirs(oid) AS (SELECT p_table UNION SELECT inhrelid FROM pg_inherits JOIN heirs ON inhparent = heirs.oid)
+    WITH RECURSIVE heirs(oid) AS (
+        SELECT p_table UNION SELECT inhrelid FROM pg_inherits JOIN heirs ON inhparent = heirs.oid)
     SELECT oid FROM heirs
 $$;
 
@@ -96,16 +108,23 @@ DECLARE
     v_role name := synapse.noted('caller', '{}')::jsonb ->> 'role';
 BEGIN
     IF p_tag IN ('ALTER SCHEMA', 'DROP SCHEMA') AND s.shape ~ ' rename to | cascade$' THEN
-        RETURN QUERY SELECT c.oid FROM synapse.named(s) x JOIN pg_namespace n ON n.nspname = x.name JOIN pg_class c ON c.relnamespace = n.oid
+        RETURN QUERY SELECT c.oid
+                       FROM synapse.named(s) x
+                       JOIN pg_namespace n ON n.nspname = x.name
+                       JOIN pg_class c ON c.relnamespace = n.oid
                       WHERE pg_has_role(v_role, n.nspowner, 'USAGE');
     ELSIF p_tag = 'CREATE FUNCTION' AND s.words[2] = 'or' THEN
         -- Rows on their way have passed the old function, and may fail the new one.
-        RETURN QUERY SELECT k.conrelid FROM pg_proc p
-                       JOIN pg_depend d ON (d.refclassid, d.refobjid, d.classid) = ('pg_proc'::regclass, p.oid, 'pg_constraint'::regclass)
-                       JOIN pg_constraint k ON k.oid = d.objid
-                      WHERE p.proname = synapse.bare(s.words[array_position(s.words, '(') - 1]) AND k.conrelid <> 0
-                        AND pg_has_role(v_role, p.proowner, 'USAGE');
-    ELSIF p_tag IN ('ALTER TYPE', 'ALTER DOMAIN', 'DROP TYPE', 'DROP DOMAIN') AND s.shape !~ ' (add value|owner to|(set|drop) default)( |$)'
+        RETURN QUERY
+            SELECT k.conrelid
+              FROM pg_proc p
+              JOIN pg_depend d
+                ON (d.refclassid, d.refobjid, d.classid) = ('pg_proc'::regclass, p.oid, 'pg_constraint'::regclass)
+              JOIN pg_constraint k ON k.oid = d.objid
+             WHERE p.proname = synapse.bare(s.words[array_position(s.words, '(') - 1]) AND k.conrelid <> 0
+               AND pg_has_role(v_role, p.proowner, 'USAGE');
+    ELSIF p_tag IN ('ALTER TYPE', 'ALTER DOMAIN', 'DROP TYPE', 'DROP DOMAIN')
+          AND s.shape !~ ' (add value|owner to|(set|drop) default)( |$)'
           OR p_tag = 'ALTER TABLE' AND s.shape ~ ' (add|drop) ' THEN
         -- A table is a type too.
         RETURN QUERY
@@ -122,7 +141,8 @@ BEGIN
 END $$;
 
 -- The tables that a statement is likely to lock against writers, and whether against readers too.
-CREATE OR REPLACE FUNCTION synapse.tables_ahead(p_tag text, s synapse.statement) RETURNS TABLE (oid oid, readers boolean)
+CREATE OR REPLACE FUNCTION synapse.tables_ahead(p_tag text, s synapse.statement)
+RETURNS TABLE (oid oid, readers boolean)
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -131,29 +151,40 @@ DECLARE
     v_parts boolean := s.shape ~ ' (attach partition|detach partition|partition of) ';
     x       record;
 BEGIN
-    IF p_tag !~ '^(CREATE|ALTER|DROP) (TABLE|INDEX|TRIGGER|POLICY|RULE)$' OR p_tag = 'ALTER INDEX'
-       OR s.shape ~ ' (validate constraint|set statistics|cluster on|set [(]|reset [(]) ' AND s.shape !~ ' (add|drop|type) ' THEN
+    IF p_tag !~ '^(CREATE|ALTER|DROP) (TABLE|INDEX|TRIGGER|POLICY|RULE)$'
+       OR p_tag = 'ALTER INDEX'
+       OR s.shape ~ ' (validate constraint|set statistics|cluster on|set [(]|reset [(]) '
+          AND s.shape !~ ' (add|drop|type) ' THEN
         RETURN;
     END IF;
-    FOR x IN SELECT n.lead, c.oid FROM synapse.named(s) n LEFT JOIN pg_index i ON i.indexrelid = n.relation
+    FOR x IN SELECT n.lead, c.oid
+               FROM synapse.named(s) n
+               LEFT JOIN pg_index i ON i.indexrelid = n.relation
                JOIN pg_class c ON c.oid = coalesce(i.indrelid, n.relation)
-              WHERE CASE p_tag WHEN 'CREATE TABLE' THEN n.lead IN ('references', 'of') ELSE n.lead NOT IN ('type', 'schema', 'like') END
-                AND (pg_has_role(v_role, c.relowner, 'USAGE') OR has_table_privilege(v_role, c.oid, 'REFERENCES, TRIGGER'))
+              WHERE CASE p_tag WHEN 'CREATE TABLE' THEN n.lead IN ('references', 'of')
+                               ELSE n.lead NOT IN ('type', 'schema', 'like') END
+                AND (pg_has_role(v_role, c.relowner, 'USAGE')
+                     OR has_table_privilege(v_role, c.oid, 'REFERENCES, TRIGGER'))
     LOOP
         readers := x.lead <> 'references' AND p_tag NOT IN ('CREATE INDEX', 'CREATE TRIGGER')
                    AND (s.shape !~ ' foreign key |able( [a-z]+)? trigger ' OR s.shape ~ ' (column|drop) ');
         IF v_parts AND x.lead NOT IN ('partition', 'references') THEN
-            RETURN QUERY SELECT x.oid, true WHERE s.shape !~ ' attach '
-                         UNION SELECT synapse.with_heirs(partdefid), true FROM pg_partitioned_table WHERE partrelid = x.oid;
+            RETURN QUERY
+                SELECT x.oid, true WHERE s.shape !~ ' attach '
+                UNION SELECT synapse.with_heirs(partdefid), true FROM pg_partitioned_table WHERE partrelid = x.oid;
         ELSE
             RETURN QUERY SELECT synapse.with_heirs(x.oid), readers;
         END IF;
-        CONTINUE WHEN x.lead = 'references' OR NOT (v_parts OR p_tag LIKE '% TABLE' AND s.shape ~ '^drop | (drop(?! not| default)|type) ');
-        RETURN QUERY SELECT unnest(ARRAY[partrelid, partdefid]), true FROM pg_inherits JOIN pg_partitioned_table ON partrelid = inhparent
+        CONTINUE WHEN x.lead = 'references'
+                      OR NOT (v_parts OR p_tag LIKE '% TABLE' AND s.shape ~ '^drop | (drop(?! not| default)|type) ');
+        RETURN QUERY SELECT unnest(ARRAY[partrelid, partdefid]), true
+                       FROM pg_inherits JOIN pg_partitioned_table ON partrelid = inhparent
                       WHERE inhrelid = x.oid AND p_tag = 'DROP TABLE';
         -- The other ends of foreign keys that come or go.
-        RETURN QUERY SELECT synapse.with_heirs(CASE k.conrelid WHEN x.oid THEN k.confrelid ELSE k.conrelid END), NOT v_parts
-                       FROM pg_constraint k WHERE k.contype = 'f' AND x.oid IN (k.conrelid, k.confrelid)
+        RETURN QUERY SELECT synapse.with_heirs(CASE k.conrelid WHEN x.oid THEN k.confrelid ELSE k.conrelid END),
+                            NOT v_parts
+                       FROM pg_constraint k
+                      WHERE k.contype = 'f' AND x.oid IN (k.conrelid, k.confrelid)
                         AND (v_parts OR p_tag = 'DROP TABLE' OR k.conname = ANY (v_names) OR EXISTS (
                              SELECT FROM pg_attribute a WHERE a.attrelid = x.oid AND a.attname = ANY (v_names)
                                 AND a.attnum = ANY (CASE k.conrelid WHEN x.oid THEN k.conkey ELSE k.confkey END)));

@@ -1,14 +1,17 @@
 -- Gives the roles of `synapsectl role create` their rights on new objects, whoever makes these (decision 37).
 --
--- Such a role is a grantee of the default privileges of pg_read_all_data or pg_write_all_data. Those two create nothing, so the
--- server itself never uses these entries. They are replicated and dumped, and only one who has these rights can make them.
+-- Such a role is a grantee of the default privileges of pg_read_all_data or pg_write_all_data. Those two create
+-- nothing, so the server itself never uses these entries.
+-- They are replicated and dumped, and only one who has these rights can make them.
 
 -- What each such role gets on new schemas (n), tables (r) and sequences (S).
 CREATE OR REPLACE FUNCTION synapse.preset_rights() RETURNS TABLE (class text, grantee regrole, privilege text)
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp ROWS 10
 AS $$ BEGIN RETURN QUERY
-    SELECT defaclobjtype::text, a.grantee::regrole, privilege_type FROM pg_default_acl, aclexplode(defaclacl) a
-     WHERE defaclrole IN ('pg_read_all_data'::regrole, 'pg_write_all_data'::regrole) AND defaclnamespace = 0 AND a.grantee NOT IN (0, defaclrole)
+    SELECT defaclobjtype::text, a.grantee::regrole, privilege_type
+      FROM pg_default_acl, aclexplode(defaclacl) a
+     WHERE defaclrole IN ('pg_read_all_data'::regrole, 'pg_write_all_data'::regrole)
+       AND defaclnamespace = 0 AND a.grantee NOT IN (0, defaclrole)
        AND concat(defaclrole::regrole, ' ', defaclobjtype, ' ', privilege_type)
            ~ '^pg_(read_all_data ([rS] SELECT|n USAGE)|write_all_data (r (INSERT|UPDATE|DELETE)|S USAGE))$';
 END $$;
@@ -17,38 +20,55 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.is_preset_reader(p_role name) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN
-    RETURN coalesce((SELECT bool_and(privilege = 'SELECT') FROM synapse.preset_rights() WHERE class = 'r' AND pg_get_userbyid(grantee) = p_role), false);
+    RETURN coalesce((SELECT bool_and(privilege = 'SELECT')
+                       FROM synapse.preset_rights()
+                      WHERE class = 'r' AND pg_get_userbyid(grantee) = p_role),
+                    false);
 END $$;
 
--- The relations whose rows each of these shows, without asking for the reader's rights on them: the tables above a partition or a
--- child, and what a view reads. A view with security_invoker does ask, but a materialized view has asked for its owner's.
+-- The relations whose rows each of these shows, without asking for the reader's rights on them: the tables above a
+-- partition or a child, and what a view reads.
+-- A view with security_invoker does ask, but a materialized view has asked for its owner's.
 CREATE OR REPLACE FUNCTION synapse.sources_of(p_relations oid[]) RETURNS TABLE (relation oid, source oid)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     WITH RECURSIVE found (relation, kind, source) AS (
-        SELECT oid, relkind, oid FROM pg_class WHERE oid = ANY (p_relations) AND NOT EXISTS (
-            SELECT FROM pg_options_to_table(reloptions) WHERE CASE option_name WHEN 'security_invoker' THEN option_value::boolean END)
+        SELECT oid, relkind, oid FROM pg_class
+         WHERE oid = ANY (p_relations)
+           AND NOT EXISTS (SELECT FROM pg_options_to_table(reloptions)
+                            WHERE CASE option_name WHEN 'security_invoker' THEN option_value::boolean END)
         UNION
-        SELECT relation, kind, next FROM found, LATERAL (
-            SELECT inhparent FROM pg_inherits WHERE inhrelid = source AND kind NOT IN ('v', 'm')
-            -- The server records no dependency on its own catalogues.
-            UNION ALL SELECT m[1]::oid FROM pg_rewrite JOIN pg_class c ON c.oid = ev_class, regexp_matches(ev_action::text, ':relid (\d+)', 'g') AS m
-             WHERE ev_class = source AND ev_type = '1' AND (source = relation OR kind = 'm' AND relkind = 'v' AND source >= 16384)) AS n (next))
+        SELECT relation, kind, next
+          FROM found,
+               LATERAL (SELECT inhparent FROM pg_inherits WHERE inhrelid = source AND kind NOT IN ('v', 'm')
+                        -- The server records no dependency on its own catalogues.
+                        UNION ALL
+                        SELECT m[1]::oid
+                          FROM pg_rewrite
+                          JOIN pg_class c ON c.oid = ev_class, regexp_matches(ev_action::text, ':relid (\d+)', 'g') AS m
+                         WHERE ev_class = source AND ev_type = '1'
+                           AND (source = relation OR kind = 'm' AND relkind = 'v' AND source >= 16384)) AS n (next))
     SELECT relation, source FROM found WHERE source NOT IN (relation, 0)
 $$;
 
--- The rights on these relations that would lead a role around row security, or around a right that it lacks. It is about to get its
--- rights on p_coming.
-CREATE OR REPLACE FUNCTION synapse.barred_rights(p_relations oid[], p_coming oid[]) RETURNS TABLE (relation oid, grantee regrole, privilege text)
+-- The rights on these relations that would lead a role around row security, or around a right that it lacks. It is
+-- about to get its rights on p_coming.
+CREATE OR REPLACE FUNCTION synapse.barred_rights(p_relations oid[], p_coming oid[])
+RETURNS TABLE (relation oid, grantee regrole, privilege text)
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     WITH RECURSIVE sources AS MATERIALIZED (SELECT * FROM synapse.sources_of(p_relations)),
     barred AS (
-        SELECT relation, grantee, privilege FROM sources JOIN pg_class c ON c.oid = source, synapse.preset_rights()
-         WHERE class = 'r' AND (relrowsecurity
-               OR NOT (source IN (SELECT unnest(p_coming)) OR has_table_privilege(grantee::oid, source, privilege))
-               OR NOT (relnamespace IN (SELECT unnest(p_coming)) OR has_schema_privilege(grantee::oid, relnamespace, 'USAGE')))
-        UNION SELECT s.relation, grantee, privilege FROM barred b JOIN sources s ON source = b.relation AND source IN (SELECT unnest(p_coming)))
+        SELECT relation, grantee, privilege
+          FROM sources JOIN pg_class c ON c.oid = source, synapse.preset_rights()
+         WHERE class = 'r'
+           AND (relrowsecurity
+                OR NOT (source IN (SELECT unnest(p_coming)) OR has_table_privilege(grantee::oid, source, privilege))
+                OR NOT (relnamespace IN (SELECT unnest(p_coming))
+                        OR has_schema_privilege(grantee::oid, relnamespace, 'USAGE')))
+        UNION
+        SELECT s.relation, grantee, privilege
+          FROM barred b JOIN sources s ON source = b.relation AND source IN (SELECT unnest(p_coming)))
     TABLE barred
 $$;
 
@@ -56,11 +76,16 @@ $$;
 CREATE OR REPLACE FUNCTION synapse.preset_leaks(relations oid[] DEFAULT NULL) RETURNS SETOF text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
-    SELECT format('REVOKE %s ON %s FROM %s', list, string_agg(relation::regclass::text, ', ' ORDER BY relation), grantee) FROM (
-        SELECT relation, grantee, string_agg(privilege, ', ' ORDER BY privilege) AS list
-          FROM synapse.barred_rights(coalesce(relations, ARRAY(SELECT oid FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't')), '{}')
-         WHERE EXISTS (SELECT FROM pg_class c, aclexplode(relacl) a WHERE (c.oid, a.grantee, privilege_type) = (relation, barred_rights.grantee, privilege))
-         GROUP BY 1, 2) AS held
+    SELECT format('REVOKE %s ON %s FROM %s',
+                  list, string_agg(relation::regclass::text, ', ' ORDER BY relation), grantee)
+      FROM (SELECT relation, grantee, string_agg(privilege, ', ' ORDER BY privilege) AS list
+              FROM synapse.barred_rights(
+                       coalesce(relations,
+                                ARRAY(SELECT oid FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't')),
+                       '{}')
+             WHERE EXISTS (SELECT FROM pg_class c, aclexplode(relacl) a
+                            WHERE (c.oid, a.grantee, privilege_type) = (relation, barred_rights.grantee, privilege))
+             GROUP BY 1, 2) AS held
      GROUP BY list, grantee ORDER BY 1
 $$;
 
@@ -72,25 +97,34 @@ AS $$
         SELECT 'n' AS class, 'SCHEMA' AS word, oid, quote_ident(nspname) AS name FROM pg_namespace
          WHERE NOT synapse.is_local_schema(nspname) AND (p_objects IS NULL OR oid = ANY (p_objects))
         UNION ALL
-        SELECT CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END, CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid, c.oid::regclass::text
+        SELECT CASE relkind WHEN 'S' THEN 'S' ELSE 'r' END,
+               CASE relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid, c.oid::regclass::text
           FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-         WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND NOT synapse.is_local_schema(nspname) AND (p_objects IS NULL OR c.oid = ANY (p_objects))
+         WHERE relkind IN ('r', 'p', 'v', 'm', 'f', 'S') AND NOT synapse.is_local_schema(nspname)
+           AND (p_objects IS NULL OR c.oid = ANY (p_objects))
            AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e'))),
     rights AS (
-        SELECT oid, grantee, privilege FROM objects JOIN synapse.preset_rights() USING (class) WHERE grantee = coalesce(p_role, grantee)
+        SELECT oid, grantee, privilege
+          FROM objects JOIN synapse.preset_rights() USING (class)
+         WHERE grantee = coalesce(p_role, grantee)
         EXCEPT SELECT * FROM synapse.barred_rights(ARRAY(SELECT oid FROM objects), ARRAY(SELECT oid FROM objects))),
     grants AS (
-        SELECT string_agg(privilege, ', ' ORDER BY privilege) AS list, word, name, grantee, row_number() OVER () / 100 AS part
-          FROM objects JOIN rights USING (oid) GROUP BY word, name, grantee)
-    SELECT format('GRANT %s ON %s %s TO %s', list, word, string_agg(name, ', '), grantee) FROM grants GROUP BY list, word, grantee, part
+        SELECT string_agg(privilege, ', ' ORDER BY privilege) AS list,
+               word, name, grantee, row_number() OVER () / 100 AS part
+          FROM objects JOIN rights USING (oid)
+         GROUP BY word, name, grantee)
+    SELECT format('GRANT %s ON %s %s TO %s', list, word, string_agg(name, ', '), grantee)
+      FROM grants GROUP BY list, word, grantee, part
 $$;
 
--- A relation that exists keeps its rights, because an operator may have meant these. The event of a REVOKE names no relation.
+-- A relation that exists keeps its rights, because an operator may have meant these.
+-- The event of a REVOKE names no relation.
 CREATE OR REPLACE FUNCTION synapse.warn_of_leaks() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_changed oid[] := ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE command_tag ~ '^(ALTER TABLE|(CREATE|ALTER) VIEW)$');
+    v_changed oid[] := ARRAY(
+        SELECT objid FROM pg_event_trigger_ddl_commands() WHERE command_tag ~ '^(ALTER TABLE|(CREATE|ALTER) VIEW)$');
     v_revokes text;
 BEGIN
     IF EXISTS (SELECT FROM pg_event_trigger_ddl_commands() WHERE (command_tag, object_type) = ('REVOKE', 'TABLE')) THEN
@@ -106,7 +140,8 @@ BEGIN
              WHERE (refclassid, refobjid) = ('pg_class'::regclass, relation)) AS n (next))
     SELECT string_agg(it, '; ') INTO v_revokes FROM synapse.preset_leaks(ARRAY(TABLE showing)) AS it;
     IF v_revokes IS NOT NULL THEN
-        RAISE WARNING 'synapse: roles from presets can use views, partitions or child tables without the row security or the rights of their table'
+        RAISE WARNING 'synapse: roles from presets can use views, '
+                      'partitions or child tables without the row security or the rights of their table'
             USING HINT = v_revokes;
     END IF;
 END $$;
@@ -120,17 +155,23 @@ DECLARE
     v_roles oid[] := ARRAY(SELECT grantee FROM pg_default_acl, aclexplode(defaclacl)
                             WHERE defaclrole = 'pg_read_all_data'::regrole AND grantee NOT IN (0, defaclrole));
 BEGIN
-    FOR v_grant IN SELECT synapse.preset_grants(ARRAY(
-        SELECT objid FROM pg_event_trigger_ddl_commands()
-         WHERE command_tag ~ '^(CREATE (SCHEMA|SEQUENCE|(FOREIGN )?TABLE|(MATERIALIZED )?VIEW)|SELECT INTO)' AND NOT in_extension
-           -- A view that is replaced keeps its rights. Its rule is newer than its type.
-           AND NOT EXISTS (SELECT FROM pg_rewrite r JOIN pg_type t ON typrelid = ev_class WHERE ev_class = objid AND NOT r.xmin = t.xmin)), NULL)
+    FOR v_grant IN SELECT synapse.preset_grants(
+                              ARRAY(SELECT objid
+                                      FROM pg_event_trigger_ddl_commands()
+                                     WHERE command_tag ~ '^(CREATE (SCHEMA|SEQUENCE|(FOREIGN )?TABLE|'
+                                                         '(MATERIALIZED )?VIEW)|SELECT INTO)'
+                                       AND NOT in_extension
+                                       -- A view that is replaced keeps its rights. Its rule is newer than its type.
+                                       AND NOT EXISTS (SELECT FROM pg_rewrite r JOIN pg_type t ON typrelid = ev_class
+                                                        WHERE ev_class = objid AND NOT r.xmin = t.xmin)),
+                              NULL)
     LOOP
         EXECUTE v_grant;
     END LOOP;
     -- Who may insert into a table needs the sequence of its new serial column.
     FOR v_grant IN SELECT DISTINCT format('GRANT USAGE ON SEQUENCE %s TO %s', d.objid::regclass, grantee::regrole)
-                     FROM pg_event_trigger_ddl_commands() m JOIN pg_depend d ON (d.classid, d.objid, d.deptype) = (m.classid, m.objid, 'a')
+                     FROM pg_event_trigger_ddl_commands() m
+                     JOIN pg_depend d ON (d.classid, d.objid, d.deptype) = (m.classid, m.objid, 'a')
                      JOIN pg_class c ON c.oid = d.refobjid, aclexplode(relacl)
                     WHERE command_tag = 'CREATE SEQUENCE' AND privilege_type = 'INSERT' AND grantee = ANY (v_roles)
     LOOP

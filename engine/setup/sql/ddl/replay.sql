@@ -1,6 +1,7 @@
 -- Runs the statements of peers, each as the role that ran it there.
 --
--- Functions of trusted roles can reach the daemon's role (decision 18). So these functions also ask for a key that only the daemon has.
+-- Functions of trusted roles can reach the daemon's role (decision 18).
+-- So these functions also ask for a key that only the daemon has.
 
 CREATE OR REPLACE FUNCTION synapse.accepts_key(p_key bytea) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -18,28 +19,32 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF NOT EXISTS (SELECT FROM synapse.ddl_key WHERE digest = sha256(p_key)) THEN
-        RAISE insufficient_privilege USING MESSAGE = 'this is not the key of the node''s daemon; the script of `synapsed --admin-script` admits a new one';
+        RAISE insufficient_privilege USING
+            MESSAGE = 'this is not the key of the node''s daemon; '
+                      'the script of `synapsed --admin-script` admits a new one';
     END IF;
 END $$;
 
--- After SET ROLE a function could say RESET ROLE. In a SECURITY DEFINER function it cannot. That function is redefined each time,
--- because its owner could alter it, and it takes no text, because other roles' code could call it.
+-- After SET ROLE a function could say RESET ROLE. In a SECURITY DEFINER function it cannot. That function is redefined
+-- each time, because its owner could alter it, and it takes no text, because other roles' code could call it.
 -- The SET clauses undo the statement's settings, and give it the planner that an ordinary session has.
 CREATE OR REPLACE FUNCTION synapse.run_as(p_role name, p_settings jsonb, p_text text) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET TimeZone = 'UTC' SET DateStyle = 'ISO' SET IntervalStyle = postgres
-SET standard_conforming_strings = on SET array_nulls = on SET xmloption = content SET transform_null_equals = off SET extra_float_digits = 3
-SET bytea_output = hex SET default_tablespace = '' SET default_table_access_method = heap SET default_toast_compression = pglz
-SET default_text_search_config = 'pg_catalog.simple' SET lc_monetary = 'C' SET check_function_bodies = off SET row_security = on
-SET enable_seqscan = on SET enable_hashjoin = on SET enable_mergejoin = on SET enable_bitmapscan = on SET enable_material = on
-SET plan_cache_mode = auto SET lc_numeric = 'C' SET lc_time = 'C' SET timezone_abbreviations = 'Default' SET xmlbinary = base64
-SET quote_all_identifiers = off
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET TimeZone = 'UTC' SET DateStyle = 'ISO'
+SET IntervalStyle = postgres SET standard_conforming_strings = on SET array_nulls = on
+SET xmloption = content SET transform_null_equals = off SET extra_float_digits = 3 SET bytea_output = hex
+SET default_tablespace = '' SET default_table_access_method = heap SET default_toast_compression = pglz
+SET default_text_search_config = 'pg_catalog.simple' SET lc_monetary = 'C' SET check_function_bodies = off
+SET row_security = on SET enable_seqscan = on SET enable_hashjoin = on SET enable_mergejoin = on
+SET enable_bitmapscan = on SET enable_material = on SET plan_cache_mode = auto SET lc_numeric = 'C'
+SET lc_time = 'C' SET timezone_abbreviations = 'Default' SET xmlbinary = base64 SET quote_all_identifiers = off
 AS $$
 DECLARE
     v_trusted text := synapse.secret_setting('trusted');
     v_outer   text := current_setting(v_trusted, true);
 BEGIN
     -- Its owner must not be able to drop plpgsql with it (dump.sql).
-    DELETE FROM pg_depend WHERE (classid, objid, deptype) = ('pg_proc'::regclass, to_regprocedure('synapse.running()'), 'e');
+    DELETE FROM pg_depend
+     WHERE (classid, objid, deptype) = ('pg_proc'::regclass, to_regprocedure('synapse.running()'), 'e');
     EXECUTE format('CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql SECURITY DEFINER AS %L; '
                    'REVOKE ALL ON FUNCTION synapse.running() FROM PUBLIC; ALTER FUNCTION synapse.running() OWNER TO %I',
                    format('BEGIN PERFORM synapse.take_settings(%L); EXECUTE %L; END', p_settings, p_text), p_role);
@@ -51,18 +56,24 @@ BEGIN
     PERFORM set_config(v_trusted, concat(v_outer), true), synapse.end_running();
 END $$;
 
--- The function is emptied, not dropped: a session keeps each one that it has compiled, and a transaction the lock of each that it drops.
+-- The function is emptied, not dropped: a session keeps each one that it has compiled, and a transaction the lock of
+-- each that it drops.
 CREATE OR REPLACE FUNCTION synapse.end_running() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET client_min_messages = warning
 AS $$
 BEGIN
-    IF (SELECT proacl = ARRAY[makeaclitem(proowner, proowner, 'EXECUTE', false)] FROM pg_proc WHERE oid = to_regprocedure('synapse.running()')) THEN
+    IF (SELECT proacl = ARRAY[makeaclitem(proowner, proowner, 'EXECUTE', false)]
+          FROM pg_proc
+         WHERE oid = to_regprocedure('synapse.running()')) THEN
         CREATE OR REPLACE FUNCTION synapse.running() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
         ALTER FUNCTION synapse.running() OWNER TO CURRENT_USER;
         INSERT INTO pg_depend SELECT 'pg_proc'::regclass, to_regprocedure('synapse.running()'), 0, tableoid, oid, 0, 'e'
           FROM pg_extension WHERE extname = 'plpgsql';
-        PERFORM synapse.hide_from_dumps() FROM pg_proc p WHERE oid = to_regprocedure('synapse.running()')
-            AND proacl IS DISTINCT FROM (SELECT initprivs FROM pg_init_privs WHERE (objoid, classoid) = (p.oid, p.tableoid));
+        PERFORM synapse.hide_from_dumps()
+           FROM pg_proc p
+          WHERE oid = to_regprocedure('synapse.running()')
+            AND proacl IS DISTINCT FROM (
+                    SELECT initprivs FROM pg_init_privs WHERE (objoid, classoid) = (p.oid, p.tableoid));
     ELSE
         DROP FUNCTION IF EXISTS synapse.running();
     END IF;
@@ -93,8 +104,8 @@ BEGIN
     END LOOP;
 END $$;
 
--- This node may count in a window that a sequence's new bounds leave out, and the server would refuse them. The sequence restarts then,
--- and the statement's own event finds it another window (sequence/place.sql).
+-- This node may count in a window that a sequence's new bounds leave out, and the server would refuse them. The
+-- sequence restarts then, and the statement's own event finds it another window (sequence/place.sql).
 CREATE OR REPLACE FUNCTION synapse.fit_sequences(p_sequences jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.adopting = 'on'
 AS $$
@@ -115,7 +126,8 @@ END $$;
 
 -- Carries out a row of a peer's synapse.ddl_outbox.
 CREATE OR REPLACE FUNCTION synapse.replay(p_key bytea, p_kind text, p_summary text, p_body jsonb) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'replay' SET enable_hashjoin = on
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'replay' SET enable_hashjoin = on
 AS $$
 DECLARE
     v_said text;
@@ -126,7 +138,8 @@ BEGIN
     CASE p_kind
     WHEN 'later' THEN
         INSERT INTO synapse.ddl_jobs (summary, body) VALUES (p_summary, p_body);
-        PERFORM synapse.fence_until_unique(to_regclass(p_body ->> 'unique on')) FROM synapse.node WHERE writer_place IS NOT NULL;
+        PERFORM synapse.fence_until_unique(to_regclass(p_body ->> 'unique on'))
+           FROM synapse.node WHERE writer_place IS NOT NULL;
     WHEN 'refresh' THEN
         PERFORM pg_advisory_xact_lock(1400456200, 7);
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
@@ -137,22 +150,27 @@ BEGIN
         UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id() WHERE NOT synapse.has_turn();
         PERFORM synapse.set_kinds(p_body);
     WHEN 'refill' THEN
-        PERFORM synapse.on_all_rows((p_body ->> 'table')::regclass, format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), p_body -> 'settings');
+        PERFORM synapse.on_all_rows((p_body ->> 'table')::regclass,
+                                    format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass),
+                                    p_body -> 'settings');
     WHEN 'run' THEN
         SELECT string_agg(format('CREATE ROLE %I%s;', key, CASE WHEN value::boolean THEN ' LOGIN' END), ' ') INTO v_said
           FROM jsonb_each(p_body -> 'roles') WHERE to_regrole(quote_ident(key)) IS NULL;
         IF v_said IS NOT NULL THEN
-            RAISE undefined_object USING MESSAGE = 'roles are replicated only through an endpoint, and this node needs: ' || v_said;
+            RAISE undefined_object USING
+                MESSAGE = 'roles are replicated only through an endpoint, and this node needs: ' || v_said;
         END IF;
         UPDATE synapse.ddl_count SET changes = changes + 1, last = pg_current_xact_id() WHERE NOT synapse.has_turn();
-        PERFORM synapse.note('dropped', NULL), synapse.note('replaying', p_body ->> 'tag'), synapse.fit_sequences(p_body -> 'sequences');
+        PERFORM synapse.note('dropped', NULL), synapse.note('replaying', p_body ->> 'tag'),
+                synapse.fit_sequences(p_body -> 'sequences');
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
         PERFORM synapse.compare_contents(p_body) WHERE p_body ? 'view';
         SELECT string_agg(m, '; ') INTO v_said FROM (SELECT synapse.mismatches(p_body -> 'print') LIMIT 5) AS first(m);
         IF v_said IS NOT NULL THEN
             v_id := to_hex(jsonb_hash(p_body));
             IF NOT EXISTS (SELECT FROM synapse.ddl_state WHERE strpos(accepted, v_id) > 0) THEN
-                RAISE EXCEPTION 'the result differs: %; to accept that: SELECT synapse.accept_difference(''%'')', v_said, v_id;
+                RAISE EXCEPTION 'the result differs: %; to accept that: SELECT synapse.accept_difference(''%'')',
+                                v_said, v_id;
             END IF;
         END IF;
     END CASE;
@@ -162,8 +180,9 @@ CREATE OR REPLACE FUNCTION synapse.accept_difference(id text) RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$ UPDATE synapse.ddl_state SET accepted = concat_ws(' ', accepted, id) $$;
 
--- No function can run CREATE INDEX CONCURRENTLY, so the daemon's session takes the role. PostgreSQL itself confines the code that
--- this statement runs. The membership is granted and revoked in one transaction, so no other session ever has it.
+-- No function can run CREATE INDEX CONCURRENTLY, so the daemon's session takes the role. PostgreSQL itself confines the
+-- code that this statement runs.
+-- The membership is granted and revoked in one transaction, so no other session ever has it.
 CREATE OR REPLACE FUNCTION synapse.lend_role(p_key bytea, p_role text, p_lend boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -173,11 +192,16 @@ DECLARE
 BEGIN
     PERFORM synapse.require_key(p_key);
     IF p_lend AND NOT pg_has_role(session_user, p_role, CASE WHEN v_has_options THEN 'SET' ELSE 'MEMBER' END) THEN
-        PERFORM synapse.note('lent_part', (SELECT 'option' FROM pg_auth_members
-                                            WHERE (pg_get_userbyid(roleid), pg_get_userbyid(member), grantor) = (p_role, session_user, 10)));
-        EXECUTE format('GRANT %I TO %I %s', synapse.note('lent', p_role), session_user, CASE WHEN v_has_options THEN 'WITH SET TRUE' END);
+        PERFORM synapse.note('lent_part',
+                             (SELECT 'option' FROM pg_auth_members
+                               WHERE (pg_get_userbyid(roleid), pg_get_userbyid(member), grantor)
+                                     = (p_role, session_user, 10)));
+        EXECUTE format('GRANT %I TO %I %s',
+                       synapse.note('lent', p_role), session_user, CASE WHEN v_has_options THEN 'WITH SET TRUE' END);
     ELSIF NOT p_lend AND synapse.noted('lent', NULL) = p_role THEN
-        EXECUTE format('REVOKE %s %I FROM %I', CASE WHEN synapse.noted('lent_part', NULL) IS NOT NULL THEN 'SET OPTION FOR' END, p_role, session_user);
+        EXECUTE format('REVOKE %s %I FROM %I',
+                       CASE WHEN synapse.noted('lent_part', NULL) IS NOT NULL THEN 'SET OPTION FOR' END,
+                       p_role, session_user);
     END IF;
 END $$;
 

@@ -12,22 +12,29 @@ BEGIN
     IF current_setting('server_version_num')::integer < 160000 THEN
         EXECUTE format('REVOKE %I FROM %I', p_role, p_member);
         -- Here every member can take the role, and with it the attributes that none inherits.
-        IF p_grants @? '$[*] ? (@.set != false)' OR p_grants @? '$[*] ? (@.inherit != false)' AND NOT synapse.is_privileged(p_role)
-           AND NOT EXISTS (SELECT FROM pg_roles WHERE rolbypassrls AND pg_has_role(v_role, oid, 'MEMBER')) THEN
-            EXECUTE format('GRANT %I TO %I %s', p_role, p_member, CASE WHEN p_grants @> '[{"admin": true}]' THEN 'WITH ADMIN OPTION' END);
+        IF p_grants @? '$[*] ? (@.set != false)'
+           OR p_grants @? '$[*] ? (@.inherit != false)' AND NOT synapse.is_privileged(p_role)
+              AND NOT EXISTS (SELECT FROM pg_roles WHERE rolbypassrls AND pg_has_role(v_role, oid, 'MEMBER')) THEN
+            EXECUTE format('GRANT %I TO %I %s',
+                           p_role, p_member, CASE WHEN p_grants @> '[{"admin": true}]' THEN 'WITH ADMIN OPTION' END);
         END IF;
         RETURN;
     END IF;
-    FOR g IN SELECT w.*, coalesce((SELECT member FROM pg_auth_members
-                                    WHERE (roleid, member) = (v_role, to_regrole(quote_ident(w.by))) AND admin_option LIMIT 1), 10) AS grantor
+    FOR g IN SELECT w.*,
+                    coalesce((SELECT member FROM pg_auth_members
+                               WHERE (roleid, member) = (v_role, to_regrole(quote_ident(w.by))) AND admin_option
+                               LIMIT 1),
+                             10) AS grantor
                FROM jsonb_to_recordset(p_grants) AS w (by name, admin boolean, inherit boolean, set boolean)
     LOOP
         EXECUTE format('GRANT %I TO %I WITH %s GRANTED BY %s', p_role, p_member,
-                       concat_ws(', ', 'ADMIN ' || g.admin, 'INHERIT ' || g.inherit, 'SET ' || g.set), g.grantor::regrole);
+                       concat_ws(', ', 'ADMIN ' || g.admin, 'INHERIT ' || g.inherit, 'SET ' || g.set),
+                       g.grantor::regrole);
         v_grantors := v_grantors || g.grantor;
     END LOOP;
     FOR g IN SELECT grantor FROM pg_auth_members
-              WHERE (roleid, member) = (v_role, quote_ident(p_member)::regrole) AND grantor <> ALL (v_grantors) ORDER BY grantor DESC
+              WHERE (roleid, member) = (v_role, quote_ident(p_member)::regrole) AND grantor <> ALL (v_grantors)
+              ORDER BY grantor DESC
     LOOP
         EXECUTE format('REVOKE %I FROM %I GRANTED BY %s CASCADE', p_role, p_member, g.grantor::regrole);
     END LOOP;
@@ -37,7 +44,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.setting_literal(p_name text, p_value text) RETURNS text
 LANGUAGE sql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT coalesce(string_agg(quote_literal(coalesce(replace(m[1], '""', '"'), lower(m[2]))), ', '), quote_literal(p_value), 'DEFAULT')
+    SELECT coalesce(string_agg(quote_literal(coalesce(replace(m[1], '""', '"'), lower(m[2]))), ', '),
+                    quote_literal(p_value), 'DEFAULT')
       FROM regexp_matches(p_value, '"((?:[^"]|"")*)"|([^,\s"][^,\s]*)', 'g') AS m
      WHERE p_name ~ '^(search_path|temp_tablespaces|\w+_preload_libraries)$'
 $$;
@@ -62,13 +70,18 @@ BEGIN
     WHEN 'comment' THEN RETURN format('COMMENT ON %s IS %L', coalesce('ROLE ' || quote_ident(p_role), v_here), v_text);
     WHEN 'member' THEN RETURN format('SELECT synapse.set_membership(%L, %L, %L)', p_role, p_item, p_value);
     WHEN 'options' THEN
-        RETURN (SELECT format('ALTER ROLE %I %s', p_role, string_agg(CASE
-                    WHEN value = 'true' THEN key WHEN value = 'false' THEN 'NO' || key
-                    WHEN key = 'VALID UNTIL' THEN format('%s %L', key, value) ELSE format('%s %s', key, value::integer) END, ' '))
+        RETURN (SELECT format('ALTER ROLE %I %s', p_role,
+                              string_agg(CASE WHEN value = 'true' THEN key
+                                              WHEN value = 'false' THEN 'NO' || key
+                                              WHEN key = 'VALID UNTIL' THEN format('%s %L', key, value)
+                                              ELSE format('%s %s', key, value::integer) END,
+                                         ' '))
                   FROM jsonb_each_text(p_value));
     WHEN 'setting', 'setting here' THEN
-        RETURN format('ALTER ROLE %s %s SET %s = %s', coalesce(quote_ident(p_role), 'ALL'), CASE p_kind WHEN 'setting here' THEN 'IN ' || v_here END,
-                      (SELECT string_agg(quote_ident(part), '.') FROM string_to_table(p_item, '.') AS part), synapse.setting_literal(p_item, v_text));
+        RETURN format('ALTER ROLE %s %s SET %s = %s',
+                      coalesce(quote_ident(p_role), 'ALL'), CASE p_kind WHEN 'setting here' THEN 'IN ' || v_here END,
+                      (SELECT string_agg(quote_ident(part), '.') FROM string_to_table(p_item, '.') AS part),
+                      synapse.setting_literal(p_item, v_text));
     WHEN 'grant' THEN
         -- A REVOKE with CASCADE follows the grantors, so each node must record the same.
         IF p_item ~ ' ' THEN
@@ -76,18 +89,23 @@ BEGIN
                           synapse.role_statement(p_kind, p_role, split_part(p_item, ' ', 1), p_value));
         END IF;
         RETURN format(CASE v_text WHEN 'true' THEN 'GRANT %s ON %s TO %s WITH GRANT OPTION'
-                                  WHEN 'false' THEN 'GRANT %s ON %s TO %s; REVOKE GRANT OPTION FOR %1$s ON %2$s FROM %3$s CASCADE'
-                                  ELSE 'REVOKE %s ON %s FROM %s CASCADE' END, p_item, v_here, v_grantee);
+                                  WHEN 'false' THEN
+                                      'GRANT %s ON %s TO %s; REVOKE GRANT OPTION FOR %1$s ON %2$s FROM %3$s CASCADE'
+                                  ELSE 'REVOKE %s ON %s FROM %s CASCADE' END,
+                      p_item, v_here, v_grantee);
     WHEN 'parameter' THEN
-        RETURN (SELECT format('REVOKE ALL ON PARAMETER %I FROM %s CASCADE; %s', p_item, v_grantee, string_agg(format(
-                    'GRANT %s ON PARAMETER %I TO %s %s', key, p_item, v_grantee, CASE value WHEN 'true' THEN 'WITH GRANT OPTION' END), '; '))
+        RETURN (SELECT format('REVOKE ALL ON PARAMETER %I FROM %s CASCADE; %s', p_item, v_grantee,
+                              string_agg(format('GRANT %s ON PARAMETER %I TO %s %s', key, p_item, v_grantee,
+                                                CASE value WHEN 'true' THEN 'WITH GRANT OPTION' END),
+                                         '; '))
                   FROM jsonb_each_text(p_value));
     END CASE;
 END $$;
 
 -- Returns what it has left out, and why. p_daemon is the role of this node's daemon.
 CREATE OR REPLACE FUNCTION synapse.change_roles(p_changes jsonb, p_passwords boolean, p_daemon name) RETURNS SETOF text
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET client_min_messages = error SET jit = off SET synapse.ddl = 'ignore'
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET client_min_messages = error SET jit = off SET synapse.ddl = 'ignore'
 AS $$
 DECLARE
     c        record;
@@ -95,20 +113,26 @@ DECLARE
 BEGIN
     -- A concurrent ALTER ROLE, as of follow_password(), would fail this one.
     LOCK TABLE pg_authid IN SHARE ROW EXCLUSIVE MODE;
-    FOR c IN SELECT * FROM jsonb_to_recordset(p_changes) AS changes (kind text, role name, item text, value jsonb, privileged boolean) LOOP
+    FOR c IN SELECT *
+               FROM jsonb_to_recordset(p_changes) AS changes (
+                        kind text, role name, item text, value jsonb, privileged boolean) LOOP
         v_exists := to_regrole(quote_ident(c.role)) IS NOT NULL;
         CONTINUE WHEN CASE c.kind WHEN 'create' THEN v_exists WHEN 'password' THEN NOT p_passwords
                                   ELSE c.value IS NULL AND c.role IS NOT NULL AND NOT v_exists END;
         BEGIN
             IF c.role = p_daemon AND c.kind IN ('password', 'options', 'rename', 'drop') THEN
                 RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node signs in as this role';
-            ELSIF NOT c.privileged AND c.value IS NOT NULL AND synapse.is_privileged(coalesce(c.item::name, c.role)) THEN
-                RAISE insufficient_privilege USING MESSAGE = format('%I has more rights on this node', coalesce(c.item, c.role::text));
+            ELSIF NOT c.privileged AND c.value IS NOT NULL
+                  AND synapse.is_privileged(coalesce(c.item::name, c.role)) THEN
+                RAISE insufficient_privilege USING
+                    MESSAGE = format('%I has more rights on this node', coalesce(c.item, c.role::text));
             END IF;
             EXECUTE synapse.role_statement(c.kind, c.role, c.item, c.value);
-        EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception OR feature_not_supported OR invalid_grantor
+        EXCEPTION WHEN syntax_error_or_access_rule_violation OR data_exception
+                       OR feature_not_supported OR invalid_grantor
                        OR dependent_objects_still_exist OR object_in_use OR cant_change_runtime_param THEN
-            RETURN NEXT format('%s of %s: %s', concat_ws(' ', c.kind, c.item), coalesce('role ' || c.role, 'the database'), SQLERRM);
+            RETURN NEXT format('%s of %s: %s',
+                               concat_ws(' ', c.kind, c.item), coalesce('role ' || c.role, 'the database'), SQLERRM);
             -- It may own objects in another database of this server.
             IF c.kind = 'drop' AND c.role <> p_daemon THEN
                 EXECUTE format('ALTER ROLE %I NOLOGIN', c.role);

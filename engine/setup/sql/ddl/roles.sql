@@ -1,5 +1,5 @@
--- Sends changes of roles and of the database to the peers (decision 25). No event trigger sees those, so an endpoint has
--- the catalogue compared before and after a statement that may make one. role_replay.sql is the peer's side.
+-- Sends changes of roles and of the database to the peers (decision 25). No event trigger sees those, so an endpoint
+-- has the catalogue compared before and after a statement that may make one. role_replay.sql is the peer's side.
 
 -- Whether a role can reach more than its own data.
 CREATE OR REPLACE FUNCTION synapse.is_privileged(p_role name) RETURNS boolean
@@ -16,39 +16,65 @@ AS $$
 DECLARE
     v_here oid := (SELECT oid FROM pg_database WHERE datname = current_database());
 BEGIN
-    RETURN QUERY SELECT concat_ws(' ', f.kind, f.role, coalesce(f.id, f.item)), f.kind, a.rolname, f.item, f.value FROM (
-        SELECT v.kind, r.oid, NULL, NULL, v.value FROM pg_authid r, LATERAL (VALUES
-            ('role', to_jsonb(rolname)),
-            ('password', to_jsonb(coalesce(rolpassword, ''))),
-            ('options', jsonb_build_object('SUPERUSER', rolsuper, 'INHERIT', rolinherit, 'CREATEROLE', rolcreaterole,
-                'CREATEDB', rolcreatedb, 'LOGIN', rolcanlogin, 'REPLICATION', rolreplication, 'BYPASSRLS', rolbypassrls,
-                'CONNECTION LIMIT', rolconnlimit, 'VALID UNTIL', rolvaliduntil::text))) AS v (kind, value)
-         WHERE rolname !~ '^pg_'
-        -- From 16 on each grantor has a row, with more options. Before, the role's INHERIT holds for all of its memberships.
-        -- 10 is the first superuser, whose name may differ.
-        UNION ALL SELECT 'member', member, roleid::text, pg_get_userbyid(roleid)::text, jsonb_agg(jsonb_build_object(
-                             'by', pg_get_userbyid(nullif(grantor, 10)), 'admin', admin_option,
-                             'inherit', coalesce(to_jsonb(m) -> 'inherit_option', to_jsonb(rolinherit)), 'set', to_jsonb(m) -> 'set_option') ORDER BY grantor)
-                    FROM pg_auth_members m JOIN pg_authid r ON r.oid = member GROUP BY member, roleid
-        UNION ALL SELECT CASE setdatabase WHEN 0 THEN 'setting' ELSE 'setting here' END, setrole, NULL, option_name, to_jsonb(option_value)
-                    FROM pg_db_role_setting, pg_options_to_table(setconfig) WHERE setdatabase IN (0, v_here)
-        UNION ALL SELECT 'grant', grantee, concat_ws(' ', privilege_type, nullif(grantor, datdba)),
-                         concat_ws(' ', privilege_type, pg_get_userbyid(nullif(grantor, datdba))) COLLATE "C", to_jsonb(is_grantable)
-                    FROM pg_database, aclexplode(nullif(coalesce(datacl, acldefault('d', datdba)), '{}'))
-                   WHERE oid = v_here
-        UNION ALL SELECT 'owner', datdba, NULL, NULL, 'true' FROM pg_database WHERE oid = v_here
-        UNION ALL SELECT 'limit', 0, NULL, NULL, to_jsonb(datconnlimit) FROM pg_database WHERE oid = v_here
-        UNION ALL SELECT 'comment', CASE classoid WHEN 'pg_authid'::regclass THEN objoid ELSE 0 END, NULL, NULL, to_jsonb(description)
-                    FROM pg_shdescription WHERE classoid = 'pg_authid'::regclass OR (classoid, objoid) = ('pg_database'::regclass, v_here)
-        -- One object of each owner shows where REASSIGN OWNED has put them all.
-        UNION ALL (SELECT DISTINCT ON (refobjid) 'owns', refobjid, '', ARRAY[dbid, classid, objid]::text, 'true'::jsonb FROM pg_shdepend
-                    WHERE deptype = 'o' AND dbid IN (0, v_here) AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)
-                    ORDER BY refobjid, dbid DESC, objid)
-    ) AS f (kind, role, id, item, value) LEFT JOIN pg_authid a ON a.oid = f.role WHERE f.role = 0 OR a.oid IS NOT NULL;
+    RETURN QUERY
+        SELECT concat_ws(' ', f.kind, f.role, coalesce(f.id, f.item)), f.kind, a.rolname, f.item, f.value
+          FROM (
+              SELECT v.kind, r.oid, NULL, NULL, v.value
+                FROM pg_authid r,
+                     LATERAL (VALUES ('role', to_jsonb(rolname)),
+                                     ('password', to_jsonb(coalesce(rolpassword, ''))),
+                                     ('options',
+                                      jsonb_build_object(
+                                          'SUPERUSER', rolsuper, 'INHERIT', rolinherit, 'CREATEROLE', rolcreaterole,
+                                          'CREATEDB', rolcreatedb, 'LOGIN', rolcanlogin, 'REPLICATION', rolreplication,
+                                          'BYPASSRLS', rolbypassrls, 'CONNECTION LIMIT', rolconnlimit,
+                                          'VALID UNTIL', rolvaliduntil::text))) AS v (kind, value)
+               WHERE rolname !~ '^pg_'
+              -- From 16 on each grantor has a row, with more options. Before, the role's INHERIT holds for all of its
+              -- memberships. 10 is the first superuser, whose name may differ.
+              UNION ALL
+              SELECT 'member', member, roleid::text, pg_get_userbyid(roleid)::text,
+                     jsonb_agg(jsonb_build_object(
+                                   'by', pg_get_userbyid(nullif(grantor, 10)), 'admin', admin_option,
+                                   'inherit', coalesce(to_jsonb(m) -> 'inherit_option', to_jsonb(rolinherit)),
+                                   'set', to_jsonb(m) -> 'set_option')
+                               ORDER BY grantor)
+                FROM pg_auth_members m JOIN pg_authid r ON r.oid = member
+               GROUP BY member, roleid
+              UNION ALL
+              SELECT CASE setdatabase WHEN 0 THEN 'setting' ELSE 'setting here' END,
+                     setrole, NULL, option_name, to_jsonb(option_value)
+                FROM pg_db_role_setting, pg_options_to_table(setconfig)
+               WHERE setdatabase IN (0, v_here)
+              UNION ALL
+              SELECT 'grant', grantee, concat_ws(' ', privilege_type, nullif(grantor, datdba)),
+                     concat_ws(' ', privilege_type, pg_get_userbyid(nullif(grantor, datdba))) COLLATE "C",
+                     to_jsonb(is_grantable)
+                FROM pg_database, aclexplode(nullif(coalesce(datacl, acldefault('d', datdba)), '{}'))
+               WHERE oid = v_here
+              UNION ALL SELECT 'owner', datdba, NULL, NULL, 'true' FROM pg_database WHERE oid = v_here
+              UNION ALL SELECT 'limit', 0, NULL, NULL, to_jsonb(datconnlimit) FROM pg_database WHERE oid = v_here
+              UNION ALL
+              SELECT 'comment', CASE classoid WHEN 'pg_authid'::regclass THEN objoid ELSE 0 END,
+                     NULL, NULL, to_jsonb(description)
+                FROM pg_shdescription
+               WHERE classoid = 'pg_authid'::regclass OR (classoid, objoid) = ('pg_database'::regclass, v_here)
+              -- One object of each owner shows where REASSIGN OWNED has put them all.
+              UNION ALL
+              (SELECT DISTINCT ON (refobjid) 'owns', refobjid, '', ARRAY[dbid, classid, objid]::text, 'true'::jsonb
+                 FROM pg_shdepend
+                WHERE deptype = 'o' AND dbid IN (0, v_here)
+                  AND classid NOT IN ('pg_default_acl'::regclass, 'pg_user_mapping'::regclass)
+                ORDER BY refobjid, dbid DESC, objid)
+          ) AS f (kind, role, id, item, value)
+          LEFT JOIN pg_authid a ON a.oid = f.role
+         WHERE f.role = 0 OR a.oid IS NOT NULL;
     IF current_setting('server_version_num')::integer >= 150000 THEN
-        RETURN QUERY SELECT concat_ws(' ', 'parameter', grantee, parname), 'parameter', pg_get_userbyid(nullif(grantee, 0)), parname,
-                            jsonb_object_agg(privilege_type, is_grantable ORDER BY is_grantable)
-                       FROM pg_parameter_acl, aclexplode(paracl) WHERE grantee <> 10 GROUP BY grantee, parname;
+        RETURN QUERY
+            SELECT concat_ws(' ', 'parameter', grantee, parname), 'parameter', pg_get_userbyid(nullif(grantee, 0)),
+                   parname, jsonb_object_agg(privilege_type, is_grantable ORDER BY is_grantable)
+              FROM pg_parameter_acl, aclexplode(paracl)
+             WHERE grantee <> 10 GROUP BY grantee, parname;
     END IF;
 END $$;
 
@@ -56,9 +82,13 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.role_digests() RETURNS TABLE (role text, digest bytea)
 LANGUAGE sql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT concat(role), sha256(string_agg(fact, '' ORDER BY fact)) FROM synapse.role_facts(),
-           convert_to(concat_ws(' ', kind, item, CASE kind WHEN 'member' THEN NULL WHEN 'options' THEN value - '{LOGIN, VALID UNTIL}'::text[]
-                                                           ELSE value END), 'UTF8') AS fact
+    SELECT concat(role), sha256(string_agg(fact, '' ORDER BY fact))
+      FROM synapse.role_facts(),
+           convert_to(concat_ws(' ', kind, item,
+                                CASE kind WHEN 'member' THEN NULL
+                                          WHEN 'options' THEN value - '{LOGIN, VALID UNTIL}'::text[]
+                                          ELSE value END),
+                      'UTF8') AS fact
      WHERE role IS DISTINCT FROM session_user
        AND (kind IN ('options', 'setting', 'setting here', 'grant', 'limit')
             OR kind = 'member' AND value @? '$[*] ? (@.set != false || @.inherit != false)')
@@ -70,8 +100,10 @@ CREATE OR REPLACE FUNCTION synapse.owner_of(p_object oid[]) RETURNS name
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
     -- The server records nothing for the first superuser.
-    SELECT pg_get_userbyid(coalesce((SELECT refobjid FROM pg_shdepend
-                                      WHERE (dbid, classid, objid, deptype) = (p_object[1], p_object[2], p_object[3], 'o')), 10))
+    SELECT pg_get_userbyid(
+               coalesce((SELECT refobjid FROM pg_shdepend
+                          WHERE (dbid, classid, objid, deptype) = (p_object[1], p_object[2], p_object[3], 'o')),
+                        10))
      WHERE p_object[1] <> 0 AND pg_describe_object(p_object[2], p_object[3], 0) IS NOT NULL
 $$;
 
@@ -84,26 +116,42 @@ AS $$
           FROM jsonb_each(p_before) b FULL JOIN jsonb_each(p_now) n USING (key), coalesce(n.value, b.value) AS fact
          WHERE b.value -> 3 IS DISTINCT FROM n.value -> 3),
     steps (step, kind, role, item, value) AS (
-        SELECT 1, kind, role, item, new FROM changed WHERE new IS NULL AND kind NOT IN ('role', 'password', 'options', 'owner', 'owns')
+        SELECT 1, kind, role, item, new FROM changed
+         WHERE new IS NULL AND kind NOT IN ('role', 'password', 'options', 'owner', 'owns')
         UNION ALL SELECT CASE WHEN to_regrole(quote_ident(role)) IS NULL THEN 10 ELSE 2 END, 'drop', role, NULL, NULL
                     FROM changed WHERE kind = 'role' AND new IS NULL
         -- In two steps, because roles may have swapped their names.
-        UNION ALL SELECT 3, 'rename', old #>> '{}', 'synapse ' || key, NULL FROM changed WHERE kind = 'role' AND old <> new
+        UNION ALL
+        SELECT 3, 'rename', old #>> '{}', 'synapse ' || key, NULL FROM changed WHERE kind = 'role' AND old <> new
         UNION ALL SELECT 4, 'rename', 'synapse ' || key, role, NULL FROM changed WHERE kind = 'role' AND old <> new
-        UNION ALL SELECT 5, 'create', role, NULL, p_now -> replace(key, 'role', 'password') -> 3 FROM changed WHERE kind = 'role' AND old IS NULL
-        UNION ALL SELECT 6, kind, role, NULL, (SELECT jsonb_object_agg(o.key, o.value) FROM jsonb_each(jsonb_strip_nulls(new)) o
-                                                WHERE o.value IS DISTINCT FROM old -> o.key)
-                    FROM changed WHERE kind = 'options' AND new IS NOT NULL
-        UNION ALL SELECT 6, 'reassign', role, owner, NULL FROM changed,
-                         synapse.owner_of(CASE kind WHEN 'owns' THEN item::oid[] END) AS owner WHERE new IS NULL AND owner IS NOT NULL
+        UNION ALL
+        SELECT 5, 'create', role, NULL, p_now -> replace(key, 'role', 'password') -> 3
+          FROM changed WHERE kind = 'role' AND old IS NULL
+        UNION ALL
+        SELECT 6, kind, role, NULL,
+               (SELECT jsonb_object_agg(o.key, o.value)
+                  FROM jsonb_each(jsonb_strip_nulls(new)) o
+                 WHERE o.value IS DISTINCT FROM old -> o.key)
+          FROM changed WHERE kind = 'options' AND new IS NOT NULL
+        UNION ALL
+        SELECT 6, 'reassign', role, owner, NULL
+          FROM changed, synapse.owner_of(CASE kind WHEN 'owns' THEN item::oid[] END) AS owner
+         WHERE new IS NULL AND owner IS NOT NULL
         -- A grantor needs its own grant first.
-        UNION ALL SELECT CASE WHEN kind = 'owner' OR new @> '[{"by": null}]' THEN 7 WHEN kind = 'grant' AND item !~ ' ' THEN 7.5
-                              WHEN new @> '[{"admin": true}]' OR new = 'true' THEN 8 ELSE 9 END,
-                         kind, role, item, new
-                    FROM changed WHERE new IS NOT NULL AND kind NOT IN ('role', 'options', 'owns') AND (kind <> 'password' OR old IS NOT NULL))
-    SELECT jsonb_agg(jsonb_build_object('kind', kind, 'role', role, 'item', item, 'value', value, 'privileged',
-                         CASE kind WHEN 'password' THEN synapse.is_privileged(role::name) WHEN 'member' THEN synapse.is_privileged(item::name) END)
-                     ORDER BY step) FROM steps
+        UNION ALL
+        SELECT CASE WHEN kind = 'owner' OR new @> '[{"by": null}]' THEN 7
+                    WHEN kind = 'grant' AND item !~ ' ' THEN 7.5
+                    WHEN new @> '[{"admin": true}]' OR new = 'true' THEN 8
+                    ELSE 9 END,
+               kind, role, item, new
+          FROM changed
+         WHERE new IS NOT NULL AND kind NOT IN ('role', 'options', 'owns') AND (kind <> 'password' OR old IS NOT NULL))
+    SELECT jsonb_agg(jsonb_build_object('kind', kind, 'role', role, 'item', item, 'value', value,
+                                        'privileged',
+                                        CASE kind WHEN 'password' THEN synapse.is_privileged(role::name)
+                                                  WHEN 'member' THEN synapse.is_privileged(item::name) END)
+                     ORDER BY step)
+      FROM steps
 $$;
 
 CREATE OR REPLACE FUNCTION synapse.roles_now() RETURNS jsonb
@@ -132,10 +180,15 @@ BEGIN
         -- Version 0.1.0 skips this kind, and would stop at a new one.
         PERFORM synapse.emit('end', 'changes of roles', v_changes), synapse.keep_roles(v_changes);
         -- Later statements of this transaction need not ask whether the peers have these roles.
-        PERFORM synapse.note('granted', (synapse.noted('granted', '{}')::bigint[] || synapse.ddl_items(5, array_agg(synapse.role_digest(coalesce(item, role)))))::text)
-           FROM jsonb_to_recordset(v_changes) AS c (kind text, role name, item name) WHERE kind IN ('create', 'rename');
-    ELSIF NOT synapse.replicates_ddl() AND v_changes @? '$[*] ? (@.kind != "password")' AND (SELECT count(*) > 1 FROM synapse.members) THEN
-        RAISE WARNING 'synapse: this change of roles or of the database stays on this node, because schema changes are manual'
+        PERFORM synapse.note('granted',
+                             (synapse.noted('granted', '{}')::bigint[]
+                              || synapse.ddl_items(5, array_agg(synapse.role_digest(coalesce(item, role)))))::text)
+           FROM jsonb_to_recordset(v_changes) AS c (kind text, role name, item name)
+          WHERE kind IN ('create', 'rename');
+    ELSIF NOT synapse.replicates_ddl() AND v_changes @? '$[*] ? (@.kind != "password")'
+          AND (SELECT count(*) > 1 FROM synapse.members) THEN
+        RAISE WARNING 'synapse: this change of roles or of the database stays on this node, '
+                      'because schema changes are manual'
             USING HINT = 'Run it on the other nodes too.';
     END IF;
     RETURN v_now;
@@ -150,7 +203,9 @@ DECLARE
     v_before jsonb;
     v_now    jsonb;
 BEGIN
-    SELECT ctid, facts INTO v_row, v_before FROM synapse.roles_before WHERE pid = pg_backend_pid() AND started = synapse.session_start();
+    SELECT ctid, facts INTO v_row, v_before
+      FROM synapse.roles_before
+     WHERE pid = pg_backend_pid() AND started = synapse.session_start();
     IF v_row IS NULL AND (NOT p_more OR current_setting('transaction_read_only') = 'on') THEN
         RETURN;
     END IF;

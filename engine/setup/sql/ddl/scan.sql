@@ -1,15 +1,18 @@
 -- Cuts one statement out of a string, by the rules of PostgreSQL's scan.l.
 --
--- `words` are its tokens: names and keywords in lower case, a quoted name with " before it, ' for any literal, and single signs.
--- `starts` are their places in `text`, and one more for the end. `depths` count the brackets that are open before each.
--- `shape` is the words in one string, with " for each quoted name. `next` is where the string goes on, or null at its end.
+-- `words` are its tokens: names and keywords in lower case, a quoted name with " before it, ' for any literal, and
+-- single signs. `starts` are their places in `text`, and one more for the end. `depths` count the brackets that are
+-- open before each. `shape` is the words in one string, with " for each quoted name.
+-- `next` is where the string goes on, or null at its end.
 DO $$ BEGIN
     IF pg_catalog.to_regtype('synapse.statement') IS NULL THEN
-        CREATE TYPE synapse.statement AS (text text, words text[], starts integer[], depths integer[], shape text, next integer);
+        CREATE TYPE synapse.statement AS (text text, words text[], starts integer[],
+                                          depths integer[], shape text, next integer);
     END IF;
 END $$;
 
--- Atoms are runs of letters, runs of blanks, and single signs. Returns the last atom of the token or comment that begins at one.
+-- Atoms are runs of letters, runs of blanks, and single signs.
+-- Returns the last atom of the token or comment that begins at one.
 CREATE OR REPLACE FUNCTION synapse.token_end(a text[], i integer, p_escapes boolean) RETURNS integer
 LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -47,7 +50,8 @@ BEGIN
     RETURN least(j, n);
 END $$;
 
--- The first statement of a string. p_escapes: a backslash escapes in every literal (standard_conforming_strings is off).
+-- The first statement of a string.
+-- p_escapes: a backslash escapes in every literal (standard_conforming_strings is off).
 CREATE OR REPLACE FUNCTION synapse.first_statement(p_text text, p_escapes boolean) RETURNS synapse.statement
 LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -102,7 +106,8 @@ BEGIN
             v_depth := v_depth + (v_word IN ('(', '['))::integer - (v_word IN (')', ']'))::integer;
             -- The END of a body follows a semicolon, or its beginning. That of a CASE never does.
             v_atomic := CASE WHEN v_atomic THEN NOT (v_word = 'end' AND v_last IN (';', 'atomic'))
-                             WHEN v_word = 'atomic' AND v_last = 'begin' THEN v_depth = 0 AND v_words[2:4] && '{function, procedure}'
+                             WHEN v_word = 'atomic' AND v_last = 'begin'
+                             THEN v_depth = 0 AND v_words[2:4] && '{function, procedure}'
                              ELSE false END;
             v_words := array_append(v_words, v_word);
             v_last := v_word;
@@ -117,7 +122,8 @@ BEGIN
 END $$;
 
 -- The statement that begins at a place of a string. The work grows with the statement, not with what follows it.
-CREATE OR REPLACE FUNCTION synapse.statement_at(p_text text, p_place integer, p_escapes boolean) RETURNS synapse.statement
+CREATE OR REPLACE FUNCTION synapse.statement_at(p_text text, p_place integer, p_escapes boolean)
+RETURNS synapse.statement
 LANGUAGE plpgsql IMMUTABLE SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -131,6 +137,7 @@ BEGIN
         EXIT WHEN v_found.next IS NOT NULL OR length(v_part) < v_width;
         v_width := v_width * 4;
     END LOOP;
-    v_found.next := CASE WHEN v_found.next <= length(v_part) OR length(v_part) = v_width THEN p_place + v_found.next - 1 END;
+    v_found.next := CASE WHEN v_found.next <= length(v_part) OR length(v_part) = v_width
+                         THEN p_place + v_found.next - 1 END;
     RETURN v_found;
 END $$;

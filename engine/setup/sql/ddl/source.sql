@@ -4,13 +4,13 @@
 CREATE OR REPLACE FUNCTION synapse.fires(p_shape text) RETURNS boolean
 LANGUAGE sql IMMUTABLE
 AS $$
-    SELECT CASE
-        WHEN p_shape ~ '^(create|alter|drop) ' THEN
-             p_shape !~ '^[a-z]+ (role|group|database|tablespace|system|event trigger|publication|subscription|user(?! mapping (for|if) )) '
-        WHEN p_shape ~ '^(grant|revoke|comment|security) ' THEN
-             p_shape ~ ' on (?!(database|tablespace|parameter|role|event trigger) (?!(to|from|[.,]) ))'
-        WHEN p_shape ~ '^(select|with|[(]) ' THEN p_shape ~ '(?<!insert|merge| as|[.]) into '
-        ELSE p_shape ~ '^(refresh|import) ' END
+    SELECT CASE WHEN p_shape ~ '^(create|alter|drop) '
+                THEN p_shape !~ '^[a-z]+ (role|group|database|tablespace|system|event trigger|publication|subscription|'
+                                'user(?! mapping (for|if) )) '
+                WHEN p_shape ~ '^(grant|revoke|comment|security) '
+                THEN p_shape ~ ' on (?!(database|tablespace|parameter|role|event trigger) (?!(to|from|[.,]) ))'
+                WHEN p_shape ~ '^(select|with|[(]) ' THEN p_shape ~ '(?<!insert|merge| as|[.]) into '
+                ELSE p_shape ~ '^(refresh|import) ' END
 $$;
 
 -- The next statement that fires, from a place on. All its fields are null if there is none.
@@ -30,8 +30,8 @@ BEGIN
     RETURN NULL;
 END $$;
 
--- A statement of the client's string. The string may hold a ROLLBACK, so the place is kept where none reaches it: in this session's
--- currval of a sequence, 30 bits of it below the time at which the string came.
+-- A statement of the client's string. The string may hold a ROLLBACK, so the place is kept where none reaches it: in
+-- this session's currval of a sequence, 30 bits of it below the time at which the string came.
 CREATE OR REPLACE FUNCTION synapse.ddl_of_client(p_escapes boolean, p_pass boolean) RETURNS synapse.statement
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -45,15 +45,18 @@ BEGIN
     EXCEPTION WHEN object_not_in_prerequisite_state THEN
         v_kept := NULL;
     END;
-    v_found := synapse.next_ddl(current_query(), CASE WHEN v_kept >> 30 = v_time THEN v_kept & 1073741823 ELSE 1 END::integer, p_escapes);
+    v_found := synapse.next_ddl(
+        current_query(), CASE WHEN v_kept >> 30 = v_time THEN v_kept & 1073741823 ELSE 1 END::integer, p_escapes);
     IF p_pass AND v_found.next IS NOT NULL THEN
         PERFORM setval('synapse.ddl_place', (v_time << 30) + v_found.next);
     END IF;
     RETURN v_found;
 END $$;
 
--- A statement of a function's string. Its row of ddl_places goes with the last statement, or with an error: none is ever committed.
-CREATE OR REPLACE FUNCTION synapse.ddl_of_function(p_text text, p_escapes boolean, p_pass boolean) RETURNS synapse.statement
+-- A statement of a function's string.
+-- Its row of ddl_places goes with the last statement, or with an error: none is ever committed.
+CREATE OR REPLACE FUNCTION synapse.ddl_of_function(p_text text, p_escapes boolean, p_pass boolean)
+RETURNS synapse.statement
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -70,8 +73,8 @@ BEGIN
     RETURN v_found;
 END $$;
 
--- p_context is the trigger function's PG_CONTEXT, in English. p_pass: the statement has ended, and the next call means the next one.
--- All fields are null if the statement cannot be told.
+-- p_context is the trigger function's PG_CONTEXT, in English. p_pass: the statement has ended, and the next call means
+-- the next one. All fields are null if the statement cannot be told.
 CREATE OR REPLACE FUNCTION synapse.present_ddl(p_tag text, p_context text, p_pass boolean) RETURNS synapse.statement
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

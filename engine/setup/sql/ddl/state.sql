@@ -2,14 +2,14 @@
 --
 -- Small functions in LANGUAGE sql set no search path, so that they are inlined. Only functions that set one call them.
 --
--- Advisory locks of class 1400456200: 1 is held while the daemon serves requests, 2 by all sessions that may pass a gate,
--- 3 by a transaction that sends changes of roles, 4 by the writer (sequence/writer.sql), 5 and 6 around a change of
--- code (code.sql), 7 by a peer's REFRESH (refresh.sql), 8 by a change for all cells (shard/broadcast.sql),
--- 9 by the decider of a commit in several cells (shard/parts.sql), 10 by any other commit of a cluster that has several.
+-- Advisory locks of class 1400456200: 1 is held while the daemon serves requests, 2 by all sessions that may pass a
+-- gate, 3 by a transaction that sends changes of roles, 4 by the writer (sequence/writer.sql), 5 and 6 around a change
+-- of code (code.sql), 7 by a peer's REFRESH (refresh.sql), 8 by a change for all cells (shard/broadcast.sql), 9 by the
+-- decider of a commit in several cells (shard/parts.sql), 10 by any other commit of a cluster that has several.
 -- The classes above it spell a request (turn.sql).
 
--- The daemon writes this. `fresh`: no earlier version has set up this database. `claim`: the local transaction that had the turn
--- last. `accepted`: a change whose result may differ here, by an operator's word.
+-- The daemon writes this. `fresh`: no earlier version has set up this database. `claim`: the local transaction that had
+-- the turn last. `accepted`: a change whose result may differ here, by an operator's word.
 CREATE TABLE IF NOT EXISTS synapse.ddl_state (
     only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
     fresh    boolean NOT NULL,
@@ -19,17 +19,26 @@ CREATE TABLE IF NOT EXISTS synapse.ddl_state (
     refusal  jsonb,
     accepted text
 );
-INSERT INTO synapse.ddl_state (fresh) SELECT NOT EXISTS (SELECT FROM synapse.node) WHERE NOT EXISTS (SELECT FROM synapse.ddl_state);
+INSERT INTO synapse.ddl_state (fresh)
+SELECT NOT EXISTS (SELECT FROM synapse.node)
+ WHERE NOT EXISTS (SELECT FROM synapse.ddl_state);
 
--- Each transaction that changes the schema counts here. So one whose snapshot is older than the last change fails to serialize.
-CREATE TABLE IF NOT EXISTS synapse.ddl_count (only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row), changes bigint NOT NULL, last xid8);
+-- Each transaction that changes the schema counts here.
+-- So one whose snapshot is older than the last change fails to serialize.
+CREATE TABLE IF NOT EXISTS synapse.ddl_count (
+    only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+    changes  bigint NOT NULL,
+    last     xid8
+);
 INSERT INTO synapse.ddl_count (changes) SELECT 0 WHERE NOT EXISTS (SELECT FROM synapse.ddl_count);
 
--- The digests of the last request and of the last one answered, negative if it was refused. Every snapshot sees a sequence at once.
+-- The digests of the last request and of the last one answered, negative if it was refused.
+-- Every snapshot sees a sequence at once.
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_asked MINVALUE 0 START 0;
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_answered MINVALUE -9223372036854775807 START 0;
 
--- The statement that has last failed to serialize: when, in milliseconds, and 20 bits of its digest. Its retry goes first.
+-- The statement that has last failed to serialize: when, in milliseconds, and 20 bits of its digest.
+-- Its retry goes first.
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_retried MINVALUE 0 START 0;
 
 -- How far a string of several statements has run: one from the client, and those of functions (source.sql).
@@ -48,13 +57,24 @@ CREATE TABLE IF NOT EXISTS synapse.ddl_outbox (
 );
 
 -- What each session that may be changing roles has seen last (roles.sql).
-CREATE UNLOGGED TABLE IF NOT EXISTS synapse.roles_before (pid integer NOT NULL, started timestamptz NOT NULL, facts jsonb NOT NULL);
+CREATE UNLOGGED TABLE IF NOT EXISTS synapse.roles_before (
+    pid     integer NOT NULL,
+    started timestamptz NOT NULL,
+    facts   jsonb NOT NULL
+);
 
 -- Statements of peers that run beside the link, outside of a transaction.
-CREATE TABLE IF NOT EXISTS synapse.ddl_jobs (id bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY, summary text NOT NULL, body jsonb NOT NULL);
+CREATE TABLE IF NOT EXISTS synapse.ddl_jobs (
+    id      bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY,
+    summary text NOT NULL,
+    body    jsonb NOT NULL
+);
 
 -- The digest of the daemon's key. The first daemon that comes after this script leaves it here.
-CREATE TABLE IF NOT EXISTS synapse.ddl_key (only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row), digest bytea NOT NULL);
+CREATE TABLE IF NOT EXISTS synapse.ddl_key (
+    only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+    digest   bytea NOT NULL
+);
 -- In manual mode no daemon would notice that it is gone.
 DELETE FROM synapse.ddl_key WHERE NOT EXISTS (SELECT FROM synapse.ddl_state WHERE coalesce(mode = 'manual', NOT fresh));
 
@@ -78,18 +98,24 @@ BEGIN
     FOREACH v_table IN ARRAY p_tables LOOP
         CONTINUE WHEN EXISTS (SELECT FROM pg_trigger WHERE tgrelid = v_table::oid AND tgenabled = 'A');
         EXECUTE format('CREATE OR REPLACE TRIGGER owners_only BEFORE INSERT OR UPDATE OR DELETE OR TRUNCATE ON %1$s '
-                       'EXECUTE FUNCTION synapse.owners_only(); ALTER TABLE %1$s ENABLE ALWAYS TRIGGER owners_only', v_table);
+                       'EXECUTE FUNCTION synapse.owners_only(); ALTER TABLE %1$s ENABLE ALWAYS TRIGGER owners_only',
+                       v_table);
     END LOOP;
 END $$;
 
 DO $$ BEGIN
-    PERFORM synapse.keep_to_owners('synapse.ddl_places', 'synapse.ddl_outbox', 'synapse.ddl_jobs', 'synapse.ddl_key', 'synapse.roles_before');
+    PERFORM synapse.keep_to_owners('synapse.ddl_places', 'synapse.ddl_outbox',
+                                   'synapse.ddl_jobs', 'synapse.ddl_key', 'synapse.roles_before');
 END $$;
 
 -- A restored copy of the database has no slot. It is no node: it needs no daemon, and its fences hold nobody back.
 CREATE OR REPLACE FUNCTION synapse.has_slot() RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN EXISTS (SELECT FROM synapse.ddl_state JOIN pg_replication_slots ON slot_name = slot AND database = current_database()); END $$;
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM synapse.ddl_state
+                     JOIN pg_replication_slots ON slot_name = slot AND database = current_database());
+END $$;
 
 -- Whether schema changes of this transaction travel, unless it says otherwise. The first answer holds until it ends.
 CREATE OR REPLACE FUNCTION synapse.replicates_ddl() RETURNS boolean
@@ -97,7 +123,9 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     IF coalesce(current_setting('synapse.ddl_replicates', true), '') = '' THEN
-        PERFORM set_config('synapse.ddl_replicates', EXISTS (SELECT FROM synapse.ddl_state WHERE mode = 'replicate' AND synapse.has_slot())::text, true);
+        PERFORM set_config('synapse.ddl_replicates',
+                           EXISTS (SELECT FROM synapse.ddl_state WHERE mode = 'replicate' AND synapse.has_slot())::text,
+                           true);
     END IF;
     RETURN current_setting('synapse.ddl_replicates');
 END $$;
@@ -134,17 +162,21 @@ AS $$ SELECT set_config('synapse.ddl_' || p_name, coalesce(p_value, ''), true) $
 -- The name of a setting that no session can forge. Any role can change a custom setting, but none can list them.
 CREATE SEQUENCE IF NOT EXISTS synapse.secret;
 DO $$ BEGIN
-    PERFORM pg_catalog.setval('synapse.secret', pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0) & 9223372036854775807)
+    PERFORM pg_catalog.setval('synapse.secret',
+                              pg_catalog.uuid_hash_extended(pg_catalog.gen_random_uuid(), 0) & 9223372036854775807)
       WHERE pg_catalog.pg_sequence_last_value('synapse.secret') IS NULL;
 END $$;
 CREATE OR REPLACE FUNCTION synapse.secret_setting(name text) RETURNS text
-LANGUAGE sql RETURN pg_catalog.textcat(pg_catalog.textcat('synapse.', name), pg_catalog.to_hex(pg_catalog.pg_sequence_last_value('synapse.secret')));
+LANGUAGE sql
+RETURN pg_catalog.textcat(pg_catalog.textcat('synapse.', name),
+                          pg_catalog.to_hex(pg_catalog.pg_sequence_last_value('synapse.secret')));
 
--- The server adds a line of CONTEXT for each function and statement that an error passes. So the functions that a user's statement
--- enters catch a refusal and raise it again. Their own line stays: PL/pgSQL cannot leave it out.
+-- The server adds a line of CONTEXT for each function and statement that an error passes. So the functions that a
+-- user's statement enters catch a refusal and raise it again. Their own line stays: PL/pgSQL cannot leave it out.
 CREATE OR REPLACE FUNCTION synapse.refuse_ddl(p_why text, p_hint text, p_code text DEFAULT '0A000') RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    RAISE EXCEPTION 'schema change refused: %', p_why USING ERRCODE = p_code, HINT = concat_ws(' ', p_hint, synapse.noted('left', NULL));
+    RAISE EXCEPTION 'schema change refused: %', p_why
+        USING ERRCODE = p_code, HINT = concat_ws(' ', p_hint, synapse.noted('left', NULL));
 END $$;

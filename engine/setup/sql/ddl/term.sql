@@ -5,7 +5,9 @@ CREATE SEQUENCE IF NOT EXISTS synapse.ddl_recorded MINVALUE 0 START 0;
 
 CREATE OR REPLACE FUNCTION synapse.ends_with_term() RETURNS boolean
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
-AS $$ SELECT pg_sequence_last_value('synapse.ddl_recorded') = pg_current_xact_id_if_assigned()::xid::text::bigint IS TRUE $$;
+AS $$
+    SELECT pg_sequence_last_value('synapse.ddl_recorded') = pg_current_xact_id_if_assigned()::xid::text::bigint IS TRUE
+$$;
 
 -- Returns when every later writer knows that this transaction may commit, and which tables it has written. In a request
 -- synapse.ddl_count stands for that question. A commit through a carrier asks nothing: it is void without a quorum.
@@ -18,10 +20,14 @@ BEGIN
     IF NOT synapse.ends_with_term() OR NOT synapse.has_turn() OR synapse.noted('carried', NULL) IS NOT NULL THEN
         RETURN;
     END IF;
-    v_tables := ARRAY(SELECT unnest(synapse.shared_tables(array_agg(relation))) FROM pg_locks
-                       WHERE pid = pg_backend_pid() AND locktype = 'relation' AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock') ORDER BY 1);
+    v_tables := ARRAY(SELECT unnest(synapse.shared_tables(array_agg(relation)))
+                        FROM pg_locks
+                       WHERE pid = pg_backend_pid() AND locktype = 'relation'
+                         AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
+                       ORDER BY 1);
     IF synapse.noted('commits', NULL) IS DISTINCT FROM v_tables::text THEN
-        PERFORM synapse.request(synapse.ddl_items(3, v_tables || 'synapse.ddl_count'::regclass::oid), true), synapse.note('commits', v_tables::text);
+        PERFORM synapse.request(synapse.ddl_items(3, v_tables || 'synapse.ddl_count'::regclass::oid), true),
+                synapse.note('commits', v_tables::text);
     END IF;
 END $$;
 

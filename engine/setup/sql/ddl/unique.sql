@@ -1,5 +1,6 @@
--- A peer builds an index of CREATE UNIQUE INDEX CONCURRENTLY after its client was told that it stands. If that peer becomes the
--- writer meanwhile, it would take duplicates. So a trigger keeps the endpoints' writes from the table until the job is done.
+-- A peer builds an index of CREATE UNIQUE INDEX CONCURRENTLY after its client was told that it stands. If that peer
+-- becomes the writer meanwhile, it would take duplicates.
+-- So a trigger keeps the endpoints' writes from the table until the job is done.
 
 CREATE OR REPLACE FUNCTION synapse.not_unique_yet() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -16,13 +17,15 @@ END $$;
 
 -- It comes before the build, whose lock would keep it out. The wait outlasts autovacuum.
 CREATE OR REPLACE FUNCTION synapse.fence_until_unique(p_table regclass) RETURNS void
-LANGUAGE plpgsql STRICT SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET session_replication_role = replica
-SET lock_timeout = '3s'
+LANGUAGE plpgsql STRICT SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
+SET session_replication_role = replica SET lock_timeout = '3s'
 AS $$
 BEGIN
     IF NOT EXISTS (SELECT FROM pg_trigger WHERE (tgrelid, tgname) = (p_table, 'synapse_unique')) THEN
-        EXECUTE format('CREATE TRIGGER synapse_unique BEFORE INSERT OR UPDATE ON %s FOR EACH ROW '
-                       'WHEN (current_setting(''synapse.on_writer'', true) = ''on'') EXECUTE FUNCTION synapse.not_unique_yet()', p_table);
+        EXECUTE format(
+            'CREATE TRIGGER synapse_unique BEFORE INSERT OR UPDATE ON %s FOR EACH ROW '
+            'WHEN (current_setting(''synapse.on_writer'', true) = ''on'') EXECUTE FUNCTION synapse.not_unique_yet()',
+            p_table);
         UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (p_table, 'synapse_unique');
     END IF;
 END $$;

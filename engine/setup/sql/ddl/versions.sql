@@ -1,5 +1,5 @@
--- The migrations that `synapsectl schema apply` has run. The table is replicated, and written only under the turn, so its order is
--- the same on all nodes.
+-- The migrations that `synapsectl schema apply` has run. The table is replicated, and written only under the turn, so
+-- its order is the same on all nodes.
 CREATE TABLE IF NOT EXISTS synapse.schema_versions (
     version    bigint      PRIMARY KEY,
     position   bigint      NOT NULL,
@@ -18,9 +18,11 @@ DECLARE
     v_hint text;
 BEGIN
     IF NOT synapse.may_create() THEN
-        RAISE insufficient_privilege USING MESSAGE = format('role %I may create nothing in this database', synapse.session_role());
+        RAISE insufficient_privilege USING
+            MESSAGE = format('role %I may create nothing in this database', synapse.session_role());
     ELSIF synapse.ddl_way() <> 'replicate' THEN
-        PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Versioned migrations need [schema] changes = "replicate".', '55000');
+        PERFORM synapse.refuse_ddl('schema changes are not replicated here',
+                                   'Versioned migrations need [schema] changes = "replicate".', '55000');
     END IF;
     PERFORM synapse.ask('{}', '{}', '{}');
 EXCEPTION WHEN OTHERS THEN
@@ -38,7 +40,8 @@ AS $$
     SELECT synapse.lock_versions();
     DELETE FROM synapse.schema_versions WHERE version = p_version AND p_checksum IS NULL;
     INSERT INTO synapse.schema_versions (version, position, name, checksum, applied_on, applied_by)
-    SELECT p_version, (SELECT coalesce(max(position), 0) + 1 FROM synapse.schema_versions), p_name, p_checksum, node, synapse.session_role()
+    SELECT p_version, (SELECT coalesce(max(position), 0) + 1 FROM synapse.schema_versions),
+           p_name, p_checksum, node, synapse.session_role()
       FROM synapse.node WHERE p_checksum IS NOT NULL;
 $$;
 

@@ -4,7 +4,11 @@
 -- A restored copy of the database has no slot. Its sequences are its own.
 CREATE OR REPLACE FUNCTION synapse.is_node() RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN RETURN EXISTS (SELECT FROM pg_replication_slots WHERE database = current_database() AND starts_with(slot_name, 'synapse_')); END $$;
+AS $$
+BEGIN
+    RETURN EXISTS (SELECT FROM pg_replication_slots
+                    WHERE database = current_database() AND starts_with(slot_name, 'synapse_'));
+END $$;
 
 CREATE OR REPLACE FUNCTION synapse.drawn_by_session(p_sequence oid) RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
@@ -22,16 +26,21 @@ AS $$
 DECLARE
     v_found oid[];
 BEGIN
-    v_found := ARRAY(SELECT seqrelid FROM synapse.reserved r JOIN pg_sequence ON seqrelid = r.sequence LEFT JOIN synapse.spans p USING (sequence)
-                      WHERE CASE WHEN counts = 'cluster' THEN (pg_sequence_last_value(seqrelid) BETWEEN p.low AND p.high) IS NOT TRUE
-                                                          AND pg_sequence_last_value(seqrelid) IS NOT NULL END);
+    v_found := ARRAY(
+        SELECT seqrelid
+          FROM synapse.reserved r JOIN pg_sequence ON seqrelid = r.sequence LEFT JOIN synapse.spans p USING (sequence)
+         WHERE CASE WHEN counts = 'cluster' THEN (pg_sequence_last_value(seqrelid) BETWEEN p.low AND p.high) IS NOT TRUE
+                                                 AND pg_sequence_last_value(seqrelid) IS NOT NULL END);
     RAISE SQLSTATE 'SY000';
 EXCEPTION
     WHEN SQLSTATE 'SY000' THEN RETURN v_found;
-    WHEN lock_not_available THEN RETURN ARRAY(SELECT seqrelid FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence WHERE counts = 'cluster');
+    WHEN lock_not_available THEN
+        RETURN ARRAY(
+            SELECT seqrelid FROM synapse.reserved JOIN pg_sequence ON seqrelid = sequence WHERE counts = 'cluster');
 END $$;
 
--- Sequence 0 stands for any: the table has a key that its defaults do not fill, and the client may have called nextval for it.
+-- Sequence 0 stands for any: the table has a key that its defaults do not fill, and the client may have called
+-- nextval for it.
 CREATE OR REPLACE FUNCTION synapse.await_any_reserved() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -54,8 +63,9 @@ BEGIN
     IF pg_table_is_visible(v_sequence) IS NULL OR v_noted.bounds IS NULL THEN
         RETURN NULL;
     ELSIF v_noted.counts = 'cluster' AND NOT synapse.is_writer() THEN
-        PERFORM synapse.refuse_own_window(v_sequence), synapse.await_reserved(v_sequence, synapse.drawn_by_session(v_sequence)),
-                synapse.bring_back(v_sequence) WHERE synapse.is_node();
+        PERFORM synapse.refuse_own_window(v_sequence),
+                synapse.await_reserved(v_sequence, synapse.drawn_by_session(v_sequence)), synapse.bring_back(v_sequence)
+          WHERE synapse.is_node();
         RETURN NULL;
     ELSIF v_noted.counts = 'node' THEN
         PERFORM synapse.refuse_own_window(v_sequence);
@@ -72,7 +82,8 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     v_sequence oid := tg_argv[0];
-    v_at       bigint := CASE WHEN pg_table_is_visible(v_sequence) IS NOT NULL THEN pg_sequence_last_value(v_sequence) END;
+    v_at       bigint := CASE WHEN pg_table_is_visible(v_sequence) IS NOT NULL
+                              THEN pg_sequence_last_value(v_sequence) END;
 BEGIN
     IF v_sequence = 0 THEN
         PERFORM synapse.await_any_reserved();
@@ -94,20 +105,26 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.unguarded', $view$
      WHERE (moment = 'before' OR (SELECT writer_place IS NOT NULL FROM synapse.node))
        AND (SELECT true FROM synapse.reserved r WHERE r.sequence = n.sequence)
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = n.relation AND tgname = trigger)
-    UNION ALL SELECT c.oid, 0, 'after', 'synapse_after_0' FROM pg_catalog.pg_class c
-     WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND c.oid >= 16384 AND NOT synapse.is_local_schema(relnamespace::regnamespace::name)
+    UNION ALL
+    SELECT c.oid, 0, 'after', 'synapse_after_0'
+      FROM pg_catalog.pg_class c
+     WHERE relkind IN ('r', 'p') AND relpersistence = 'p' AND c.oid >= 16384
+       AND NOT synapse.is_local_schema(relnamespace::regnamespace::name)
        AND (SELECT writer_place IS NOT NULL FROM synapse.node) AND EXISTS (SELECT FROM synapse.reserved)
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid AND tgname = 'synapse_after_0')
-       AND EXISTS (SELECT FROM pg_catalog.pg_index JOIN pg_catalog.pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
+       AND EXISTS (SELECT FROM pg_catalog.pg_index
+                     JOIN pg_catalog.pg_attribute ON attrelid = indrelid AND attnum = ANY (indkey)
                      JOIN pg_catalog.pg_type t ON t.oid = atttypid
                     WHERE indrelid = c.oid AND indisunique AND typcategory IN ('N', 'S') AND attidentity = ''
-                      AND NOT EXISTS (SELECT FROM pg_catalog.pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum) AND adbin::text LIKE '%:funcid 1574 %'))
+                      AND NOT EXISTS (
+                              SELECT FROM pg_catalog.pg_attrdef
+                               WHERE (adrelid, adnum) = (attrelid, attnum) AND adbin::text LIKE '%:funcid 1574 %'))
 $view$); END $$;
 
 CREATE OR REPLACE FUNCTION synapse.guard_table(p_table oid) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET session_replication_role = replica
-SET lock_timeout = '50ms' SET plan_cache_mode = force_generic_plan SET enable_seqscan = off SET enable_hashjoin = off
-SET enable_mergejoin = off SET jit = off
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
+SET session_replication_role = replica SET lock_timeout = '50ms' SET plan_cache_mode = force_generic_plan
+SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off SET jit = off
 AS $$
 DECLARE
     t record;
@@ -115,8 +132,12 @@ BEGIN
     FOR t IN SELECT DISTINCT * FROM synapse.unguarded WHERE relation = p_table LOOP
         BEGIN
             -- An endpoint sees nextval in its clients' statements.
-            EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s %s EXECUTE FUNCTION synapse.%2$s_insert(%5$L)', t.trigger, t.moment, p_table::regclass,
-                           CASE t.sequence WHEN 0 THEN 'WHEN (current_setting(''synapse.on_writer'', true) IS DISTINCT FROM ''on'')' END, t.sequence);
+            EXECUTE format('CREATE TRIGGER %I %s INSERT ON %s %s EXECUTE FUNCTION synapse.%2$s_insert(%5$L)',
+                           t.trigger, t.moment, p_table::regclass,
+                           CASE t.sequence
+                               WHEN 0 THEN
+                                   'WHEN (current_setting(''synapse.on_writer'', true) IS DISTINCT FROM ''on'')' END,
+                           t.sequence);
             UPDATE pg_trigger SET tgisinternal = true WHERE (tgrelid, tgname) = (p_table, t.trigger);
         EXCEPTION WHEN lock_not_available OR deadlock_detected OR duplicate_object THEN
             -- The daemon tries again, and names the table in status meanwhile.
@@ -125,18 +146,25 @@ BEGIN
     END LOOP;
 END $$;
 
--- Only a superuser may disable an internal trigger. So for DISABLE TRIGGER ALL these are ordinary ones, and are enabled again.
+-- Only a superuser may disable an internal trigger.
+-- So for DISABLE TRIGGER ALL these are ordinary ones, and are enabled again.
 CREATE OR REPLACE FUNCTION synapse.on_all_triggers() RETURNS event_trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key, synapse.truncates,
-                            synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded, synapse.refuse_unseen}';
+    v_guards regproc[] := '{synapse.before_insert, synapse.after_insert, synapse.not_unique_yet, synapse.refuse_new_key,
+                            synapse.truncates, synapse.reference_changes, synapse.keep_row, synapse.refuse_unsharded,
+                            synapse.refuse_unseen}';
     v_text   text;
 BEGIN
     IF tg_event = 'ddl_command_end' THEN
-        UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE WHEN tgfoid = 'synapse.refuse_unseen'::regproc THEN 'R' WHEN tgfoid = ANY (v_guards) THEN 'O' ELSE tgenabled END
-         WHERE oid = ANY (synapse.noted('guards', '{}')::oid[]) AND tgfoid = ANY (v_guards || 'synapse.fenced'::regproc);
+        UPDATE pg_trigger
+           SET tgisinternal = true,
+               tgenabled = CASE WHEN tgfoid = 'synapse.refuse_unseen'::regproc THEN 'R'
+                                WHEN tgfoid = ANY (v_guards) THEN 'O'
+                                ELSE tgenabled END
+         WHERE oid = ANY (synapse.noted('guards', '{}')::oid[])
+           AND tgfoid = ANY (v_guards || 'synapse.fenced'::regproc);
         PERFORM synapse.note('guards', NULL);
         RETURN;
     END IF;
@@ -144,8 +172,11 @@ BEGIN
     v_text := lower(concat(v_text, current_query()) COLLATE "C");
     IF strpos(v_text, 'trigger') > 0 AND v_text ~ 'trigger\s+all' THEN
         WITH shown AS (
-            UPDATE pg_trigger t SET tgisinternal = false FROM pg_class c
-             WHERE c.oid = tgrelid AND (tgfoid = ANY (v_guards) AND strpos(v_text, lower(relname)) > 0 OR tgfoid = 'synapse.fenced'::regproc)
+            UPDATE pg_trigger t SET tgisinternal = false
+              FROM pg_class c
+             WHERE c.oid = tgrelid
+               AND (tgfoid = ANY (v_guards) AND strpos(v_text, lower(relname)) > 0
+                    OR tgfoid = 'synapse.fenced'::regproc)
             RETURNING t.oid)
         SELECT synapse.note('guards', array_agg(oid)::text) INTO v_text FROM shown;
     END IF;
@@ -156,10 +187,12 @@ DECLARE
     t record;
 BEGIN
     -- The names put them between the statement and the triggers of ddl/triggers.sql.
-    FOR t IN SELECT * FROM (VALUES ('zz_synapse_5', 'ddl_command_start'), ('_synapse_0', 'ddl_command_end')) AS v(name, event)
+    FOR t IN SELECT *
+               FROM (VALUES ('zz_synapse_5', 'ddl_command_start'), ('_synapse_0', 'ddl_command_end')) AS v(name, event)
               WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_event_trigger WHERE evtname = name)
     LOOP
-        EXECUTE pg_catalog.format('CREATE EVENT TRIGGER %1$s ON %2$s WHEN TAG IN (''ALTER TABLE'') EXECUTE FUNCTION synapse.on_all_triggers(); '
-                                  'ALTER EVENT TRIGGER %1$s ENABLE ALWAYS', t.name, t.event);
+        EXECUTE pg_catalog.format('CREATE EVENT TRIGGER %1$s ON %2$s WHEN TAG IN (''ALTER TABLE'') '
+                                  'EXECUTE FUNCTION synapse.on_all_triggers(); ALTER EVENT TRIGGER %1$s ENABLE ALWAYS',
+                                  t.name, t.event);
     END LOOP;
 END $$;

@@ -7,7 +7,8 @@ AS $$
 BEGIN
     EXECUTE format('SELECT last_value, is_called FROM %s', p_sequence::regclass) INTO at, called;
     IF NOT called THEN
-        at := (SELECT greatest(least(at::numeric - seqincrement, 9223372036854775807), -9223372036854775808) FROM pg_sequence WHERE seqrelid = p_sequence);
+        at := (SELECT greatest(least(at::numeric - seqincrement, 9223372036854775807), -9223372036854775808)
+                 FROM pg_sequence WHERE seqrelid = p_sequence);
     END IF;
 END $$;
 
@@ -25,28 +26,37 @@ BEGIN
 END $$;
 
 -- The same, and notes it.
-CREATE OR REPLACE FUNCTION synapse.move_sequence(p_of synapse.counting, p_next numeric, p_state text, p_floor bigint) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.move_sequence(p_of synapse.counting, p_next numeric, p_state text, p_floor bigint)
+RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
-AS $$ BEGIN PERFORM synapse.set_position(p_of, p_next), synapse.note_position(p_of, NULL, p_next - p_of.step, p_state, p_floor); END $$;
+AS $$
+BEGIN
+    PERFORM synapse.set_position(p_of, p_next), synapse.note_position(p_of, NULL, p_next - p_of.step, p_state, p_floor);
+END $$;
 
 -- How far a sequence that stands at p_at may come before it is moved without a lock.
-CREATE OR REPLACE FUNCTION synapse.drawn_at_most(p_of synapse.counting, p_noted synapse.reserved, p_at bigint) RETURNS bigint
+CREATE OR REPLACE FUNCTION synapse.drawn_at_most(p_of synapse.counting, p_noted synapse.reserved, p_at bigint)
+RETURNS bigint
 LANGUAGE sql IMMUTABLE
 AS $$
     SELECT CASE WHEN p_at IN (p_noted.low, p_noted.high) OR p_noted.state NOT IN ('own', 'cached') THEN p_at
                 WHEN p_of.sign > 0 THEN greatest(p_at, p_noted.high) ELSE least(p_at, p_noted.low) END
 $$;
 
--- The last number that this node has drawn before the cluster had a single writer. Being put into a window draws nothing.
-CREATE OR REPLACE FUNCTION synapse.drawn_alone(p_of synapse.counting, p_noted synapse.reserved, p_at bigint) RETURNS numeric
+-- The last number that this node has drawn before the cluster had a single writer.
+-- Being put into a window draws nothing.
+CREATE OR REPLACE FUNCTION synapse.drawn_alone(p_of synapse.counting, p_noted synapse.reserved, p_at bigint)
+RETURNS numeric
 LANGUAGE sql STABLE
 AS $$
     SELECT greatest(p_of.start - p_of.step, p_of.sign * p_noted.floor::numeric,
-                    CASE WHEN (synapse.own_window(p_of, at + p_of.step)).low BETWEEN at + 1 AND at + p_of.step THEN NULL ELSE at END)
+                    CASE WHEN (synapse.own_window(p_of, at + p_of.step)).low BETWEEN at + 1 AND at + p_of.step THEN NULL
+                         ELSE at END)
       FROM (SELECT p_of.sign * p_at::numeric) AS position (at)
 $$;
 
--- Has a sequence leave the writers' numbers, if it stands there and this node is not the writer. False if that needs p_lock.
+-- Has a sequence leave the writers' numbers, if it stands there and this node is not the writer.
+-- False if that needs p_lock.
 CREATE OR REPLACE FUNCTION synapse.leave_to_writer(p_sequence oid, p_lock boolean) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -55,7 +65,8 @@ DECLARE
     v_of    synapse.counting;
     v_at    bigint;
 BEGIN
-    IF v_noted.counts IS NULL OR v_noted.counts = 'node' OR (SELECT writer_place IS NULL FROM synapse.node) OR synapse.is_writer() THEN
+    IF v_noted.counts IS NULL OR v_noted.counts = 'node'
+       OR (SELECT writer_place IS NULL FROM synapse.node) OR synapse.is_writer() THEN
         RETURN true;
     ELSIF v_noted.counts = 'cluster' AND NOT (p_lock AND synapse.is_node()) THEN
         -- A statement that has drawn beyond the reservation must still find that out at its end.
@@ -67,26 +78,32 @@ BEGIN
     ELSIF p_lock THEN
         EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', p_sequence::regclass, v_of.sign * v_of.step);
     END IF;
-    UPDATE synapse.reserved SET counts = 'node' WHERE sequence = p_sequence AND counts = v_noted.counts AND NOT synapse.is_writer();
+    UPDATE synapse.reserved SET counts = 'node'
+     WHERE sequence = p_sequence AND counts = v_noted.counts AND NOT synapse.is_writer();
     IF NOT FOUND THEN
         RETURN true;
     ELSIF v_noted.counts = 'alone' THEN
         v_at := (synapse.position_of(p_sequence)).at;
-        v_at := v_of.sign * greatest(synapse.drawn_alone(v_of, v_noted, CASE WHEN p_lock THEN v_at ELSE synapse.drawn_at_most(v_of, v_noted, v_at) END),
-                                     -9223372036854775807);
+        v_at := v_of.sign * greatest(
+            synapse.drawn_alone(v_of, v_noted,
+                                CASE WHEN p_lock THEN v_at ELSE synapse.drawn_at_most(v_of, v_noted, v_at) END),
+            -9223372036854775807);
         PERFORM synapse.note_drawn(ARRAY[p_sequence::regclass::text], '{-1}', ARRAY[v_at], false);
     ELSIF (synapse.own_window(v_of, v_of.low)).low IS NOT NULL THEN
-        PERFORM synapse.set_position(v_of, least(greatest(v_of.sign * v_noted.home::numeric + v_of.step, v_of.start), v_of.high));
-        UPDATE synapse.reserved SET (low, high) = (SELECT at, at FROM synapse.position_of(p_sequence)), bounds = NULL WHERE sequence = p_sequence;
+        PERFORM synapse.set_position(
+                    v_of, least(greatest(v_of.sign * v_noted.home::numeric + v_of.step, v_of.start), v_of.high));
+        UPDATE synapse.reserved SET (low, high) = (SELECT at, at FROM synapse.position_of(p_sequence)), bounds = NULL
+         WHERE sequence = p_sequence;
     END IF;
     RETURN true;
 END $$;
 
--- Puts a sequence into a window of this node, beyond all that was handed out there. Its definition stays. Answers 'disjoint' when
--- it was moved, 'exhausted' when no number is left that is this node's alone, 'too_narrow' when there never was one, else null.
+-- Puts a sequence into a window of this node, beyond all that was handed out there. Its definition stays. Answers
+-- 'disjoint' when it was moved, 'exhausted' when no number is left that is this node's alone, 'too_narrow' when there
+-- never was one, else null.
 --
--- With p_lock it is moved under the lock that nextval waits for, and sessions forget what they hold in their caches. Without, it is
--- moved only out of other nodes' windows: what it hands out there meanwhile counts for nothing here.
+-- With p_lock it is moved under the lock that nextval waits for, and sessions forget what they hold in their caches.
+-- Without, it is moved only out of other nodes' windows: what it hands out there meanwhile counts for nothing here.
 CREATE OR REPLACE FUNCTION synapse.place_sequence(p_sequence oid, p_lock boolean) RETURNS text
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -109,7 +126,9 @@ BEGIN
     -- Two sessions must not both move it, and a new writer must not take it meanwhile.
     PERFORM FROM synapse.reserved WHERE sequence = p_sequence FOR UPDATE;
     SELECT * INTO v_of FROM synapse.counting WHERE sequence = p_sequence;
-    IF NOT FOUND OR NOT v_of.writes AND EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster') THEN
+    IF NOT FOUND
+       OR NOT v_of.writes
+          AND EXISTS (SELECT FROM synapse.reserved WHERE sequence = p_sequence AND counts = 'cluster') THEN
         RETURN NULL;
     END IF;
     FOR v_round IN 1..2 LOOP
@@ -128,7 +147,8 @@ BEGIN
             END IF;
         END IF;
         IF v_next IS NULL THEN
-            v_state := CASE WHEN (synapse.own_window(v_of, v_of.low)).low IS NULL THEN 'too_narrow' ELSE 'exhausted' END;
+            v_state := CASE WHEN (synapse.own_window(v_of, v_of.low)).low IS NULL THEN 'too_narrow'
+                            ELSE 'exhausted' END;
             PERFORM synapse.note_position(v_of, v_noted, v_of.sign * v_last::numeric, v_state, NULL);
             RETURN v_state;
         END IF;
@@ -144,8 +164,10 @@ BEGIN
     END IF;
 
     PERFORM synapse.move_sequence(v_of, v_next,
-        CASE WHEN p_lock OR (SELECT seqcache = 1 FROM pg_sequence WHERE seqrelid = p_sequence) THEN 'own' ELSE 'cached' END,
-        CASE WHEN v_called THEN v_last END);
+                                  CASE WHEN p_lock OR (SELECT seqcache = 1 FROM pg_sequence WHERE seqrelid = p_sequence)
+                                       THEN 'own'
+                                       ELSE 'cached' END,
+                                  CASE WHEN v_called THEN v_last END);
     RETURN 'disjoint';
 END $$;
 
@@ -154,20 +176,28 @@ LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$ SELECT synapse.place_sequence(p_sequence, true) $$;
 
 -- Which of the next p_count sequences after p_after have to be placed. The last row has the last that was looked at.
-CREATE OR REPLACE FUNCTION synapse.stray_sequences(p_after oid, p_count integer) RETURNS TABLE (looked oid, strays boolean)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_hashjoin = off SET enable_mergejoin = off
+CREATE OR REPLACE FUNCTION synapse.stray_sequences(p_after oid, p_count integer)
+RETURNS TABLE (looked oid, strays boolean)
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$
 DECLARE
     v_row    record;
     v_leaves boolean := (SELECT writer_place IS NOT NULL FROM synapse.node) AND NOT synapse.is_writer();
 BEGIN
     FOR v_row IN
-        SELECT s.seqrelid, CASE
-                   WHEN c.relpersistence <> 'p' OR c.relnamespace = 'synapse'::regnamespace THEN false
-                   WHEN r.state IS NULL OR r.state = 'cached' OR r.state = 'own' AND r.bounds IS NULL OR v_leaves AND r.counts <> 'node' THEN true
-                   ELSE coalesce(pg_sequence_last_value(s.seqrelid), s.seqstart) NOT BETWEEN r.low AND r.high END AS strays
+        SELECT s.seqrelid,
+               CASE WHEN c.relpersistence <> 'p' OR c.relnamespace = 'synapse'::regnamespace THEN false
+                    WHEN r.state IS NULL
+                         OR r.state = 'cached'
+                         OR r.state = 'own' AND r.bounds IS NULL
+                         OR v_leaves AND r.counts <> 'node'
+                    THEN true
+                    ELSE coalesce(pg_sequence_last_value(s.seqrelid),
+                                  s.seqstart) NOT BETWEEN r.low AND r.high END AS strays
           FROM (SELECT * FROM pg_sequence WHERE seqrelid > p_after ORDER BY seqrelid LIMIT p_count) s
-          JOIN pg_class c ON c.oid = s.seqrelid LEFT JOIN synapse.reserved r ON r.sequence = s.seqrelid
+          JOIN pg_class c ON c.oid = s.seqrelid
+          LEFT JOIN synapse.reserved r ON r.sequence = s.seqrelid
          ORDER BY s.seqrelid
     LOOP
         looked := v_row.seqrelid;
@@ -181,8 +211,8 @@ BEGIN
     END IF;
 END $$;
 
--- Which sequences that number the rows of a table have to be placed: they stand in another node's window, or numbers that others
--- brought stand before them.
+-- Which sequences that number the rows of a table have to be placed: they stand in another node's window, or numbers
+-- that others brought stand before them.
 CREATE OR REPLACE FUNCTION synapse.stray_sequences_of(p_table oid) RETURNS SETOF oid
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -193,9 +223,10 @@ DECLARE
     v_last  numeric;
 BEGIN
     FOR v_row IN
-        SELECT DISTINCT n.sequence, n.name, n.most, n.indexed, r.counts, r.low, r.high, r.free, s.seqincrement > 0 AS grows,
-                        s.seqstart::numeric - s.seqincrement AS before_start
-          FROM synapse.numbered n JOIN synapse.reserved r ON r.sequence = n.sequence AND r.state = 'own'
+        SELECT DISTINCT n.sequence, n.name, n.most, n.indexed, r.counts, r.low, r.high, r.free,
+                        s.seqincrement > 0 AS grows, s.seqstart::numeric - s.seqincrement AS before_start
+          FROM synapse.numbered n
+          JOIN synapse.reserved r ON r.sequence = n.sequence AND r.state = 'own'
           JOIN pg_sequence s ON s.seqrelid = n.sequence
          WHERE n.relation = v_root
     LOOP
@@ -203,8 +234,11 @@ BEGIN
         IF v_row.indexed THEN
             EXECUTE format('SELECT %1$s(%2$I) FROM %3$s WHERE %2$I BETWEEN %4$s AND %5$s',
                            CASE WHEN v_row.grows THEN 'max' ELSE 'min' END, v_row.name, p_table::regclass,
-                           least(v_row.low, v_row.free), least(greatest(v_row.high, v_row.free), v_row.most)) INTO v_taken;
-            v_taken := v_taken WHERE NOT (v_row.counts = 'cluster' AND synapse.may_repeat(v_row.sequence, v_root, v_row.name, v_taken));
+                           least(v_row.low, v_row.free), least(greatest(v_row.high, v_row.free), v_row.most))
+               INTO v_taken;
+            v_taken := v_taken
+                       WHERE NOT (v_row.counts = 'cluster'
+                                  AND synapse.may_repeat(v_row.sequence, v_root, v_row.name, v_taken));
         END IF;
         -- Read after the rows: those that this node numbered lie behind it.
         v_last := coalesce(pg_sequence_last_value(v_row.sequence), v_row.before_start);
@@ -217,7 +251,8 @@ END $$;
 
 -- Places one that strays, without waiting long for sessions that use it.
 CREATE OR REPLACE FUNCTION synapse.bring_back(p_sequence oid) RETURNS text
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
 AS $$
 BEGIN
     RETURN synapse.place_sequence(p_sequence, true);

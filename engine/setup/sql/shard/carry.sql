@@ -1,8 +1,8 @@
--- A change of all cells is prepared, and its changes reach the peers in a provisional commit of the daemon, its carrier. The
--- prepared transaction commits when that stands (decision 38).
+-- A change of all cells is prepared, and its changes reach the peers in a provisional commit of the daemon, its
+-- carrier. The prepared transaction commits when that stands (decision 38).
 
--- The prepared transactions of this server whose carriers have committed. Capture skips their own commits. `ended` is a position
--- behind their end.
+-- The prepared transactions of this server whose carriers have committed. Capture skips their own commits.
+-- `ended` is a position behind their end.
 CREATE TABLE IF NOT EXISTS synapse.carried (xid bigint PRIMARY KEY, name text NOT NULL, ended pg_lsn);
 DO $$ BEGIN PERFORM synapse.keep_to_owners('synapse.carried'); END $$;
 
@@ -12,8 +12,10 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.require_key(p_key);
-    DELETE FROM synapse.carried WHERE ended < (SELECT confirmed_flush_lsn FROM synapse.ddl_state JOIN pg_replication_slots ON slot_name = slot);
-    UPDATE synapse.carried SET ended = pg_current_wal_insert_lsn() WHERE ended IS NULL AND name NOT IN (SELECT gid FROM pg_prepared_xacts);
+    DELETE FROM synapse.carried
+     WHERE ended < (SELECT confirmed_flush_lsn FROM synapse.ddl_state JOIN pg_replication_slots ON slot_name = slot);
+    UPDATE synapse.carried SET ended = pg_current_wal_insert_lsn()
+     WHERE ended IS NULL AND name NOT IN (SELECT gid FROM pg_prepared_xacts);
     INSERT INTO synapse.carried SELECT transaction::text::bigint, gid FROM pg_prepared_xacts WHERE gid = p_name
         ON CONFLICT (xid) DO UPDATE SET (name, ended) = (p_name, NULL);
     IF NOT FOUND THEN
@@ -21,26 +23,32 @@ BEGIN
     END IF;
 END $$;
 
--- Whether PREPARE TRANSACTION would take the open transaction. No function shows its notifications, so code that may send one counts.
--- Nor could its rows be read while it locks a catalogue, or a row type that a column has.
+-- Whether PREPARE TRANSACTION would take the open transaction. No function shows its notifications, so code that may
+-- send one counts. Nor could its rows be read while it locks a catalogue, or a row type that a column has.
 CREATE OR REPLACE FUNCTION synapse.may_prepare() RETURNS boolean
 LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
     SELECT current_setting('max_prepared_transactions')::integer > (SELECT count(*) FROM pg_prepared_xacts)
-       AND pg_my_temp_schema() = 0
-       AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock'
-                          AND (c.oid < 16384 OR relkind = 'c' OR EXISTS (
-                               SELECT FROM pg_depend JOIN pg_type t ON refobjid IN (t.oid, typarray)
-                                WHERE t.oid = reltype AND refclassid = 'pg_type'::regclass AND deptype = 'n' AND classid <> 'pg_proc'::regclass)))
-       AND NOT EXISTS (SELECT FROM pg_cursors WHERE is_holdable AND creation_time >= transaction_timestamp())
-       AND NOT EXISTS (SELECT FROM pg_proc p WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
-                          AND (prosrc ~* 'notif|listen' OR prosqlbody::text LIKE '%:funcid ' || 'pg_notify'::regproc::oid || ' %')
-                          AND (prorettype <> 'trigger'::regtype OR p.oid IN (
-                               SELECT tgfoid FROM pg_trigger JOIN pg_locks ON relation = tgrelid AND pid = pg_backend_pid())))
+           AND pg_my_temp_schema() = 0
+           AND NOT EXISTS (SELECT FROM pg_locks JOIN pg_class c ON c.oid = relation
+                            WHERE pid = pg_backend_pid() AND mode = 'AccessExclusiveLock'
+                              AND (c.oid < 16384 OR relkind = 'c'
+                                   OR EXISTS (SELECT FROM pg_depend JOIN pg_type t ON refobjid IN (t.oid, typarray)
+                                               WHERE t.oid = reltype AND refclassid = 'pg_type'::regclass
+                                                 AND deptype = 'n' AND classid <> 'pg_proc'::regclass)))
+           AND NOT EXISTS (SELECT FROM pg_cursors WHERE is_holdable AND creation_time >= transaction_timestamp())
+           AND NOT EXISTS (
+               SELECT FROM pg_proc p
+                WHERE oid >= 16384 AND pronamespace <> 'synapse'::regnamespace
+                  AND (prosrc ~* 'notif|listen'
+                       OR prosqlbody::text LIKE '%:funcid ' || 'pg_notify'::regproc::oid || ' %')
+                  AND (prorettype <> 'trigger'::regtype
+                       OR p.oid IN (SELECT tgfoid
+                                      FROM pg_trigger JOIN pg_locks ON relation = tgrelid AND pid = pg_backend_pid())))
 $$;
 
--- For the decider of a change of all cells that cannot be prepared. It asks to commit, and takes the turn for that. True if it has
--- only written rows and temporary objects, and its commit is provisional instead.
+-- For the decider of a change of all cells that cannot be prepared. It asks to commit, and takes the turn for that.
+-- True if it has only written rows and temporary objects, and its commit is provisional instead.
 CREATE OR REPLACE FUNCTION synapse.decide_unprepared() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -76,14 +84,18 @@ CREATE OR REPLACE FUNCTION synapse.has_inherited_turn() RETURNS boolean
 LANGUAGE sql
 AS $$ SELECT synapse.noted('inherited', NULL) IS NOT NULL AND synapse.is_following() $$;
 
--- A stored part has what the triggers of the application have done. This turns off those that would fire for the daemon, and returns
--- them. With that result it turns them on again. The same goes for the checks of domains that are NOT VALID.
+-- A stored part has what the triggers of the application have done. This turns off those that would fire for the
+-- daemon, and returns them. With that result it turns them on again.
+-- The same goes for the checks of domains that are NOT VALID.
 CREATE OR REPLACE FUNCTION synapse.pause_triggers(p_key bytea, p_paused jsonb) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
-    v_found jsonb := (SELECT jsonb_object_agg(g.oid, tgenabled) FROM pg_trigger g JOIN synapse.kinds ON relation = tgrelid
-                        JOIN pg_proc p ON p.oid = tgfoid AND pronamespace <> 'synapse'::regnamespace WHERE tgenabled IN ('A', 'R') AND p_paused IS NULL);
+    v_found jsonb := (SELECT jsonb_object_agg(g.oid, tgenabled)
+                        FROM pg_trigger g
+                        JOIN synapse.kinds ON relation = tgrelid
+                        JOIN pg_proc p ON p.oid = tgfoid AND pronamespace <> 'synapse'::regnamespace
+                       WHERE tgenabled IN ('A', 'R') AND p_paused IS NULL);
 BEGIN
     PERFORM synapse.require_key(p_key);
     PERFORM synapse.set_triggers(array_agg(key::oid), array_agg(CASE WHEN p_paused IS NOT NULL THEN value::"char" END))

@@ -1,6 +1,7 @@
 -- Makes the changes of main in another cell, in the same transaction of several cells (broadcast.sql).
 --
--- An item runs as the role that it names. So a batch needs the word of the daemon, which has it from an endpoint or from main.
+-- An item runs as the role that it names.
+-- So a batch needs the word of the daemon, which has it from an endpoint or from main.
 
 -- With `pid` for the transaction that is open there. Without it for the daemon, which may have to write a stored part.
 CREATE TABLE IF NOT EXISTS synapse.admitted (
@@ -20,8 +21,9 @@ BEGIN
     DELETE FROM synapse.admitted WHERE pid = nullif(p_pid, 0)
         OR since < now() - interval '1 hour' AND (pid <> 0 OR NOT EXISTS (SELECT FROM synapse.parts WHERE is_final));
     -- The clock may have been set back since that transaction began.
-    INSERT INTO synapse.admitted SELECT DISTINCT unnest(p_digests), p_pid, greatest(now(), (SELECT max(xact_start) FROM pg_stat_get_activity(p_pid)))
-        ON CONFLICT (digest, pid) DO UPDATE SET since = excluded.since;
+    INSERT INTO synapse.admitted
+    SELECT DISTINCT unnest(p_digests), p_pid, greatest(now(), (SELECT max(xact_start) FROM pg_stat_get_activity(p_pid)))
+    ON CONFLICT (digest, pid) DO UPDATE SET since = excluded.since;
 END $$;
 
 -- A snapshot does not show what the daemon has admitted since, but an insert meets it.
@@ -48,18 +50,24 @@ $$;
 CREATE OR REPLACE FUNCTION synapse.require_columns(p_table jsonb) RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT synapse.refuse_ddl(format('%s has the columns %s in cell main, and %s here', p_table ->> 'table', p_table ->> 'columns', here),
+    SELECT synapse.refuse_ddl(format('%s has the columns %s in cell main, and %s here',
+                                     p_table ->> 'table', p_table ->> 'columns', here),
                               'Create it with the columns in the same order.', '55000')
-      FROM synapse.spell_columns((p_table ->> 'table')::regclass, true) AS here WHERE here <> p_table ->> 'columns'
+      FROM synapse.spell_columns((p_table ->> 'table')::regclass, true) AS here
+     WHERE here <> p_table ->> 'columns'
 $$;
 
 -- The condition that the row `t` has the key of another row.
 CREATE OR REPLACE FUNCTION synapse.spell_same_key(p_table regclass, p_row text) RETURNS text
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
-    SELECT string_agg(format('t.%1$I OPERATOR(%2$s.%3$s) %4$s.%1$I', attname, oprnamespace::regnamespace, oprname, p_row), ' AND ')
+    SELECT string_agg(format('t.%1$I OPERATOR(%2$s.%3$s) %4$s.%1$I',
+                             attname, oprnamespace::regnamespace, oprname, p_row),
+                      ' AND ')
       FROM pg_index, generate_series(0, indnkeyatts - 1) AS i, pg_attribute, pg_opclass c, pg_amop a, pg_operator o
-     WHERE indexrelid = coalesce((SELECT indexrelid FROM pg_index WHERE indrelid = p_table AND indisprimary AND indimmediate), synapse.unique_key(p_table))
+     WHERE indexrelid = coalesce((SELECT indexrelid FROM pg_index
+                                   WHERE indrelid = p_table AND indisprimary AND indimmediate),
+                                 synapse.unique_key(p_table))
        AND (attrelid, attnum) = (indrelid, indkey[i]) AND c.oid = indclass[i] AND o.oid = amopopr
        AND (amopfamily, amoplefttype, amoprighttype, amopstrategy) = (opcfamily, opcintype, opcintype, 3)
 $$;
@@ -72,20 +80,31 @@ DECLARE
     c record;
 BEGIN
     IF p_kind = 'delete' THEN
-        RETURN format('DELETE FROM ONLY %s t USING unnest(%L::%1$s[]) o WHERE %3$s', p_table, p_old, synapse.spell_same_key(p_table, 'o'));
+        RETURN format('DELETE FROM ONLY %s t USING unnest(%L::%1$s[]) o WHERE %3$s',
+                      p_table, p_old, synapse.spell_same_key(p_table, 'o'));
     ELSIF p_kind <> 'update' THEN
-        RETURN format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM unnest(%3$L::%1$s[]) n', p_table, synapse.spell_columns(p_table, false), p_new);
+        RETURN format('INSERT INTO %s (%s) OVERRIDING SYSTEM VALUE SELECT %2$s FROM unnest(%3$L::%1$s[]) n',
+                      p_table, synapse.spell_columns(p_table, false), p_new);
     END IF;
     SELECT string_agg(format('%1$I = n.%1$I', attname), ', ') FILTER (WHERE attidentity <> 'a') AS assignments,
            string_agg(format(' AND t.%1$I = n.%1$I', attname), '') FILTER (WHERE attidentity = 'a') AS same_identity,
-           format('concat(ROW(%s)) = concat(ROW(%s))', string_agg(format('t.%I', attname), ', '), string_agg(format('o.%I', attname), ', ')) AS same_row
-      INTO c FROM pg_attribute WHERE attrelid = p_table AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
+           format('concat(ROW(%s)) = concat(ROW(%s))',
+                  string_agg(format('t.%I', attname), ', '), string_agg(format('o.%I', attname), ', ')) AS same_row
+      INTO c
+      FROM pg_attribute
+     WHERE attrelid = p_table AND attnum > 0 AND NOT attisdropped AND attgenerated = '';
     RETURN format('DO %L', format(
         '#variable_conflict use_variable
-         DECLARE olds %1$s[] := %2$L; news %1$s[] := %3$L; o %1$s; n %1$s; BEGIN FOR i IN 1 .. cardinality(olds) LOOP o := olds[i]; n := news[i];
-         %4$s WHERE %5$s AND %6$s; IF NOT FOUND THEN RAISE SQLSTATE ''55000'' USING MESSAGE = %7$L, HINT = %8$L; END IF; END LOOP; END',
-        p_table, p_old, p_new, coalesce('UPDATE ONLY ' || p_table || ' t SET ' || c.assignments, 'PERFORM FROM ONLY ' || p_table || ' t'),
-        synapse.spell_same_key(p_table, 'o'), concat(c.same_row, c.same_identity), format('another cell cannot update this row of the reference table %s', p_table),
+         DECLARE olds %1$s[] := %2$L; news %1$s[] := %3$L; o %1$s; n %1$s;
+         BEGIN FOR i IN 1 .. cardinality(olds) LOOP
+             o := olds[i]; n := news[i];
+             %4$s WHERE %5$s AND %6$s;
+             IF NOT FOUND THEN RAISE SQLSTATE ''55000'' USING MESSAGE = %7$L, HINT = %8$L; END IF;
+         END LOOP; END',
+        p_table, p_old, p_new,
+        coalesce('UPDATE ONLY ' || p_table || ' t SET ' || c.assignments, 'PERFORM FROM ONLY ' || p_table || ' t'),
+        synapse.spell_same_key(p_table, 'o'), concat(c.same_row, c.same_identity),
+        format('another cell cannot update this row of the reference table %s', p_table),
         'Its row differs, or the row has got a new identity. Delete the row, and insert it again.'));
 END $$;
 
@@ -93,19 +112,25 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.set_triggers(p_triggers oid[], p_states "char"[]) RETURNS void
 LANGUAGE sql SET search_path = pg_catalog, pg_temp
 AS $$
-    WITH changed AS (UPDATE pg_trigger g SET tgenabled = coalesce(state, 'D') FROM unnest(p_triggers, p_states) AS u (id, state)
-                      WHERE g.oid = id RETURNING tgrelid)
+    WITH changed AS (
+        UPDATE pg_trigger g SET tgenabled = coalesce(state, 'D')
+          FROM unnest(p_triggers, p_states) AS u (id, state)
+         WHERE g.oid = id RETURNING tgrelid)
     -- This makes the session read the tables' triggers again.
     UPDATE pg_attribute SET attnum = attnum WHERE attrelid IN (TABLE changed) AND attname = 'ctid'
 $$;
 
--- Only the foreign keys of sharded tables act. All other triggers and constraints have had their say in main, at their own time.
+-- Only the foreign keys of sharded tables act.
+-- All other triggers and constraints have had their say in main, at their own time.
 CREATE OR REPLACE FUNCTION synapse.follow_rows(p_kind text, p_table regclass, p_old text[], p_new text[]) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET session_replication_role = replica SET synapse.adopting = 'on'
+LANGUAGE plpgsql
+SET search_path = pg_catalog, pg_temp SET session_replication_role = replica SET synapse.adopting = 'on'
 AS $$
 DECLARE
-    v_acting oid[] := ARRAY(SELECT g.oid FROM pg_trigger g JOIN synapse.kinds ON relation = coalesce(pg_partition_root(tgconstrrelid), tgconstrrelid)
-                             WHERE tgrelid = p_table AND tgisinternal AND kind = 'sharded' AND p_kind IN ('update', 'delete'));
+    v_acting oid[] := ARRAY(
+        SELECT g.oid
+          FROM pg_trigger g JOIN synapse.kinds ON relation = coalesce(pg_partition_root(tgconstrrelid), tgconstrrelid)
+         WHERE tgrelid = p_table AND tgisinternal AND kind = 'sharded' AND p_kind IN ('update', 'delete'));
     t        record;
 BEGIN
     PERFORM synapse.note('follows_rows', 'on');
@@ -114,7 +139,9 @@ BEGIN
      WHERE tgrelid = p_table AND (tgconstraint <> 0 OR NOT tgisinternal) AND oid <> ALL (v_acting)
        AND tgenabled IN ('A', CASE v_acting WHEN '{}' THEN 'R' ELSE 'O' END::"char");
     PERFORM synapse.set_triggers(t.triggers, '{}') WHERE t.triggers IS NOT NULL;
-    PERFORM synapse.run_as(pg_get_userbyid(relowner), jsonb_build_object('search_path', format('pg_catalog, %s, pg_temp', relnamespace::regnamespace)),
+    PERFORM synapse.run_as(pg_get_userbyid(relowner),
+                           jsonb_build_object('search_path',
+                                              format('pg_catalog, %s, pg_temp', relnamespace::regnamespace)),
                            synapse.spell_writes(p_kind, p_table, p_old, p_new))
        FROM pg_class WHERE oid = p_table;
     PERFORM synapse.set_triggers(t.triggers, t.states) WHERE t.triggers IS NOT NULL;
@@ -126,8 +153,10 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore
 AS $$
 BEGIN
     PERFORM synapse.fit_sequences(p_body -> 'sequences');
-    PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings' || '{"synapse.ddl": "cell"}', p_body ->> 'text');
-    PERFORM synapse.refuse_ddl('its result in another cell differs from that in main: ' || m, 'Compare the cells with synapsectl schema diff.', '55000')
+    PERFORM synapse.run_as((p_body ->> 'role')::name,
+                           p_body -> 'settings' || '{"synapse.ddl": "cell"}', p_body ->> 'text');
+    PERFORM synapse.refuse_ddl('its result in another cell differs from that in main: ' || m,
+                               'Compare the cells with synapsectl schema diff.', '55000')
        FROM synapse.mismatches(p_body -> 'print') AS m;
 END $$;
 
@@ -138,7 +167,8 @@ DECLARE
     v_before jsonb;
 BEGIN
     IF synapse.ddl_way() <> 'replicate' THEN
-        PERFORM synapse.refuse_ddl('schema changes are not replicated in another cell', 'Set [schema] changes = "replicate" there.', '55000');
+        PERFORM synapse.refuse_ddl('schema changes are not replicated in another cell',
+                                   'Set [schema] changes = "replicate" there.', '55000');
     END IF;
     CASE p_kind
     WHEN 'run' THEN
@@ -154,49 +184,68 @@ BEGIN
         -- Endpoints read it here as soon as main has committed.
         EXECUTE format('LOCK TABLE ONLY %s', (p_body ->> 'table')::regclass);
         PERFORM synapse.require_columns(p_body),
-                synapse.on_all_rows((p_body ->> 'table')::regclass, format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), '{}');
+                synapse.on_all_rows((p_body ->> 'table')::regclass,
+                                    format('DELETE FROM ONLY %s', (p_body ->> 'table')::regclass), '{}');
     WHEN 'truncate' THEN
-        PERFORM synapse.refuse_during_move() FROM synapse.kinds WHERE (relation, kind) = ((p_body ->> 'table')::regclass, 'sharded');
+        PERFORM synapse.refuse_during_move()
+           FROM synapse.kinds
+          WHERE (relation, kind) = ((p_body ->> 'table')::regclass, 'sharded');
         -- The statement has named all that refers to it.
         EXECUTE format('TRUNCATE ONLY %s CASCADE', (p_body ->> 'table')::regclass);
     WHEN 'roles' THEN
         v_before := synapse.roles_now();
-        PERFORM synapse.refuse_ddl('another cell cannot change the ' || why, 'Compare the cells with synapsectl schema diff.', '55000')
-           FROM synapse.change_roles(p_body, true, (SELECT min(usename::text)::name FROM pg_stat_replication WHERE application_name = 'synapsed capture')) AS why
+        PERFORM synapse.refuse_ddl('another cell cannot change the ' || why,
+                                   'Compare the cells with synapsectl schema diff.', '55000')
+           FROM synapse.change_roles(p_body, true,
+                                     (SELECT min(usename::text)::name
+                                        FROM pg_stat_replication
+                                       WHERE application_name = 'synapsed capture')) AS why
           WHERE why NOT LIKE '%the daemon of this node signs in as this role';
         PERFORM synapse.send_roles(v_before);
     WHEN 'added' THEN
         -- In a restored cluster its places may have been those of another cell, whose rows are still there.
-        PERFORM synapse.note_drawn(ARRAY[name], ARRAY[place], ARRAY[upto], false) FROM jsonb_to_recordset(p_body) AS d (name text, place integer, upto bigint);
-        PERFORM synapse.bring_back(sequence) FROM (SELECT DISTINCT sequence FROM synapse.drawn, synapse.node WHERE place IN (ordinal, writer_place)) AS own;
+        PERFORM synapse.note_drawn(ARRAY[name], ARRAY[place], ARRAY[upto], false)
+           FROM jsonb_to_recordset(p_body) AS d (name text, place integer, upto bigint);
+        PERFORM synapse.bring_back(sequence)
+           FROM (SELECT DISTINCT sequence
+                   FROM synapse.drawn, synapse.node
+                  WHERE place IN (ordinal, writer_place)) AS own;
         INSERT INTO synapse.cells (others) VALUES ('{main}') ON CONFLICT DO NOTHING;
     END CASE;
 END $$;
 
--- p_batch is what take_broadcast has returned. No trigger of the application fires: what those of main have done is among the items.
--- The two messages tell the writer which changes of a prepared part come from this batch.
+-- p_batch is what take_broadcast has returned. No trigger of the application fires: what those of main have done is
+-- among the items. The two messages tell the writer which changes of a prepared part come from this batch.
 CREATE OR REPLACE FUNCTION synapse.follow(p_batch text, p_key bytea DEFAULT NULL) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl_following = 'on' SET synapse.ddl = 'ignore'
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+SET synapse.ddl_following = 'on' SET synapse.ddl = 'ignore'
 SET session_replication_role = replica SET client_min_messages = error SET jit = off SET quote_all_identifiers = off
 AS $$
 DECLARE
     r record;
 BEGIN
     PERFORM synapse.require_key(p_key) WHERE p_key IS NOT NULL;
-    IF NOT EXISTS (SELECT FROM synapse.admitted WHERE digest = sha256(textsend(p_batch))
-                      AND CASE WHEN p_key IS NULL THEN pid = pg_backend_pid() AND since >= transaction_timestamp() ELSE pid = 0 END) THEN
-        IF p_key IS NOT NULL OR current_setting('transaction_isolation') <> 'repeatable read' OR NOT synapse.is_admitted_after_snapshot(sha256(textsend(p_batch))) THEN
+    IF NOT EXISTS (SELECT FROM synapse.admitted
+                    WHERE digest = sha256(textsend(p_batch))
+                      AND CASE WHEN p_key IS NULL THEN pid = pg_backend_pid() AND since >= transaction_timestamp()
+                               ELSE pid = 0 END) THEN
+        IF p_key IS NOT NULL OR current_setting('transaction_isolation') <> 'repeatable read'
+           OR NOT synapse.is_admitted_after_snapshot(sha256(textsend(p_batch))) THEN
             RAISE insufficient_privilege USING MESSAGE = 'the daemon of this node has not admitted these changes';
         END IF;
     END IF;
     -- A schema change may have to wait for a part that has this lock, and would hold the turn meanwhile.
     PERFORM pg_advisory_xact_lock(1400456200, 8), pg_logical_emit_message(true, 'synapse-follow', p_batch);
     FOR r IN WITH items AS (
-                 SELECT place, item ->> 0 AS kind, item -> 1 AS body, CASE WHEN item -> 1 ?| '{old, new}' THEN item #>> '{1, table}' END AS rows_of
-                   FROM jsonb_array_elements(convert_from(decode(p_batch, 'hex'), getdatabaseencoding())::jsonb) WITH ORDINALITY AS u (item, place))
+                 SELECT place, item ->> 0 AS kind, item -> 1 AS body,
+                        CASE WHEN item -> 1 ?| '{old, new}' THEN item #>> '{1, table}' END AS rows_of
+                   FROM jsonb_array_elements(convert_from(decode(p_batch, 'hex'), getdatabaseencoding())::jsonb)
+                            WITH ORDINALITY AS u (item, place))
              SELECT kind, rows_of, (array_agg(body) FILTER (WHERE rows_of IS NULL))[1] AS body,
                     array_agg(body ->> 'old' ORDER BY place) AS olds, array_agg(body ->> 'new' ORDER BY place) AS news
-               FROM (SELECT *, CASE WHEN rows_of IS NULL THEN place ELSE place - row_number() OVER (PARTITION BY kind, rows_of ORDER BY place) END AS run
+               FROM (SELECT *,
+                            CASE WHEN rows_of IS NULL THEN place
+                                 ELSE place - row_number() OVER (PARTITION BY kind, rows_of ORDER BY place) END AS run
                        FROM items) AS runs
               GROUP BY kind, rows_of, run ORDER BY min(place)
     LOOP
@@ -220,7 +269,11 @@ BEGIN
     FOR v_table IN SELECT relation FROM (TABLE synapse.unsharded UNION SELECT relation FROM synapse.kinds) AS tables
                     WHERE relation::text <> ALL (p_but) AND pg_relation_size(relation) > 0 ORDER BY relation::text
     LOOP
-        PERFORM synapse.note('mixed', NULL), synapse.on_all_rows(v_table, format('SELECT set_config(''synapse.ddl_mixed'', ''yes'', true) FROM ONLY %s LIMIT 1', v_table), '{}');
+        PERFORM synapse.note('mixed', NULL),
+                synapse.on_all_rows(
+                    v_table,
+                    format('SELECT set_config(''synapse.ddl_mixed'', ''yes'', true) FROM ONLY %s LIMIT 1', v_table),
+                    '{}');
         RETURN QUERY SELECT v_table WHERE synapse.noted('mixed', NULL) IS NOT NULL;
     END LOOP;
 END $$;

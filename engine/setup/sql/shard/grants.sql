@@ -1,13 +1,16 @@
 GRANT SELECT ON synapse.table_kinds, synapse.distributed_transactions TO PUBLIC;
-GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text), synapse.shard_of(uuid), synapse.may_write, synapse.lock_shard,
-    synapse.may_write_key(bigint), synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,
-    synapse.hold_readers, synapse.may_prepare, synapse.decide_unprepared,
-    synapse.other_cells, synapse.begin_broadcast, synapse.take_broadcast, synapse.follow, synapse.next_key, synapse.key_of, synapse.next_identity,
-    synapse.place_row, synapse.try_constraints, synapse.enter, synapse.shard_table, synapse.reference_table, synapse.unshard_table, synapse.change_own_kind,
-    synapse.last_draw, synapse.key_length, synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants TO PUBLIC;
-GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served, synapse.refuse_strays, synapse.refuse_rows, synapse.exact_text,
-    synapse.rows_of, synapse.form_of, synapse.first_value, synapse.any_value, synapse.now, synapse.relation_named, synapse.meanings,
-    synapse.plan_for_rows, synapse.transaction_timestamp, synapse.current_timestamp, synapse.localtimestamp, synapse.current_date, synapse.current_time,
+GRANT EXECUTE ON FUNCTION synapse.shard_of(bigint), synapse.shard_of(text),
+    synapse.shard_of(uuid), synapse.may_write, synapse.lock_shard, synapse.may_write_key(bigint),
+    synapse.may_write_key(text), synapse.may_write_key(uuid), synapse.vote, synapse.note_commit,
+    synapse.hold_readers, synapse.may_prepare, synapse.decide_unprepared, synapse.other_cells, synapse.begin_broadcast,
+    synapse.take_broadcast, synapse.follow, synapse.next_key, synapse.key_of, synapse.next_identity,
+    synapse.place_row, synapse.try_constraints, synapse.enter, synapse.shard_table, synapse.reference_table,
+    synapse.unshard_table, synapse.change_own_kind, synapse.last_draw, synapse.key_length,
+    synapse.shard_schema, synapse.unshard_schema, synapse.shard_of_path, synapse.enter_tenants TO PUBLIC;
+GRANT EXECUTE ON FUNCTION synapse.snapshot, synapse.lock_served, synapse.served, synapse.refuse_strays,
+    synapse.refuse_rows, synapse.exact_text, synapse.rows_of, synapse.form_of, synapse.first_value, synapse.any_value,
+    synapse.now, synapse.relation_named, synapse.meanings, synapse.plan_for_rows, synapse.transaction_timestamp,
+    synapse.current_timestamp, synapse.localtimestamp, synapse.current_date, synapse.current_time,
     synapse.localtime, synapse.compared_text, synapse.mark_commits, synapse.has_commit_after, synapse.shows_new_commit,
-    synapse.misses_commit, synapse.is_own_xid, synapse.spell_locks, synapse.take_locks, synapse.note_snapshot, synapse.noted_snapshot,
-    synapse.check_snapshot, synapse.own_cell, synapse.lock_row TO PUBLIC;
+    synapse.misses_commit, synapse.is_own_xid, synapse.spell_locks, synapse.take_locks, synapse.note_snapshot,
+    synapse.noted_snapshot, synapse.check_snapshot, synapse.own_cell, synapse.lock_row TO PUBLIC;

@@ -1,4 +1,5 @@
--- The triggers of sharded and reference tables. They are internal, so no dump has them, and they are rebuilt whenever the schema changes.
+-- The triggers of sharded and reference tables.
+-- They are internal, so no dump has them, and they are rebuilt whenever the schema changes.
 --
 -- The guard does its work in WHEN, so it queues no event. Its function runs only for a changed key.
 
@@ -7,12 +8,14 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     RAISE feature_not_supported USING HINT = 'Delete the row, and insert it again.',
-        MESSAGE = (SELECT format('%s.%I is a shard key, and cannot be changed', root, shard_key) FROM synapse.all_kinds WHERE relation = tg_relid);
+        MESSAGE = (SELECT format('%s.%I is a shard key, and cannot be changed', root, shard_key)
+                     FROM synapse.all_kinds WHERE relation = tg_relid);
 END $$;
 
 -- An UPDATE that changes a row's partition fires no AFTER UPDATE.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
-    SELECT relation::oid, ('synapse_shard_' || e.name)::name AS name, e.moment, pg_catalog.format(e.condition, shard_key, key_type) AS condition,
+    SELECT relation::oid, ('synapse_shard_' || e.name)::name AS name, e.moment,
+           pg_catalog.format(e.condition, shard_key, key_type) AS condition,
            'refuse_new_key'::name AS function, form AS argument
       FROM synapse.all_kinds, (VALUES
            ('insert', 'AFTER INSERT', 'NOT synapse.may_write_key(new.%1$I::%2$s)'),
@@ -21,55 +24,76 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
            ('partition', 'BEFORE UPDATE', 'new.%1$I <> old.%1$I')) AS e (name, moment, condition)
      WHERE relkind = 'r' AND key_type IS NOT NULL AND (relispartition OR e.name <> 'partition')
     UNION ALL
-    SELECT relation, 'synapse_shard_tenant', 'AFTER INSERT OR UPDATE OR DELETE', pg_catalog.format('NOT synapse.may_write_key(%L::text)', tenant),
-           'refuse_new_key', pg_catalog.md5(tenant) FROM synapse.all_kinds WHERE relkind = 'r' AND tenant IS NOT NULL
+    SELECT relation, 'synapse_shard_tenant', 'AFTER INSERT OR UPDATE OR DELETE',
+           pg_catalog.format('NOT synapse.may_write_key(%L::text)', tenant), 'refuse_new_key', pg_catalog.md5(tenant)
+      FROM synapse.all_kinds
+     WHERE relkind = 'r' AND tenant IS NOT NULL
     UNION ALL
-    SELECT relation, 'synapse_shard_unseen', 'BEFORE TRUNCATE' || CASE kind WHEN 'reference' THEN ' OR INSERT OR UPDATE OR DELETE' ELSE '' END, NULL,
-           'refuse_unseen', kind FROM synapse.all_kinds WHERE relkind = 'r'
+    SELECT relation, 'synapse_shard_unseen',
+           'BEFORE TRUNCATE' || CASE kind WHEN 'reference' THEN ' OR INSERT OR UPDATE OR DELETE' ELSE '' END, NULL,
+           'refuse_unseen', kind
+      FROM synapse.all_kinds WHERE relkind = 'r'
     UNION ALL
-    SELECT relation, e.*, NULL, 'truncates', '' FROM synapse.all_kinds,
-           (VALUES ('synapse_shard_truncate'::name, 'BEFORE TRUNCATE'), ('synapse_shard_truncated', 'AFTER TRUNCATE')) AS e WHERE relkind = 'r'
+    SELECT relation, e.*, NULL, 'truncates', ''
+      FROM synapse.all_kinds,
+           (VALUES ('synapse_shard_truncate'::name, 'BEFORE TRUNCATE'),
+                   ('synapse_shard_truncated', 'AFTER TRUNCATE')) AS e
+     WHERE relkind = 'r'
     UNION ALL
-    SELECT relation, e.*, '' FROM synapse.all_kinds, (VALUES
-           ('synapse_shard_changes'::name, 'BEFORE INSERT OR UPDATE OR DELETE', NULL, 'reference_changes'::name),
-           ('synapse_shard_rows', 'AFTER INSERT OR UPDATE OR DELETE', 'current_setting(''synapse.ddl_keeps_rows'', true) = ''true'' AND synapse.place_row()', 'keep_row')) AS e
+    SELECT relation, e.*, ''
+      FROM synapse.all_kinds,
+           (VALUES ('synapse_shard_changes'::name, 'BEFORE INSERT OR UPDATE OR DELETE',
+                    NULL, 'reference_changes'::name),
+                   ('synapse_shard_rows', 'AFTER INSERT OR UPDATE OR DELETE',
+                    'current_setting(''synapse.ddl_keeps_rows'', true) = ''true'' AND synapse.place_row()',
+                    'keep_row')) AS e
      WHERE kind = 'reference' AND relkind = 'r'
     UNION ALL
     SELECT confrelid, ('synapse_shard_' || lower(event) || 's')::name, 'BEFORE ' || event,
            CASE event WHEN 'UPDATE' THEN pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))',
                pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', ') FILTER (WHERE attgenerated = ''),
                pg_catalog.string_agg(pg_catalog.format('new.%I', attname), ', ') FILTER (WHERE attgenerated = '')) END,
-           'referenced_row_goes', pg_catalog.md5(pg_catalog.string_agg(pg_catalog.concat_ws(' ', attnum, atttypid, atttypmod, attcollation), ' ' ORDER BY attnum))
+           'referenced_row_goes',
+           pg_catalog.md5(pg_catalog.string_agg(
+               pg_catalog.concat_ws(' ', attnum, atttypid, atttypmod, attcollation), ' ' ORDER BY attnum))
       FROM (SELECT DISTINCT confrelid, pg_catalog.unnest(confkey) AS referenced FROM pg_catalog.pg_constraint
               JOIN synapse.kinds c ON c.relation = conrelid JOIN synapse.kinds p ON p.relation = confrelid
              WHERE (c.kind, p.kind) = ('sharded', 'reference')) AS keys
-      JOIN pg_catalog.pg_attribute ON (attrelid, attnum) = (confrelid, referenced), (VALUES ('UPDATE'), ('DELETE')) AS e (event)
+      JOIN pg_catalog.pg_attribute ON (attrelid, attnum) = (confrelid, referenced),
+           (VALUES ('UPDATE'), ('DELETE')) AS e (event)
      GROUP BY confrelid, event
     UNION ALL
     SELECT relation, 'synapse_shard_elsewhere', 'BEFORE INSERT', NULL, 'refuse_unsharded', '' FROM synapse.unsharded
      WHERE NOT synapse.is_main() AND EXISTS (SELECT FROM synapse.kinds)
     UNION ALL
     SELECT relation, name, 'AFTER ' || event,
-           CASE event WHEN 'UPDATE' THEN (
-               SELECT pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))', pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', '),
-                                        pg_catalog.string_agg(pg_catalog.format('new.%I', attname), ', '))
-                 FROM pg_catalog.pg_attribute WHERE attrelid = relation AND attnum = ANY (columns)) END, name, ''
+           CASE event WHEN 'UPDATE' THEN
+                          (SELECT pg_catalog.format('NOT record_image_eq(ROW(%s), ROW(%s))',
+                                                    pg_catalog.string_agg(pg_catalog.format('old.%I', attname), ', '),
+                                                    pg_catalog.string_agg(pg_catalog.format('new.%I', attname), ', '))
+                             FROM pg_catalog.pg_attribute
+                            WHERE attrelid = relation AND attnum = ANY (columns)) END,
+           name, ''
       FROM synapse.unpaired
 $view$); END $$;
 
 -- p_changed: the tables whose names, columns or kinds may have changed, or null for all.
 CREATE OR REPLACE FUNCTION synapse.guard_shards(p_changed oid[]) RETURNS void
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore' SET synapse.adopting = 'on' SET session_replication_role = replica
-SET jit = off SET enable_nestloop = off
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
+SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off
 AS $$
 DECLARE
     -- No event names a partition that was detached.
     v_roots oid[] := ARRAY(SELECT coalesce(pg_partition_root(it), it) FROM unnest(p_changed) AS it
-                           UNION SELECT tgrelid FROM pg_trigger WHERE tgname = 'synapse_shard_partition' AND pg_partition_root(tgrelid) IS NULL);
+                           UNION
+                           SELECT tgrelid FROM pg_trigger
+                            WHERE tgname = 'synapse_shard_partition' AND pg_partition_root(tgrelid) IS NULL);
     v_oid   oid;
     t       record;
 BEGIN
-    PERFORM synapse.write_match(u) FROM synapse.unpaired u WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
+    PERFORM synapse.write_match(u)
+       FROM synapse.unpaired u
+      WHERE p_changed IS NULL OR roots && v_roots OR to_regproc('synapse.' || name) IS NULL;
     FOR t IN SELECT w.*, g.tgrelid, g.tgname FROM synapse.shard_triggers w
                FULL JOIN (SELECT * FROM pg_trigger WHERE starts_with(tgname, 'synapse_shard_') AND tgisinternal) g
                  ON (tgrelid, tgname, encode(tgargs, 'escape')) = (relation, name, argument || chr(92) || '000')
@@ -79,48 +103,72 @@ BEGIN
             EXECUTE format('DROP TRIGGER %I ON %s', t.tgname, t.tgrelid::regclass);
             CONTINUE;
         END IF;
-        EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)', t.name, t.moment, t.relation::regclass,
-                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen') THEN 'STATEMENT' ELSE 'ROW' END,
+        EXECUTE format('CREATE TRIGGER %I %s ON %s FOR EACH %s %s EXECUTE FUNCTION synapse.%I(%L)',
+                       t.name, t.moment, t.relation::regclass,
+                       CASE WHEN t.function IN ('truncates', 'reference_changes', 'refuse_unseen') THEN 'STATEMENT'
+                            ELSE 'ROW' END,
                        'WHEN (' || t.condition || ')', t.function, t.argument);
-        UPDATE pg_trigger SET tgisinternal = true, tgenabled = CASE t.function WHEN 'refuse_unseen' THEN 'R' ELSE tgenabled END
+        UPDATE pg_trigger
+           SET tgisinternal = true, tgenabled = CASE t.function WHEN 'refuse_unseen' THEN 'R' ELSE tgenabled END
          WHERE (tgrelid, tgname) = (t.relation, t.name) RETURNING oid INTO v_oid;
         -- The columns of WHEN could not be altered otherwise.
-        DELETE FROM pg_depend WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass) AND refobjsubid <> 0;
+        DELETE FROM pg_depend
+         WHERE (classid, objid, refclassid) = ('pg_trigger'::regclass, v_oid, 'pg_class'::regclass)
+           AND refobjsubid <> 0;
     END LOOP;
     PERFORM synapse.tie_to_foreign_keys();
 END $$;
 
--- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's cell only, and a
--- temporary view would lend its code to a table in all sessions. obstacles() covers a table that comes second.
+-- Endpoints route by bare names, and know of no temporary relation. One that hid a table would do so in its session's
+-- cell only, and a temporary view would lend its code to a table in all sessions.
+-- obstacles() covers a table that comes second.
 CREATE OR REPLACE FUNCTION synapse.refuse_hiding() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.refuse_ddl(format('a temporary table or view would hide %s, which other cells have too', other.oid::regclass), 'Give it another name.')
-       FROM pg_event_trigger_ddl_commands() JOIN pg_class own ON (own.tableoid, own.oid) = (classid, objid) JOIN pg_class other USING (relname)
+    PERFORM synapse.refuse_ddl(format('a temporary table or view would hide %s, which other cells have too',
+                                      other.oid::regclass),
+                               'Give it another name.')
+       FROM pg_event_trigger_ddl_commands()
+       JOIN pg_class own ON (own.tableoid, own.oid) = (classid, objid)
+       JOIN pg_class other USING (relname)
       WHERE own.relpersistence = 't' AND own.relkind IN ('r', 'p', 'v', 'S') AND other.relpersistence <> 't'
         AND other.oid >= 16384 AND other.relnamespace <> 'synapse'::regnamespace
-        AND (EXISTS (SELECT FROM synapse.kinds WHERE relation = other.oid) OR 'v' IN (own.relkind, other.relkind) AND synapse.other_cells() <> '{}');
+        AND (EXISTS (SELECT FROM synapse.kinds WHERE relation = other.oid)
+             OR 'v' IN (own.relkind, other.relkind) AND synapse.other_cells() <> '{}');
 END $$;
 
--- Temporary code counts only for statements that have its name, and only if nothing else has that name (engine/writer/src/routes.rs).
--- Otherwise one session could stop the statements of all. So what could run unnoticed is refused.
+-- Temporary code counts only for statements that have its name, and only if nothing else has that name
+-- (engine/writer/src/routes.rs). Otherwise one session could stop the statements of all.
+-- So what could run unnoticed is refused.
 CREATE OR REPLACE FUNCTION synapse.refuse_unseen_code() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.refuse_ddl(format('with several cells a temporary %s cannot %s', object_type, why), hint)
-       FROM pg_event_trigger_ddl_commands(), LATERAL (
-            SELECT 'have the name of ' || other.oid::regprocedure, 'Give it another name.' FROM pg_proc own JOIN pg_proc other USING (proname)
-             WHERE (own.tableoid, own.oid) = (classid, objid) AND other.pronamespace <> own.pronamespace AND NOT pg_is_other_temp_schema(other.pronamespace)
-            UNION ALL SELECT 'have the name of ' || other.oid::regtype, 'Give it another name.' FROM pg_type own JOIN pg_type other USING (typname)
-             WHERE (own.tableoid, own.oid) = (classid, objid) AND other.typnamespace <> own.typnamespace AND NOT pg_is_other_temp_schema(other.typnamespace)
-            UNION ALL SELECT 'call a function of the application', 'Call the function by its name.' FROM pg_operator o
-             WHERE (o.tableoid, o.oid) = (classid, objid) AND oprcode::oid >= 16384
-            UNION ALL SELECT 'have a name that ' || p.oid::regprocedure || ' reads', 'Give it another name, or create it in that function.'
-              FROM pg_class c, pg_proc p, regexp_matches(lower(prosrc), '\m(?:from|join)\s+(?:pg_temp\.)?"?(\w+)', 'g') AS m
-             WHERE (c.tableoid, c.oid, relkind) = (classid, objid, 'v') AND m[1] = lower(relname) AND p.oid >= 16384 AND prosrc !~* '\mview\M'
-               AND pronamespace NOT IN (relnamespace, 'synapse'::regnamespace) AND NOT pg_is_other_temp_schema(pronamespace)) AS found (why, hint)
+       FROM pg_event_trigger_ddl_commands(),
+            LATERAL (SELECT 'have the name of ' || other.oid::regprocedure, 'Give it another name.'
+                       FROM pg_proc own JOIN pg_proc other USING (proname)
+                      WHERE (own.tableoid, own.oid) = (classid, objid) AND other.pronamespace <> own.pronamespace
+                        AND NOT pg_is_other_temp_schema(other.pronamespace)
+                     UNION ALL
+                     SELECT 'have the name of ' || other.oid::regtype, 'Give it another name.'
+                       FROM pg_type own JOIN pg_type other USING (typname)
+                      WHERE (own.tableoid, own.oid) = (classid, objid) AND other.typnamespace <> own.typnamespace
+                        AND NOT pg_is_other_temp_schema(other.typnamespace)
+                     UNION ALL
+                     SELECT 'call a function of the application', 'Call the function by its name.'
+                       FROM pg_operator o
+                      WHERE (o.tableoid, o.oid) = (classid, objid) AND oprcode::oid >= 16384
+                     UNION ALL
+                     SELECT 'have a name that ' || p.oid::regprocedure || ' reads',
+                            'Give it another name, or create it in that function.'
+                       FROM pg_class c, pg_proc p,
+                            regexp_matches(lower(prosrc), '\m(?:from|join)\s+(?:pg_temp\.)?"?(\w+)', 'g') AS m
+                      WHERE (c.tableoid, c.oid, relkind) = (classid, objid, 'v')
+                        AND m[1] = lower(relname) AND p.oid >= 16384 AND prosrc !~* '\mview\M'
+                        AND pronamespace NOT IN (relnamespace, 'synapse'::regnamespace)
+                        AND NOT pg_is_other_temp_schema(pronamespace)) AS found (why, hint)
       WHERE schema_name = 'pg_temp' AND object_type <> 'table' AND synapse.other_cells() <> '{}';
 END $$;
 
@@ -133,14 +181,16 @@ BEGIN
     END IF;
     -- It is the last of our event triggers.
     PERFORM synapse.excuse_scans();
-    IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)' OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
+    IF tg_tag !~ 'TABLE|INTO|INDEX|SCHEMA|RULE|^DROP|^ALTER (TYPE|COLLATION|EXTENSION|OPERATOR)'
+       OR current_setting('synapse.adopting', true) = 'on' OR current_setting('synapse.ddl', true) = 'ignore'
        OR NOT EXISTS (SELECT FROM synapse.kinds UNION ALL SELECT FROM synapse.tenants) THEN
         RETURN;
     -- Without the turn, the statement was about temporary objects.
     ELSIF synapse.ddl_way() = 'replicate' AND NOT synapse.has_turn() THEN
         RETURN;
     ELSIF tg_tag !~ 'INDEX' THEN
-        PERFORM synapse.refuse_during_move() WHERE synapse.ddl_way() <> 'replay' AND EXISTS (TABLE synapse.new_tenant_tables);
+        PERFORM synapse.refuse_during_move()
+          WHERE synapse.ddl_way() <> 'replay' AND EXISTS (TABLE synapse.new_tenant_tables);
         PERFORM synapse.write_kinds('[]'), synapse.guard_shards(CASE WHEN tg_tag !~ '^ALTER (?!TABLE)' THEN
                     ARRAY(SELECT objid FROM pg_event_trigger_ddl_commands() WHERE classid = 'pg_class'::regclass) END);
         -- Endpoints route by the names of tables and columns.

@@ -1,23 +1,29 @@
--- A sequence passes the ids that stand before it in other cells, as it passes those of its own (windows.sql). shard/map/src/ids.rs
--- says when. Numbers grow, as in synapse.counting.
+-- A sequence passes the ids that stand before it in other cells, as it passes those of its own (windows.sql).
+-- shard/map/src/ids.rs says when. Numbers grow, as in synapse.counting.
 
 -- The sequences whose numbers can be looked up in a sharded table: those among p_tables, and those of its tables.
 CREATE OR REPLACE FUNCTION synapse.sequences_of(p_tables oid[]) RETURNS SETOF text
-LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
+LANGUAGE plpgsql STABLE SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan
 AS $$
 DECLARE
     v_root oid;
 BEGIN
     FOR v_root IN SELECT DISTINCT coalesce(pg_partition_root(it)::oid, it) FROM unnest(p_tables) AS it LOOP
-        RETURN QUERY SELECT sequence::regclass::text FROM synapse.numbered WHERE relation = v_root AND indexed
-                     UNION SELECT sequence::regclass::text FROM synapse.numbered n
-                            WHERE sequence = v_root AND indexed AND EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = n.relation::regclass AND kind = 'sharded');
+        RETURN QUERY
+            SELECT sequence::regclass::text FROM synapse.numbered WHERE relation = v_root AND indexed
+            UNION
+            SELECT sequence::regclass::text
+              FROM synapse.numbered n
+             WHERE sequence = v_root AND indexed
+               AND EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = n.relation::regclass AND kind = 'sharded');
     END LOOP;
 END $$;
 
 -- For each sequence of this node: its next number, how far it looks ahead, and the end of its window.
 CREATE OR REPLACE FUNCTION synapse.ids_ahead(p_names text[]) RETURNS jsonb
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
 AS $$
 DECLARE
     v_of     synapse.counting;
@@ -39,9 +45,11 @@ BEGIN
     RETURN v_all;
 END $$;
 
--- In another cell: the last id of the run that each of those sequences would meet here. A lone id far ahead belongs to no run.
+-- In another cell: the last id of the run that each of those sequences would meet here.
+-- A lone id far ahead belongs to no run.
 CREATE OR REPLACE FUNCTION synapse.ids_met(p_ahead jsonb) RETURNS TABLE (name text, number text)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = '100ms'
 AS $$
 DECLARE
     v_of    synapse.counting;
@@ -68,7 +76,8 @@ END $$;
 
 -- Has a sequence go on beyond such an id, unless it has come there by itself.
 CREATE OR REPLACE FUNCTION synapse.pass_id(p_name text, p_number numeric) RETURNS void
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
+LANGUAGE plpgsql SECURITY DEFINER
+SET search_path = pg_catalog, pg_temp SET lock_timeout = '50ms' SET synapse.adopting = 'on'
 AS $$
 DECLARE
     v_of synapse.counting;
@@ -85,7 +94,8 @@ BEGIN
             -- nextval waits for this lock, and sessions forget their caches.
             EXECUTE format('ALTER SEQUENCE %s INCREMENT BY %s', v_of.sequence::regclass, v_of.sign * v_of.step);
         ELSE
-            PERFORM synapse.set_position(v_of, least(v_at + v_of.step * div(p_number - v_at + 2 * v_of.step - 1, v_of.step), v_of.high));
+            PERFORM synapse.set_position(
+                        v_of, least(v_at + v_of.step * div(p_number - v_at + 2 * v_of.step - 1, v_of.step), v_of.high));
             PERFORM synapse.place_sequence(v_of.sequence, true);
         END IF;
     END LOOP;

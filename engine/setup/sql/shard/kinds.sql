@@ -1,7 +1,7 @@
 -- Which tables are sharded or reference tables. A change of that is a schema change.
 
--- Each partition has a row of its own, so it keeps its kind when it is detached. `key` is a column's number. A table that is
--- sharded by its schema has that schema's name as `tenant` instead (tenants.sql).
+-- Each partition has a row of its own, so it keeps its kind when it is detached. `key` is a column's number. A table
+-- that is sharded by its schema has that schema's name as `tenant` instead (tenants.sql).
 CREATE TABLE IF NOT EXISTS synapse.kinds (
     relation regclass PRIMARY KEY,
     kind     text     NOT NULL CHECK (kind IN ('sharded', 'reference')),
@@ -16,41 +16,56 @@ CREATE TABLE IF NOT EXISTS synapse.tenants (schema oid PRIMARY KEY, name name NO
 
 -- An extension fills its own tables in each cell.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.schema_tables', $view$
-    SELECT c.oid AS relation, relowner, relnamespace, nspname AS schema FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+    SELECT c.oid AS relation, relowner, relnamespace, nspname AS schema
+      FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
      WHERE relkind IN ('r', 'p') AND NOT relispartition
        AND NOT EXISTS (SELECT FROM pg_catalog.pg_depend WHERE (classid, objid, deptype) = (c.tableoid, c.oid, 'e'))
 $view$); END $$;
 
 DO $$ BEGIN PERFORM synapse.define_view('synapse.new_tenant_tables', $view$
     SELECT relation, name AS schema FROM synapse.schema_tables JOIN synapse.tenants t ON t.schema = relnamespace
-    EXCEPT SELECT relation::oid, name FROM synapse.kinds JOIN pg_catalog.pg_class c ON c.oid = relation JOIN synapse.tenants ON schema = relnamespace
+    EXCEPT
+    SELECT relation::oid, name
+      FROM synapse.kinds JOIN pg_catalog.pg_class c ON c.oid = relation JOIN synapse.tenants ON schema = relnamespace
 $view$); END $$;
 
--- `key_type` is the type that the key is hashed as, or null if it cannot be. A domain has the output function of its base type.
--- `form` changes with what the guard's triggers were built for. `shard` is an expression for the shard of the row `c`.
+-- `key_type` is the type that the key is hashed as, or null if it cannot be. A domain has the output function of its
+-- base type. `form` changes with what the guard's triggers were built for.
+-- `shard` is an expression for the shard of the row `c`.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.all_kinds', $view$
-    SELECT *, CASE WHEN tenant IS NOT NULL THEN synapse.shard_of(tenant::text)::text
-                   WHEN key_type IS NOT NULL THEN pg_catalog.format('synapse.shard_of(c.%I::%s)', shard_key, key_type) END AS shard FROM (
-    SELECT k.*, c.relkind, c.relispartition, coalesce(pg_catalog.pg_partition_root(relation), relation) AS root, a.attname AS shard_key,
-           CASE WHEN a.attnotnull AND a.attgenerated = '' THEN
-               CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::pg_catalog.regproc[]) THEN 'bigint'
-                    WHEN typoutput = 'uuid_out'::pg_catalog.regproc THEN 'uuid'
-                    WHEN typoutput = ANY ('{textout, varcharout}'::pg_catalog.regproc[]) AND collisdeterministic THEN 'text' END END AS key_type,
-           pg_catalog.concat_ws(' ', a.attnum, a.atttypid, a.atttypmod, a.attcollation) AS form
-      FROM synapse.kinds k JOIN pg_catalog.pg_class c ON c.oid = relation
-      LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (relation, key) AND NOT a.attisdropped
-      LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid LEFT JOIN pg_catalog.pg_collation l ON l.oid = a.attcollation) AS kinds
+    SELECT *,
+           CASE WHEN tenant IS NOT NULL THEN synapse.shard_of(tenant::text)::text
+                WHEN key_type IS NOT NULL
+                THEN pg_catalog.format('synapse.shard_of(c.%I::%s)', shard_key, key_type) END AS shard
+      FROM (SELECT k.*, c.relkind, c.relispartition,
+                   coalesce(pg_catalog.pg_partition_root(relation), relation) AS root, a.attname AS shard_key,
+                   CASE WHEN a.attnotnull AND a.attgenerated = ''
+                        THEN CASE WHEN typoutput = ANY ('{int2out, int4out, int8out}'::pg_catalog.regproc[])
+                                  THEN 'bigint'
+                                  WHEN typoutput = 'uuid_out'::pg_catalog.regproc THEN 'uuid'
+                                  WHEN typoutput = ANY ('{textout, varcharout}'::pg_catalog.regproc[])
+                                       AND collisdeterministic
+                                  THEN 'text' END END AS key_type,
+                   pg_catalog.concat_ws(' ', a.attnum, a.atttypid, a.atttypmod, a.attcollation) AS form
+              FROM synapse.kinds k
+              JOIN pg_catalog.pg_class c ON c.oid = relation
+              LEFT JOIN pg_catalog.pg_attribute a ON (a.attrelid, a.attnum) = (relation, key) AND NOT a.attisdropped
+              LEFT JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+              LEFT JOIN pg_catalog.pg_collation l ON l.oid = a.attcollation) AS kinds
 $view$); END $$;
 
 DO $$ BEGIN PERFORM synapse.define_view('synapse.table_kinds', $view$
     SELECT relation AS "table", kind, shard_key, per_cell, tenant FROM synapse.all_kinds WHERE NOT relispartition
 $view$); END $$;
 
--- All that was declared. Each element has a `kind`, and either a `schema`, or a `table` with the other columns of table_kinds.
+-- All that was declared. Each element has a `kind`, and either a `schema`, or a `table` with the other columns
+-- of table_kinds.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.declared', $view$
-    SELECT coalesce(pg_catalog.jsonb_agg(it), '[]') AS kinds FROM (
-        SELECT pg_catalog.to_jsonb(k) FROM synapse.table_kinds k WHERE tenant IS NULL
-        UNION ALL SELECT pg_catalog.jsonb_build_object('schema', name, 'kind', 'sharded') FROM synapse.tenants) AS declared (it)
+    SELECT coalesce(pg_catalog.jsonb_agg(it), '[]') AS kinds
+      FROM (SELECT pg_catalog.to_jsonb(k) FROM synapse.table_kinds k WHERE tenant IS NULL
+            UNION ALL
+            SELECT pg_catalog.jsonb_build_object('schema', name, 'kind', 'sharded')
+              FROM synapse.tenants) AS declared (it)
 $view$); END $$;
 
 -- The tables that such elements concern, without partitions.
@@ -68,28 +83,43 @@ AS $$
 DECLARE
     t record;
 BEGIN
-    PERFORM synapse.write_tenant(schema, kind) FROM jsonb_to_recordset(p_tables) AS n (schema name, kind text) WHERE schema IS NOT NULL;
-    FOR t IN SELECT n.*, relkind, relnamespace, relispartition, relpersistence = 't' OR synapse.is_local_schema(relnamespace::regnamespace::name) AS is_local
-               FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name, per_cell boolean) JOIN pg_class ON oid = n."table"
+    PERFORM synapse.write_tenant(schema, kind)
+       FROM jsonb_to_recordset(p_tables) AS n (schema name, kind text)
+      WHERE schema IS NOT NULL;
+    FOR t IN SELECT n.*, relkind, relnamespace, relispartition,
+                    relpersistence = 't' OR synapse.is_local_schema(relnamespace::regnamespace::name) AS is_local
+               FROM jsonb_to_recordset(p_tables) AS n ("table" regclass, kind text, shard_key name, per_cell boolean)
+               JOIN pg_class ON oid = n."table"
     LOOP
         IF t.relkind NOT IN ('r', 'p') OR t.is_local THEN
-            PERFORM synapse.refuse_ddl(format('%s is not a table that the cluster replicates', t."table"), 'Name an ordinary table.', '42809');
+            PERFORM synapse.refuse_ddl(format('%s is not a table that the cluster replicates', t."table"),
+                                       'Name an ordinary table.', '42809');
         ELSIF t.relispartition THEN
-            PERFORM synapse.refuse_ddl(format('%s is a partition', t."table"), format('Name %s.', pg_partition_root(t."table")), '42809');
+            PERFORM synapse.refuse_ddl(format('%s is a partition', t."table"),
+                                       format('Name %s.', pg_partition_root(t."table")), '42809');
         ELSIF EXISTS (SELECT FROM synapse.tenants WHERE schema = t.relnamespace) THEN
-            PERFORM synapse.refuse_ddl(format('%s is sharded with its schema', t."table"), 'Keep the table in another schema, or unshard the schema.', '42809');
-        ELSIF t.kind = 'sharded' AND NOT EXISTS (SELECT FROM pg_attribute WHERE (attrelid, attname) = (t."table", t.shard_key) AND attnum > 0) THEN
-            PERFORM synapse.refuse_ddl(format('%s has no column "%s"', t."table", t.shard_key), 'Name the column as it is stored, without quotes.', '42703');
+            PERFORM synapse.refuse_ddl(format('%s is sharded with its schema', t."table"),
+                                       'Keep the table in another schema, or unshard the schema.', '42809');
+        ELSIF t.kind = 'sharded'
+              AND NOT EXISTS (SELECT FROM pg_attribute
+                               WHERE (attrelid, attname) = (t."table", t.shard_key) AND attnum > 0) THEN
+            PERFORM synapse.refuse_ddl(format('%s has no column "%s"', t."table", t.shard_key),
+                                       'Name the column as it is stored, without quotes.', '42703');
         END IF;
-        DELETE FROM synapse.kinds WHERE relation IN (SELECT t."table" UNION SELECT relid FROM pg_partition_tree(t."table"));
-        INSERT INTO synapse.kinds SELECT t."table", t.kind, (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (t."table", t.shard_key)),
-                                         t.per_cell IS TRUE WHERE t.kind <> 'unsharded';
+        DELETE FROM synapse.kinds
+         WHERE relation IN (SELECT t."table" UNION SELECT relid FROM pg_partition_tree(t."table"));
+        INSERT INTO synapse.kinds
+        SELECT t."table", t.kind,
+               (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (t."table", t.shard_key)),
+               t.per_cell IS TRUE
+         WHERE t.kind <> 'unsharded';
     END LOOP;
     DELETE FROM synapse.kinds WHERE NOT EXISTS (SELECT FROM pg_class WHERE oid = relation);
     DELETE FROM synapse.tenants WHERE NOT EXISTS (SELECT FROM pg_namespace WHERE oid = schema);
     INSERT INTO synapse.kinds SELECT relation, 'sharded', NULL, false, schema FROM synapse.new_tenant_tables;
     INSERT INTO synapse.kinds
-    SELECT relid, kind, (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (relid, shard_key)), per_cell, tenant
+    SELECT relid, kind, (SELECT attnum FROM pg_attribute WHERE (attrelid, attname) = (relid, shard_key)),
+           per_cell, tenant
       FROM synapse.all_kinds, pg_partition_tree(relation)
      WHERE relkind = 'p' AND NOT relispartition AND (shard_key IS NOT NULL OR key IS NULL)
        AND NOT EXISTS (SELECT FROM synapse.kinds k WHERE k.relation = relid);
@@ -113,7 +143,8 @@ BEGIN
     PERFORM synapse.set_kinds(p_tables), setval('synapse.drained', 0), setval('synapse.awaited', 0);
 END $$;
 
--- Changes the kinds on all nodes. The obstacles count at the commit, so tables that refer to each other can come one by one.
+-- Changes the kinds on all nodes.
+-- The obstacles count at the commit, so tables that refer to each other can come one by one.
 CREATE OR REPLACE FUNCTION synapse.change_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -121,20 +152,32 @@ DECLARE
     v_tables oid[];
 BEGIN
     IF synapse.ddl_way() = 'replicate' THEN
-        PERFORM synapse.refuse_nested(), synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}');
+        PERFORM synapse.refuse_nested(), synapse.must_broadcast('schema change refused: it'),
+                synapse.ask('{}', '{}', '{}');
         v_tables := synapse.shared_tables(ARRAY(SELECT synapse.with_heirs(it) FROM synapse.tables_of(p_tables) AS it));
-        -- By synapse.kinds among the tables, the daemon knows that all nodes must be able to shard. Dropping a trigger stops readers.
+        -- By synapse.kinds among the tables, the daemon knows that all nodes must be able to shard.
+        -- Dropping a trigger stops readers.
         PERFORM synapse.ask(v_tables || 'synapse.kinds'::regclass::oid,
-                            ARRAY(SELECT relation::oid FROM synapse.kinds WHERE relation = ANY (v_tables) AND kind = 'sharded'), '{}');
-        PERFORM synapse.emit('declare', left(format('the kind of %s', coalesce(p_tables -> 0 ->> 'table', p_tables -> 0 ->> 'schema')), 100), p_tables);
+                            ARRAY(SELECT relation::oid FROM synapse.kinds
+                                   WHERE relation = ANY (v_tables) AND kind = 'sharded'),
+                            '{}');
+        PERFORM synapse.emit('declare',
+                             left(format('the kind of %s',
+                                         coalesce(p_tables -> 0 ->> 'table', p_tables -> 0 ->> 'schema')),
+                                  100),
+                             p_tables);
     ELSIF synapse.ddl_way() <> 'alone' AND p_tables @? '$[*] ? (@.kind != "unsharded")' THEN
-        PERFORM synapse.refuse_ddl('schema changes are not replicated here', 'Sharding needs [schema] changes = "replicate".', '55000');
+        PERFORM synapse.refuse_ddl('schema changes are not replicated here',
+                                   'Sharding needs [schema] changes = "replicate".', '55000');
     END IF;
     PERFORM synapse.refuse_misplaced(p_tables) WHERE synapse.noted('following', NULL) IS NULL;
-    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'), synapse.note('meanings', synapse.noted('meanings', 'names'));
+    PERFORM synapse.set_kinds(p_tables), synapse.at_commit('check_kinds'),
+            synapse.note('meanings', synapse.noted('meanings', 'names'));
     IF synapse.ddl_way() = 'replicate' AND synapse.must_broadcast('schema change refused: it') THEN
         PERFORM synapse.refuse_ddl(format('%s is too large to be sent to the other cells', "table"),
-                    'Create the reference table empty, and copy the rows in portions. Or raise synapse.ddl_resend_limit.', '54000')
+                                   'Create the reference table empty, and copy the rows in portions. '
+                                   'Or raise synapse.ddl_resend_limit.',
+                                   '54000')
            FROM jsonb_to_recordset(p_tables) AS t ("table" regclass, kind text)
           WHERE kind = 'reference' AND pg_table_size("table") > pg_size_bytes(synapse.noted('resend_limit', '256MB'));
         PERFORM synapse.keep_kinds(p_tables), synapse.excuse_scans();
@@ -142,7 +185,9 @@ BEGIN
 END $$;
 
 -- It concerns a table, or else a schema.
-CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_schema regnamespace, p_kind text, p_key name, p_per_cell boolean) RETURNS void
+CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_schema regnamespace,
+                                                   p_kind text, p_key name, p_per_cell boolean)
+RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -154,18 +199,22 @@ BEGIN
     END IF;
     -- The name is certain once the earlier changes of peers are here.
     FOR v_round IN 1 .. 2 LOOP
-        SELECT what INTO v_hint FROM (
-            SELECT 'schema ' || p_schema, nspowner FROM pg_namespace WHERE oid = p_schema
-            UNION ALL SELECT 'table ' || oid::regclass, relowner FROM pg_class WHERE oid = p_table
-            UNION ALL SELECT 'table ' || relation::regclass, relowner FROM synapse.schema_tables WHERE relnamespace = p_schema) AS owned (what, owner)
+        SELECT what INTO v_hint
+          FROM (SELECT 'schema ' || p_schema, nspowner FROM pg_namespace WHERE oid = p_schema
+                UNION ALL SELECT 'table ' || oid::regclass, relowner FROM pg_class WHERE oid = p_table
+                UNION ALL
+                SELECT 'table ' || relation::regclass, relowner
+                  FROM synapse.schema_tables WHERE relnamespace = p_schema) AS owned (what, owner)
          WHERE NOT pg_has_role(synapse.session_role(), owner, 'USAGE') LIMIT 1;
         IF FOUND THEN
             RAISE insufficient_privilege USING MESSAGE = 'must be owner of ' || v_hint;
         END IF;
-        PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}') WHERE synapse.ddl_way() = 'replicate';
+        PERFORM synapse.must_broadcast('schema change refused: it'), synapse.ask('{}', '{}', '{}')
+          WHERE synapse.ddl_way() = 'replicate';
     END LOOP;
-    PERFORM synapse.change_kinds(jsonb_build_array(jsonb_build_object('table', p_table, 'kind', p_kind, 'shard_key', p_key, 'per_cell', p_per_cell,
-                                                                      'schema', (SELECT nspname FROM pg_namespace WHERE oid = p_schema))));
+    PERFORM synapse.change_kinds(jsonb_build_array(
+                jsonb_build_object('table', p_table, 'kind', p_kind, 'shard_key', p_key, 'per_cell', p_per_cell,
+                                   'schema', (SELECT nspname FROM pg_namespace WHERE oid = p_schema))));
 EXCEPTION WHEN OTHERS THEN
     IF SQLERRM NOT LIKE 'schema change refused: %' THEN
         RAISE;
@@ -185,8 +234,8 @@ LANGUAGE sql RETURN synapse.change_own_kind(NULL, schema, 'sharded', NULL, false
 CREATE OR REPLACE FUNCTION synapse.unshard_schema(schema regnamespace) RETURNS void
 LANGUAGE sql RETURN synapse.change_own_kind(NULL, schema, 'unsharded', NULL, false);
 
--- The default of a table's shard key, for an endpoint that has to know a new row's cell. It sets no search path, because the
--- default is the caller's code.
+-- The default of a table's shard key, for an endpoint that has to know a new row's cell. It sets no search path,
+-- because the default is the caller's code.
 CREATE OR REPLACE FUNCTION synapse.next_key(p_table regclass) RETURNS text
 LANGUAGE plpgsql
 AS $$
@@ -194,21 +243,29 @@ DECLARE
     v_key pg_catalog.text;
 BEGIN
     EXECUTE (SELECT pg_catalog.format('SELECT (%s)::pg_catalog.text',
-                        coalesce(pg_catalog.pg_get_expr(adbin, adrelid), pg_catalog.pg_get_expr(typdefaultbin, 0), 'synapse.next_identity($1)'))
-               FROM synapse.key_of(p_table) AS k (attrelid, attnum) NATURAL JOIN pg_catalog.pg_attribute
+                                      coalesce(pg_catalog.pg_get_expr(adbin, adrelid),
+                                               pg_catalog.pg_get_expr(typdefaultbin, 0), 'synapse.next_identity($1)'))
+               FROM synapse.key_of(p_table) AS k (attrelid, attnum)
+               NATURAL JOIN pg_catalog.pg_attribute
                JOIN pg_catalog.pg_type t ON t.oid OPERATOR(pg_catalog.=) atttypid
-               LEFT JOIN pg_catalog.pg_attrdef ON adrelid OPERATOR(pg_catalog.=) attrelid AND adnum OPERATOR(pg_catalog.=) attnum)
+               LEFT JOIN pg_catalog.pg_attrdef
+                 ON adrelid OPERATOR(pg_catalog.=) attrelid AND adnum OPERATOR(pg_catalog.=) attnum)
        INTO v_key USING p_table;
     RETURN v_key;
 END $$;
 
--- Which of a new row's defaults draws from a sequence last: its shard key alone (key), another column (row), or the key after
--- another column (both). An endpoint computes the key first, and has to know where lastval() finds its answer.
+-- Which of a new row's defaults draws from a sequence last: its shard key alone (key), another column (row), or the key
+-- after another column (both). An endpoint computes the key first, and has to know where lastval() finds its answer.
 CREATE OR REPLACE FUNCTION synapse.last_draw(p_table regclass) RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN (
-    SELECT CASE WHEN max(attnum) <> min(key) THEN 'row' WHEN count(*) > 1 THEN 'both' WHEN count(*) = 1 THEN 'key' ELSE 'row' END
-      FROM synapse.kinds JOIN pg_attribute ON attrelid = relation JOIN pg_type t ON t.oid = atttypid
+    SELECT CASE WHEN max(attnum) <> min(key) THEN 'row'
+                WHEN count(*) > 1 THEN 'both'
+                WHEN count(*) = 1 THEN 'key'
+                ELSE 'row' END
+      FROM synapse.kinds
+      JOIN pg_attribute ON attrelid = relation
+      JOIN pg_type t ON t.oid = atttypid
       LEFT JOIN pg_attrdef ON (adrelid, adnum) = (attrelid, attnum)
      WHERE relation = p_table AND (attidentity <> '' OR coalesce(adbin, typdefaultbin)::text LIKE '%:funcid 1574 %'));
 END $$;
@@ -225,7 +282,8 @@ DECLARE
     v_type     oid;
     v_modifier integer;
 BEGIN
-    SELECT atttypid, atttypmod INTO v_type, v_modifier FROM synapse.key_of(p_table) JOIN pg_attribute ON (attrelid, attnum) = (relation, key);
+    SELECT atttypid, atttypmod INTO v_type, v_modifier
+      FROM synapse.key_of(p_table) JOIN pg_attribute ON (attrelid, attnum) = (relation, key);
     WHILE v_modifier < 0 LOOP
         SELECT typbasetype, typtypmod INTO v_type, v_modifier FROM pg_type WHERE oid = v_type;
     END LOOP;
@@ -237,7 +295,8 @@ CREATE OR REPLACE FUNCTION synapse.next_identity(p_table regclass) RETURNS bigin
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF NOT has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user), p_table, 'INSERT') THEN
+    IF NOT has_any_column_privilege(coalesce(nullif(current_setting('role'), 'none'), session_user),
+                                    p_table, 'INSERT') THEN
         RAISE insufficient_privilege USING MESSAGE = format('permission denied for table %s', p_table);
     END IF;
     RETURN (SELECT nextval(pg_get_serial_sequence(root::text, shard_key)) FROM synapse.all_kinds k

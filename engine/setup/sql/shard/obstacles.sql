@@ -7,28 +7,40 @@ LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mod
 SET enable_nestloop = on SET enable_seqscan = off SET enable_hashjoin = off SET enable_mergejoin = off
 AS $$ BEGIN RETURN (
     WITH columns AS (
-        SELECT a.*, indisunique AND NOT indisexclusion AS is_plain FROM pg_index x, generate_series(0, indnkeyatts - 1) AS i, pg_attribute a
+        SELECT a.*, indisunique AND NOT indisexclusion AS is_plain
+          FROM pg_index x, generate_series(0, indnkeyatts - 1) AS i, pg_attribute a
          WHERE indexrelid = p_index AND (attrelid, attnum) = (indrelid, indkey[i])
            AND (attnotnull OR (to_jsonb(x) -> 'indnullsnotdistinct') IS DISTINCT FROM 'true')
            AND (SELECT collisdeterministic FROM pg_collation WHERE oid = indcollation[i]) IS NOT FALSE
            AND NOT EXISTS (SELECT FROM pg_constraint JOIN pg_operator o ON o.oid = conexclop[i + 1]
                             WHERE (conrelid, conindid) = (indrelid, p_index) AND oprname <> '='))
-    SELECT EXISTS (SELECT FROM columns WHERE attnum = p_key OR is_plain
-                       AND NOT EXISTS (SELECT FROM pg_constraint WHERE (conrelid, contype) = (attrelid, 'f') AND attnum = ANY (conkey)) AND (
-                       attidentity <> '' OR (SELECT typoutput = 'uuid_out'::regproc FROM pg_type WHERE oid = atttypid)
-                       OR (SELECT adbin::text LIKE '%:funcid 1574 %' FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum))))
-        OR EXISTS (SELECT FROM pg_constraint f WHERE conrelid = (SELECT attrelid FROM columns LIMIT 1) AND conkey <@ ARRAY(SELECT attnum FROM columns)
-                      AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false'
-                      AND (SELECT kind FROM synapse.kinds WHERE relation = confrelid) = 'sharded'));
+    SELECT EXISTS (SELECT FROM columns
+                    WHERE attnum = p_key
+                       OR is_plain
+                          AND NOT EXISTS (SELECT FROM pg_constraint
+                                           WHERE (conrelid, contype) = (attrelid, 'f') AND attnum = ANY (conkey))
+                          AND (attidentity <> ''
+                               OR (SELECT typoutput = 'uuid_out'::regproc FROM pg_type WHERE oid = atttypid)
+                               OR (SELECT adbin::text LIKE '%:funcid 1574 %'
+                                     FROM pg_attrdef WHERE (adrelid, adnum) = (attrelid, attnum))))
+           OR EXISTS (SELECT FROM pg_constraint f
+                       WHERE conrelid = (SELECT attrelid FROM columns LIMIT 1)
+                         AND conkey <@ ARRAY(SELECT attnum FROM columns)
+                         AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false'
+                         AND (SELECT kind FROM synapse.kinds WHERE relation = confrelid) = 'sharded'));
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.has_key(p_table oid) RETURNS boolean
-LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp SET plan_cache_mode = force_generic_plan SET enable_nestloop = on SET enable_seqscan = off
+LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
+SET plan_cache_mode = force_generic_plan SET enable_nestloop = on SET enable_seqscan = off
 AS $$
 BEGIN
-    RETURN EXISTS (SELECT FROM pg_index WHERE indrelid = p_table AND indisprimary AND indimmediate AND NOT EXISTS (
-                       SELECT FROM pg_attribute WHERE attrelid = p_table AND attnum = ANY (indkey[:indnkeyatts - 1]) AND attgenerated <> ''))
-        OR synapse.unique_key(p_table) IS NOT NULL;
+    RETURN EXISTS (SELECT FROM pg_index
+                    WHERE indrelid = p_table AND indisprimary AND indimmediate
+                      AND NOT EXISTS (SELECT FROM pg_attribute
+                                       WHERE attrelid = p_table
+                                         AND attnum = ANY (indkey[:indnkeyatts - 1]) AND attgenerated <> ''))
+           OR synapse.unique_key(p_table) IS NOT NULL;
 END $$;
 
 -- The catalogue often has no statistics after a migration, and a nested loop over it takes quadratic time.
@@ -37,77 +49,135 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = of
 AS $$
     WITH k AS MATERIALIZED (TABLE synapse.all_kinds),
     found (relation, why, hint) AS (
-        SELECT root, CASE WHEN shard_key IS NULL THEN format('the shard key of %s cannot be dropped', root)
-                          ELSE format('%s.%I (%s) cannot be a shard key', root, shard_key, concat_ws(' ', format_type(atttypid, atttypmod),
-                                      'COLLATE ' || nullif(nullif(attcollation, 0), 100)::regcollation,
-                                      CASE WHEN attgenerated <> '' THEN 'GENERATED' WHEN NOT attnotnull THEN 'NULL' END)) END,
+        SELECT root,
+               CASE WHEN shard_key IS NULL THEN format('the shard key of %s cannot be dropped', root)
+                    ELSE format('%s.%I (%s) cannot be a shard key', root, shard_key,
+                                concat_ws(' ', format_type(atttypid, atttypmod),
+                                          'COLLATE ' || nullif(nullif(attcollation, 0), 100)::regcollation,
+                                          CASE WHEN attgenerated <> '' THEN 'GENERATED'
+                                               WHEN NOT attnotnull THEN 'NULL' END)) END,
                CASE WHEN shard_key IS NULL THEN 'Shard the table by another column first, or unshard it.'
-                    ELSE 'A shard key is a NOT NULL column of an integer type, text, varchar or uuid. It is not generated, and its collation is deterministic.' END
-          FROM k JOIN pg_attribute ON (attrelid, attnum) = (relation, key) WHERE key_type IS NULL
-        UNION SELECT root, format('the shard key %s.%I may have NULLs, because its NOT NULL is not validated', relation, shard_key),
-                     format('Give these rows a key, and run ALTER TABLE %s VALIDATE CONSTRAINT %I.', relation, conname)
-                FROM k JOIN pg_constraint ON (conrelid, conkey[1]) = (relation, key) WHERE contype = 'n' AND NOT convalidated
-        UNION SELECT root, format('%s.%I is text, which can be a shard key only in a database with the encoding UTF8', root, shard_key),
-                     'Choose a column of an integer type or uuid.' FROM k WHERE key_type = 'text' AND getdatabaseencoding() <> 'UTF8'
-        UNION SELECT root, format('the schema %I can be a shard key only in a database with the encoding UTF8', tenant),
-                     'Shard its tables by a column of an integer type or uuid.' FROM k WHERE tenant IS NOT NULL AND getdatabaseencoding() <> 'UTF8'
-        UNION SELECT 'pg_namespace', format('the name of the schema %I is its shard key, and cannot be changed', name), 'Unshard the schema first.'
-                FROM synapse.tenants JOIN pg_namespace n ON n.oid = schema WHERE name <> nspname
-        UNION SELECT root, format('%s is %s, and lies in %s', relation, coalesce('sharded with the schema ' || quote_ident(tenant), 'not sharded by its schema'),
-                                  coalesce('the sharded schema ' || quote_ident(name), 'another one')),
-                     'A sharded schema has only tables of its own. Create the table anew, and copy the rows. Or unshard the table or the schema first.'
-                FROM k JOIN pg_class c ON c.oid = relation LEFT JOIN synapse.tenants ON schema = relnamespace WHERE tenant IS DISTINCT FROM name
-        UNION SELECT root, format('%s is not replicated, because it is %s', relation, CASE k.relkind WHEN 'f' THEN 'a foreign table' ELSE 'unlogged' END),
-                     format('Make it an ordinary table, or leave %s unsharded.', root)
-                FROM k JOIN pg_class c ON c.oid = relation WHERE k.relkind = 'f' OR relpersistence <> 'p'
-        UNION SELECT root, format('a temporary table or view of a session hides %s', relation), format('End that session, or drop %s.', other.oid::regclass)
-                FROM k JOIN pg_class c ON c.oid = relation JOIN pg_class other USING (relname)
-               WHERE other.relpersistence = 't' AND other.relkind IN ('r', 'p', 'v', 'S')
+                    ELSE 'A shard key is a NOT NULL column of an integer type, text, varchar or uuid. '
+                         'It is not generated, and its collation is deterministic.' END
+          FROM k JOIN pg_attribute ON (attrelid, attnum) = (relation, key)
+         WHERE key_type IS NULL
+        UNION
+        SELECT root,
+               format('the shard key %s.%I may have NULLs, because its NOT NULL is not validated', relation, shard_key),
+               format('Give these rows a key, and run ALTER TABLE %s VALIDATE CONSTRAINT %I.', relation, conname)
+          FROM k JOIN pg_constraint ON (conrelid, conkey[1]) = (relation, key)
+         WHERE contype = 'n' AND NOT convalidated
+        UNION
+        SELECT root,
+               format('%s.%I is text, which can be a shard key only in a database with the encoding UTF8',
+                      root, shard_key),
+               'Choose a column of an integer type or uuid.'
+          FROM k
+         WHERE key_type = 'text' AND getdatabaseencoding() <> 'UTF8'
+        UNION
+        SELECT root, format('the schema %I can be a shard key only in a database with the encoding UTF8', tenant),
+               'Shard its tables by a column of an integer type or uuid.'
+          FROM k
+         WHERE tenant IS NOT NULL AND getdatabaseencoding() <> 'UTF8'
+        UNION
+        SELECT 'pg_namespace', format('the name of the schema %I is its shard key, and cannot be changed', name),
+               'Unshard the schema first.'
+          FROM synapse.tenants JOIN pg_namespace n ON n.oid = schema
+         WHERE name <> nspname
+        UNION
+        SELECT root,
+               format('%s is %s, and lies in %s', relation,
+                      coalesce('sharded with the schema ' || quote_ident(tenant), 'not sharded by its schema'),
+                      coalesce('the sharded schema ' || quote_ident(name), 'another one')),
+               'A sharded schema has only tables of its own. Create the table anew, and copy the rows. '
+               'Or unshard the table or the schema first.'
+          FROM k JOIN pg_class c ON c.oid = relation LEFT JOIN synapse.tenants ON schema = relnamespace
+         WHERE tenant IS DISTINCT FROM name
+        UNION
+        SELECT root,
+               format('%s is not replicated, because it is %s',
+                      relation, CASE k.relkind WHEN 'f' THEN 'a foreign table' ELSE 'unlogged' END),
+               format('Make it an ordinary table, or leave %s unsharded.', root)
+          FROM k JOIN pg_class c ON c.oid = relation
+         WHERE k.relkind = 'f' OR relpersistence <> 'p'
+        UNION
+        SELECT root, format('a temporary table or view of a session hides %s', relation),
+               format('End that session, or drop %s.', other.oid::regclass)
+          FROM k JOIN pg_class c ON c.oid = relation JOIN pg_class other USING (relname)
+         WHERE other.relpersistence = 't' AND other.relkind IN ('r', 'p', 'v', 'S')
         UNION SELECT root, format('%s has no key, so its rows cannot move', root), 'Add a primary key.' FROM k
                WHERE CASE WHEN relkind = 'r' THEN NOT synapse.has_key(relation) END
-        UNION SELECT root, format('%s takes part in table inheritance', relation), 'Use declarative partitions.' FROM k
-               WHERE relkind = 'r' AND NOT relispartition AND relation IN (SELECT inhrelid FROM pg_inherits UNION SELECT inhparent FROM pg_inherits)
-        UNION SELECT root, format('%s is partitioned, which a reference table cannot be', root), 'Shard it, or leave it unsharded.' FROM k
-               WHERE kind = 'reference' AND relkind = 'p'
+        UNION
+        SELECT root, format('%s takes part in table inheritance', relation), 'Use declarative partitions.'
+          FROM k
+         WHERE relkind = 'r' AND NOT relispartition
+           AND relation IN (SELECT inhrelid FROM pg_inherits UNION SELECT inhparent FROM pg_inherits)
+        UNION
+        SELECT root, format('%s is partitioned, which a reference table cannot be', root),
+               'Shard it, or leave it unsharded.'
+          FROM k
+         WHERE kind = 'reference' AND relkind = 'p'
         UNION SELECT root, format('%s %s, so other cells could not write its rows as they are', root,
                                   CASE WHEN relforcerowsecurity THEN 'forces row security' ELSE 'has a rule' END),
                      'Do without that, or leave the table unsharded.' FROM k JOIN pg_class c ON c.oid = relation
                WHERE kind = 'reference' AND (relforcerowsecurity OR relation IN (SELECT ev_class FROM pg_rewrite))
-        UNION SELECT k.root, format('%s is a partition of %s, and is sharded otherwise', k.relation, k.root), 'Give both the same kind and key before you attach it.'
-                FROM k LEFT JOIN k r ON r.relation = k.root WHERE (k.kind, k.shard_key, k.tenant) IS DISTINCT FROM (r.kind, r.shard_key, r.tenant)
-        UNION SELECT root, format('%s (%s) would hold in each cell only', indexrelid::regclass,
-                                  (SELECT string_agg(pg_get_indexdef(indexrelid, i, true), ', ' ORDER BY i) FROM generate_series(1, indnkeyatts) AS i)),
-                     format('Make %I one of its equal columns, or accept that with --per-cell, or per_cell => true in SQL.', shard_key)
-                FROM k JOIN pg_index ON indrelid = relation JOIN pg_class x ON x.oid = indexrelid
-               WHERE CASE WHEN key_type IS NOT NULL AND NOT per_cell AND (indisunique OR indisexclusion) AND indisvalid AND NOT x.relispartition
-                          THEN NOT synapse.holds_in_all_cells(indexrelid, key) END
-        UNION SELECT conrelid::regclass, why, hint
-                FROM pg_constraint LEFT JOIN k c ON c.relation = conrelid LEFT JOIN k p ON p.relation = confrelid, LATERAL (
-                     SELECT format('%s refers to %s and is not sharded', conrelid::regclass, p.relation),
-                            format('Shard both tables by the same key or neither, with synapse.shard_table() in this transaction, or drop the constraint %I.', conname)
-                      WHERE p.kind = 'sharded' AND c.kind IS DISTINCT FROM 'sharded'
-                     UNION ALL SELECT format('%s refers to %s, which only the cell main has', c.relation, confrelid::regclass),
-                                      format('Make %s a reference table%s, unshard both, or drop the constraint %I.', confrelid::regclass,
-                                             CASE c.kind WHEN 'sharded' THEN ', shard it by the same key' END, conname)
-                      WHERE c.kind IS NOT NULL AND p.kind IS NULL
-                     UNION ALL SELECT format('%s refers to %s, and their shard keys have different types', c.relation, p.relation),
-                                      format('Shard both by the same key, or drop the constraint %I.', conname)
-                      WHERE c.key_type <> p.key_type
-                     UNION ALL SELECT format('%s refers to %s, which is not sharded with the same schema', c.relation, p.relation),
-                                      format('Keep both in one schema, make %s a reference table, or drop the constraint %I.', p.relation, conname)
-                      WHERE (c.kind, p.kind) = ('sharded', 'sharded') AND c.tenant IS DISTINCT FROM p.tenant) AS said (why, hint)
-               WHERE contype = 'f' AND conparentid = 0)
+        UNION
+        SELECT k.root, format('%s is a partition of %s, and is sharded otherwise', k.relation, k.root),
+               'Give both the same kind and key before you attach it.'
+          FROM k LEFT JOIN k r ON r.relation = k.root
+         WHERE (k.kind, k.shard_key, k.tenant) IS DISTINCT FROM (r.kind, r.shard_key, r.tenant)
+        UNION
+        SELECT root,
+               format('%s (%s) would hold in each cell only', indexrelid::regclass,
+                      (SELECT string_agg(pg_get_indexdef(indexrelid, i, true), ', ' ORDER BY i)
+                         FROM generate_series(1, indnkeyatts) AS i)),
+               format('Make %I one of its equal columns, or accept that with --per-cell, or per_cell => true in SQL.',
+                      shard_key)
+          FROM k JOIN pg_index ON indrelid = relation JOIN pg_class x ON x.oid = indexrelid
+         WHERE CASE WHEN key_type IS NOT NULL AND NOT per_cell AND (indisunique OR indisexclusion)
+                         AND indisvalid AND NOT x.relispartition
+                    THEN NOT synapse.holds_in_all_cells(indexrelid, key) END
+        UNION
+        SELECT conrelid::regclass, why, hint
+          FROM pg_constraint
+          LEFT JOIN k c ON c.relation = conrelid
+          LEFT JOIN k p ON p.relation = confrelid,
+               LATERAL (
+                   SELECT format('%s refers to %s and is not sharded', conrelid::regclass, p.relation),
+                          format('Shard both tables by the same key or neither, '
+                                 'with synapse.shard_table() in this transaction, or drop the constraint %I.',
+                                 conname)
+                    WHERE p.kind = 'sharded' AND c.kind IS DISTINCT FROM 'sharded'
+                   UNION ALL
+                   SELECT format('%s refers to %s, which only the cell main has', c.relation, confrelid::regclass),
+                          format('Make %s a reference table%s, unshard both, or drop the constraint %I.',
+                                 confrelid::regclass,
+                                 CASE c.kind WHEN 'sharded' THEN ', shard it by the same key' END, conname)
+                    WHERE c.kind IS NOT NULL AND p.kind IS NULL
+                   UNION ALL
+                   SELECT format('%s refers to %s, and their shard keys have different types', c.relation, p.relation),
+                          format('Shard both by the same key, or drop the constraint %I.', conname)
+                    WHERE c.key_type <> p.key_type
+                   UNION ALL
+                   SELECT format('%s refers to %s, which is not sharded with the same schema', c.relation, p.relation),
+                          format('Keep both in one schema, make %s a reference table, or drop the constraint %I.',
+                                 p.relation, conname)
+                    WHERE (c.kind, p.kind) = ('sharded', 'sharded')
+                      AND c.tenant IS DISTINCT FROM p.tenant) AS said (why, hint)
+         WHERE contype = 'f' AND conparentid = 0)
     SELECT * FROM found ORDER BY relation::text COLLATE "C", why COLLATE "C"
 $$;
 
 -- The reads run as the table's owner. Like those of a foreign key, they pass its row security.
 CREATE OR REPLACE FUNCTION synapse.check_rows() RETURNS TABLE (why text, hint text)
-LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET session_replication_role = replica SET synapse.ddl = 'ignore' SET synapse.adopting = 'on'
+LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
+SET session_replication_role = replica SET synapse.ddl = 'ignore' SET synapse.adopting = 'on'
 AS $$
 DECLARE
     r record;
 BEGIN
-    FOR r IN SELECT c.*, relforcerowsecurity AND parent <> relation AS is_forced FROM synapse.row_checks() c JOIN pg_class ON oid = parent LOOP
+    FOR r IN SELECT c.*, relforcerowsecurity AND parent <> relation AS is_forced
+               FROM synapse.row_checks() c JOIN pg_class ON oid = parent LOOP
         EXECUTE CASE WHEN r.is_forced THEN format('ALTER TABLE %s NO FORCE ROW LEVEL SECURITY', r.parent) ELSE '' END;
         PERFORM synapse.note('mixed', NULL), synapse.on_all_rows(r.relation, r.query, '{"row_security": "off"}');
         EXECUTE CASE WHEN r.is_forced THEN format('ALTER TABLE %s FORCE ROW LEVEL SECURITY', r.parent) ELSE '' END;

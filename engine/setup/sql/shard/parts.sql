@@ -1,7 +1,7 @@
 -- The server's side of a commit in several cells (decision 29). shard/span has the rules.
 
--- Both tables are replicated within the cell. Each branch that has written leaves rows here in its own commit: the decider one for
--- each other cell, and a part one for its decider.
+-- Both tables are replicated within the cell. Each branch that has written leaves rows here in its own commit: the
+-- decider one for each other cell, and a part one for its decider.
 CREATE TABLE IF NOT EXISTS synapse.commits (
     id      bigint  NOT NULL,
     cell    text    NOT NULL,
@@ -9,8 +9,8 @@ CREATE TABLE IF NOT EXISTS synapse.commits (
     PRIMARY KEY (id, cell)
 );
 
--- The XOR of the ids that were deleted from that table, and of the moves, for each other cell. It is replicated too. Rows are only
--- added and deleted, so two commits never conflict.
+-- The XOR of the ids that were deleted from that table, and of the moves, for each other cell. It is replicated too.
+-- Rows are only added and deleted, so two commits never conflict.
 CREATE TABLE IF NOT EXISTS synapse.past_commits (
     entry  uuid   PRIMARY KEY DEFAULT pg_catalog.gen_random_uuid(),
     cell   text   NOT NULL,
@@ -19,12 +19,13 @@ CREATE TABLE IF NOT EXISTS synapse.past_commits (
 
 -- Two cells have seen the same common commits if their digests for each other are equal (shard/map/src/whole.rs).
 DO $$ BEGIN PERFORM synapse.define_view('synapse.digests', $view$
-    SELECT cell, pg_catalog.bit_xor(id) AS digest FROM (SELECT cell, id FROM synapse.commits UNION ALL SELECT cell, digest FROM synapse.past_commits) AS noted
+    SELECT cell, pg_catalog.bit_xor(id) AS digest
+      FROM (SELECT cell, id FROM synapse.commits UNION ALL SELECT cell, digest FROM synapse.past_commits) AS noted
      WHERE cell ~ '^[^ |]+$' GROUP BY cell
 $view$); END $$;
 
--- What a prepared part has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its transaction cannot
--- be undone. A part that commits through a carrier has an empty piece -1.
+-- What a prepared part has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its
+-- transaction cannot be undone. A part that commits through a carrier has an empty piece -1.
 CREATE TABLE IF NOT EXISTS synapse.parts (
     id       bigint  NOT NULL,
     piece    integer NOT NULL,
@@ -37,15 +38,17 @@ CREATE TABLE IF NOT EXISTS synapse.parts (
 DO $$ BEGIN PERFORM synapse.define_view('synapse.distributed_transactions', $view$
     SELECT id, decider, CASE WHEN prepared IS NULL THEN 'stored' ELSE 'prepared' END AS state, prepared, owner
       FROM (SELECT it[1]::bigint AS id, it[2] AS decider, prepared, owner
-              FROM pg_catalog.pg_prepared_xacts, pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for ([^ ]+)( final| carried)?$') AS it
-             WHERE database = pg_catalog.current_database() AND it[1]::numeric BETWEEN -9223372036854775808 AND 9223372036854775807) p
+              FROM pg_catalog.pg_prepared_xacts,
+                   pg_catalog.regexp_match(gid, '^synapse part (-?[0-9]{1,19}) for ([^ ]+)( final| carried)?$') AS it
+             WHERE database = pg_catalog.current_database()
+               AND it[1]::numeric BETWEEN -9223372036854775808 AND 9223372036854775807) p
       FULL JOIN (SELECT id, decider FROM synapse.parts WHERE piece = 0) s USING (id, decider)
      WHERE NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = coalesce(p.id, s.id))
 $view$); END $$;
 
--- The decider's commit is visible before that of a part. So a part has a lock for each shard that it has written, or one for all, and
--- statements that come to these shards wait for it. Any statement may read reference rows, so all wait for a part that has some.
--- Its key is the commit's id with some bits changed. Main is never a part.
+-- The decider's commit is visible before that of a part. So a part has a lock for each shard that it has written, or
+-- one for all, and statements that come to these shards wait for it. Any statement may read reference rows, so all wait
+-- for a part that has some. Its key is the commit's id with some bits changed. Main is never a part.
 CREATE OR REPLACE FUNCTION synapse.hold_readers(p_id bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -68,27 +71,32 @@ END $$;
 
 -- The numbers of the locks that a statement on these shards waits for.
 CREATE OR REPLACE FUNCTION synapse.locks_of_readers(p_shards integer[]) RETURNS integer[]
-LANGUAGE sql IMMUTABLE RETURN p_shards || CASE WHEN pg_catalog.cardinality(p_shards) > 0 THEN ARRAY[256, 257] ELSE ARRAY[257] END;
+LANGUAGE sql IMMUTABLE
+RETURN p_shards || CASE WHEN pg_catalog.cardinality(p_shards) > 0 THEN ARRAY[256, 257] ELSE ARRAY[257] END;
 
 CREATE OR REPLACE FUNCTION synapse.await_locks_of_parts(p_locks integer[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM pg_advisory_lock_shared(key), pg_advisory_unlock_shared(key)
-       FROM (SELECT split_part(gid, ' ', 3)::numeric AS id FROM pg_prepared_xact() WHERE gid ~ '^synapse part -?[0-9]{1,19} ' OFFSET 0) AS parts,
+       FROM (SELECT split_part(gid, ' ', 3)::numeric AS id
+               FROM pg_prepared_xact()
+              WHERE gid ~ '^synapse part -?[0-9]{1,19} ' OFFSET 0) AS parts,
             unnest(p_locks) AS number,
-            LATERAL (SELECT least(greatest(id, -9223372036854775808), 9223372036854775807)::bigint # (number + 1)) AS locks (key);
+            LATERAL (SELECT least(greatest(id, -9223372036854775808), 9223372036854775807)::bigint
+                            # (number + 1)) AS locks (key);
 END $$;
 
 CREATE OR REPLACE FUNCTION synapse.await_parts(p_shards integer[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.await_locks_of_parts(synapse.locks_of_readers(p_shards)) WHERE current_setting('transaction_isolation') LIKE 'read %';
+    PERFORM synapse.await_locks_of_parts(synapse.locks_of_readers(p_shards))
+      WHERE current_setting('transaction_isolation') LIKE 'read %';
 END $$;
 
--- The locks of the parts that this snapshot shows as stored, but not as committed. Only their deciders may have committed before it.
--- A part that has ended since may have had any lock.
+-- The locks of the parts that this snapshot shows as stored, but not as committed. Only their deciders may have
+-- committed before it. A part that has ended since may have had any lock.
 CREATE OR REPLACE FUNCTION synapse.locks_of_open_parts() RETURNS integer[]
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -96,10 +104,13 @@ DECLARE
     v_held integer[] := '{}';
     v_id   bigint;
 BEGIN
-    FOR v_id IN SELECT id FROM synapse.parts p WHERE piece = 0 AND NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = p.id) LOOP
-        v_held := v_held || ARRAY(
-            SELECT it FROM generate_series(0, 257) AS it
-             WHERE CASE WHEN pg_try_advisory_lock_shared(v_id # (it + 1)) THEN NOT pg_advisory_unlock_shared(v_id # (it + 1)) ELSE true END);
+    FOR v_id IN SELECT id FROM synapse.parts p
+                 WHERE piece = 0 AND NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = p.id) LOOP
+        v_held := v_held
+                  || ARRAY(SELECT it FROM generate_series(0, 257) AS it
+                            WHERE CASE WHEN pg_try_advisory_lock_shared(v_id # (it + 1))
+                                       THEN NOT pg_advisory_unlock_shared(v_id # (it + 1))
+                                       ELSE true END);
         IF NOT EXISTS (SELECT FROM pg_prepared_xact() WHERE starts_with(gid, format('synapse part %s ', v_id))) THEN
             RETURN ARRAY(SELECT generate_series(0, 257));
         END IF;
@@ -107,9 +118,9 @@ BEGIN
     RETURN v_held;
 END $$;
 
--- A transaction with one snapshot has taken it before it can wait. So it fails after the wait, and its endpoint repeats it if it has
--- locked no row (shard/relay/src/misrouted.rs). The repeat names the locks of the error's detail: a part that has one by then is later
--- than the client's transaction.
+-- A transaction with one snapshot has taken it before it can wait. So it fails after the wait, and its endpoint repeats
+-- it if it has locked no row (shard/relay/src/misrouted.rs). The repeat names the locks of the error's detail: a part
+-- that has one by then is later than the client's transaction.
 CREATE OR REPLACE FUNCTION synapse.check_snapshot(p_shards integer[], p_awaited integer[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -120,15 +131,18 @@ BEGIN
     IF starts_with(current_setting('transaction_isolation'), 'read ') THEN
         RETURN;
     END IF;
-    v_held := coalesce(nullif(current_setting('synapse.open_parts', true), ''), set_config('synapse.open_parts', synapse.locks_of_open_parts()::text, true));
+    v_held := coalesce(nullif(current_setting('synapse.open_parts', true), ''),
+                       set_config('synapse.open_parts', synapse.locks_of_open_parts()::text, true));
     IF v_held = '{}' THEN
         RETURN;
     END IF;
     v_needed := ARRAY(SELECT unnest(synapse.locks_of_readers(p_shards)) EXCEPT SELECT unnest(p_awaited));
     IF v_needed && v_held THEN
         PERFORM synapse.await_locks_of_parts(v_needed);
-        RAISE serialization_failure USING MESSAGE = 'could not serialize access, because the snapshot may lack a commit that another cell has shown',
-            DETAIL = CASE WHEN pg_current_xact_id_if_assigned() IS NULL THEN 'It has awaited such commits, by their locks ' || array_to_string(v_needed, ' ') || '.'
+        RAISE serialization_failure USING
+            MESSAGE = 'could not serialize access, because the snapshot may lack a commit that another cell has shown',
+            DETAIL = CASE WHEN pg_current_xact_id_if_assigned() IS NULL
+                          THEN 'It has awaited such commits, by their locks ' || array_to_string(v_needed, ' ') || '.'
                           ELSE 'That transaction in several cells has ended by now.' END,
             HINT = 'Retry the transaction.';
     END IF;
@@ -148,19 +162,25 @@ BEGIN
     RETURN synapse.provisional(p_look);
 END $$;
 
--- A note that its other cell lacks holds up reads of several cells, and an invented name stays for good. Any role can get a transaction
--- id, so the reader of a preset must have changed a row. Only main knows all cells.
+-- A note that its other cell lacks holds up reads of several cells, and an invented name stays for good. Any role can
+-- get a transaction id, so the reader of a preset must have changed a row. Only main knows all cells.
 CREATE OR REPLACE FUNCTION synapse.check_note(p_cells text[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    IF pg_current_xact_id_if_assigned() IS NULL OR synapse.is_preset_reader(session_user) AND NOT EXISTS (
-        SELECT FROM pg_class WHERE oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
-           AND pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid) + pg_stat_get_xact_tuples_deleted(oid) > 0) THEN
-        RAISE insufficient_privilege USING MESSAGE = 'the transaction has changed no row in this cell, so it cannot commit together with another',
+    IF pg_current_xact_id_if_assigned() IS NULL
+       OR synapse.is_preset_reader(session_user)
+          AND NOT EXISTS (SELECT FROM pg_class
+                           WHERE oid >= 16384 AND relkind = 'r' AND relpersistence = 'p'
+                             AND pg_stat_get_xact_tuples_inserted(oid) + pg_stat_get_xact_tuples_updated(oid)
+                                 + pg_stat_get_xact_tuples_deleted(oid) > 0) THEN
+        RAISE insufficient_privilege USING
+            MESSAGE = 'the transaction has changed no row in this cell, so it cannot commit together with another',
             HINT = 'Give the statements of this cell a transaction of their own.';
     ELSIF synapse.is_main() AND NOT p_cells <@ coalesce((SELECT others FROM synapse.cells), '{}') THEN
-        RAISE serialization_failure USING MESSAGE = 'the transaction has written in a cell that its snapshot does not know', HINT = 'Retry the transaction.';
+        RAISE serialization_failure USING
+            MESSAGE = 'the transaction has written in a cell that its snapshot does not know',
+            HINT = 'Retry the transaction.';
     END IF;
 END $$;
 
@@ -170,7 +190,9 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.check_note(p_cells);
-    -- A restore point has no decision without its parts (points.sql), and a read of several cells can hold decisions back.
+    -- A restore point has no decision without its parts (points.sql), and a read of several cells can hold
+    -- decisions back.
     PERFORM pg_advisory_xact_lock_shared(1400456200, 9) WHERE p_decides;
-    INSERT INTO synapse.commits SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;
+    INSERT INTO synapse.commits
+    SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;
 END $$;
