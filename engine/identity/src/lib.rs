@@ -1,7 +1,7 @@
 //! Who wrote what: the names that stamps, journals and registers are made of.
 //!
 //! *What it is.* [`NodeId`], [`Origin`], [`TxnId`], [`VersionVector`], [`Hlc`], [`Stamp`], and the neutral [`Write`].
-//! [`Fingerprint`] names a certificate.
+//! [`Fingerprint`] names a certificate, and [`advisory!`] the cluster's advisory locks.
 //! The kernel speaks of writes, so that it needs to know nothing of rows or of pgoutput.
 //!
 //! *The picture.* Floor 1, above `wal/types`. Pure values; cheap to copy or to share.
@@ -13,6 +13,7 @@
 //!
 //! *Where to start.* [`Stamp`].
 
+mod advisory;
 mod cell;
 mod fingerprint;
 mod node;
@@ -21,6 +22,7 @@ mod stamp;
 mod version_vector;
 mod write;
 
+pub use advisory::fill_in_locks;
 pub use cell::{CellName, InvalidCellName};
 pub use fingerprint::{Fingerprint, InvalidFingerprint};
 pub use node::{InvalidNodeId, NodeId};

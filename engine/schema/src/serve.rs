@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_identity::advisory;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::schema::{Fenced, Mode, Obstacle, Role, Turn};
 use synapse_engine_local::sql;
@@ -14,8 +15,11 @@ use crate::changes::Changes;
 use crate::obstacle;
 
 /// The lock tells transactions that somebody listens. The timeout takes it from a daemon that hangs.
-const LISTEN: &str =
-    "SET idle_session_timeout = '10s'; SET synchronous_commit = off; SELECT pg_advisory_lock_shared(1400456200, 1)";
+const LISTEN: &str = concat!(
+    "SET idle_session_timeout = '10s'; SET synchronous_commit = off; SELECT pg_advisory_lock_shared(",
+    advisory!(lock ddl_listener),
+    ")"
+);
 /// This session sees the names from before the transaction. They are those that peers have.
 const REQUEST: &str = "SELECT digest, pid, xid, first, \
     (SELECT coalesce(json_agg(json_build_object('name', c.oid::regclass, 'readers', c.oid = ANY (readers) IS TRUE) ORDER BY relispartition, c.oid DESC), '[]')::text \

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_identity::Origin;
+use synapse_engine_identity::{Origin, advisory};
 use synapse_wal_types::{Lsn, Oid};
 use tokio_postgres::tls::{MakeTlsConnect, TlsConnect};
 use tokio_postgres::{Client, Config, Socket};
@@ -188,9 +188,13 @@ where
     let doing = || Error::doing("set up a session");
     // PostgreSQL has `transaction_timeout` since version 17. A database with encoding SQL_ASCII may hold bytes that are
     // not UTF-8. The advisory lock lets the session pass the gates of `setup/sql/ddl/fence.sql`.
-    let later = "SELECT pg_advisory_lock_shared(1400456200, 2); \
+    let later = concat!(
+        "SELECT pg_advisory_lock_shared(",
+        advisory!(lock gate_pass),
+        "); \
          SELECT set_config('transaction_timeout', '0', false) WHERE current_setting('transaction_timeout', true) IS NOT NULL; \
-         SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII'";
+         SELECT set_config('client_encoding', 'SQL_ASCII', false) WHERE current_setting('server_encoding') = 'SQL_ASCII'"
+    );
     client.batch_execute(later).await.map_err(doing())?;
     Ok(client)
 }

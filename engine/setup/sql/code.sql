@@ -1,9 +1,9 @@
 -- New code commits only when the endpoints know that their copy of the catalogue is outdated
 -- (engine/writer/src/announce.rs).
 --
--- The daemon holds advisory lock 6 while endpoints trust their copy. A transaction takes lock 5 to say that it is about
--- to commit code, and waits for lock 6.
--- It does so in a deferred trigger, because endpoints are slow until it has ended.
+-- The daemon holds the advisory lock `cached_catalog` while endpoints trust their copy. A transaction takes `new_code`
+-- to say that it is about to commit code, and waits for `cached_catalog`. It does so in a deferred trigger, because
+-- endpoints are slow until it has ended.
 
 CREATE OR REPLACE FUNCTION synapse.announce_code() RETURNS trigger
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '3s'
@@ -15,9 +15,9 @@ BEGIN
         PERFORM synapse.note('announce_code', NULL), synapse.note('announces_later', 'on');
         RETURN NULL;
     END IF;
-    PERFORM pg_advisory_xact_lock_shared(1400456200, 5);
+    PERFORM pg_advisory_xact_lock_shared({lock new_code});
     BEGIN
-        PERFORM pg_advisory_xact_lock_shared(1400456200, 6);
+        PERFORM pg_advisory_xact_lock_shared({lock cached_catalog});
     EXCEPTION WHEN lock_not_available THEN
         -- The daemon is frozen. All connections of endpoints pass through it.
     END;
@@ -44,7 +44,7 @@ BEGIN
 END $$;
 
 -- For the daemon: whether code is about to commit. It returns when that is not p_was, or after a quarter of a second.
--- It takes lock 6 when the last such transaction has ended.
+-- It takes the lock `cached_catalog` when the last such transaction has ended.
 CREATE OR REPLACE FUNCTION synapse.await_code(p_was boolean) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -52,10 +52,10 @@ DECLARE
     v_changes boolean;
 BEGIN
     FOR v_round IN 1 .. 12 LOOP
-        v_changes := NOT pg_try_advisory_lock(1400456200, 5);
+        v_changes := NOT pg_try_advisory_lock({lock new_code});
         IF NOT v_changes THEN
-            v_changes := CASE WHEN p_was THEN NOT pg_try_advisory_lock(1400456200, 6) ELSE false END;
-            PERFORM pg_advisory_unlock(1400456200, 5);
+            v_changes := CASE WHEN p_was THEN NOT pg_try_advisory_lock({lock cached_catalog}) ELSE false END;
+            PERFORM pg_advisory_unlock({lock new_code});
         END IF;
         EXIT WHEN v_changes <> p_was;
         PERFORM pg_sleep(0.02);

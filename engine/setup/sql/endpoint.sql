@@ -46,7 +46,7 @@ BEGIN
             RETURN false;
         END IF;
     END IF;
-    RETURN CASE WHEN pg_try_advisory_xact_lock_shared(1937337968, 1886547830)
+    RETURN CASE WHEN pg_try_advisory_xact_lock_shared({lock provisional_commit})
                 THEN pg_logical_emit_message(true, 'synapse-provisional', '') IS NOT NULL ELSE false END;
 END $$;
 

@@ -1,4 +1,4 @@
--- Advisory locks need no privilege, so any session can take ours (ddl/state.sql has the list).
+-- Advisory locks need no privilege, so any session can take ours (engine/identity/src/advisory.rs has the list).
 -- The daemon ends those that must not.
 
 CREATE OR REPLACE FUNCTION synapse.may_write_references(p_role oid) RETURNS boolean
@@ -14,8 +14,8 @@ $$;
 --
 -- * Only the daemon takes these keys exclusively. Such a session is ended at once.
 -- * The others are taken for a change of the schema, of roles or of a reference table. A reader of a preset that keeps
---   others waiting with one is ended if p_before has it. So is any role that keeps a new writer from lock 4, which
---   is_writer() takes for a moment.
+--   others waiting with one is ended if p_before has it. So is any role that keeps a new writer from the lock
+--   `writer`, which is_writer() takes for a moment.
 --
 -- A prepared transaction has no process, and is only named.
 CREATE OR REPLACE FUNCTION synapse.end_intruders(p_before integer[])
@@ -24,19 +24,19 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit 
 AS $$ BEGIN RETURN QUERY
     WITH ours AS MATERIALIZED (
         SELECT pid, classid, objid, granted,
-               mode = 'ExclusiveLock' AND (classid, objid) NOT IN ((1400456200, 3), (1400456200, 8)) AS is_the_daemons
+               mode = 'ExclusiveLock' AND (classid, objid) NOT IN (({lock roles}), ({lock broadcast})) AS is_the_daemons
           FROM pg_locks
          WHERE locktype = 'advisory' AND objsubid = 2
            AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-           AND (classid = 1400456200 AND objid BETWEEN 1 AND 10
-                OR classid BETWEEN 1400456201 AND 1400456220
-                OR (classid, objid) = (1937337968, 1886547830))),
-    -- The daemon only tries 5 and 6, so it is not seen to wait.
+           AND (classid = {class cluster} AND objid BETWEEN {key ddl_listener} AND {key commit}
+                OR classid BETWEEN {class wants_ddl_lock} AND {class shard}
+                OR (classid, objid) = ({lock provisional_commit}))),
+    -- The daemon only tries `new_code` and `cached_catalog`, so it is not seen to wait.
     suspects AS MATERIALIZED (
         SELECT * FROM ours l
          WHERE is_the_daemons
-            OR classid = 1400456200 AND granted
-               AND (objid IN (5, 6)
+            OR classid = {class cluster} AND granted
+               AND (objid IN ({key new_code}, {key cached_catalog})
                     OR EXISTS (SELECT FROM ours w
                                 WHERE (w.classid, w.objid) = (l.classid, l.objid) AND NOT w.granted))),
     intruders AS MATERIALIZED (
@@ -47,9 +47,10 @@ AS $$ BEGIN RETURN QUERY
                     WHEN usesysid IS NULL OR wait_event = 'SyncRep'
                          OR has_function_privilege(usesysid, 'synapse.sweep(boolean)', 'EXECUTE')
                     THEN false
-                    WHEN is_the_daemons OR objid = 4 THEN true
+                    WHEN is_the_daemons OR objid = {key writer} THEN true
                     ELSE synapse.is_preset_reader(pg_get_userbyid(usesysid))
-                         AND NOT (objid IN (8, 9) AND synapse.may_write_references(usesysid)) END
+                         AND NOT (objid IN ({key broadcast}, {key decision})
+                                  AND synapse.may_write_references(usesysid)) END
          GROUP BY 1, 2)
     SELECT pid, i.role, i.key,
            coalesce(CASE WHEN is_sure OR pid = ANY (p_before) THEN pg_terminate_backend(pid) END, false)

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 pub(crate) use postgres_protocol::escape::escape_identifier as identifier;
+use synapse_engine_identity::fill_in_locks;
 
 /// The daemon's role.
 pub(crate) const ROLE: &str = include_str!("../sql/role.sql");
@@ -193,7 +194,7 @@ pub(crate) fn objects() -> String {
     let behind_schema = all.split("synapse.").chain(PUBLICATION.split("synapse."));
     let names = behind_schema.filter_map(|rest| rest.split(|it: char| it != '_' && !it.is_ascii_alphanumeric()).next());
     let names = BTreeSet::from_iter(names.filter(|name| !name.is_empty()));
-    all.replace("{names}", &Vec::from_iter(names).join(","))
+    fill_in_locks(&all.replace("{names}", &Vec::from_iter(names).join(",")))
 }
 
 /// The query for the facts of all objects and roles. Without the kinds of tables it needs nothing to be installed.
@@ -224,5 +225,13 @@ mod tests {
         let script = crate::admin_script("synapse");
         let odd = script.lines().find(|line| !line.is_ascii());
         assert_eq!(odd, None);
+    }
+
+    #[test]
+    fn each_lock_that_the_script_names_exists() {
+        let script = crate::admin_script("synapse");
+        let forms = ["{lock ", "{key ", "{class ", "{offset "];
+        let unknown = script.lines().find(|line| forms.iter().any(|form| line.contains(form)));
+        assert_eq!(unknown, None);
     }
 }

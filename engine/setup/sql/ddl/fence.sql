@@ -131,7 +131,7 @@ LANGUAGE plpgsql SECURITY DEFINER
 SET search_path = pg_catalog, pg_temp SET deadlock_timeout = '1ms' SET lock_timeout = '4ms' SET log_lock_waits = off
 AS $$
 BEGIN
-    PERFORM pg_advisory_xact_lock(1400456200, 2);
+    PERFORM pg_advisory_xact_lock({lock gate_pass});
     RETURN false;
 EXCEPTION
     WHEN lock_not_available OR query_canceled THEN RETURN true;

@@ -86,7 +86,7 @@ AS $$
 DECLARE
     v_table regclass;
 BEGIN
-    PERFORM pg_advisory_xact_lock(1400456200, 7);
+    PERFORM pg_advisory_xact_lock({lock refresh});
     FOR v_table IN SELECT DISTINCT synapse.read_by_view(body)
                      FROM (SELECT DISTINCT body - 'contents' FROM synapse.ddl_jobs) AS jobs (body) LOOP
         EXECUTE format('LOCK TABLE ONLY %s IN ACCESS SHARE MODE', v_table);

@@ -141,7 +141,7 @@ BEGIN
         PERFORM synapse.fence_until_unique(to_regclass(p_body ->> 'unique on'))
            FROM synapse.node WHERE writer_place IS NOT NULL;
     WHEN 'refresh' THEN
-        PERFORM pg_advisory_xact_lock(1400456200, 7);
+        PERFORM pg_advisory_xact_lock({lock refresh});
         PERFORM synapse.run_as((p_body ->> 'role')::name, p_body -> 'settings', p_body ->> 'text');
         PERFORM synapse.compare_contents(p_body);
     WHEN 'drawn' THEN

@@ -174,7 +174,7 @@ BEGIN
         RETURN v_now;
     ELSIF synapse.ddl_way() = 'replicate' THEN
         -- The changes may include those of other sessions. Without the lock an older state could commit last.
-        PERFORM pg_advisory_xact_lock(1400456200, 3);
+        PERFORM pg_advisory_xact_lock({lock roles});
         v_now := synapse.roles_now();
         v_changes := synapse.role_changes(p_before, v_now);
         -- Version 0.1.0 skips this kind, and would stop at a new one.
@@ -182,7 +182,8 @@ BEGIN
         -- Later statements of this transaction need not ask whether the peers have these roles.
         PERFORM synapse.note('granted',
                              (synapse.noted('granted', '{}')::bigint[]
-                              || synapse.ddl_items(5, array_agg(synapse.role_digest(coalesce(item, role)))))::text)
+                              || synapse.ddl_items({offset needed_role},
+                                                   array_agg(synapse.role_digest(coalesce(item, role)))))::text)
            FROM jsonb_to_recordset(v_changes) AS c (kind text, role name, item name)
           WHERE kind IN ('create', 'rename');
     ELSIF NOT synapse.replicates_ddl() AND v_changes @? '$[*] ? (@.kind != "password")'

@@ -1,12 +1,6 @@
 -- What a node keeps for schema changes that travel (decision 21).
 --
 -- Small functions in LANGUAGE sql set no search path, so that they are inlined. Only functions that set one call them.
---
--- Advisory locks of class 1400456200: 1 is held while the daemon serves requests, 2 by all sessions that may pass a
--- gate, 3 by a transaction that sends changes of roles, 4 by the writer (sequence/writer.sql), 5 and 6 around a change
--- of code (code.sql), 7 by a peer's REFRESH (refresh.sql), 8 by a change for all cells (shard/broadcast.sql), 9 by the
--- decider of a commit in several cells (shard/parts.sql), 10 by any other commit of a cluster that has several.
--- The classes above it spell a request (turn.sql).
 
 -- The daemon writes this. `fresh`: no earlier version has set up this database. `claim`: the local transaction that had
 -- the turn last. `accepted`: a change whose result may differ here, by an operator's word.

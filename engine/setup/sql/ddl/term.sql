@@ -26,7 +26,8 @@ BEGIN
                          AND mode IN ('RowExclusiveLock', 'AccessExclusiveLock')
                        ORDER BY 1);
     IF synapse.noted('commits', NULL) IS DISTINCT FROM v_tables::text THEN
-        PERFORM synapse.request(synapse.ddl_items(3, v_tables || 'synapse.ddl_count'::regclass::oid), true),
+        PERFORM synapse.request(
+                    synapse.ddl_items({offset fence_writers}, v_tables || 'synapse.ddl_count'::regclass::oid), true),
                 synapse.note('commits', v_tables::text);
     END IF;
 END $$;

@@ -1,10 +1,8 @@
 -- How a transaction asks the daemon for the turn, and for fences on the peers.
 --
--- Nothing that it writes is visible yet, so it spells its request in advisory locks. Their class is 1400456200 plus
---   1  a number of this request, if it asks for the turn      2  the same, if it has the turn
---   3  a table to fence against writers                       4  one to fence against readers too
---   5  the digest of a role that the peers need.
---      The transaction may have created it, and then nobody else sees its name
+-- Nothing that it writes is visible yet, so it spells its request in advisory locks. An item of the request is a class
+-- and a key in one bigint. The classes go from `wants_ddl_lock` to `needed_role`, and count from the class `cluster`.
+-- A role is named by its digest: the transaction may have created it, and then nobody else sees its name.
 -- Anybody can take such locks. The daemon believes those whose digest is in synapse.ddl_asked.
 
 CREATE OR REPLACE FUNCTION synapse.ddl_digest(p_items bigint[]) RETURNS bigint
@@ -49,7 +47,7 @@ BEGIN
         ELSIF v_round % 20 = 0 THEN
             IF EXISTS (SELECT FROM pg_locks l JOIN pg_database d ON d.oid = l.database
                                    AND d.datname = current_database()
-                        WHERE (l.locktype, l.classid, l.objid) = ('advisory', 1400456200, 1)) THEN
+                        WHERE (l.locktype, l.classid, l.objid) = ('advisory', {lock ddl_listener})) THEN
                 v_seen := clock_timestamp();
             ELSIF clock_timestamp() > v_seen + interval '3 s' THEN
                 PERFORM synapse.refuse_ddl('synapsed does not run beside this server',
@@ -121,8 +119,10 @@ CREATE OR REPLACE FUNCTION synapse.request(p_items bigint[], p_has_turn boolean)
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    p_items := p_items || synapse.ddl_items(1 + p_has_turn::integer, ARRAY[uuid_hash(gen_random_uuid())::oid]);
-    PERFORM pg_advisory_xact_lock_shared(1400456200 + (i >> 32)::integer, (i & 4294967295)::oid::integer)
+    p_items := p_items
+               || synapse.ddl_items({offset wants_ddl_lock} + p_has_turn::integer,
+                                    ARRAY[uuid_hash(gen_random_uuid())::oid]);
+    PERFORM pg_advisory_xact_lock_shared({class cluster} + (i >> 32)::integer, (i & 4294967295)::oid::integer)
        FROM unnest(p_items) AS i;
     PERFORM synapse.await_answer(setval('synapse.ddl_asked', synapse.ddl_digest(p_items)));
     RAISE SQLSTATE 'SY000';
@@ -138,8 +138,10 @@ DECLARE
     v_had   boolean := synapse.has_turn();
     v_done  bigint[] := synapse.noted('granted', '{}');
     v_items bigint[] := ARRAY(
-        SELECT unnest(synapse.ddl_items(3, p_writers || p_readers) || synapse.ddl_items(4, p_readers)
-                      || synapse.ddl_items(5, ARRAY(SELECT synapse.role_digest(pg_get_userbyid(unnest(p_roles))))))
+        SELECT unnest(synapse.ddl_items({offset fence_writers}, p_writers || p_readers)
+                      || synapse.ddl_items({offset fence_readers}, p_readers)
+                      || synapse.ddl_items({offset needed_role},
+                                           ARRAY(SELECT synapse.role_digest(pg_get_userbyid(unnest(p_roles))))))
         EXCEPT SELECT unnest(v_done));
 BEGIN
     IF EXISTS (SELECT FROM synapse.kinds WHERE relation = ANY (p_writers || p_readers) AND kind = 'sharded')
@@ -227,12 +229,14 @@ BEGIN
     IF digest IS NULL THEN
         RETURN;
     END IF;
-    RETURN QUERY SELECT digest, l.pid, (SELECT backend_xid::text::bigint FROM pg_stat_get_activity(l.pid)),
-                        bool_or(class = 1), array_agg(objid) FILTER (WHERE class = 3),
-                        array_agg(objid) FILTER (WHERE class = 4), array_agg(objid) FILTER (WHERE class = 5)
-                   FROM pg_locks l, LATERAL (SELECT classid::bigint - 1400456200) AS c(class)
-                  WHERE locktype = 'advisory' AND objsubid = 2 AND class BETWEEN 1 AND 5
-                  GROUP BY l.pid HAVING synapse.ddl_digest(array_agg((class << 32) + objid::bigint)) = digest;
+    RETURN QUERY
+        SELECT digest, l.pid, (SELECT backend_xid::text::bigint FROM pg_stat_get_activity(l.pid)),
+               bool_or(class = {offset wants_ddl_lock}), array_agg(objid) FILTER (WHERE class = {offset fence_writers}),
+               array_agg(objid) FILTER (WHERE class = {offset fence_readers}),
+               array_agg(objid) FILTER (WHERE class = {offset needed_role})
+          FROM pg_locks l, LATERAL (SELECT classid::bigint - {class cluster}) AS c(class)
+         WHERE locktype = 'advisory' AND objsubid = 2 AND class BETWEEN {offset wants_ddl_lock} AND {offset needed_role}
+         GROUP BY l.pid HAVING synapse.ddl_digest(array_agg((class << 32) + objid::bigint)) = digest;
     IF NOT FOUND THEN
         -- Its statement was cancelled.
         PERFORM setval('synapse.ddl_answered', -digest);

@@ -44,8 +44,8 @@ END $$;
 CREATE OR REPLACE FUNCTION synapse.is_writer() RETURNS boolean
 LANGUAGE sql
 AS $$
-    SELECT CASE WHEN pg_catalog.pg_try_advisory_lock_shared(1400456200, 4)
-                THEN pg_catalog.pg_advisory_unlock_shared(1400456200, 4)
+    SELECT CASE WHEN pg_catalog.pg_try_advisory_lock_shared({lock writer})
+                THEN pg_catalog.pg_advisory_unlock_shared({lock writer})
                      AND coalesce(pg_catalog.current_setting('synapse.writing', true) = 'on', false)
                 ELSE true END
 $$;

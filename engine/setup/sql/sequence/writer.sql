@@ -1,10 +1,10 @@
 -- The writer's sequences count for the cluster. Their numbers are reserved with the other members before they are used,
 -- so the next writer knows where to go on (decision 26). engine/writer/src/sequences.rs calls these functions.
 --
--- A session asks for a reservation with an advisory lock of class 1400456210 on the sequence, and with a position of
--- the WAL in synapse.ids_asked. It has its answer when synapse.ids_answered has reached that position.
+-- A session asks for a reservation with an advisory lock of class `reservation` on the sequence, and with a position
+-- of the WAL in synapse.ids_asked. It has its answer when synapse.ids_answered has reached that position.
 -- One that has altered the sequence sees another position than the daemon. It spells the last number that it wants in
--- two more locks: the upper half in class 1400456211, and the lower in 1400456212.
+-- two more locks: the upper half in class `reservation_high`, and the lower in `reservation_low`.
 
 CREATE SEQUENCE IF NOT EXISTS synapse.ids_asked MINVALUE 0 START 0;
 CREATE SEQUENCE IF NOT EXISTS synapse.ids_answered MINVALUE 0 START 0;
@@ -60,9 +60,9 @@ DECLARE
     v_limit  timestamptz := clock_timestamp() + interval '60 s';
     v_ticket bigint;
 BEGIN
-    PERFORM pg_advisory_xact_lock_shared(1400456211, (p_upto >> 32)::integer),
-            pg_advisory_xact_lock_shared(1400456212, p_upto::bit(32)::integer);
-    PERFORM pg_advisory_xact_lock_shared(1400456210, p_sequence::integer);
+    PERFORM pg_advisory_xact_lock_shared({class reservation_high}, (p_upto >> 32)::integer),
+            pg_advisory_xact_lock_shared({class reservation_low}, p_upto::bit(32)::integer);
+    PERFORM pg_advisory_xact_lock_shared({class reservation}, p_sequence::integer);
     v_ticket := pg_current_wal_insert_lsn() - '0/0' + 1;
     WHILE coalesce(pg_sequence_last_value('synapse.ids_answered'), 0) < v_ticket LOOP
         IF NOT synapse.is_writer() OR clock_timestamp() > v_limit THEN
@@ -205,9 +205,9 @@ LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
     PERFORM synapse.note_drawn(ARRAY[sequence::regclass::text], '{-1}', ARRAY[upto], false)
-       FROM (SELECT pid, max(objid) FILTER (WHERE classid = 1400456210) AS sequence,
-                    max(objid::bigint << 32) FILTER (WHERE classid = 1400456211)
-                    + max(objid::bigint) FILTER (WHERE classid = 1400456212) AS upto
+       FROM (SELECT pid, max(objid) FILTER (WHERE classid = {class reservation}) AS sequence,
+                    max(objid::bigint << 32) FILTER (WHERE classid = {class reservation_high})
+                    + max(objid::bigint) FILTER (WHERE classid = {class reservation_low}) AS upto
                FROM pg_locks WHERE locktype = 'advisory' GROUP BY pid) AS spelled
        JOIN synapse.altered USING (sequence, pid)
        JOIN pg_sequence ON seqrelid = sequence
@@ -220,7 +220,7 @@ CREATE OR REPLACE FUNCTION synapse.plan_reservation(p_all boolean) RETURNS boole
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET jit = off
 AS $$
 DECLARE
-    v_asked oid[] := ARRAY(SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND classid = 1400456210);
+    v_asked oid[] := ARRAY(SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND classid = {class reservation});
     v_held  oid[] := ARRAY(SELECT sequence FROM synapse.altered);
     v_ahead numeric;
     v_upto  bigint;
@@ -288,8 +288,8 @@ LANGUAGE sql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
     SELECT pg_terminate_backend(pid, 1000)
       FROM pg_locks JOIN pg_database d ON d.oid = database AND datname = current_database()
-     WHERE (locktype, classid, objid, mode) = ('advisory', 1400456200, 4, 'ExclusiveLock') AND pid <> pg_backend_pid();
-    SELECT pg_advisory_lock(1400456200, 4), set_config('synapse.writing', 'on', false);
+     WHERE (locktype, classid, objid, mode) = ('advisory', {lock writer}, 'ExclusiveLock') AND pid <> pg_backend_pid();
+    SELECT pg_advisory_lock({lock writer}), set_config('synapse.writing', 'on', false);
     UPDATE synapse.node SET writer_place = p_place;
     DELETE FROM synapse.spans WHERE NOT EXISTS (SELECT FROM pg_sequence WHERE seqrelid = sequence);
 $$;

@@ -62,7 +62,7 @@ BEGIN
         RAISE feature_not_supported USING MESSAGE = format('%s must reach every cell', p_what),
             HINT = 'Run it through an endpoint, without synapse.cell, in a statement that names no sharded rows.';
     END IF;
-    PERFORM pg_advisory_xact_lock(1400456200, 8);
+    PERFORM pg_advisory_xact_lock({lock broadcast});
     RETURN true;
 END $$;
 
@@ -220,7 +220,7 @@ CREATE OR REPLACE FUNCTION synapse.begin_broadcast(p_lock boolean) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM pg_advisory_xact_lock(1400456200, 8) WHERE p_lock AND synapse.other_cells() <> '{}';
+    PERFORM pg_advisory_xact_lock({lock broadcast}) WHERE p_lock AND synapse.other_cells() <> '{}';
     PERFORM synapse.note('broadcasts', 'on'),
             synapse.note('scans', CASE WHEN bit_count(serves) < 256 THEN synapse.count_scans() END)
        FROM synapse.present_placement;
@@ -264,8 +264,8 @@ CREATE OR REPLACE FUNCTION synapse.hold_schema(p_key bytea) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'cell'
 AS $$
 BEGIN
-    PERFORM synapse.require_key(p_key), pg_advisory_xact_lock(1400456200, 8),
-            pg_advisory_xact_lock(1400456200, 3), synapse.ask('{}', '{}', '{}');
+    PERFORM synapse.require_key(p_key), pg_advisory_xact_lock({lock broadcast}),
+            pg_advisory_xact_lock({lock roles}), synapse.ask('{}', '{}', '{}');
 END $$;
 
 -- For the daemon, which adds a cell: keeps all that this cell needs.

@@ -76,7 +76,7 @@ CREATE OR REPLACE FUNCTION synapse.inherit_turn(p_key bytea) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM synapse.require_key(p_key), pg_advisory_xact_lock(1400456200, 8), pg_advisory_xact_lock(1400456200, 3);
+    PERFORM synapse.require_key(p_key), pg_advisory_xact_lock({lock broadcast}), pg_advisory_xact_lock({lock roles});
     PERFORM synapse.queue_for_turn(), synapse.count_change(), synapse.note('inherited', 'on'), synapse.lower_fences();
 END $$;
 

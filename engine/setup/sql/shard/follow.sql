@@ -235,7 +235,7 @@ BEGIN
         END IF;
     END IF;
     -- A schema change may have to wait for a part that has this lock, and would hold the turn meanwhile.
-    PERFORM pg_advisory_xact_lock(1400456200, 8), pg_logical_emit_message(true, 'synapse-follow', p_batch);
+    PERFORM pg_advisory_xact_lock({lock broadcast}), pg_logical_emit_message(true, 'synapse-follow', p_batch);
     FOR r IN WITH items AS (
                  SELECT place, item ->> 0 AS kind, item -> 1 AS body,
                         CASE WHEN item -> 1 ?| '{old, new}' THEN item #>> '{1, table}' END AS rows_of

@@ -22,8 +22,8 @@ BEGIN
          WHERE database = (SELECT oid FROM pg_database WHERE datname = current_database())
            AND (v_open IS NULL OR pid IS NULL AND v_pid IS NOT NULL OR virtualtransaction = ANY (v_open))
            AND CASE WHEN p_shards IS NULL THEN relation = 'synapse.placement'::regclass
-                    WHEN (locktype, classid, objsubid) IS DISTINCT FROM ('advisory', 1400456220, 2) THEN false
-                    WHEN objid < 256 THEN get_bit(p_shards, objid::integer) = 1 ELSE true END;
+                    WHEN (locktype, classid, objsubid) IS DISTINCT FROM ('advisory', {class shard}, 2) THEN false
+                    WHEN objid < {key all_shards} THEN get_bit(p_shards, objid::integer) = 1 ELSE true END;
         IF v_open IS NULL THEN
             RETURN NULL;
         END IF;
@@ -91,7 +91,7 @@ CREATE OR REPLACE FUNCTION synapse.keep_shards() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    PERFORM pg_advisory_xact_lock_shared(1400456220, 256);
+    PERFORM pg_advisory_xact_lock_shared({lock all_shards});
     IF (SELECT stage FROM synapse.placement) IN ('closed', 'given', 'discarding') THEN
         RAISE lock_not_available USING
             MESSAGE = 'shards are leaving this cell; hint: try again when synapsectl cell list shows no move';

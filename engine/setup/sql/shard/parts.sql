@@ -192,7 +192,7 @@ BEGIN
     PERFORM synapse.check_note(p_cells);
     -- A restore point has no decision without its parts (points.sql), and a read of several cells can hold
     -- decisions back.
-    PERFORM pg_advisory_xact_lock_shared(1400456200, 9) WHERE p_decides;
+    PERFORM pg_advisory_xact_lock_shared({lock decision}) WHERE p_decides;
     INSERT INTO synapse.commits
     SELECT ('x' || encode(sha256(uuid_send(p_secret)), 'hex'))::bit(64)::bigint, unnest(p_cells), p_decides;
 END $$;

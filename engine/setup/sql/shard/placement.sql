@@ -39,8 +39,8 @@ LANGUAGE sql IMMUTABLE PARALLEL SAFE RETURN (pg_catalog.uuid_hash_extended(key, 
 CREATE OR REPLACE FUNCTION synapse.writable_setting() RETURNS text
 LANGUAGE sql RETURN synapse.secret_setting('writable');
 
--- A transaction holds a shared advisory lock of class 1400456220 for each shard that it writes. So that the server's
--- lock table does not fill, lock 256 stands for all shards after the first 16.
+-- A transaction holds a shared advisory lock of class `shard` for each shard that it writes. So that the server's
+-- lock table does not fill, the lock `all_shards` stands for all shards after the first 16.
 CREATE OR REPLACE FUNCTION synapse.lock_shard(p_shard integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -48,8 +48,8 @@ DECLARE
     v_setting text := synapse.writable_setting();
     v_had     bit(256) := coalesce(nullif(current_setting(v_setting, true), ''), '0')::bit(256);
     v_is_wide boolean := bit_count(v_had) >= 16;
-    v_locked  boolean :=
-        pg_advisory_xact_lock_shared(1400456220, CASE WHEN v_is_wide THEN 256 ELSE p_shard END) IS NOT NULL;
+    v_locked  boolean := pg_advisory_xact_lock_shared({class shard}, CASE WHEN v_is_wide THEN {key all_shards}
+                                                                          ELSE p_shard END) IS NOT NULL;
     p         record;
 BEGIN
     -- The view takes longer to start than the table, and each transaction comes here.

@@ -8,7 +8,7 @@ AS $$
 BEGIN
     PERFORM set_config('idle_in_transaction_session_timeout', p_limit_ms::text, true);
     LOCK TABLE synapse.placement IN SHARE MODE;
-    PERFORM pg_advisory_xact_lock(1400456200, 9);
+    PERFORM pg_advisory_xact_lock({lock decision});
     -- A former writer may have decided it. That commit can arrive at any moment, and passes no lock.
     IF EXISTS (SELECT FROM synapse.parts p
                 WHERE is_final AND NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = p.id)) THEN

@@ -26,7 +26,7 @@ DECLARE
     v_locked bit(256) := coalesce(nullif(current_setting(synapse.writable_setting(), true), ''), '0')::bit(256);
     v_seen   text[];
 BEGIN
-    PERFORM pg_advisory_xact_lock_shared(1400456220, 256) WHERE v_locks;
+    PERFORM pg_advisory_xact_lock_shared({lock all_shards}) WHERE v_locks;
     v_seen := string_to_array(synapse.snapshot(), '|');
     IF v_seen[1]::bigint < pg_sequence_last_value('synapse.drained') THEN
         RAISE serialization_failure USING MESSAGE = 'shards have moved since this transaction took its snapshot',
