@@ -145,6 +145,7 @@ BEGIN
 END $$;
 
 -- Notes of this transaction. They roll back with a savepoint. A session can forge them, so no rights follow from them.
+-- docs/internals/sql.md lists them all.
 CREATE OR REPLACE FUNCTION synapse.noted(p_name text, p_default text) RETURNS text
 LANGUAGE sql
 AS $$ SELECT coalesce(nullif(current_setting('synapse.ddl_' || p_name, true), ''), p_default) $$;
