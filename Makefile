@@ -47,7 +47,7 @@ check: ## Format, lints, documentation
 	cargo clippy --workspace --all-targets --test upgrade -- -D warnings
 	RUSTDOCFLAGS='-D warnings' cargo doc --workspace --no-deps --quiet
 
-lint: ## Python, the scripts of the gate, licences and sources of dependencies
+lint: ## Python, the installed SQL, the scripts of the gate, licences and sources of dependencies
 	@.ci/prerequisites lint
 	@.ci/lint
 

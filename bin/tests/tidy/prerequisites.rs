@@ -38,7 +38,10 @@ done"#,
 const APT: (&str, &str) = (
     "apt-get",
     r#"echo "apt-get $*" >>"$CALLS"
-case "$*" in *install*' postgresql'*) make-server 17 "$ROOT/pg/17/bin" ;; esac"#,
+case "$*" in
+    *install*' postgresql-17-plpgsql-check') mkdir "$ROOT/pg/17/lib" && : >"$ROOT/pg/17/lib/plpgsql_check.so" ;;
+    *install*' postgresql'*) make-server 17 "$ROOT/pg/17/bin" ;;
+esac"#,
 );
 const NPM: (&str, &str) = (
     "npm",
@@ -233,6 +236,28 @@ fn debian_installs_what_is_missing_without_a_question() {
         );
         assert_eq!(machine.prepare("demo"), (0, String::new()));
     }
+}
+
+#[test]
+fn the_linters_get_plpgsql_check_for_the_server_of_the_machine() {
+    let machine = Machine::with(&[APT, MICROMAMBA, ("id", "echo 0")]).with_server("17");
+    let (code, said) = machine.prepare("lint");
+    assert_eq!(code, 0, "{said}");
+    assert_eq!(
+        machine.calls().last().unwrap(),
+        "apt-get install -y -q --no-install-recommends postgresql-17-plpgsql-check"
+    );
+    assert_eq!(machine.version_of("checker"), "postgres (PostgreSQL) 17.1\n");
+    assert_eq!(machine.prepare("lint"), (0, String::new()));
+    assert_eq!(machine.calls(), [""; 0]);
+}
+
+#[test]
+fn the_linters_do_not_go_without_plpgsql_check() {
+    let (code, said) = Machine::with(&[APT, MICROMAMBA]).with_server("17").prepare("lint");
+    let line =
+        "missing: plpgsql_check; run: sudo apt-get update && sudo apt-get install -y postgresql-17-plpgsql-check\n";
+    assert!(code == 2 && said.ends_with(line), "{said}");
 }
 
 #[test]
