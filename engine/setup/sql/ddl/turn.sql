@@ -130,7 +130,8 @@ EXCEPTION WHEN SQLSTATE 'SY000' THEN
     -- The rollback has released the locks.
 END $$;
 
--- Returns when this transaction has the turn, and the peers have done their part for these tables and roles.
+-- Requests the DDL lock. Returns when this transaction holds that lock, and the peers have fenced these tables and
+-- confirmed that they have these roles.
 CREATE OR REPLACE FUNCTION synapse.ask(p_writers oid[], p_readers oid[], p_roles oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

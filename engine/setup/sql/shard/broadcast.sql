@@ -82,7 +82,8 @@ CREATE OR REPLACE FUNCTION synapse.next_item() RETURNS bigint
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$ BEGIN RETURN synapse.note('kept', (synapse.noted('kept', '0')::bigint + 1)::text)::bigint; END $$;
 
--- docs/internals/formats.md lists the kinds. p_place is a number from the time of the change.
+-- Queues a change for the broadcast to the other cells. docs/internals/formats.md lists the kinds of items. p_place is
+-- the number that next_item() gave at the time of the change.
 CREATE OR REPLACE FUNCTION synapse.keep(p_kind text, p_body jsonb, p_place bigint DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
