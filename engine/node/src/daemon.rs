@@ -57,7 +57,7 @@ impl Daemon {
         let cluster = Cluster {
             keys: Arc::clone(&keys),
             addresses: shared.config.cluster.join.clone(),
-            own: Some(Arc::clone(&writer) as _),
+            own: Some(Arc::clone(&writer.endpoints) as _),
             file: shared.config.file.clone(),
             audit: audit.clone(),
         };

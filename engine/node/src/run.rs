@@ -371,8 +371,8 @@ async fn links(daemon: &Daemon, tasks: &TaskTracker, pg_major: u16) -> Result<()
     let (shared, post) = (&daemon.shared, &daemon.membership.post);
     let endpoint = link_endpoint(daemon, pg_major)?;
     let acceptor = Acceptor::bind(shared.config.cluster.listen, endpoint.clone()).await?;
-    let writer = Arc::clone(&daemon.writer);
-    let tunnels = Box::new(move |tunnel| Arc::clone(&writer).serve(tunnel));
+    let endpoints = Arc::clone(&daemon.writer.endpoints);
+    let tunnels = Box::new(move |tunnel| Arc::clone(&endpoints).serve(tunnel));
     tasks.spawn(ship::run(Arc::clone(shared), Arc::clone(post), acceptor, tunnels));
     tasks.spawn(dial::run(Arc::clone(shared), Arc::clone(post), endpoint));
     Ok(())

@@ -3,17 +3,19 @@
 //! An endpoint that does not route would take one cell for all. So a new one gets no gate before it has said that it routes, and
 //! a move waits for those that had theirs before.
 
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Weak};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use synapse_engine_failover::Server;
 use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::{Shared, UNPOISONED};
+use synapse_engine_membership::Membership;
 use synapse_shard_gate::{CellsReport, Report};
 use synapse_shard_map::{Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
 use tokio_postgres::Client;
 
-use crate::Writer;
+use crate::gates::Gates;
 
 /// A database that version 0.1.0 has set up lacks it.
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.present_placement') IS NOT NULL";
@@ -22,7 +24,7 @@ const READ: &str =
 const UNROUTED: &str = "it serves only endpoints that route to several cells, which version 0.1.0 does not";
 
 #[derive(Debug, Default)]
-pub(crate) struct Cells {
+struct State {
     /// `None` until it was read.
     placement: Option<Placement>,
     /// Counts its changes. A read that one of them has overtaken is dropped.
@@ -82,47 +84,70 @@ pub async fn read_placement(session: &Client) -> Result<Placement, Error> {
     })
 }
 
-impl Writer {
+/// This cell's placement, and the endpoints that route by it.
+#[derive(Debug)]
+pub struct CellView {
+    shared: Arc<Shared>,
+    membership: Arc<Membership>,
+    gates: Arc<Gates>,
+    state: Mutex<State>,
+}
+
+impl CellView {
+    pub(crate) fn new(shared: &Arc<Shared>, membership: &Arc<Membership>, gates: &Arc<Gates>) -> Self {
+        CellView {
+            shared: Arc::clone(shared),
+            membership: Arc::clone(membership),
+            gates: Arc::clone(gates),
+            state: Mutex::default(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect(UNPOISONED)
+    }
+
     /// Tells the endpoints of a placement that this node has committed.
     pub fn note_placement(&self, placement: Placement) {
         self.replace_placement(None, placement);
     }
 
     pub(crate) fn note_load(&self, counts: &[u64]) {
-        let load = &mut self.state().cells.load;
+        let load = &mut self.state().load;
         load.resize(Shard::COUNT, 0);
-        load.iter_mut()
-            .zip(counts)
-            .for_each(|(sum, it)| *sum = sum.saturating_add(*it));
+        for (sum, count) in load.iter_mut().zip(counts) {
+            *sum = sum.saturating_add(*count);
+        }
     }
 
     /// The transactions of each shard since the last call. It is empty if there were none.
     #[must_use]
     pub fn take_load(&self) -> Vec<u64> {
-        std::mem::take(&mut self.state().cells.load)
+        std::mem::take(&mut self.state().load)
     }
 
     /// Whether an endpoint can use this node without a route.
     #[must_use]
     pub fn serves_without_routes(&self) -> bool {
         let state = self.state();
-        let mut endpoints = state.cells.endpoints.iter().filter_map(Weak::upgrade);
-        endpoints.any(|it| it.has_had_gates.load(SeqCst) && !it.routes.load(SeqCst))
+        let mut endpoints = state.endpoints.iter().filter_map(Weak::upgrade);
+        endpoints.any(|endpoint| endpoint.has_had_gates.load(SeqCst) && !endpoint.routes.load(SeqCst))
     }
 
     fn replace_placement(&self, read_after: Option<u64>, placement: Placement) {
         let mut state = self.state();
-        let cells = &mut state.cells;
-        if read_after.is_none_or(|it| it == cells.changes) && cells.placement.replace(placement) != Some(placement) {
-            cells.changes += 1;
-            self.announce();
+        if read_after.is_none_or(|changes| changes == state.changes)
+            && state.placement.replace(placement) != Some(placement)
+        {
+            state.changes += 1;
+            self.gates.announce();
         }
     }
 
     pub(crate) async fn look_at_placement(&self, session: &Client) -> Result<(), Error> {
         let (is_known, changes) = {
-            let cells = &self.state().cells;
-            (cells.placement.is_some(), cells.changes)
+            let state = self.state();
+            (state.placement.is_some(), state.changes)
         };
         if is_known || !session.query_typed(IS_INSTALLED, &[]).await?.is_empty() {
             self.replace_placement(Some(changes), read_placement(session).await?);
@@ -133,16 +158,18 @@ impl Writer {
     /// Whether the metadata log has had a second cell.
     pub(crate) fn knows_other_cells(&self) -> bool {
         let agreed = self.membership.state();
-        !self.shared.cell().is_main() || agreed.is_some_and(|it| it.cells().nth(1).is_some())
+        !self.shared.cell().is_main() || agreed.is_some_and(|agreed| agreed.cells().nth(1).is_some())
     }
 
     /// Whether shards have ever moved in this node's cell.
     pub fn has_placement(&self) -> bool {
-        self.state().cells.placement.is_some_and(|it| it.version != Version(0))
+        self.state()
+            .placement
+            .is_some_and(|placement| placement.version != Version(0))
     }
 
-    pub(crate) fn cells_report(&self) -> Option<CellsReport> {
-        let placement = self.state().cells.placement?;
+    pub(crate) fn report(&self) -> Option<CellsReport> {
+        let placement = self.state().placement?;
         if placement.version == Version(0) && !self.knows_other_cells() {
             return None;
         }
@@ -153,8 +180,8 @@ impl Writer {
     }
 
     pub(crate) fn new_listener(&self) -> Arc<Listener> {
-        let (listener, endpoints) = (Arc::default(), &mut self.state().cells.endpoints);
-        endpoints.retain(|it| it.strong_count() > 0);
+        let (listener, endpoints) = (Arc::default(), &mut self.state().endpoints);
+        endpoints.retain(|endpoint| endpoint.strong_count() > 0);
         endpoints.push(Arc::downgrade(&listener));
         listener
     }

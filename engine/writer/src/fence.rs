@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// The gate of one term.
 #[derive(Clone, Debug)]
-pub struct WriteFence {
+pub(crate) struct WriteFence {
     pub(crate) gate: Arc<Gate>,
     /// The protocol's clock counts from here.
     pub(crate) zero: Instant,

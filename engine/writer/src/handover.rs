@@ -2,19 +2,13 @@
 
 use futures_util::future::BoxFuture;
 use synapse_engine_failover::handover::{Move, hand_over};
-use synapse_engine_failover::{DISK_TIMEOUT, Server, Unfinished, witness};
+use synapse_engine_failover::{DISK_TIMEOUT, witness};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::provisional::committing;
 use synapse_shard_gate::Gate;
-use synapse_shard_span::Part;
 use tokio::time::{Instant, timeout_at};
 
-use crate::Writer;
 use crate::messages::WriterRequest;
-
-const PREPARED: &str =
-    "SELECT ARRAY(SELECT gid FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared)";
+use crate::writer::Writer;
 
 /// Why the writer has not moved.
 #[derive(Debug, thiserror::Error)]
@@ -40,59 +34,44 @@ impl Writer {
     /// Why not, for an operator.
     pub fn move_writer(&self, wanted: Move) -> BoxFuture<'_, Result<NodeId, NotMoved>> {
         Box::pin(async move {
-            let holder = witness::lease(self).and_then(|lease| lease.holder);
+            let holder = witness::lease(&*self.host).and_then(|lease| lease.holder);
             let holder = holder.ok_or(NotMoved::NoLease)?;
-            if witness::misses_writer(self) {
+            if witness::misses_writer(&*self.host) {
                 return Err(NotMoved::Silent(holder.node));
             }
             let limit = wanted.patience + 12 * DISK_TIMEOUT;
-            Ok(self.ask(holder, &WriterRequest::Move(wanted), limit).await?)
-        })
-    }
-
-    pub(crate) async fn read_unfinished(&self) -> Result<Unfinished, Error> {
-        let session = self.session().await?;
-        // In this order, because PREPARE takes a transaction from one to the other.
-        let is_committing = committing(&session).await?.is_some();
-        let names: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;
-        // The next writer has the rows of a part.
-        let (parts, prepared): (Vec<_>, Vec<_>) = names.into_iter().partition(|it| Part::named(it).is_some());
-        // The endpoints hear of them before the next writer begins.
-        self.note_prepared(&prepared);
-        Ok(Unfinished {
-            prepared,
-            is_committing: is_committing || !parts.is_empty(),
+            Ok(self
+                .host
+                .peers()
+                .ask(holder, &WriterRequest::Move(wanted), limit)
+                .await?)
         })
     }
 
     /// Sends all clients of this node's server to other nodes, until [`Writer::admit`].
     pub fn empty(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let deadline = Instant::now() + Move::AWAY.patience;
-            let general = {
-                let mut state = self.state();
-                state.leaving = true;
-                state.general.clone().inspect(|gate| gate.set_closing(true))
-            };
-            self.announce();
-            if let Err(why) = hand_over(self, Move::AWAY).await
-                && let Some(gate) = self.write_gate()
+            let (gates, deadline) = (&self.host.gates, Instant::now() + Move::AWAY.patience);
+            let general = gates.leave();
+            gates.announce();
+            if let Err(why) = hand_over(&*self.host, Move::AWAY).await
+                && let Some(gate) = gates.writer()
             {
                 tracing::warn!(%why, "the writer leaves without a successor");
                 gate.set_closing(true);
-                self.announce();
+                gates.announce();
                 let_end(&gate, deadline).await;
             }
             if let Some(gate) = general {
                 let_end(&gate, deadline).await;
             }
-            self.shut_gates();
+            gates.shut();
         })
     }
 
     /// Takes clients again.
     pub fn admit(&self) {
-        self.state().leaving = false;
+        self.host.gates.general().leaving = false;
     }
 }
 

@@ -11,45 +11,107 @@ use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, Request, Server, Settings, Unfinished,
 };
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
-use synapse_engine_local::config::endpoint::Quorum;
 use synapse_engine_local::server::Phase;
-use synapse_engine_local::stream::{AtQuorum, lock};
+use synapse_engine_local::stream::AtQuorum;
+use synapse_engine_membership::Membership;
 use synapse_engine_replication::{Members, Monotonic};
 use synapse_shard_gate::Gate;
 use synapse_wal_types::Lsn;
+use tokio::time::Instant;
 
-use crate::Writer;
+use crate::exposed::Exposed;
 use crate::fence::WriteFence;
+use crate::gates::Gates;
+use crate::health::Health;
+use crate::local::Local;
+use crate::migration::Migrations;
+use crate::outcome::Outcomes;
+use crate::peers::Peers;
+use crate::positions::Positions;
+use crate::prepared::Prepared;
+use crate::roles::Roles;
+use crate::roles::alike::Profiles;
+use crate::sequences::Sequences;
+use crate::term::Terms;
+use crate::unlogged;
 
+/// This node, as the protocol sees it. It owns the parts that the protocol and other nodes call on.
+#[derive(Debug)]
+pub(crate) struct FailoverHost {
+    pub(crate) local: Arc<Local>,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) gates: Arc<Gates>,
+    pub(crate) positions: Arc<Positions>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) exposed: Arc<Exposed>,
+    pub(crate) outcomes: Arc<Outcomes>,
+    pub(crate) roles: Arc<Roles>,
+    pub(crate) profiles: Profiles,
+    pub(crate) terms: Terms,
+    pub(crate) prepared: Prepared,
+    pub(crate) sequences: Sequences,
+    /// The zero of the protocol's clock.
+    started: Instant,
+}
+
+impl FailoverHost {
+    pub(crate) fn new(local: Arc<Local>, membership: Arc<Membership>) -> Self {
+        let (gates, positions) = (Arc::new(Gates::new(&local)), Arc::new(Positions::new(&local)));
+        let exposed = Arc::new(Exposed::new(&local, &gates, &positions));
+        let roles = Arc::new(Roles::new(&local, &gates));
+        FailoverHost {
+            health: Arc::new(Health::new(&local, &gates)),
+            outcomes: Arc::new(Outcomes::new(&local, &gates, &positions, &exposed)),
+            profiles: Profiles::new(&local, &roles),
+            terms: Terms::new(&local, &membership, &positions),
+            prepared: Prepared::new(&local),
+            sequences: Sequences::new(&local, &membership, &gates),
+            started: Instant::now(),
+            local,
+            membership,
+            gates,
+            positions,
+            exposed,
+            roles,
+        }
+    }
+
+    pub(crate) fn peers(&self) -> Peers<'_> {
+        Peers::new(self)
+    }
+
+    pub(crate) fn migrations(&self) -> Migrations<'_> {
+        Migrations {
+            local: &self.local,
+            positions: &self.positions,
+        }
+    }
+}
+
+/// The protocol takes the failures of its host as texts.
 pub(crate) fn failed(error: impl std::fmt::Display) -> Error {
     Error::Host(error.to_string())
 }
 
-impl Host for Writer {
+impl Host for FailoverHost {
     fn me(&self) -> Origin {
-        self.shared.me
+        self.local.shared.me
     }
 
     fn cell(&self) -> CellName {
-        self.shared.cell()
+        self.local.shared.cell()
     }
 
     fn settings(&self) -> Settings {
-        Settings {
-            failover_after: self.config.failover_after,
-            quorum_size: self.config.quorum_size.map_or(0, |size| size.get().into()),
-            awaits_applied: self.config.quorum == Quorum::Applied,
-            degrade_after: self.config.quorum_degrade_after,
-            priority: self.config.priority,
-        }
+        self.local.settings()
     }
 
     fn memory(&self) -> &Memory<WriteFence> {
-        &self.memory
+        &self.gates.memory
     }
 }
 
-impl Clock for Writer {
+impl Clock for FailoverHost {
     fn now(&self) -> Monotonic {
         Monotonic(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
     }
@@ -59,14 +121,14 @@ impl Clock for Writer {
     }
 }
 
-impl Network for Writer {
+impl Network for FailoverHost {
     fn members(&self) -> Arc<Members> {
-        self.shared.members()
+        self.local.shared.members()
     }
 
     /// A node offers its own stream only when it has its initial copy.
     fn joining(&self) -> usize {
-        let (members, peers) = (self.shared.members(), self.shared.peers());
+        let (members, peers) = (self.local.shared.members(), self.local.shared.peers());
         let is_joining = |origin: &Origin| {
             let beat = peers.get(&origin.node).and_then(|peer| peer.beat.as_ref());
             beat.is_some_and(|(beat, _)| beat.from.iter().all(|(of, _)| of != origin))
@@ -75,11 +137,11 @@ impl Network for Writer {
     }
 
     fn drained(&self) -> usize {
-        self.shared.drained.borrow().len()
+        self.local.shared.drained.borrow().len()
     }
 
     async fn send(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
-        self.request(to, request, limit).await
+        self.peers().request(to, request, limit).await
     }
 
     fn agreed(&self) -> Option<Arc<State>> {
@@ -111,121 +173,99 @@ impl Network for Writer {
     }
 }
 
-impl Journal for Writer {
+impl Journal for FailoverHost {
     /// A node that is still being copied has shipped nothing of its own.
     fn has_own_stream(&self) -> bool {
-        !self.shared.state().join.streams()
-            || self.shared.server.phase() == Phase::Streaming
-            || self.state().has_streamed
+        !self.local.shared.state().join.streams()
+            || self.local.shared.server.phase() == Phase::Streaming
+            || self.health.has_streamed()
     }
 
-    /// What is pruned, all have applied.
     fn holds(&self) -> VersionVector {
-        let logs = self.shared.logs.journal.open_logs().into_iter();
-        self.without_past(
-            logs.filter(|(_, log)| log.end() > log.begin())
-                .map(|(origin, log)| (origin, log.end())),
-        )
+        self.positions.holds()
     }
 
     fn pruned(&self, origin: Origin) -> Result<Lsn, Error> {
-        Ok(self.shared.logs.journal.log(origin).map_err(failed)?.begin())
+        Ok(self.local.shared.logs.journal.log(origin).map_err(failed)?.begin())
     }
 
     async fn fetch(&self, from: NodeId, wanted: &VersionVector) -> Result<(), Error> {
-        self.catch_up(from, wanted).await.map_err(failed)
+        self.positions.catch_up(from, wanted).await.map_err(failed)
     }
 
     async fn make_durable(&self, origin: Origin, until: Lsn) -> Result<Lsn, Error> {
-        self.sync_log(origin, until).await.map_err(failed)
+        self.positions.sync_log(origin, until).await.map_err(failed)
     }
 
     fn applied(&self) -> VersionVector {
-        self.known_applied().unwrap_or_default()
+        self.positions.applied()
     }
 
     async fn until_applied(&self, wanted: &VersionVector) {
-        let has_applied = || {
-            self.shared
-                .stream
-                .kernel()
-                .is_some_and(|kernel| lock(&kernel).has_applied(wanted))
-        };
-        self.until_applier(has_applied).await;
+        self.positions.until_applied(wanted).await;
     }
 
     async fn reservation(&self) -> Result<Arc<Reservation>, Error> {
-        self.reservation.latest(Arc::default()).await
+        self.sequences.file.stored().await
     }
 
     async fn keep_reservation(&self, reservation: Arc<Reservation>) -> Result<(), Error> {
-        self.reservation.latest(reservation).await.map(drop)
+        self.sequences.file.latest(reservation).await.map(drop)
     }
 
     fn own_term(&self) -> Option<OwnTerm> {
-        self.shared.state().term
+        self.local.shared.state().term
     }
 
     async fn until_undone(&self) {
-        self.until_applier(|| self.own_term().is_none()).await;
+        self.positions.until_applier(|| self.own_term().is_none()).await;
     }
 
     async fn mark_commits(&self, epoch: u64) -> Result<(), Error> {
-        self.fence_late_commits(epoch).await.map_err(failed)?;
-        self.begin_marks(epoch).await.map_err(failed)
+        self.terms.fence_late_commits(epoch).await.map_err(failed)?;
+        self.terms.begin_marks(epoch).await.map_err(failed)
     }
 
     fn note_epoch(&self, epoch: u64) {
-        self.shared.fates.send_modify(|fates| fates.epoch = epoch);
-        self.shared.wake_applier();
+        self.local.shared.fates.send_modify(|fates| fates.epoch = epoch);
+        self.local.shared.wake_applier();
     }
 }
 
-impl Server for Writer {
+impl Server for FailoverHost {
     type Fence = WriteFence;
 
     fn fitness(&self) -> Fitness {
-        let unable = self.unable().map(Fitness::Unable);
-        unable
-            .or_else(|| self.unfit().map(Fitness::Unfit))
-            .or_else(|| self.impaired().map(Fitness::Impaired))
-            .unwrap_or(Fitness::Fit)
+        self.health.fitness()
     }
 
     fn lag(&self) -> Option<String> {
-        let (peers, now) = (self.shared.peers(), std::time::Instant::now());
+        let (peers, now) = (self.local.shared.peers(), std::time::Instant::now());
         let why = peers.values().find_map(|peer| peer.trying.as_ref()?.too_long(now));
         why.map(|why| format!("it {why}"))
     }
 
     fn is_silent(&self) -> bool {
-        self.state().health.is_silent(self.config.failover_after)
+        self.health.is_silent()
     }
 
     fn new_fence(&self) -> WriteFence {
         WriteFence {
-            gate: Gate::new(rand::random(), self.server_run()),
+            gate: Gate::new(rand::random(), self.local.server_run()),
             zero: self.started,
         }
     }
 
     fn has_run_since(&self, fence: &WriteFence) -> bool {
-        let server_run = |gate: &Arc<Gate>| gate.state().map(|it| it.server_run);
-        self.state().general.as_ref().and_then(server_run) == server_run(&fence.gate)
+        self.gates.general().server_run() == fence.gate.state().map(|state| state.server_run)
     }
 
     fn announce(&self) {
-        self.changed.send_replace(());
+        self.gates.announce();
     }
 
     fn end_reads(&self) {
-        let mut state = self.state();
-        let old = state.general.take();
-        let server_run = old.as_ref().and_then(|gate| gate.state()).map(|it| it.server_run);
-        old.inspect(|gate| gate.shut());
-        state.general = server_run
-            .filter(|_| !state.leaving)
-            .map(|server_run| self.general_gate(server_run));
+        self.gates.end_reads();
     }
 
     fn release(&self, told: Reached, durable: Lsn, certain: Option<Certain>) {
@@ -233,40 +273,43 @@ impl Server for Writer {
             durable: told.durable,
             applied: told.applied,
         };
-        let stream = &self.shared.stream;
+        let stream = &self.local.shared.stream;
         stream
             .quorum
             .send_if_modified(|before| std::mem::replace(before, told) != told);
         if let Some(Certain { epoch, until }) = certain {
-            let until = until.min(*self.shared.logs.shippable.borrow());
-            self.shared.hear_certain(self.shared.me, Certain { epoch, until });
+            let until = until.min(*self.local.shared.logs.shippable.borrow());
+            self.local
+                .shared
+                .hear_certain(self.local.shared.me, Certain { epoch, until });
         }
-        self.held
+        self.positions
+            .held
             .send_if_modified(|before| std::mem::replace(before, durable) != durable);
     }
 
     async fn position(&self) -> Result<VersionVector, Error> {
-        self.committed().await.map_err(failed)
+        self.positions.committed().await.map_err(failed)
     }
 
     async fn unfinished(&self) -> Result<Unfinished, Error> {
-        self.read_unfinished().await.map_err(failed)
+        self.prepared.read_unfinished().await.map_err(failed)
     }
 
     async fn take_sequences(&self, epoch: u64) -> Result<(), Error> {
-        let taken = self.take_over_sequences(epoch).await;
+        let taken = self.sequences.take_over(self.peers(), epoch).await;
         taken.map_err(|error| failed(format_args!("it cannot take over the sequences: {error}")))
     }
 
     async fn discard_outdated(&self) -> Result<(), Error> {
-        self.until_views_have_snapshots().await;
-        let emptied = self.empty_unlogged().await;
+        self.migrations().until_views_have_snapshots().await;
+        let emptied = unlogged::empty(&self.local).await;
         emptied.map_err(|error| failed(format_args!("it cannot empty its unlogged tables: {error}")))
     }
 
     async fn take_over(&self, from: Vec<Origin>) {
         for peer in from {
-            if let Err(error) = self.inherit_passwords(peer).await {
+            if let Err(error) = self.roles.inherit_passwords(self.peers(), peer).await {
                 tracing::debug!(%peer, %error, "cannot look for newer passwords");
             }
         }

@@ -6,57 +6,59 @@
 //! *The picture.* Floor 8.
 //!
 //! ```text
-//! health -> general gate        host: clock, links, journal and server for the protocol -> writer's gate
-//! quorum -> capture's confirm   serve <- endpoints           witness <- other nodes
+//! writer      puts the parts together, and runs their tasks
+//! endpoints   <- endpoints: tunnels, reports, answers    uses catalog, cells, outcome, parts, waits
+//! host        <- the protocol; witness <- other nodes    uses term, sequences, roles, migration, prepared, unlogged
+//! quorum      -> capture's confirm                       health -> general gate
+//! gates, positions, local                                what all of these stand on
 //! ```
 //!
 //! *The laws.* Those of the protocol. And: a commit counts as synchronous only if the server cannot release it without capture.
 //!
 //! *What it is not.* It decides nothing about a failover. It promotes nothing: every server is writable at all times.
 //!
-//! *Where to start.* `host`.
+//! *Where to start.* `writer`, then `host`. Each part owns its state, and asks other nodes through the `Peers` that it is lent.
 
-mod alike;
-mod announce;
-mod audit;
 mod catalog;
 mod cells;
-mod deadlock;
-mod drawn;
+mod defaults;
+mod digest;
+mod endpoints;
 mod exposed;
 mod failing;
 mod fence;
+mod gates;
 mod handover;
 mod health;
 mod host;
-mod intruders;
-mod logins;
+mod local;
 mod messages;
 mod migration;
 mod outcome;
 mod parts;
+mod peers;
 mod positions;
+mod prepared;
 mod quorum;
-mod reach;
-mod read_only;
-mod reservation;
 mod roles;
-mod routes;
 mod sequences;
-mod serve;
-mod stall;
 mod status;
 mod tenure;
 mod term;
 mod unlogged;
+mod waits;
 mod witness;
 mod writer;
 
-pub use cells::read_placement;
+pub use cells::{CellView, read_placement};
+pub use endpoints::Endpoints;
+pub use endpoints::audit::EndpointLogs;
 pub use handover::NotMoved;
 pub use messages::NodeStatus;
-pub use parts::PartKeeper;
+pub use parts::{PartKeeper, Parts};
+pub use positions::Positions;
 pub use status::{Overview, WriterStatus};
 pub use synapse_engine_failover::handover::Move;
 pub use tenure::Tenure;
+pub use waits::LockWaits;
 pub use writer::Writer;

@@ -1,23 +1,16 @@
 //! What nodes ask each other about the writer. Later versions only append.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::terms::Certain;
 use synapse_engine_failover::sequences::Reservation;
-use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
-use synapse_engine_identity::{NodeId, Origin, TxnId, VersionVector};
-use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_engine_local::messages::{decode, encode};
+use synapse_engine_identity::{Origin, TxnId, VersionVector};
 use synapse_shard_gate::Appended;
 use synapse_wal_types::Lsn;
-use tokio::time::timeout;
 
-use crate::{Move, Writer};
+use crate::Move;
 
 /// Each names the type of its answer. An answer begins with the latest epoch that its sender knows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -77,83 +70,4 @@ pub struct NodeStatus {
     /// Its `[endpoint] priority`; null for version 0.1.0.
     #[schemars(with = "Option<u16>")]
     pub priority: Appended<Option<u16>>,
-}
-
-impl Writer {
-    /// Sends a request of the protocol.
-    pub(crate) async fn request(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
-        let question = match request.clone() {
-            Request::Candidate => WriterRequest::NodeStatus,
-            Request::Renew { epoch, valid } => WriterRequest::Renew { epoch, valid },
-            Request::Resign => WriterRequest::Resign,
-            Request::Seal(epoch) => WriterRequest::Seal { epoch },
-            Request::Hold(until) => WriterRequest::Hold {
-                server_run: self.server_run(),
-                until,
-            },
-            Request::Keep(txn) => WriterRequest::Keep(txn),
-            Request::Reserve(reservation) => WriterRequest::Reserve(Arc::unwrap_or_clone(reservation)),
-            Request::CatchUp(wanted) => WriterRequest::CatchUp(wanted),
-        };
-        let bytes = self.exchange(to, &question, limit).await?;
-        let (epoch, ()) = read(to, &bytes)?;
-        let reply = match request {
-            Request::Candidate => {
-                let (_, it): (_, NodeStatus) = read(to, &bytes)?;
-                Reply::Candidate(Candidate {
-                    writes: it.writes,
-                    unfit: it.unfit,
-                    misses_writer: it.misses_writer,
-                    priority: it.priority.0.unwrap_or(EndpointSection::PRIORITY),
-                })
-            }
-            Request::Seal(_) => {
-                let (_, (seal, Appended(own_term), Appended(reservation))) = read(to, &bytes)?;
-                Reply::Sealed(Sealed {
-                    seal,
-                    own_term,
-                    reservation: Arc::new(reservation),
-                })
-            }
-            Request::Hold(_) => Reply::Held(read(to, &bytes)?.1),
-            Request::Renew { .. } | Request::Resign | Request::Keep(_) | Request::CatchUp(_) | Request::Reserve(_) => {
-                Reply::Done
-            }
-        };
-        Ok(Answer { epoch, reply })
-    }
-
-    /// Asks a node, perhaps this one. A newer epoch in the answer has shut the gate by the time that this returns.
-    pub(crate) async fn ask<T: DeserializeOwned>(
-        &self,
-        to: Origin,
-        question: &WriterRequest,
-        limit: Duration,
-    ) -> Result<T, Error> {
-        let (epoch, answer) = read(to, &self.exchange(to, question, limit).await?)?;
-        witness::learn(self, epoch);
-        Ok(answer)
-    }
-
-    /// Asks all members at once. Returns the answers that have come in time.
-    pub(crate) async fn ask_all<T: DeserializeOwned>(
-        &self,
-        question: &WriterRequest,
-        limit: Duration,
-    ) -> BTreeMap<NodeId, T> {
-        gather(&self.shared.members(), |to| self.ask(to, question, limit), |_| false).await
-    }
-
-    async fn exchange(&self, to: Origin, question: &WriterRequest, limit: Duration) -> Result<Vec<u8>, Error> {
-        if to == self.shared.me {
-            let answer = timeout(limit, self.witness(to, question.clone())).await;
-            return answer.map_err(|_| Error::NoAnswer(to.node))?;
-        }
-        let answer = self.membership.ask_about_writer(to, encode(question).into(), limit);
-        answer.await.map_err(Error::Host)
-    }
-}
-
-fn read<T: DeserializeOwned>(from: Origin, answer: &[u8]) -> Result<(u64, T), Error> {
-    decode(answer).map_err(|error| Error::Host(format!("cannot read the answer of {}: {error}", from.node)))
 }

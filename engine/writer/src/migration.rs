@@ -13,8 +13,10 @@ use synapse_engine_local::error::Error;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::types::Type;
 
-use crate::Writer;
+use crate::local::Local;
 use crate::messages::WriterRequest;
+use crate::peers::Peers;
+use crate::positions::Positions;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Those among `$1` whose session, or the schema, has been at work in the last five seconds. A leader's lock is held for good.
@@ -38,17 +40,23 @@ pub(crate) struct Job {
     is_index: bool,
 }
 
-impl Writer {
+/// The migrations that run on this node, and on its successor.
+pub(crate) struct Migrations<'a> {
+    pub(crate) local: &'a Local,
+    pub(crate) positions: &'a Positions,
+}
+
+impl Migrations<'_> {
     /// Returns the move with the time that is left for open transactions.
-    pub(crate) async fn await_migrations(&self, wanted: Move) -> Result<Move, Error> {
-        if wanted.force || wanted.to == Some(self.shared.me.node) {
+    pub(crate) async fn until_ended(&self, peers: Peers<'_>, wanted: Move) -> Result<Move, Error> {
+        if wanted.force || wanted.to == Some(self.local.shared.me.node) {
             return Ok(wanted);
         }
         let began = Instant::now();
         if let Ok(Err(error)) = timeout(wanted.patience, self.until_unlocked()).await {
             tracing::warn!(%error, "cannot look for running migrations");
         }
-        while let Some((node, Job { summary, is_index })) = self.job_of_successor(wanted.to).await {
+        while let Some((node, Job { summary, is_index })) = self.job_of_successor(peers, wanted.to).await {
             match (began.elapsed() < wanted.patience, is_index) {
                 (true, _) => sleep(POLL_INTERVAL).await,
                 // Some applications refresh all the time.
@@ -69,20 +77,24 @@ impl Writer {
         })
     }
 
-    async fn job_of_successor(&self, to: Option<NodeId>) -> Option<(NodeId, Job)> {
-        let request = &WriterRequest::Job(timeout(ANSWER_TIMEOUT, self.committed()).await.ok()?.ok()?);
+    async fn job_of_successor(&self, peers: Peers<'_>, to: Option<NodeId>) -> Option<(NodeId, Job)> {
+        let request = &WriterRequest::Job(timeout(ANSWER_TIMEOUT, self.positions.committed()).await.ok()?.ok()?);
         let ask = |peer: Origin| async move {
-            let job: Option<Job> = self.ask(peer, request, 2 * ANSWER_TIMEOUT).await.ok()?;
+            let job: Option<Job> = peers.ask(peer, request, 2 * ANSWER_TIMEOUT).await.ok()?;
             Some((peer.node, job?))
         };
-        let mut peers = Vec::from_iter(self.shared.members().origins());
-        peers.retain(|peer| *peer != self.shared.me && to.is_none_or(|to| to == peer.node));
-        join_all(peers.into_iter().map(ask)).await.into_iter().flatten().next()
+        let mut successors = Vec::from_iter(self.local.shared.members().origins());
+        successors.retain(|peer| *peer != self.local.shared.me && to.is_none_or(|to| to == peer.node));
+        join_all(successors.into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .next()
     }
 
     pub(crate) async fn job(&self, after: &VersionVector) -> Result<Option<Job>, Error> {
-        self.has_applied(after, ANSWER_TIMEOUT).await;
-        let Some(row) = self.session().await?.query_typed(JOB, &[]).await?.pop() else {
+        self.positions.has_applied(after, ANSWER_TIMEOUT).await;
+        let Some(row) = self.local.session().await?.query_typed(JOB, &[]).await?.pop() else {
             return Ok(None);
         };
         Ok(Some(Job {
@@ -93,14 +105,14 @@ impl Writer {
 
     /// A new writer's rows are later than the last writer's `REFRESH`, just as the applier's are.
     pub(crate) async fn until_views_have_snapshots(&self) {
-        while self.shared.schema.holds_rows_back() {
+        while self.local.shared.schema.holds_rows_back() {
             sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Locks that are taken later do not count: workers of a queue take new ones all the time.
     async fn until_unlocked(&self) -> Result<(), Error> {
-        let (session, mut held) = (self.session().await?, None::<Vec<String>>);
+        let (session, mut held) = (self.local.session().await?, None::<Vec<String>>);
         loop {
             let row = session
                 .query_typed_one(BUSY_LOCKS, &[(&held, Type::TEXT_ARRAY)])

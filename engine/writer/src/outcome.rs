@@ -2,28 +2,70 @@
 //!
 //! A transaction's id alone proves nothing: after a crash the server gives an id that has not reached the WAL to another one.
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use synapse_engine_identity::Origin;
 use synapse_engine_journal::Log;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_local::sql;
 use synapse_shard_gate::{Doubt, Outcome};
 use synapse_wal_types::Lsn;
 use tokio_postgres::error::SqlState;
 
-use crate::Writer;
+use crate::exposed::Exposed;
+use crate::gates::Gates;
+use crate::local::Local;
+use crate::positions::Positions;
 
 /// The status, and whether the commit came after a moment.
 const STATUS: &str = "SELECT pg_xact_status($1::text::xid8), \
     extract(epoch FROM pg_xact_commit_timestamp($1::text::xid8::xid)) * 1000000 > $2::int8";
 
-impl Writer {
+/// Looks commits up on the server and in the journal.
+#[derive(Debug)]
+pub(crate) struct Outcomes {
+    local: Arc<Local>,
+    gates: Arc<Gates>,
+    positions: Arc<Positions>,
+    exposed: Arc<Exposed>,
+    /// The latest `Hold` of each peer: the run of its server, and how far it had read in that.
+    vouched: Mutex<BTreeMap<Origin, (u64, Lsn)>>,
+}
+
+impl Outcomes {
+    pub(crate) fn new(
+        local: &Arc<Local>,
+        gates: &Arc<Gates>,
+        positions: &Arc<Positions>,
+        exposed: &Arc<Exposed>,
+    ) -> Self {
+        Outcomes {
+            local: Arc::clone(local),
+            gates: Arc::clone(gates),
+            positions: Arc::clone(positions),
+            exposed: Arc::clone(exposed),
+            vouched: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn vouch(&self, origin: Origin, server_run: u64, until: Lsn) {
+        let mut all = self.vouched.lock().expect(UNPOISONED);
+        let vouched = all.entry(origin).or_default();
+        if until >= vouched.1 {
+            *vouched = (server_run, until);
+        }
+    }
+
     pub(crate) async fn outcome(&self, doubt: Doubt) -> Result<Outcome, Error> {
         if let Some(epoch) = doubt.term {
             return self.provisional_outcome(doubt, epoch).await;
         }
-        if doubt.origin == self.shared.me {
+        if doubt.origin == self.local.shared.me {
             return self.own_outcome(doubt).await;
         }
-        let vouched = self.state().vouched.get(&doubt.origin).copied();
+        let vouched = self.vouched.lock().expect(UNPOISONED).get(&doubt.origin).copied();
         match vouched {
             Some((server_run, until)) if server_run == doubt.server_run => self.search(doubt, until).await,
             Some(_) | None => Ok(Outcome::Unknown),
@@ -33,21 +75,21 @@ impl Writer {
     /// Once its term has ended, any node can tell that has the stream up to the end.
     async fn provisional_outcome(&self, doubt: Doubt, epoch: u64) -> Result<Outcome, Error> {
         let (end, standing) = {
-            let fates = self.shared.fates.borrow();
+            let fates = self.local.shared.fates.borrow();
             (
                 fates.terms().end(doubt.origin, epoch),
                 fates.standing(doubt.origin, epoch),
             )
         };
-        if end.is_none() && doubt.origin == self.shared.me {
+        if end.is_none() && doubt.origin == self.local.shared.me {
             return Ok(match self.own_outcome(doubt).await? {
-                Outcome::Committed(lsn) if lsn > self.shared.fates.borrow().standing(doubt.origin, epoch) => {
+                Outcome::Committed(lsn) if lsn > self.local.shared.fates.borrow().standing(doubt.origin, epoch) => {
                     Outcome::Unknown
                 }
                 known @ (Outcome::Committed(_) | Outcome::Aborted | Outcome::Unknown) => known,
             });
         }
-        let log = self.shared.logs.journal.log(doubt.origin)?;
+        let log = self.local.shared.logs.journal.log(doubt.origin)?;
         let has_all = end.is_some_and(|end| log.end() >= end);
         Ok(match self.search(doubt, standing).await? {
             Outcome::Unknown if has_all && log.begin() <= doubt.after => Outcome::Aborted,
@@ -58,16 +100,19 @@ impl Writer {
 
     /// Whether the process of a commit on this node's server still waits for the quorum.
     async fn is_invisible(&self, doubt: Doubt) -> Result<bool, Error> {
-        if doubt.origin != self.shared.me || doubt.server_run != self.server_run() || self.write_gate().is_none() {
+        if doubt.origin != self.local.shared.me
+            || doubt.server_run != self.local.server_run()
+            || self.gates.writer().is_none()
+        {
             return Ok(false);
         }
-        let session = self.session().await?;
+        let session = self.local.session().await?;
         let row = session.query_one(STATUS, &[&doubt.xid.to_string(), &0_i64]).await?;
         Ok(row.try_get::<_, Option<&str>>(0)? == Some("in progress"))
     }
 
     async fn own_outcome(&self, doubt: Doubt) -> Result<Outcome, Error> {
-        let session = self.session().await?;
+        let session = self.local.session().await?;
         let run = sql::server_run(&session).await?.cast_signed();
         let restarted = run.cast_unsigned() != doubt.server_run;
         let row = match session.query_one(STATUS, &[&doubt.xid.to_string(), &run]).await {
@@ -81,12 +126,12 @@ impl Writer {
             _ => return Ok(Outcome::Unknown),
         }
         if doubt.term.is_some() && !restarted {
-            if let stands @ Outcome::Committed(_) = self.search(doubt, self.shared.standing()).await? {
+            if let stands @ Outcome::Committed(_) = self.search(doubt, self.local.shared.standing()).await? {
                 return Ok(stands);
             }
-            self.note_exposed();
+            self.exposed.note();
         }
-        let last = self.committed().await?.get(doubt.origin);
+        let last = self.positions.committed().await?.get(doubt.origin);
         // After two crashes the time misleads. The id has then gone to a transaction of the daemon, which the journal lacks.
         Ok(match self.search(doubt, last).await? {
             Outcome::Unknown if !restarted => Outcome::Committed(last),
@@ -95,7 +140,7 @@ impl Writer {
     }
 
     async fn search(&self, doubt: Doubt, until: Lsn) -> Result<Outcome, Error> {
-        let log = self.shared.logs.journal.log(doubt.origin)?;
+        let log = self.local.shared.logs.journal.log(doubt.origin)?;
         tokio::task::spawn_blocking(move || search(&log, doubt, until))
             .await
             .map_err(|_| Error::Stopping)?
@@ -105,10 +150,10 @@ impl Writer {
 fn search(log: &Log, doubt: Doubt, until: Lsn) -> Result<Outcome, Error> {
     let mut reader = log.read_after(doubt.after.max(log.begin()))?;
     while let Some(block) = reader.next_block()?.filter(|block| block.header().first <= until) {
-        let mut within = block.decode()?.transactions.into_iter().filter(|it| {
-            doubt.after < it.lsn && it.lsn <= until && doubt.term.is_none_or(|term| it.term == Some(term))
+        let mut within = block.decode()?.transactions.into_iter().filter(|txn| {
+            doubt.after < txn.lsn && txn.lsn <= until && doubt.term.is_none_or(|term| txn.term == Some(term))
         });
-        if let Some(found) = within.find(|it| u64::from(it.xid.0) == doubt.xid & u64::from(u32::MAX)) {
+        if let Some(found) = within.find(|txn| u64::from(txn.xid.0) == doubt.xid & u64::from(u32::MAX)) {
             return Ok(Outcome::Committed(found.lsn));
         }
     }

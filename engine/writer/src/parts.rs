@@ -1,30 +1,11 @@
-//! The writer's side of transactions in several cells: the law **settle before opening**, and who waits for whom.
+//! The writer's side of distributed transactions: the law **settle before opening**.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_local::error::Error;
-use synapse_shard_gate::{Answer, GateState, PartRequest};
-use synapse_shard_span::{Backend, Name, Process, Wait};
-use tokio::time::Instant;
-
-use crate::Writer;
-
-/// An endpoint names its processes again several times within this time, for as long as they wait.
-const NAMED_FOR: Duration = Duration::from_secs(2);
-/// So many deadlocks are remembered for operators.
-const DEADLOCKS_MAX: usize = 16;
-/// A prepared transaction is process 0. The last two say whether the waiter is an applier, and whether a final part is prepared.
-const WAITS: &str = "WITH a AS MATERIALIZED (\
-        SELECT pid, leader_pid, wait_event_type, coalesce(extract(epoch FROM xact_start) * 1000000, 0)::int8 AS began, \
-               usename = session_user AND application_name LIKE 'synapsed apply %' AS applies FROM pg_stat_activity \
-        UNION ALL SELECT 0, NULL, NULL, 0, false) \
-    SELECT DISTINCT l.pid::oid, l.began, (extract(epoch FROM waitstart) * 1000000)::int8, b.pid::oid, b.began, l.applies IS TRUE, \
-           EXISTS (SELECT FROM pg_prepared_xacts WHERE gid ~ '^synapse part .* (final|carried)$') \
-      FROM a w JOIN pg_locks USING (pid) JOIN a l ON l.pid = coalesce(w.leader_pid, w.pid), unnest(pg_blocking_pids(l.pid)) AS blocker \
-      JOIN a b ON b.pid = blocker WHERE w.wait_event_type = 'Lock' AND waitstart IS NOT NULL AND NOT granted LIMIT 100000";
+use synapse_engine_local::shared::UNPOISONED;
+use synapse_shard_gate::{Answer, Gate, GateState, PartRequest};
 
 /// Stores and settles the parts of this node's cell.
 pub trait PartKeeper: Send + Sync {
@@ -32,75 +13,31 @@ pub trait PartKeeper: Send + Sync {
     fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>>;
 }
 
+/// Passes the requests of endpoints on to the keeper, and knows whether that has settled what this term has inherited.
 #[derive(Debug, Default)]
-pub(crate) struct Parts {
-    keeper: Option<Weak<dyn PartKeeper>>,
+pub struct Parts {
+    keeper: Mutex<Option<Weak<dyn PartKeeper>>>,
     /// The gate whose term has ended the parts that it has inherited.
-    pub(crate) settled: Option<u64>,
-    names: BTreeMap<Backend, (Name, Instant)>,
-    deadlocks: VecDeque<(Instant, Vec<Wait>)>,
-}
-
-impl Writer {
-    /// Registers what answers about parts.
-    pub fn parts_kept_by(&self, keeper: Weak<dyn PartKeeper>) {
-        self.state().parts.keeper = Some(keeper);
-    }
-
-    pub(crate) async fn answer_about_part(&self, request: PartRequest) -> Result<Answer, Error> {
-        let keeper = self.state().parts.keeper.as_ref().and_then(Weak::upgrade);
-        keeper.ok_or(Error::Stopping)?.answer(request).await
-    }
-
-    pub(crate) fn note_deadlock(&self, cycle: Vec<Wait>) {
-        let deadlocks = &mut self.state().parts.deadlocks;
-        deadlocks.truncate(DEADLOCKS_MAX - 1);
-        deadlocks.push_front((Instant::now(), cycle));
-    }
-
-    /// The last deadlocks between cells whose victims have waited on this server, and how long ago they were.
-    #[must_use]
-    pub fn deadlocks(&self) -> Vec<(Duration, Vec<Wait>)> {
-        let aged = |(at, cycle): &(Instant, Vec<Wait>)| (at.elapsed(), cycle.clone());
-        self.state().parts.deadlocks.iter().map(aged).collect()
-    }
-
-    /// The waits for locks on this server, with the names that endpoints give here and have given lately.
-    ///
-    /// # Errors
-    /// When the server cannot be read.
-    pub async fn waits(&self, named: Vec<(Backend, Name)>) -> Result<Vec<Wait>, Error> {
-        {
-            let (names, now) = (&mut self.state().parts.names, Instant::now());
-            names.retain(|_, (_, heard)| now - *heard < NAMED_FOR);
-            names.extend(named.into_iter().map(|(backend, name)| (backend, (name, now))));
-        }
-        let rows = self.session().await?.query_typed(WAITS, &[]).await?;
-        let agreed = self.membership.state().unwrap_or_default();
-        let is_late = rows.iter().any(|row| row.get(5)) && !self.shared.late_turns(&agreed).await?.is_empty();
-        let state = self.state();
-        let wait = |row: &tokio_postgres::Row| {
-            let process = |at: usize, is_of_late_commit: bool| {
-                let (pid, began) = (row.try_get(at)?, row.try_get(at + 1)?);
-                let backend = Backend { pid, began };
-                let of = state.parts.names.get(&backend).map(|(name, _)| *name);
-                let of = of.or(is_of_late_commit.then_some(Name::LATE));
-                Ok::<_, Error>(Process { backend, of })
-            };
-            Ok(Wait {
-                cell: self.shared.cell(),
-                waiter: process(0, is_late && row.try_get(5)?)?,
-                since: row.try_get(2)?,
-                blocker: process(3, row.try_get::<_, u32>(3)? == 0 && row.try_get(6)?)?,
-            })
-        };
-        rows.iter().map(wait).collect()
-    }
+    settled: Mutex<Option<u64>>,
 }
 
 impl Parts {
+    /// Registers what answers about parts.
+    pub fn kept_by(&self, keeper: Weak<dyn PartKeeper>) {
+        *self.keeper.lock().expect(UNPOISONED) = Some(keeper);
+    }
+
+    pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
+        let keeper = self.keeper.lock().expect(UNPOISONED).as_ref().and_then(Weak::upgrade);
+        keeper.ok_or(Error::Stopping)?.answer(request).await
+    }
+
+    pub(crate) fn note_settled(&self, gate: &Gate) {
+        *self.settled.lock().expect(UNPOISONED) = gate.state().map(|state| state.id);
+    }
+
     /// Whether a client behind this gate could miss a part that has committed.
     pub(crate) fn are_unsettled(&self, gate: GateState) -> bool {
-        self.settled != Some(gate.id)
+        *self.settled.lock().expect(UNPOISONED) != Some(gate.id)
     }
 }

@@ -1,7 +1,7 @@
 //! Asks the peers what they have of this node's transactions. The protocol counts the answers.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -12,11 +12,13 @@ use synapse_engine_local::config::endpoint::Quorum;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::peer::SPARE_REST;
 use synapse_wal_types::Lsn;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::Writer;
 use crate::failing::Failing;
+use crate::host::FailoverHost;
+use crate::local::Local;
 use crate::messages::WriterRequest;
 
 /// Questions that are open to one peer. A commit need not wait for the answer about an earlier one.
@@ -25,39 +27,60 @@ const OPEN_MAX: usize = 8;
 const BLOCKS_APPLIER: &str = "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep') AND EXISTS (SELECT FROM pg_stat_activity \
     WHERE usename = session_user AND datname = current_database() AND application_name LIKE 'synapsed %' AND wait_event_type = 'Lock')";
 
-impl Writer {
-    pub(crate) async fn count_quorum(self: &Arc<Self>) {
+/// The task that counts the quorum of this node's commits.
+#[derive(Debug)]
+pub(crate) struct QuorumCount {
+    host: Arc<FailoverHost>,
+    local: Arc<Local>,
+    /// How far a quorum has this node's stream on disk.
+    held: watch::Sender<Lsn>,
+    deadlocks: AtomicU64,
+}
+
+impl QuorumCount {
+    pub(crate) fn new(host: &Arc<FailoverHost>) -> Self {
+        QuorumCount {
+            host: Arc::clone(host),
+            local: Arc::clone(&host.local),
+            held: host.positions.held.clone(),
+            deadlocks: AtomicU64::new(0),
+        }
+    }
+
+    /// How often commits were let go without `remote_apply`, to end a deadlock between nodes.
+    pub(crate) fn deadlocks(&self) -> u64 {
+        self.deadlocks.load(Ordering::Relaxed)
+    }
+
+    pub(crate) async fn run(self: &Arc<Self>) {
         let mut failing = Failing::default();
         loop {
-            let members: Vec<Origin> = self.shared.members().origins().collect();
+            let members: Vec<Origin> = self.local.shared.members().origins().collect();
             let mut tasks = JoinSet::new();
-            for peer in members.iter().filter(|peer| **peer != self.shared.me) {
+            for peer in members.iter().filter(|peer| **peer != self.local.shared.me) {
                 tasks.spawn(Arc::clone(self).ask_durable(*peer));
                 tasks.spawn(Arc::clone(self).ask_applied(*peer));
             }
-            while self.shared.members().origins().eq(members.iter().copied()) {
+            while self.local.shared.members().origins().eq(members.iter().copied()) {
                 failing.note("look for commits that block the applier", self.watch_waits().await);
             }
         }
     }
 
-    pub(crate) fn is_synchronous(&self) -> bool {
-        self.shared.stream.synchronous.load(Ordering::Relaxed)
-    }
-
     /// A peer whose answer comes after the quorum is *spare*: it is not made to sync for each commit.
     async fn ask_durable(self: Arc<Self>, peer: Origin) {
-        let (mut shippable, mut open) = (self.shared.logs.shippable.subscribe(), FuturesUnordered::new());
-        let (this, mut held, mut asked, mut is_spare) = (&*self, Lsn::ZERO, Lsn::ZERO, false);
+        let (mut shippable, mut open) = (self.local.shared.logs.shippable.subscribe(), FuturesUnordered::new());
+        let (host, mut held, mut asked, mut is_spare) = (&*self.host, Lsn::ZERO, Lsn::ZERO, false);
         loop {
-            self.shared
+            self.local
+                .shared
                 .peers()
                 .entry(peer.node)
                 .and_modify(|peer| peer.is_spare = is_spare);
             let until = *shippable.borrow_and_update();
-            let has_room = !is_spare && open.len() < if self.is_synchronous() { OPEN_MAX } else { 1 };
-            if has_room && until > held.max(self.shared.state().start) && (until > asked || open.is_empty()) {
-                open.push(quorum::ask(this, peer, until));
+            let has_room = !is_spare && open.len() < if self.local.is_synchronous() { OPEN_MAX } else { 1 };
+            if has_room && until > held.max(self.local.shared.state().start) && (until > asked || open.is_empty()) {
+                open.push(quorum::ask(host, peer, until));
                 asked = until;
             }
             tokio::select! {
@@ -65,12 +88,12 @@ impl Writer {
                 () = self.until_needed(held), if is_spare => is_spare = false,
                 Some(answer) = open.next() => {
                     if let Some(&more) = answer.as_ref().ok().filter(|more| **more > held) {
-                        let may_rest = self.is_synchronous() && self.config.quorum == Quorum::Durable;
+                        let may_rest = self.local.is_synchronous() && self.local.config.quorum == Quorum::Durable;
                         (held, is_spare) = (more, may_rest && more <= *self.held.borrow());
                     }
-                    count(this, |count| count.stored(peer, held));
-                    if answer.is_err() && open.is_empty() || !self.is_synchronous() {
-                        sleep(self.tick()).await;
+                    count(host, |count| count.stored(peer, held));
+                    if answer.is_err() && open.is_empty() || !self.local.is_synchronous() {
+                        sleep(self.local.tick()).await;
                     }
                 }
             }
@@ -79,56 +102,66 @@ impl Writer {
 
     /// Waits until a spare peer that has `held` is to be asked again: the others are late with a commit, or a tick has passed.
     async fn until_needed(&self, held: Lsn) {
-        let (mut shippable, began) = (self.shared.logs.shippable.subscribe(), Instant::now());
+        let (mut shippable, began) = (self.local.shared.logs.shippable.subscribe(), Instant::now());
         while let Ok(until) = shippable.wait_for(|until| *until > held).await.map(|until| *until) {
             sleep(SPARE_REST).await;
-            if *self.held.borrow() < until || began.elapsed() > self.tick() {
+            if *self.held.borrow() < until || began.elapsed() > self.local.tick() {
                 return;
             }
         }
     }
 
     async fn ask_applied(self: Arc<Self>, peer: Origin) {
-        let (mut shippable, mut applied) = (self.shared.logs.shippable.subscribe(), Lsn::ZERO);
+        let (mut shippable, mut applied) = (self.local.shared.logs.shippable.subscribe(), Lsn::ZERO);
         let mut held = self.held.subscribe();
         while shippable.wait_for(|until| *until > applied).await.is_ok() {
             // The peer applies a provisional commit only when the question says that a quorum has it.
-            let is_provisional = self.shared.stream.provisional.load(Ordering::SeqCst) > applied.0;
+            let is_provisional = self.local.shared.stream.provisional.load(Ordering::SeqCst) > applied.0;
             if is_provisional && held.wait_for(|held| *held > applied).await.is_err() {
                 return;
             }
-            let question = WriterRequest::Applied(Lsn(applied.0 + 1), self.certain(self.shared.me));
-            let answer = self.ask(peer, &question, DISK_TIMEOUT).await;
+            let question = WriterRequest::Applied(Lsn(applied.0 + 1), self.host.terms.certain(self.local.shared.me));
+            let answer = self.host.peers().ask(peer, &question, DISK_TIMEOUT).await;
             applied = applied.max(answer.clone().unwrap_or_default());
-            count(&*self, |count| count.applied(peer, applied));
-            if answer.is_err() || !self.is_synchronous() {
-                sleep(self.tick()).await;
+            count(&*self.host, |count| count.applied(peer, applied));
+            if answer.is_err() || !self.local.is_synchronous() {
+                sleep(self.local.tick()).await;
             }
         }
     }
 
     async fn blocks_applier(&self) -> Result<bool, Error> {
-        Ok(self.session().await?.query_one(BLOCKS_APPLIER, &[]).await?.try_get(0)?)
+        Ok(self
+            .local
+            .session()
+            .await?
+            .query_one(BLOCKS_APPLIER, &[])
+            .await?
+            .try_get(0)?)
     }
 
     /// Watches for one tick whether the quorum moves.
     async fn watch_waits(&self) -> Result<(), Error> {
-        let last = self.applied().get(self.shared.me);
-        let before = self.memory.lock().count().held();
-        sleep(self.tick()).await;
-        let (last, settings, now) = (self.is_synchronous().then_some(last), self.settings(), self.now());
-        count(self, |count| count.watch(before, last, &settings, now));
-        let held = self.memory.lock().count().held();
-        let lags = self.is_synchronous() && held.applied == before.applied && held.applied < before.durable;
-        let is_full = self.is_synchronous() && !self.shared.logs.limit_allows_more();
-        let blocks_peer = self.shared.stream.blocks_peer.swap(false, Ordering::Relaxed);
+        let last = self.host.applied().get(self.local.shared.me);
+        let before = self.host.memory().lock().count().held();
+        sleep(self.local.tick()).await;
+        let (last, settings, now) = (
+            self.local.is_synchronous().then_some(last),
+            self.host.settings(),
+            self.host.now(),
+        );
+        count(&*self.host, |count| count.watch(before, last, &settings, now));
+        let held = self.host.memory().lock().count().held();
+        let lags = self.local.is_synchronous() && held.applied == before.applied && held.applied < before.durable;
+        let is_full = self.local.is_synchronous() && !self.local.shared.logs.limit_allows_more();
+        let blocks_peer = self.local.shared.stream.blocks_peer.swap(false, Ordering::Relaxed);
         if !(lags || is_full) || !(blocks_peer || self.blocks_applier().await?) {
             return Ok(());
         }
-        self.shared.logs.note_blocked_applier();
+        self.local.shared.logs.note_blocked_applier();
         if lags {
             self.deadlocks.fetch_add(1, Ordering::Relaxed);
-            count(self, |count| count.excuse(held.durable));
+            count(&*self.host, |count| count.excuse(held.durable));
         }
         Ok(())
     }

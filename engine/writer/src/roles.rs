@@ -2,20 +2,28 @@
 //!
 //! An endpoint signs in with a key that fits one stored secret. The same password with another salt would fail after a failover.
 
+pub(crate) mod alike;
+
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_failover::{DISK_TIMEOUT, witness};
+use synapse_engine_failover::{DISK_TIMEOUT, Host, witness};
 use synapse_engine_identity::Origin;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_gate::{Appended, Role};
 use tokio_postgres::types::Type;
 
-use crate::Writer;
+use crate::digest::digest;
 use crate::failing::Failing;
+use crate::gates::Gates;
+use crate::local::Local;
 use crate::messages::WriterRequest;
+use crate::peers::Peers;
 
+/// How many roles a warning names.
+const NAMED_MAX: usize = 5;
 /// `ALTER ROLE` fires no event.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -40,14 +48,37 @@ pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
 /// When each role was changed last, as far as the server remembers.
 pub(crate) type Changed = BTreeMap<String, Option<i64>>;
 
-/// Another build may compute another digest. It then only sends the list each time.
-pub(crate) fn digest(value: &impl Hash) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+/// Reads this node's roles, and gives them the writer's passwords.
+#[derive(Debug)]
+pub(crate) struct Roles {
+    local: Arc<Local>,
+    gates: Arc<Gates>,
+    /// Roles that can sign in on the writer, and not in the same way here.
+    odd: Mutex<Vec<String>>,
 }
 
-impl Writer {
+impl Roles {
+    pub(crate) fn new(local: &Arc<Local>, gates: &Arc<Gates>) -> Self {
+        Roles {
+            local: Arc::clone(local),
+            gates: Arc::clone(gates),
+            odd: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        let odd = self.odd.lock().expect(UNPOISONED);
+        odd.chunks(NAMED_MAX).next().map(|named| {
+            format!(
+                "roles that are missing here, or have another stored password than on the writer, cannot use this node through an endpoint: {}; hint: create them, and copy rolpassword from the writer's pg_authid",
+                named.join(", ")
+            )
+        })
+    }
+
     pub(crate) async fn role(&self, name: &str) -> Result<Option<Role>, Error> {
         let Some(row) = self
+            .local
             .session()
             .await?
             .query_typed(ROLE, &[(&name, Type::TEXT)])
@@ -73,9 +104,10 @@ impl Writer {
 
     pub(crate) async fn passwords(&self) -> Result<(Passwords, Changed), Error> {
         let rows = self
+            .local
             .session()
             .await?
-            .query_typed(PASSWORDS, &[(&self.config.superusers, Type::BOOL)])
+            .query_typed(PASSWORDS, &[(&self.local.config.superusers, Type::BOOL)])
             .await?;
         rows.iter()
             .map(|row| {
@@ -88,38 +120,38 @@ impl Writer {
     }
 
     pub(crate) async fn passwords_unless(&self, known: u64) -> Result<Option<Passwords>, Error> {
-        if self.write_gate().is_none() {
+        if self.gates.writer().is_none() {
             return Err(Error::TryAgain("it is not the writer".to_owned()));
         }
         Ok(Some(self.passwords().await?.0).filter(|passwords| digest(passwords) != known))
     }
 
-    pub(crate) async fn follow_passwords(&self) {
+    pub(crate) async fn follow_passwords(&self, host: &impl Host, peers: Peers<'_>) {
         let mut failing = Failing::default();
         loop {
-            if let Some(writer) = witness::lease(self).and_then(|lease| lease.holder) {
+            if let Some(writer) = witness::lease(host).and_then(|lease| lease.holder) {
                 failing.note(
                     "compare the passwords with the writer's",
-                    self.take_passwords(writer).await,
+                    self.take_passwords(peers, writer).await,
                 );
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    pub(crate) async fn take_passwords(&self, writer: Origin) -> Result<(), Error> {
-        let odd = self.compare_passwords(writer).await?;
-        self.state().odd_roles = odd;
+    pub(crate) async fn take_passwords(&self, peers: Peers<'_>, writer: Origin) -> Result<(), Error> {
+        let odd = self.compare_passwords(peers, writer).await?;
+        *self.odd.lock().expect(UNPOISONED) = odd;
         Ok(())
     }
 
     /// Returns the roles that still differ.
-    async fn compare_passwords(&self, writer: Origin) -> Result<Vec<String>, Error> {
-        if writer == self.shared.me || self.shared.config.endpoint.is_none() {
+    async fn compare_passwords(&self, peers: Peers<'_>, writer: Origin) -> Result<Vec<String>, Error> {
+        if writer == self.local.shared.me || !self.local.has_endpoint() {
             return Ok(Vec::new());
         }
         let (own, _) = self.passwords().await?;
-        let theirs: Option<Passwords> = self
+        let theirs: Option<Passwords> = peers
             .ask(writer, &WriterRequest::Passwords(digest(&own)), DISK_TIMEOUT)
             .await
             .map_err(|error| Error::TryAgain(error.to_string()))?;
@@ -127,11 +159,11 @@ impl Writer {
     }
 
     /// A successor that has been away must not bring old passwords back.
-    pub(crate) async fn inherit_passwords(&self, from: Origin) -> Result<(), Error> {
-        let asked = self.ask(
+    pub(crate) async fn inherit_passwords(&self, peers: Peers<'_>, from: Origin) -> Result<(), Error> {
+        let asked = peers.ask(
             from,
             &WriterRequest::DatedPasswords,
-            self.config.failover_after.min(DISK_TIMEOUT),
+            self.local.config.failover_after.min(DISK_TIMEOUT),
         );
         let (mut theirs, their_times): (Passwords, Changed) =
             asked.await.map_err(|error| Error::TryAgain(error.to_string()))?;
@@ -141,7 +173,7 @@ impl Writer {
     }
 
     async fn set_passwords(&self, own: &Passwords, theirs: Passwords, from: Origin) -> Result<Vec<String>, Error> {
-        let (session, mut odd) = (self.session().await?, Vec::new());
+        let (session, mut odd) = (self.local.session().await?, Vec::new());
         for (role, (secret, until, login)) in theirs
             .into_iter()
             .filter(|(role, password)| own.get(role) != Some(password))
@@ -150,7 +182,7 @@ impl Writer {
                 let row = session
                     .query_one(
                         "SELECT synapse.follow_password($1, $2, $3, $4, $5)",
-                        &[&&self.shared.schema.key[..], &role, &secret, &until, &login],
+                        &[&&self.local.shared.schema.key[..], &role, &secret, &until, &login],
                     )
                     .await;
                 // `status` names the role.
@@ -158,7 +190,7 @@ impl Writer {
                     .inspect_err(|error| tracing::debug!(%error, role, "cannot set a password"))
                     .unwrap_or(false)
             };
-            if self.config.follow_passwords && own.contains_key(&role) && follow.await {
+            if self.local.config.follow_passwords && own.contains_key(&role) && follow.await {
                 tracing::info!(role, from = %from.node, "took a role's password from another node");
             } else if login {
                 odd.push(role.clone());

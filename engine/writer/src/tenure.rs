@@ -4,13 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_failover::Server;
 use synapse_engine_local::error::Error;
 use synapse_shard_gate::Gate;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
-use crate::Writer;
+use crate::gates::Gates;
+use crate::health::Health;
+use crate::host::FailoverHost;
+use crate::local::Local;
+use crate::parts::Parts;
+use crate::positions::Positions;
 
 /// How often a commit looks whether a lapsed lease has been renewed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -20,35 +24,33 @@ const MARK: &str =
 /// This node as the writer, until its gate shuts.
 #[derive(Clone, Debug)]
 pub struct Tenure {
-    writer: Arc<Writer>,
+    local: Arc<Local>,
+    gates: Arc<Gates>,
+    positions: Arc<Positions>,
+    health: Arc<Health>,
+    parts: Arc<Parts>,
     gate: Arc<Gate>,
 }
 
-impl Writer {
+impl Tenure {
     /// Waits until this node writes.
-    pub async fn tenure(self: &Arc<Self>) -> Tenure {
-        let mut changed = self.changed.subscribe();
+    pub(crate) async fn next(host: &FailoverHost, parts: &Arc<Parts>) -> Self {
+        let mut changed = host.gates.changed.subscribe();
         loop {
-            if let Some(gate) = self.write_gate().filter(|gate| gate.state().is_some()) {
-                let writer = Arc::clone(self);
-                return Tenure { writer, gate };
+            if let Some(gate) = host.gates.writer().filter(|gate| gate.state().is_some()) {
+                return Tenure {
+                    local: Arc::clone(&host.local),
+                    gates: Arc::clone(&host.gates),
+                    positions: Arc::clone(&host.positions),
+                    health: Arc::clone(&host.health),
+                    parts: Arc::clone(parts),
+                    gate,
+                };
             }
-            changed.changed().await.expect("the writer has the sender");
+            changed.changed().await.expect("the gates have the sender");
         }
     }
 
-    /// Waits until a quorum has all that this node has committed.
-    ///
-    /// # Errors
-    /// When the server cannot be read.
-    pub async fn until_quorum_has_all(&self) -> Result<(), Error> {
-        let (last, mut held) = (self.committed().await?.get(self.shared.me), self.held.subscribe());
-        let reached = held.wait_for(|held| *held >= last).await.map(drop);
-        reached.map_err(|_| Error::Stopping)
-    }
-}
-
-impl Tenure {
     /// Runs `work`, unless the gate shuts first.
     ///
     /// # Errors
@@ -63,8 +65,8 @@ impl Tenure {
 
     /// Lets endpoints begin transactions: the parts that it has inherited have ended.
     pub fn open(&self) {
-        self.writer.state().parts.settled = self.gate.state().map(|it| it.id);
-        self.writer.announce();
+        self.parts.note_settled(&self.gate);
+        self.gates.announce();
     }
 
     /// Ends this term. The next one, of whichever node, begins from what stands.
@@ -75,18 +77,14 @@ impl Tenure {
 
     /// Has the writer move soon, if another node is fit for it.
     pub fn give_way(&self, why: String) {
-        self.writer.state().gave_way = Some((Instant::now(), why));
+        self.health.impairments().gave_way = Some((Instant::now(), why));
     }
 
     /// Waits until [`Tenure::open`] was called.
     pub async fn until_open(&self) {
-        let (writer, mut changed) = (&self.writer, self.writer.changed.subscribe());
-        while self
-            .gate
-            .state()
-            .is_none_or(|it| writer.state().parts.are_unsettled(it))
-        {
-            changed.changed().await.expect("the writer has the sender");
+        let mut changed = self.gates.changed.subscribe();
+        while self.gate.state().is_none_or(|gate| self.parts.are_unsettled(gate)) {
+            changed.changed().await.expect("the gates have the sender");
         }
     }
 
@@ -95,8 +93,8 @@ impl Tenure {
     /// # Errors
     /// With what the configuration lacks.
     pub fn require_quorum_commit(&self) -> Result<(), Error> {
-        let shared = &self.writer.shared;
-        if shared.state().term.is_some_and(|term| term.marks) && self.writer.is_synchronous() {
+        let shared = &self.local.shared;
+        if shared.state().term.is_some_and(|term| term.marks) && self.local.is_synchronous() {
             return Ok(());
         }
         Err(Error::TryAgain(format!(
@@ -119,7 +117,6 @@ impl Tenure {
     }
 
     async fn commit_with_quorum(&self, session: &Client) -> Result<(), Error> {
-        let writer = &self.writer;
         // A handover waits for it as for a connection.
         let _admitted = Arc::clone(&self.gate).admit_commit().ok_or_else(|| self.over())?;
         if !session.query_typed_one(MARK, &[]).await?.try_get::<_, bool>(0)? {
@@ -130,10 +127,10 @@ impl Tenure {
         }
         session.batch_execute("COMMIT").await?;
         // The server's own wait proves nothing: a cancel ends it with a mere warning.
-        writer.until_quorum_has_all().await
+        self.positions.until_quorum_has_all().await
     }
 
     fn over(&self) -> Error {
-        Error::TryAgain(format!("{} is no longer the writer", self.writer.shared.me.node))
+        Error::TryAgain(format!("{} is no longer the writer", self.local.shared.me.node))
     }
 }

@@ -5,37 +5,35 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use tokio_postgres::types::Type;
 
-use crate::Writer;
+use crate::local::Local;
 
 const HAS_UNLOGGED: &str = "SELECT to_regproc('synapse.empty_unlogged') IS NOT NULL FROM pg_class \
     WHERE relpersistence = 'u' AND relkind = 'r' AND relnamespace <> 'synapse'::regnamespace LIMIT 1";
 
-impl Writer {
-    pub(crate) async fn empty_unlogged(&self) -> Result<(), Error> {
-        if self.config.writes != Writes::One {
-            return Ok(());
-        }
-        let Some(installed) = self.session().await?.query_typed(HAS_UNLOGGED, &[]).await?.pop() else {
-            return Ok(());
-        };
-        // It may wait for locks, and logins must not wait with it.
-        let session = sql::connect(&self.shared, "unlogged").await?;
-        let key = [(&&self.shared.schema.key[..] as _, Type::BYTEA)];
-        let accepts_key = session.query_typed_one("SELECT synapse.accepts_key($1)", &key);
-        if !(installed.try_get(0)? && accepts_key.await?.try_get(0)?) {
-            tracing::warn!("the unlogged tables of this new writer may have old rows; hint: synapsed --admin-script");
-            return Ok(());
-        }
-        let emptied = session
-            .query_typed_one("SELECT synapse.empty_unlogged($1)", &key)
-            .await?;
-        let tables: Vec<&str> = emptied.try_get(0)?;
-        if !tables.is_empty() {
-            tracing::info!(
-                tables = tables.join(", "),
-                "emptied the unlogged tables, as after a crash"
-            );
-        }
-        Ok(())
+pub(crate) async fn empty(local: &Local) -> Result<(), Error> {
+    if local.config.writes != Writes::One {
+        return Ok(());
     }
+    let Some(installed) = local.session().await?.query_typed(HAS_UNLOGGED, &[]).await?.pop() else {
+        return Ok(());
+    };
+    // Emptying may wait for locks, and logins must not wait with it.
+    let session = sql::connect(&local.shared, "unlogged").await?;
+    let key = [(&&local.shared.schema.key[..] as _, Type::BYTEA)];
+    let accepts_key = session.query_typed_one("SELECT synapse.accepts_key($1)", &key);
+    if !(installed.try_get(0)? && accepts_key.await?.try_get(0)?) {
+        tracing::warn!("the unlogged tables of this new writer may have old rows; hint: synapsed --admin-script");
+        return Ok(());
+    }
+    let emptied = session
+        .query_typed_one("SELECT synapse.empty_unlogged($1)", &key)
+        .await?;
+    let tables: Vec<&str> = emptied.try_get(0)?;
+    if !tables.is_empty() {
+        tracing::info!(
+            tables = tables.join(", "),
+            "emptied the unlogged tables, as after a crash"
+        );
+    }
+    Ok(())
 }

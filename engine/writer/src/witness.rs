@@ -5,19 +5,17 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use synapse_engine_failover::handover::hand_over;
-use synapse_engine_failover::{Answer, Candidate, Error, Journal, POLL_TIMEOUT, Reply, Request, Server, witness};
+use synapse_engine_failover::{Answer, Candidate, Error, POLL_TIMEOUT, Reply, Request, Sealed, witness};
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_membership::Respondent;
 use synapse_shard_gate::Appended;
-use synapse_wal_types::Lsn;
 
-use crate::host::failed;
-use crate::messages::WriterRequest;
-use crate::{NodeStatus, Writer};
+use crate::host::{FailoverHost, failed};
+use crate::messages::{NodeStatus, WriterRequest};
 
-impl Respondent for Writer {
+impl Respondent for FailoverHost {
     fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
         Box::pin(async move {
             let question = decode(&question).map_err(|_| "it runs an older program")?;
@@ -26,7 +24,7 @@ impl Respondent for Writer {
     }
 }
 
-impl Writer {
+impl FailoverHost {
     /// The future is boxed because some answers ask other nodes.
     pub(crate) fn witness(&self, from: Origin, question: WriterRequest) -> BoxFuture<'_, Result<Vec<u8>, Error>> {
         Box::pin(async move {
@@ -38,48 +36,61 @@ impl Writer {
                 WriterRequest::Seal { epoch } => Request::Seal(epoch),
                 WriterRequest::Keep(txn) => Request::Keep(txn),
                 WriterRequest::Hold { server_run, until } => {
-                    self.vouch(from, server_run, until);
+                    self.outcomes.vouch(from, server_run, until);
                     Request::Hold(until)
                 }
                 WriterRequest::CatchUp(wanted) => {
                     // A failure shows in the next regular comparison.
-                    self.take_passwords(from).await.ok();
+                    self.roles.take_passwords(self.peers(), from).await.ok();
                     Request::CatchUp(wanted)
                 }
                 WriterRequest::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
                 WriterRequest::Drawn(known) => {
-                    return Ok(self.with_epoch(self.drawn_unless(known).await.map_err(failed)?));
+                    return Ok(self.with_epoch(self.sequences.draws.own_unless(known).await.map_err(failed)?));
                 }
                 WriterRequest::LeaveSequences => {
-                    return Ok(self.with_epoch(self.leave_sequences().await.map_err(failed)?));
+                    return Ok(self.with_epoch(self.sequences.draws.leave_to_writers().await.map_err(failed)?));
                 }
-                WriterRequest::Job(after) => return Ok(self.with_epoch(self.job(&after).await.map_err(failed)?)),
-                WriterRequest::Certain(writer) => return Ok(self.with_epoch(self.certain(writer))),
+                WriterRequest::Job(after) => {
+                    return Ok(self.with_epoch(self.migrations().job(&after).await.map_err(failed)?));
+                }
+                WriterRequest::Certain(writer) => return Ok(self.with_epoch(self.terms.certain(writer))),
                 WriterRequest::Applied(until, certain) => {
-                    self.shared.hear_certain(from, certain);
-                    self.has_applied(&VersionVector::from_iter([(from, until)]), POLL_TIMEOUT)
+                    self.local.shared.hear_certain(from, certain);
+                    self.positions
+                        .has_applied(&VersionVector::from_iter([(from, until)]), POLL_TIMEOUT)
                         .await;
-                    return Ok(self.with_epoch(self.applied().get(from)));
+                    return Ok(self.with_epoch(self.positions.applied().get(from)));
                 }
                 WriterRequest::Move(wanted) => {
-                    let wanted = self.await_migrations(wanted).await.map_err(failed)?;
+                    let wanted = self
+                        .migrations()
+                        .until_ended(self.peers(), wanted)
+                        .await
+                        .map_err(failed)?;
                     return Ok(self.with_epoch(hand_over(self, wanted).await?));
                 }
-                WriterRequest::DatedPasswords if self.is_silent() || self.shared.config.endpoint.is_none() => {
+                WriterRequest::DatedPasswords if self.health.is_silent() || !self.local.has_endpoint() => {
                     return Err(failed("it has no passwords to give"));
                 }
-                WriterRequest::DatedPasswords => return Ok(self.with_epoch(self.passwords().await.map_err(failed)?)),
+                WriterRequest::DatedPasswords => {
+                    return Ok(self.with_epoch(self.roles.passwords().await.map_err(failed)?));
+                }
                 WriterRequest::Profile(known) => {
-                    return Ok(self.with_epoch(self.profile_unless(known).await.map_err(failed)?));
+                    return Ok(self.with_epoch(self.profiles.own_unless(known).await.map_err(failed)?));
                 }
                 WriterRequest::Passwords(known) => {
-                    return Ok(self.with_epoch(self.passwords_unless(known).await.map_err(failed)?));
+                    return Ok(self.with_epoch(self.roles.passwords_unless(known).await.map_err(failed)?));
                 }
             };
             let Answer { epoch, reply } = witness::answer(self, from, request).await?;
             let encoded = match reply {
-                Reply::Candidate(it) => encode(&(epoch, self.standing(it))),
-                Reply::Sealed(it) => encode(&(epoch, (it.seal, Appended(it.own_term), Appended(&*it.reservation)))),
+                Reply::Candidate(candidate) => encode(&(epoch, self.standing(candidate))),
+                Reply::Sealed(Sealed {
+                    seal,
+                    own_term,
+                    reservation,
+                }) => encode(&(epoch, (seal, Appended(own_term), Appended(&*reservation)))),
                 Reply::Held(until) => encode(&(epoch, until)),
                 Reply::Done => encode(&(epoch, ())),
             };
@@ -88,7 +99,7 @@ impl Writer {
     }
 
     fn with_epoch(&self, answer: impl Serialize) -> Vec<u8> {
-        encode(&(self.memory.lock().epoch(), answer)).into()
+        encode(&(self.gates.memory.lock().epoch(), answer)).into()
     }
 
     fn standing(&self, candidate: Candidate) -> NodeStatus {
@@ -97,17 +108,9 @@ impl Writer {
             unfit: candidate.unfit,
             misses_writer: candidate.misses_writer,
             priority: Appended(Some(candidate.priority)),
-            connections: self.gates().iter().map(|gate| *gate.connections().borrow()).sum(),
+            connections: self.gates.all().iter().map(|gate| *gate.connections().borrow()).sum(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            pg_version: self.shared.server.version.lock().expect(UNPOISONED).clone(),
-        }
-    }
-
-    fn vouch(&self, origin: Origin, server_run: u64, until: Lsn) {
-        let mut state = self.state();
-        let vouched = state.vouched.entry(origin).or_default();
-        if until >= vouched.1 {
-            *vouched = (server_run, until);
+            pg_version: self.local.shared.server.version.lock().expect(UNPOISONED).clone(),
         }
     }
 }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use synapse_engine_failover::{Journal, Server};
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_local::error::Error;
@@ -50,7 +49,7 @@ pub(crate) type Outcome = Result<VersionVector, String>;
 
 /// Has each member wait for its transactions, and then apply those of all the others. Returns what has outlasted the limit.
 pub(crate) async fn settle(node: &Node, awaited: Awaited, limit: Duration) -> Result<Option<String>, Error> {
-    let mut applied = node.writer.position().await.map_err(failure)?;
+    let mut applied = node.writer.positions.committed().await?;
     let awaits_repairs = matches!(awaited, Awaited::Writers(..));
     for awaited in [awaited, Awaited::Nothing] {
         let members = node.shared.members();
@@ -109,13 +108,16 @@ pub(crate) async fn answer(node: &Node, round: &Round) -> Result<Outcome, Error>
     if !matches!(shared.state().join, Join::Joined { .. }) {
         return Ok(Err(format!("{me} to join")));
     }
-    if node.writer.serves_without_routes() {
+    if node.writer.cell.serves_without_routes() {
         return Ok(Err(format!(
             "an endpoint that uses {me} to route, which version 0.1.0 cannot"
         )));
     }
     shared.applier_awaited.send_replace(());
-    if timeout(limit, node.writer.until_applied(applied)).await.is_err() {
+    if timeout(limit, node.writer.positions.until_applied(applied))
+        .await
+        .is_err()
+    {
         return behind();
     }
     let session = node.session().await?;
@@ -124,7 +126,7 @@ pub(crate) async fn answer(node: &Node, round: &Round) -> Result<Outcome, Error>
         return Ok(Err(format!("{transaction} on {me}")));
     }
     // This flushes what was applied, and capture reads it. Only then are the re-checks known.
-    let position = node.writer.position().await.map_err(failure)?;
+    let position = node.writer.positions.committed().await?;
     let settled = Request::Applied {
         wanted: applied.clone(),
         patience_ms: u32::try_from(limit.as_millis()).unwrap_or(u32::MAX),

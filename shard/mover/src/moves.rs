@@ -57,7 +57,7 @@ impl Moves {
             parts: Mutex::default(),
         });
         moves.node.membership.shards_answered_by(Arc::downgrade(&moves) as _);
-        moves.node.writer.parts_kept_by(Arc::downgrade(&moves) as _);
+        moves.node.writer.parts.kept_by(Arc::downgrade(&moves) as _);
         moves
     }
 
@@ -76,7 +76,7 @@ impl Moves {
     /// Whether the cluster has ever had a second cell, or was restored from one that had.
     #[must_use]
     pub fn has_cells(&self) -> bool {
-        self.knows_cells() || self.node.writer.has_placement()
+        self.knows_cells() || self.node.writer.cell.has_placement()
     }
 
     fn knows_cells(&self) -> bool {

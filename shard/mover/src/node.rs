@@ -74,7 +74,7 @@ impl Node {
         let began = Instant::now();
         let hangs = async {
             sleep(ANSWER_MAX).await;
-            self.writer.until_quorum_has_all().await?;
+            self.writer.positions.until_quorum_has_all().await?;
             sleep(ANSWER_MAX).await;
             Err(self.has_hung(began))
         };

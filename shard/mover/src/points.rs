@@ -11,7 +11,6 @@ use futures_util::future::{BoxFuture, join_all, try_join_all};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use synapse_engine_failover::Server;
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
@@ -126,7 +125,7 @@ impl Writing {
                     sleep(Duration::from_millis(2)).await;
                 }
                 node.keep(session);
-                let position = node.writer.position().await.map_err(failure)?;
+                let position = node.writer.positions.committed().await?;
                 Ok(encode(&(position, Vec::from_iter(node.shared.members().origins()))))
             }
             WriterStep::Hold(time) => {

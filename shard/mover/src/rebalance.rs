@@ -301,7 +301,7 @@ impl Moves {
         if at.elapsed() < Duration::from_secs(settings.overload_seconds) / LOOKS {
             return Ok(());
         }
-        let (survey, new) = (self.survey(cells).await?, self.node.writer.take_load());
+        let (survey, new) = (self.survey(cells).await?, self.node.writer.cell.take_load());
         let is_due = {
             let mut state = main.balancer.state();
             let sum = |at| state.load.get(at).unwrap_or(&0) / 2 + new.get(at).unwrap_or(&0);

@@ -156,7 +156,7 @@ impl Term {
         }
         let (began, stage) = (Instant::now(), new.moving.map(|(_, stage)| stage));
         self.commit(session).await?;
-        self.node.writer.note_placement(*new);
+        self.node.writer.cell.note_placement(*new);
         match stage {
             _ if new.version == version => {}
             Some(Stage::Closed) => drop(self.closed.send_replace(Some(began))),

@@ -161,7 +161,10 @@ impl Writing {
             OfWriter::Send(shards, target) => encode(&self.take_order(shards, target).await?),
             OfWriter::Cancel => encode(&self.order.borrow().as_ref().map(|it| it.cancelled.cancel()).is_some()),
             OfWriter::Commits(question) => encode(&synapse_shard_span::answer(&self.parts, asker, question).await?),
-            OfWriter::Waits => encode(&(node.writer.waits(Vec::new()).await?, node.writer.deadlocks())),
+            OfWriter::Waits => encode(&(
+                node.writer.lock_waits.read(Vec::new()).await?,
+                node.writer.lock_waits.deadlocks(),
+            )),
             OfWriter::OpenParts => encode(&self.parts.open_parts().await?),
             OfWriter::Settle(id, decision) => encode(&self.parts.settle_by_hand(id, decision).await?),
             OfWriter::Added(for_good) => encode(&self.added(for_good).await?),

@@ -77,7 +77,7 @@ pub(crate) async fn list(
     let as_json = serde_json::to_vec(&filter).expect("plain data");
     let (nodes, endpoints) = tokio::join!(
         api.daemon.auditor.ask_all(Question::List(filter)),
-        api.daemon.writer.list_of_endpoints(as_json, PATIENCE)
+        api.daemon.writer.endpoint_logs.list(as_json, PATIENCE)
     );
     let (nodes, mut unread) = split::<Vec<Entry>>(nodes);
     let mut entries = Vec::from_iter(nodes.into_values().flatten());

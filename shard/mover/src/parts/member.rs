@@ -5,7 +5,6 @@ use std::fmt::Display;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
-use synapse_engine_failover::{Journal, Server};
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_engine_local::error::Error;
 use synapse_shard_span::Id;
@@ -33,7 +32,7 @@ pub(super) async fn open_on_server(node: &Node, ids: &[Id]) -> Result<BTreeSet<I
 pub(crate) async fn open_here(node: &Node, ids: &[Id]) -> Result<(BTreeSet<Id>, VersionVector), Error> {
     Ok((
         open_on_server(node, ids).await?,
-        node.writer.position().await.map_err(failure)?,
+        node.writer.positions.committed().await?,
     ))
 }
 
@@ -58,7 +57,7 @@ pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id
         committed.join(&position);
     }
     node.shared.applier_awaited.send_replace(());
-    let applied = timeout(ANSWER_MAX, node.writer.until_applied(&committed)).await;
+    let applied = timeout(ANSWER_MAX, node.writer.positions.until_applied(&committed)).await;
     applied.map_err(|_| {
         failure(format!(
             "{} has not applied the transactions of its cell yet",

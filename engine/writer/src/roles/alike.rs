@@ -1,41 +1,64 @@
 //! What has to be alike on all nodes. A difference shows only at a failover, so each node looks for it beforehand.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hash;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_gate::Appended;
 use tokio::time::{sleep, timeout};
 
-use crate::Writer;
+use super::NAMED_MAX;
+use crate::digest::digest;
 use crate::failing::Failing;
+use crate::local::Local;
 use crate::messages::WriterRequest;
-use crate::roles::digest;
-use crate::status::NAMED_MAX;
+use crate::peers::Peers;
+use crate::roles::Roles;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HAS_RIGHTS: &str = "SELECT WHERE to_regproc('synapse.role_digests') IS NOT NULL";
-/// Changes when the server's defaults may have.
-const REVISION: &str = "SELECT concat(pg_conf_load_time(), array(SELECT xmin FROM pg_db_role_setting WHERE setrole = 0 ORDER BY setdatabase))";
-const REVISION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node with `[endpoint]` compares.
 #[derive(Debug, Hash, Serialize, Deserialize)]
 pub(crate) struct Profile {
     /// The keys on which promises to clients rest, with their values.
     keys: BTreeMap<String, String>,
-    /// Those that may sign in.
+    /// The roles that may sign in.
     roles: BTreeSet<String>,
     /// A digest of each role's memberships, settings and grants. The database has the empty name.
     rights: Appended<BTreeMap<String, Vec<u8>>>,
 }
 
-impl Writer {
+/// Compares this node's profile with those of the others.
+#[derive(Debug)]
+pub(crate) struct Profiles {
+    local: Arc<Local>,
+    roles: Arc<Roles>,
+    /// Warnings of what other nodes do not have as this one.
+    differences: Mutex<Vec<String>>,
+}
+
+impl Profiles {
+    pub(crate) fn new(local: &Arc<Local>, roles: &Arc<Roles>) -> Self {
+        Profiles {
+            local: Arc::clone(local),
+            roles: Arc::clone(roles),
+            differences: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.differences.lock().expect(UNPOISONED).clone()
+    }
+
     async fn profile(&self) -> Result<Profile, Error> {
-        let (config, (passwords, _)) = (&self.config, self.passwords().await?);
+        let (config, (passwords, _)) = (&self.local.config, self.roles.passwords().await?);
         let time = |time: Duration| humantime::format_duration(time).to_string();
         let keys = [
             ("writes", Some(format!("{:?}", config.writes).to_lowercase())),
@@ -53,7 +76,7 @@ impl Writer {
     }
 
     async fn rights(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-        let session = self.session().await?;
+        let session = self.local.session().await?;
         if session.query_typed(HAS_RIGHTS, &[]).await?.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -61,8 +84,8 @@ impl Writer {
         rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
     }
 
-    pub(crate) async fn profile_unless(&self, known: u64) -> Result<Option<Profile>, Error> {
-        if self.shared.config.endpoint.is_none() {
+    pub(crate) async fn own_unless(&self, known: u64) -> Result<Option<Profile>, Error> {
+        if !self.local.has_endpoint() {
             return Ok(None);
         }
         // Questions that wait for a server that hangs would fill the link.
@@ -71,32 +94,20 @@ impl Writer {
         Ok((digest(&profile) != known).then_some(profile))
     }
 
-    /// Has the server's defaults read again when they have changed. That takes a new session.
-    pub(crate) async fn watch_defaults(&self) {
-        let (mut failing, mut known) = (Failing::default(), String::new());
-        loop {
-            let read = async {
-                let revision: String = self.session().await?.query_typed_one(REVISION, &[]).await?.try_get(0)?;
-                if revision != known {
-                    self.membership.read_computing().await?;
-                    known = revision;
-                }
-                Ok::<_, Error>(())
-            };
-            failing.note("read the defaults of the server", read.await);
-            sleep(REVISION_INTERVAL).await;
-        }
-    }
-
-    pub(crate) async fn compare_profiles(&self) {
+    pub(crate) async fn compare(&self, peers: Peers<'_>) {
         let mut failing = Failing::default();
         loop {
             sleep(POLL_INTERVAL).await;
             if let Some(own) = failing.note("compare roles and settings with the other nodes", self.profile().await) {
                 let others: BTreeMap<NodeId, Option<Profile>> =
-                    self.ask_all(&WriterRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
-                let differing = others.iter().filter_map(|(node, it)| Some((*node, it.as_ref()?)));
-                self.state().differences = differing.flat_map(|(node, it)| own.warnings(node, it)).collect();
+                    peers.ask_all(&WriterRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
+                let differing = others
+                    .iter()
+                    .filter_map(|(node, theirs)| Some((*node, theirs.as_ref()?)));
+                let differences = differing
+                    .flat_map(|(node, theirs)| own.warnings(node, theirs))
+                    .collect();
+                *self.differences.lock().expect(UNPOISONED) = differences;
             }
         }
     }

@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use synapse_engine_identity::NodeId;
 use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::Shared;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
-use crate::Writer;
+use crate::health::Health;
 
 /// Capture may need so long for an ordinary transaction on a busy machine.
 const REPORT_AFTER: Duration = Duration::from_secs(5);
+
 /// The WAL sender, the processes that block it, and how far it has read, if commits wait while WAL after `$2` exists.
 const WAITS: &str = "SELECT active_pid, pg_blocking_pids(active_pid), \
     (SELECT (sent_lsn - '0/0')::int8 FROM pg_stat_get_wal_senders() WHERE pid = active_pid) FROM pg_get_replication_slots() \
@@ -30,16 +32,16 @@ pub(crate) struct Stall {
     blockers: Vec<i32>,
 }
 
-impl Writer {
-    /// Checks once. It needs a session that is not waiting for a lock.
-    pub(crate) async fn look_for_stall(&self, session: &Client) -> Result<(), Error> {
-        let stream = &self.shared.stream;
+impl Stall {
+    /// Checks once, on a session that is not waiting for a lock.
+    pub(crate) async fn look(shared: &Shared, health: &Health, session: &Client) -> Result<(), Error> {
+        let stream = &shared.stream;
         let read = (*stream.captured.borrow()).max(*stream.sent.borrow()).0.cast_signed();
-        let slot = self.shared.server.slot.to_string();
+        let slot = shared.server.slot.to_string();
         let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&slot, Type::TEXT), (&read, Type::INT8)];
         let found = session.query_typed(WAITS, &parameters).await;
-        let journal_bytes = self.shared.logs.journal.bytes();
-        let mut state = self.state();
+        let journal_bytes = shared.logs.journal.bytes();
+        let mut state = health.impairments();
         let before = state.stall.take().filter(|stall| stall.read == read);
         if let Some(row) = found?.first() {
             let work = (row.try_get(2)?, journal_bytes);
@@ -57,9 +59,7 @@ impl Writer {
         }
         Ok(())
     }
-}
 
-impl Stall {
     /// Whether nothing has moved for this long. A problem in `status` comes first.
     pub(crate) fn has_outlasted(&self, limit: Duration) -> bool {
         self.worked.elapsed() > limit.max(2 * REPORT_AFTER)

@@ -8,8 +8,9 @@ use synapse_engine_local::sql::{Server, Tls};
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
-use crate::Writer;
 use crate::failing::Failing;
+use crate::health::Health;
+use crate::local::Local;
 
 pub(crate) const READ_ONLY: &str = "its server is read-only; hint: turn off default_transaction_read_only";
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,23 +23,29 @@ const IS_READ_ONLY: &str = "SELECT coalesce( \
     (SELECT source NOT IN ('user', 'database user', 'database', 'client') FROM pg_catalog.pg_settings \
       WHERE name = 'default_transaction_read_only') END, false)";
 
-impl Writer {
-    pub(crate) async fn watch_read_only(&self) {
+/// The task that reads the setting.
+pub(crate) struct ReadOnlyWatch<'a> {
+    pub(crate) local: &'a Local,
+    pub(crate) health: &'a Health,
+}
+
+impl ReadOnlyWatch<'_> {
+    pub(crate) async fn run(self) {
         let mut failing = Failing::default();
         loop {
-            let Err(error) = self.follow_read_only(&mut failing).await;
+            let Err(error) = self.follow(&mut failing).await;
             failing.note("see whether the server is read-only", Err::<(), _>(error));
             sleep(2 * POLL_INTERVAL).await;
         }
     }
 
-    async fn follow_read_only(&self, failing: &mut Failing) -> Result<Infallible, Error> {
-        let Server { config, tls } = Server::of(&self.shared.config.postgres.dsn)?;
+    async fn follow(&self, failing: &mut Failing) -> Result<Infallible, Error> {
+        let Server { config, tls } = Server::of(&self.local.shared.config.postgres.dsn)?;
         let session = connect(config, tls).await?;
         let query = session.prepare(IS_READ_ONLY).await?;
         loop {
             let is_read_only = session.query_one(&query, &[]).await?.try_get(0)?;
-            (self.state().is_read_only, *failing) = (is_read_only, Failing::No);
+            (self.health.impairments().is_read_only, *failing) = (is_read_only, Failing::No);
             sleep(POLL_INTERVAL).await;
         }
     }

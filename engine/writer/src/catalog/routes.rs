@@ -7,7 +7,7 @@ use synapse_shard_classify::{Sources, Use};
 use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, UniqueKey};
 use tokio_postgres::{Client, Row};
 
-use crate::reach;
+use crate::catalog::reach;
 
 /// Changes with the names of relations, and with sharded tables.
 pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
@@ -72,7 +72,7 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
             .extend(row.try_get::<_, bool>(1)?.then(|| function.clone()));
         let position = row
             .try_get::<_, Option<i32>>(4)?
-            .and_then(|it| usize::try_from(it).ok());
+            .and_then(|place| usize::try_from(place).ok());
         match (
             row.try_get(2)?,
             row.try_get(3)?,
@@ -129,7 +129,7 @@ fn place_temporary(tables: &mut Tables, mut sources: Sources, temporary: &[Row])
         kept.extend(found.remove_entry(name));
     }
     tables.arguments.retain(|name, _| {
-        let is_temporary = |row: &Row| row.try_get("name").is_ok_and(|it: &str| it == name);
+        let is_temporary = |row: &Row| row.try_get("name").is_ok_and(|found: &str| found == name);
         all.arguments.contains_key(name) || !temporary.iter().any(is_temporary)
     });
     Ok(())
@@ -147,7 +147,9 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
     let mut keys_of_cells = HashMap::<u32, Vec<_>>::new();
     for row in session.query(KEYS_OF_CELLS, &[]).await? {
         let (names, places): (Vec<String>, Vec<i64>) = (row.try_get(2)?, row.try_get(3)?);
-        let places = places.into_iter().map(|it| usize::try_from(it).unwrap_or_default());
+        let places = places
+            .into_iter()
+            .map(|place| usize::try_from(place).unwrap_or_default());
         keys_of_cells.entry(row.try_get(0)?).or_default().push(UniqueKey {
             name: row.try_get(1)?,
             columns: names.into_iter().zip(places).collect(),

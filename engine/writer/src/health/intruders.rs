@@ -3,14 +3,16 @@
 //! `engine/setup/sql/locks.sql` says which sessions these are.
 
 use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 
-use crate::Writer;
 use crate::failing::Failing;
+use crate::local::Local;
 
 /// So long a session can hold others up. It is twice that if the lock could be taken for a moment in good faith.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,19 +24,33 @@ const END: &str = "SELECT process, role::text, key, is_ended FROM synapse.end_in
 
 /// The last holder of a lock that was not its own.
 #[derive(Debug)]
-pub(crate) struct Intruder {
+struct Intruder {
     warning: String,
     shown_until: Instant,
 }
 
-impl Intruder {
-    pub(crate) fn warning(&self) -> Option<String> {
-        (Instant::now() < self.shown_until).then(|| self.warning.clone())
-    }
+/// Watches the advisory locks, and remembers the last intruder for `status`.
+#[derive(Debug)]
+pub(crate) struct Intruders {
+    local: Arc<Local>,
+    last: Mutex<Option<Intruder>>,
 }
 
-impl Writer {
-    pub(crate) async fn watch_locks(&self) {
+impl Intruders {
+    pub(crate) fn new(local: &Arc<Local>) -> Self {
+        Intruders {
+            local: Arc::clone(local),
+            last: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        let last = self.last.lock().expect(UNPOISONED);
+        let shown = last.as_ref().filter(|last| Instant::now() < last.shown_until)?;
+        Some(shown.warning.clone())
+    }
+
+    pub(crate) async fn run(&self) {
         let mut failing = Failing::default();
         loop {
             let Err(error) = self.end_intruders(&mut failing).await;
@@ -44,13 +60,20 @@ impl Writer {
     }
 
     async fn end_intruders(&self, failing: &mut Failing) -> Result<Infallible, Error> {
-        while self.session().await?.query_typed(IS_INSTALLED, &[]).await?.is_empty() {
+        while self
+            .local
+            .session()
+            .await?
+            .query_typed(IS_INSTALLED, &[])
+            .await?
+            .is_empty()
+        {
             sleep(10 * POLL_INTERVAL).await;
         }
         let mut suspects = Vec::<i32>::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            let (session, before) = (self.session().await?, std::mem::take(&mut suspects));
+            let (session, before) = (self.local.session().await?, std::mem::take(&mut suspects));
             for row in session.query_typed(END, &[(&before, Type::INT4_ARRAY)]).await? {
                 let (role, key): (Option<&str>, &str) = (row.try_get(1)?, row.try_get(2)?);
                 let (warning, shown_for) = match (row.try_get::<_, Option<i32>>(0)?, row.try_get(3)?) {
@@ -71,7 +94,7 @@ impl Writer {
                     (None, _) => (prepared(key), 3 * POLL_INTERVAL),
                 };
                 let shown_until = Instant::now() + shown_for;
-                self.state().intruder = Some(Intruder { warning, shown_until });
+                *self.last.lock().expect(UNPOISONED) = Some(Intruder { warning, shown_until });
             }
             *failing = Failing::No;
         }

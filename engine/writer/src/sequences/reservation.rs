@@ -38,6 +38,10 @@ impl ReservationFile {
         })
     }
 
+    pub(crate) async fn stored(self: &Arc<Self>) -> Result<Arc<Reservation>, Error> {
+        self.latest(Arc::default()).await
+    }
+
     /// Stores `offered` if it is the later one, and returns the later one.
     pub(crate) async fn latest(self: &Arc<Self>, offered: Arc<Reservation>) -> Result<Arc<Reservation>, Error> {
         let file = Arc::clone(self);

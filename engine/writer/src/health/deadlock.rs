@@ -10,19 +10,27 @@ use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use tokio::time::sleep;
 
-use crate::Writer;
+use crate::health::Health;
+use crate::health::stall::Stall;
+use crate::local::Local;
 
 /// All commits that wait for a quorum may stall for so long.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-impl Writer {
-    pub(crate) async fn free_capture(&self) {
+/// The task that frees capture, and looks for a [`Stall`].
+pub(crate) struct CaptureWatch<'a> {
+    pub(crate) local: &'a Local,
+    pub(crate) health: &'a Health,
+}
+
+impl CaptureWatch<'_> {
+    pub(crate) async fn run(self) {
         let mut said = String::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            if self.is_synchronous() {
+            if self.local.is_synchronous() {
                 let Err(error) = self.watch_capture().await;
-                self.state().stall = None;
+                self.health.impairments().stall = None;
                 if std::mem::replace(&mut said, error.to_string()) != said {
                     tracing::warn!(%error, "cannot look for commits that block capture; retrying");
                 }
@@ -31,18 +39,18 @@ impl Writer {
         }
     }
 
-    /// It has a session of its own, because the shared one may wait for the same lock.
+    /// The watch has a session of its own, because the shared one may wait for the same lock.
     async fn watch_capture(&self) -> Result<Infallible, Error> {
-        let session = sql::connect(&self.shared, "deadlocks").await?;
+        let session = sql::connect(&self.local.shared, "deadlocks").await?;
         let free = session.prepare("SELECT synapse.free_capture($1)").await?;
         loop {
-            for row in session.query(&free, &[&&self.shared.schema.key[..]]).await? {
+            for row in session.query(&free, &[&&self.local.shared.schema.key[..]]).await? {
                 tracing::info!(
                     pid = row.try_get::<_, i32>(0)?,
                     "cancelled the wait of a commit for its quorum, because capture needs one of its locks"
                 );
             }
-            self.look_for_stall(&session).await?;
+            Stall::look(&self.local.shared, self.health, &session).await?;
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -11,8 +11,6 @@ use synapse_shard_gate::FromNode;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::Writer;
-
 /// Questions that wait to be sent to one endpoint.
 const QUEUED_MAX: usize = 4;
 
@@ -20,7 +18,7 @@ const QUEUED_MAX: usize = 4;
 type Entries = Result<Vec<u8>, String>;
 
 /// By the name of each endpoint, and the random number of its process. It may have two connections to one node.
-pub(crate) type Logs = HashMap<(NodeId, u64), Vec<Weak<Log>>>;
+type Logs = HashMap<(NodeId, u64), Vec<Weak<Log>>>;
 
 /// The log behind one control connection.
 #[derive(Debug)]
@@ -30,7 +28,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// With what is to be sent on that connection.
+    /// Returns the log, and what is to be sent on that connection.
     pub(crate) fn new() -> (Arc<Log>, mpsc::Receiver<FromNode>) {
         let (questions, queued) = mpsc::channel(QUEUED_MAX);
         let asked = Mutex::default();
@@ -51,7 +49,7 @@ impl Log {
         let number = {
             let (count, askers) = &mut *self.asked();
             *count += 1;
-            askers.retain(|_, it| !it.is_closed());
+            askers.retain(|_, asker| !asker.is_closed());
             askers.insert(*count, asker);
             *count
         };
@@ -66,11 +64,15 @@ impl Log {
     }
 }
 
-impl Writer {
-    pub(crate) fn note_log(&self, endpoint: (NodeId, u64), log: &Arc<Log>) {
-        let logs = &mut self.state().logs;
+/// The logs of the endpoints that are connected to this node.
+#[derive(Debug, Default)]
+pub struct EndpointLogs(Mutex<Logs>);
+
+impl EndpointLogs {
+    pub(crate) fn note(&self, endpoint: (NodeId, u64), log: &Arc<Log>) {
+        let mut logs = self.0.lock().expect(UNPOISONED);
         logs.retain(|_, ways| {
-            ways.retain(|it| it.strong_count() > 0);
+            ways.retain(|log| log.strong_count() > 0);
             !ways.is_empty()
         });
         logs.entry(endpoint).or_default().push(Arc::downgrade(log));
@@ -78,11 +80,11 @@ impl Writer {
 
     /// The entries of each endpoint without a server that is connected. They and the filter are JSON.
     #[must_use]
-    pub fn list_of_endpoints(&self, filter: Vec<u8>, patience: Duration) -> BoxFuture<'static, Vec<(NodeId, Entries)>> {
+    pub fn list(&self, filter: Vec<u8>, patience: Duration) -> BoxFuture<'static, Vec<(NodeId, Entries)>> {
         let latest = |((name, _), ways): (&(NodeId, u64), &Vec<Weak<Log>>)| {
             Some((*name, ways.iter().rev().find_map(Weak::upgrade)?))
         };
-        let logs = Vec::from_iter(self.state().logs.iter().filter_map(latest));
+        let logs = Vec::from_iter(self.0.lock().expect(UNPOISONED).iter().filter_map(latest));
         Box::pin(async move {
             let mut asked = Vec::new();
             for (name, log) in &logs {

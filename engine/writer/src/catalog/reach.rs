@@ -8,7 +8,7 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 
-const REACH: &str = include_str!("../sql/reach.sql");
+const REACH: &str = include_str!("../../sql/reach.sql");
 const HAS_CACHED_SEQUENCE: &str = "SELECT EXISTS (SELECT FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid WHERE seqcache > 1 AND relpersistence <> 't')";
 const IS_CUSTOM: &str =
     "SELECT current_setting($1, true) IS NULL OR NOT EXISTS (SELECT FROM pg_settings WHERE lower(name) = $1)";
@@ -22,7 +22,7 @@ pub(crate) async fn rows(session: &Client) -> Result<[Vec<Row>; 2], Error> {
     Ok(both)
 }
 
-/// It takes the lasting rows. A temporary name stays unknown, so its own session is inspected after it.
+/// `rows` are the lasting ones. A temporary name stays unknown, so its own session is inspected after it.
 pub(crate) async fn read(session: &Client, rows: Vec<Row>) -> Result<Reach, Error> {
     let mut all = off_thread(move || rows.iter().map(code).collect::<Result<Vec<_>, _>>()).await??;
     for name in BTreeSet::from_iter(all.iter().flat_map(|(.., code)| code.settings.clone())) {

@@ -1,0 +1,136 @@
+//! Notices changes of the catalogue, by digests of its rows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use tokio::time::{Instant, sleep_until};
+
+use crate::catalog::announce::{Announcements, Announcer};
+use crate::catalog::routes;
+use crate::cells::CellView;
+use crate::digest::digest;
+use crate::failing::Failing;
+use crate::local::Local;
+
+/// How soon any change is noticed. New code is announced before it commits.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Changes with the functions, and with what calls them.
+const CODE_VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\
+    SELECT xmin::text FROM pg_proc WHERE oid >= 16384 UNION ALL SELECT xmin::text FROM pg_rewrite WHERE oid >= 16384 \
+    UNION ALL SELECT concat(xmin, tgrelid::regclass) FROM pg_trigger WHERE NOT tgisinternal \
+    UNION ALL SELECT concat(way.xmin, target) FROM (SELECT xmin, inhrelid FROM pg_inherits \
+        UNION ALL SELECT xmin, conrelid FROM pg_constraint WHERE contype = 'f') way (xmin, target) \
+        WHERE target IN (SELECT tgrelid FROM pg_trigger WHERE NOT tgisinternal) \
+    UNION ALL SELECT concat(xmin, polrelid::regclass) FROM pg_policy \
+    UNION ALL SELECT xmin::text FROM pg_depend WHERE refclassid = 'pg_proc'::regclass AND refobjid >= 16384) all_rows (version)";
+/// Changes with the code that writing a table runs otherwise. It is read only when [`VERSION`] has changed.
+const EXPRESSIONS_VERSION: &str = "SELECT coalesce(sum(hashtext(concat(xmin, relation::regclass)))::int8, 0) FROM (\
+    SELECT xmin, adrelid FROM pg_attrdef WHERE adbin::text ~ ':funcid (2078|[0-9]{5,}) ' \
+    UNION ALL SELECT xmin, conrelid FROM pg_constraint WHERE oid >= 16384 AND conbin::text ~ ':funcid (2078|[0-9]{5,}) ' \
+    UNION ALL SELECT xmin, objid FROM pg_depend WHERE (classid, refclassid) = ('pg_class'::regclass, 'pg_type'::regclass) AND refobjid IN (\
+        SELECT unnest(ARRAY[t.oid, typarray]) FROM pg_type t JOIN pg_constraint ON contypid = t.oid \
+         WHERE conbin::text ~ ':funcid (2078|[0-9]{5,}) ')) all_rows (xmin, relation)";
+/// Changes with all else that endpoints know. Temporary tables do not count.
+const VERSION: &str = "WITH kept AS (SELECT oid, xmin FROM pg_namespace WHERE nspname !~ '^pg_') \
+    SELECT coalesce(sum(hashtext(xmin::text))::int8, 0) FROM (SELECT xmin FROM kept \
+    UNION ALL SELECT xmin FROM pg_type WHERE oid >= 16384 AND typnamespace IN (SELECT oid FROM kept) \
+    UNION ALL SELECT xmin FROM pg_constraint WHERE oid >= 16384 AND connamespace IN (SELECT oid FROM kept) \
+    UNION ALL SELECT d.xmin FROM pg_attrdef d JOIN pg_class c ON c.oid = adrelid WHERE relpersistence <> 't' \
+    UNION ALL SELECT s.xmin FROM pg_sequence s JOIN pg_class c ON c.oid = seqrelid WHERE relpersistence <> 't' \
+    UNION ALL SELECT xmin FROM pg_inherits) all_rows";
+
+/// Reads the versions of the catalogue, and has them announced.
+#[derive(Debug)]
+pub(crate) struct Versions {
+    local: Arc<Local>,
+    cell: Arc<CellView>,
+    announcements: Arc<Announcements>,
+}
+
+impl Versions {
+    pub(crate) fn new(local: &Arc<Local>, cell: &Arc<CellView>, announcements: &Arc<Announcements>) -> Self {
+        Versions {
+            local: Arc::clone(local),
+            cell: Arc::clone(cell),
+            announcements: Arc::clone(announcements),
+        }
+    }
+
+    async fn version(&self, sql: &str) -> Result<u64, Error> {
+        let sum: i64 = self
+            .local
+            .session()
+            .await?
+            .query_typed_one(sql, &[])
+            .await?
+            .try_get(0)?;
+        Ok(digest(&sum))
+    }
+
+    /// With several cells no statement has a route until the endpoint knows of a changed table.
+    pub(super) async fn of_code(&self) -> Result<u64, Error> {
+        let code = self.version(CODE_VERSION).await?;
+        Ok(match self.cell.report() {
+            Some(_) => digest(&(code, self.version(routes::VERSION).await?)),
+            None => code,
+        })
+    }
+
+    pub(super) async fn of_rest(&self) -> Result<u64, Error> {
+        Ok(digest(&(
+            self.version(VERSION).await?,
+            self.local.shared.directory().fingerprint,
+        )))
+    }
+
+    pub(crate) async fn run(&self) {
+        let (mut failing, mut due) = (Failing::default(), Instant::now());
+        let (mut announcer, mut rest) = (None::<Announcer>, (0, 0));
+        loop {
+            let looked = async {
+                if announcer.is_none() {
+                    announcer = Announcer::connect(&self.local).await?;
+                }
+                let has_changed = match &mut announcer {
+                    Some(announcer) => announcer.step(&self.announcements).await?,
+                    None => false,
+                };
+                if has_changed || Instant::now() >= due {
+                    due = Instant::now() + POLL_INTERVAL;
+                    self.read_versions(&mut rest).await?;
+                }
+                if announcer.as_ref().is_none_or(Announcer::holds_lock) {
+                    self.announcements.end();
+                }
+                Ok::<_, Error>(())
+            };
+            // Without the lock, code commits unannounced.
+            if failing.note("look for changed functions", looked.await).is_none() {
+                if announcer.is_some() {
+                    self.announcements.begin().await;
+                }
+                (announcer, due) = (None, Instant::now() + RETRY_DELAY);
+            }
+            if announcer.is_none() {
+                sleep_until(due).await;
+            }
+        }
+    }
+
+    /// `rest` keeps [`Self::of_rest`] and [`EXPRESSIONS_VERSION`] from one call to the next.
+    async fn read_versions(&self, rest: &mut (u64, u64)) -> Result<(), Error> {
+        let now = self.of_rest().await?;
+        if now != rest.0 {
+            *rest = (now, self.version(EXPRESSIONS_VERSION).await?);
+        }
+        if self.cell.knows_other_cells() {
+            self.cell.look_at_placement(&*self.local.session().await?).await?;
+        }
+        let code = digest(&(self.of_code().await?, rest.1));
+        self.announcements.set_versions(digest(&(code, now)), code);
+        Ok(())
+    }
+}

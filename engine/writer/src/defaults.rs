@@ -1,0 +1,36 @@
+//! Notices when the server's default settings change.
+
+use std::time::Duration;
+
+use synapse_engine_local::error::Error;
+use synapse_engine_membership::Membership;
+use tokio::time::sleep;
+
+use crate::failing::Failing;
+use crate::local::Local;
+
+/// Changes when the server's defaults may have.
+const REVISION: &str = "SELECT concat(pg_conf_load_time(), array(SELECT xmin FROM pg_db_role_setting WHERE setrole = 0 ORDER BY setdatabase))";
+const REVISION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Has the server's defaults read again when they have changed. That takes a new session.
+pub(crate) async fn watch(local: &Local, membership: &Membership) {
+    let (mut failing, mut known) = (Failing::default(), String::new());
+    loop {
+        let read = async {
+            let revision: String = local
+                .session()
+                .await?
+                .query_typed_one(REVISION, &[])
+                .await?
+                .try_get(0)?;
+            if revision != known {
+                membership.read_computing().await?;
+                known = revision;
+            }
+            Ok::<_, Error>(())
+        };
+        failing.note("read the defaults of the server", read.await);
+        sleep(REVISION_INTERVAL).await;
+    }
+}

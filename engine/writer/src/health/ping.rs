@@ -1,0 +1,130 @@
+//! Pings the server, and keeps the general gate open as long as it answers and is being captured.
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use synapse_engine_failover::GIVE_UP;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::server::Phase;
+use synapse_engine_local::sql;
+use synapse_engine_local::stream::lock;
+use synapse_engine_membership::Membership;
+use synapse_engine_setup::WAITS_FOR_ALL_STANDBYS;
+use synapse_wal_types::Lsn;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_postgres::Row;
+
+use crate::cells::CellView;
+use crate::gates::{Gates, Liveness};
+use crate::health::logins::Logins;
+use crate::health::{FROZEN, Health};
+use crate::local::Local;
+use crate::prepared::Prepared;
+
+/// Whether commits wait for capture, the prepared transactions, and whether a standby is missing. It locks no table of the
+/// catalogue. The session's name is read by `synapse.applied_by_all`.
+const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum') AND {waits for all}, \
+    ARRAY(SELECT gid FROM pg_prepared_xact() WHERE dbid = s.datoid ORDER BY prepared), set_config('application_name', $2, false), \
+    (SELECT count(*) FROM pg_stat_get_wal_senders() WHERE sync_state IN ('sync', 'quorum')) \
+      < cardinality(string_to_array(regexp_replace(current_setting('synchronous_standby_names'), '\"[^\"]*\"', 'x', 'g'), ',')) \
+    FROM pg_get_replication_slots() s JOIN pg_stat_get_wal_senders() w ON w.pid = s.active_pid \
+    WHERE s.slot_name = $1 AND w.state = 'streaming' AND w.flush_lsn IS NOT NULL";
+/// Capture starts again after many a passing error. Clients stay for this long meanwhile.
+const RECAPTURE_MAX: Duration = Duration::from_secs(15);
+
+/// The task that opens and shuts the general gate.
+pub(crate) struct Pinger<'a> {
+    pub(crate) local: &'a Local,
+    pub(crate) membership: &'a Membership,
+    pub(crate) gates: &'a Gates,
+    pub(crate) health: &'a Health,
+    pub(crate) logins: &'a Logins,
+    pub(crate) cell: &'a CellView,
+    pub(crate) prepared: &'a Prepared,
+    /// Why applications should not use this node.
+    pub(crate) unusable: &'a (dyn Fn() -> Option<String> + Send + Sync),
+}
+
+impl Pinger<'_> {
+    pub(crate) async fn run(self) {
+        loop {
+            let (why, is_of_logins) = tokio::select! {
+                Err(why) = self.ping() => (why.to_string(), false),
+                why = self.logins.until_refused() => (why, true),
+            };
+            self.gates.general().server = Liveness::Down(why.clone());
+            self.gates.shut();
+            if is_of_logins {
+                tracing::warn!(why, "this node takes no clients of endpoints");
+                while self.logins.refusal().await.is_some() {
+                    sleep(self.local.config.failover_after).await;
+                }
+            }
+            sleep(self.local.tick()).await;
+        }
+    }
+
+    async fn ping(&self) -> Result<Infallible, Error> {
+        let (shared, unusable) = (&self.local.shared, self.unusable);
+        let kernel = || {
+            shared
+                .stream
+                .kernel()
+                .filter(|_| shared.server.phase() == Phase::Streaming)
+        };
+        let not_captured = || Error::TryAgain(unusable().unwrap_or_else(|| "it starts".to_owned()));
+        let is_whole = || self.membership.lacks().map_or(Ok(()), |why| Err(Error::TryAgain(why)));
+        kernel().ok_or_else(not_captured)?;
+        self.health.note_streaming();
+        is_whole()?;
+        // As long as this session lives, the server has not restarted.
+        let client = sql::connect(shared, "quorum 0/0").await?;
+        let server_run = match sql::server_run(&client).await? {
+            0 => return Err(Error::Refused("the daemon's role lacks pg_monitor".to_owned())),
+            run if run != self.local.server_run() => return Err(not_captured()),
+            run => run,
+        };
+        // No gate opens before the endpoints can know that they have to route.
+        self.cell.look_at_placement(&client).await?;
+        client.batch_execute("SET lock_timeout = 0").await?;
+        let ping = PING.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
+        let (ping, slot) = (client.prepare(&ping).await?, shared.server.slot.to_string());
+        let (mut captured, mut applied) = (Instant::now(), Lsn::ZERO);
+        loop {
+            is_whole()?;
+            if let Some(kernel) = kernel() {
+                (captured, applied) = (
+                    Instant::now(),
+                    lock(&kernel).applied_elsewhere(&shared.drained.borrow()),
+                );
+            } else if captured.elapsed() > RECAPTURE_MAX || matches!(shared.server.phase(), Phase::Stopped(_)) {
+                return Err(not_captured());
+            }
+            let name = format!("synapsed quorum {applied}");
+            let row = timeout(
+                self.local.config.failover_after * GIVE_UP,
+                client.query_opt(&ping, &[&slot, &name]),
+            )
+            .await;
+            if let Some(row) = row.map_err(|_| Error::TryAgain(FROZEN.to_owned()))?? {
+                self.note_ping(&row)?;
+            }
+            self.gates.answered(server_run, unusable());
+            sleep(self.local.tick()).await;
+        }
+    }
+
+    fn note_ping(&self, row: &Row) -> Result<(), Error> {
+        let is_synchronous = row.try_get(0)?;
+        self.local
+            .shared
+            .stream
+            .synchronous
+            .store(is_synchronous, Ordering::Relaxed);
+        self.prepared.note(&row.try_get::<_, Vec<String>>(1)?);
+        let (lacks, mut found) = (is_synchronous && row.try_get(3)?, self.health.impairments());
+        found.lacks_standby = lacks.then(|| found.lacks_standby.unwrap_or_else(Instant::now));
+        Ok(())
+    }
+}

@@ -1,0 +1,70 @@
+//! This node's server and its `[endpoint]` section, as each task of this crate uses them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use synapse_engine_failover::Settings;
+use synapse_engine_local::config::endpoint::{EndpointSection, Quorum};
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::Shared;
+use synapse_engine_local::sql;
+use tokio::sync::Mutex;
+use tokio_postgres::Client;
+
+/// The node that this daemon runs.
+#[derive(Debug)]
+pub(crate) struct Local {
+    pub(crate) shared: Arc<Shared>,
+    /// The defaults on a node without `[endpoint]`.
+    pub(crate) config: EndpointSection,
+    session: Mutex<Option<Arc<Client>>>,
+}
+
+impl Local {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Local {
+            config: shared.config.endpoint.clone().unwrap_or_default(),
+            session: Mutex::default(),
+            shared,
+        }
+    }
+
+    pub(crate) fn has_endpoint(&self) -> bool {
+        self.shared.config.endpoint.is_some()
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        Settings {
+            failover_after: self.config.failover_after,
+            quorum_size: self.config.quorum_size.map_or(0, |size| size.get().into()),
+            awaits_applied: self.config.quorum == Quorum::Applied,
+            degrade_after: self.config.quorum_degrade_after,
+            priority: self.config.priority,
+        }
+    }
+
+    pub(crate) fn tick(&self) -> Duration {
+        self.settings().tick()
+    }
+
+    pub(crate) fn server_run(&self) -> u64 {
+        self.shared.stream.server_run.load(Ordering::SeqCst)
+    }
+
+    /// Whether the server's commits wait for capture.
+    pub(crate) fn is_synchronous(&self) -> bool {
+        self.shared.stream.synchronous.load(Ordering::Relaxed)
+    }
+
+    /// The session for short questions to the server.
+    pub(crate) async fn session(&self) -> Result<Arc<Client>, Error> {
+        let mut session = self.session.lock().await;
+        if let Some(open) = session.as_ref().filter(|client| !client.is_closed()) {
+            return Ok(Arc::clone(open));
+        }
+        Ok(Arc::clone(
+            session.insert(Arc::new(sql::connect(&self.shared, "endpoint").await?)),
+        ))
+    }
+}

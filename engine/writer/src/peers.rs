@@ -1,0 +1,113 @@
+//! Asks other nodes, or this one.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
+use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_engine_local::messages::{decode, encode};
+use synapse_shard_gate::Appended;
+use tokio::time::timeout;
+
+use crate::host::FailoverHost;
+use crate::messages::{NodeStatus, WriterRequest};
+
+/// The members of this node's cell. A request to this node itself is answered without a link.
+#[derive(Clone, Copy)]
+pub(crate) struct Peers<'a> {
+    host: &'a FailoverHost,
+}
+
+impl<'a> Peers<'a> {
+    pub(crate) fn new(host: &'a FailoverHost) -> Self {
+        Peers { host }
+    }
+
+    /// Sends a request of the protocol.
+    pub(crate) async fn request(self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
+        let question = match request.clone() {
+            Request::Candidate => WriterRequest::NodeStatus,
+            Request::Renew { epoch, valid } => WriterRequest::Renew { epoch, valid },
+            Request::Resign => WriterRequest::Resign,
+            Request::Seal(epoch) => WriterRequest::Seal { epoch },
+            Request::Hold(until) => WriterRequest::Hold {
+                server_run: self.host.local.server_run(),
+                until,
+            },
+            Request::Keep(txn) => WriterRequest::Keep(txn),
+            Request::Reserve(reservation) => WriterRequest::Reserve(Arc::unwrap_or_clone(reservation)),
+            Request::CatchUp(wanted) => WriterRequest::CatchUp(wanted),
+        };
+        let bytes = self.exchange(to, &question, limit).await?;
+        let (epoch, ()) = read(to, &bytes)?;
+        let reply = match request {
+            Request::Candidate => {
+                let (_, status): (_, NodeStatus) = read(to, &bytes)?;
+                Reply::Candidate(Candidate {
+                    writes: status.writes,
+                    unfit: status.unfit,
+                    misses_writer: status.misses_writer,
+                    priority: status.priority.0.unwrap_or(EndpointSection::PRIORITY),
+                })
+            }
+            Request::Seal(_) => {
+                let (_, (seal, Appended(own_term), Appended(reservation))) = read(to, &bytes)?;
+                Reply::Sealed(Sealed {
+                    seal,
+                    own_term,
+                    reservation: Arc::new(reservation),
+                })
+            }
+            Request::Hold(_) => Reply::Held(read(to, &bytes)?.1),
+            Request::Renew { .. } | Request::Resign | Request::Keep(_) | Request::CatchUp(_) | Request::Reserve(_) => {
+                Reply::Done
+            }
+        };
+        Ok(Answer { epoch, reply })
+    }
+
+    /// Asks a node, perhaps this one. A newer epoch in the answer has shut the gate by the time that this returns.
+    pub(crate) async fn ask<T: DeserializeOwned>(
+        self,
+        to: Origin,
+        question: &WriterRequest,
+        limit: Duration,
+    ) -> Result<T, Error> {
+        let (epoch, answer) = read(to, &self.exchange(to, question, limit).await?)?;
+        witness::learn(self.host, epoch);
+        Ok(answer)
+    }
+
+    /// Asks all members at once. Returns the answers that have come in time.
+    pub(crate) async fn ask_all<T: DeserializeOwned>(
+        self,
+        question: &WriterRequest,
+        limit: Duration,
+    ) -> BTreeMap<NodeId, T> {
+        gather(
+            &self.host.local.shared.members(),
+            |to| self.ask(to, question, limit),
+            |_| false,
+        )
+        .await
+    }
+
+    async fn exchange(self, to: Origin, question: &WriterRequest, limit: Duration) -> Result<Vec<u8>, Error> {
+        if to == self.host.local.shared.me {
+            let answer = timeout(limit, self.host.witness(to, question.clone())).await;
+            return answer.map_err(|_| Error::NoAnswer(to.node))?;
+        }
+        let answer = self
+            .host
+            .membership
+            .ask_about_writer(to, encode(question).into(), limit);
+        answer.await.map_err(Error::Host)
+    }
+}
+
+fn read<T: DeserializeOwned>(from: Origin, answer: &[u8]) -> Result<(u64, T), Error> {
+    decode(answer).map_err(|error| Error::Host(format!("cannot read the answer of {}: {error}", from.node)))
+}

@@ -1,0 +1,150 @@
+//! Each node keeps how far the others have drawn from their sequences: for the first writer, and for a node that replaces one.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synapse_engine_failover::DISK_TIMEOUT;
+use synapse_engine_failover::sequences::Reservation;
+use synapse_engine_identity::NodeId;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_local::sql;
+use synapse_engine_setup::{align_sequences, guard_tables, has_writer_sequences};
+use tokio::time::timeout;
+use tokio_postgres::Client;
+
+use crate::digest::digest;
+use crate::local::Local;
+use crate::messages::WriterRequest;
+use crate::peers::Peers;
+
+/// The place of the writers in `synapse.drawn`.
+const WRITERS: i32 = -1;
+const STILL_ALONE: &str = "SELECT FROM synapse.reserved JOIN pg_class c ON c.oid = sequence WHERE counts = 'alone' AND relpersistence = 'p' LIMIT 1";
+
+/// The name of a sequence, a place, and the last number that may have been drawn there.
+pub(crate) type Drawn = Vec<(String, i32, i64)>;
+
+pub(crate) fn try_again(error: impl std::fmt::Display) -> Error {
+    Error::TryAgain(error.to_string())
+}
+
+async fn read(session: &Client, from: &str) -> Result<Drawn, Error> {
+    let rows = session
+        .query_typed(&format!("SELECT * FROM {from} ORDER BY 1"), &[])
+        .await?;
+    rows.iter()
+        .map(|row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)))
+        .collect()
+}
+
+pub(crate) async fn of_writers(session: &Client) -> Result<Drawn, Error> {
+    read(session, &format!("synapse.known_drawn() WHERE place = {WRITERS}")).await
+}
+
+pub(super) async fn note(session: &Client, drawn: Drawn, is_exact: bool) -> Result<(), Error> {
+    let (names, places, ends): (Vec<_>, Vec<_>, Vec<_>) = drawn.into_iter().collect();
+    session
+        .execute(
+            "SELECT synapse.note_drawn($1, $2, $3, $4)",
+            &[&names, &places, &ends, &is_exact],
+        )
+        .await?;
+    Ok(())
+}
+
+/// In the database it outlasts a sequence's new name, and is part of a backup.
+pub(crate) async fn note_reserved(session: &Client, reservation: &Reservation) -> Result<(), Error> {
+    let drawn = reservation.ends.iter().map(|(name, end)| (name.clone(), WRITERS, *end));
+    note(session, drawn.collect(), true).await
+}
+
+pub(super) async fn know_of_writers(session: &Client) -> Result<(), Error> {
+    let sql = "UPDATE synapse.node SET writer_place = max_nodes - 1 WHERE writer_place IS NULL";
+    Ok(session.batch_execute(sql).await?)
+}
+
+/// This node's own windows of the sequences, and how all members leave the first numbers to the writers.
+#[derive(Debug)]
+pub(crate) struct Draws {
+    local: Arc<Local>,
+    /// The members because of which sequences do not follow the writer yet.
+    missing: Mutex<Vec<NodeId>>,
+}
+
+impl Draws {
+    pub(crate) fn new(local: &Arc<Local>) -> Self {
+        Draws {
+            local: Arc::clone(local),
+            missing: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        let missing = self.missing.lock().expect(UNPOISONED);
+        missing.first().map(|node| {
+            format!(
+                "ids can go back when the writer changes, because sequences do not follow it yet; hint: {node} must be up, have this \
+                 version, and have run the script of `synapsed --admin-script`"
+            )
+        })
+    }
+
+    pub(super) fn forget_missing(&self) {
+        self.missing.lock().expect(UNPOISONED).clear();
+    }
+
+    pub(crate) async fn own_unless(&self, known: u64) -> Result<Option<Drawn>, Error> {
+        let own = async {
+            let session = self.local.session().await?;
+            if !has_writer_sequences(&session).await? {
+                return Err(try_again("its database was set up by an older version"));
+            }
+            read(&session, "synapse.own_drawn()").await
+        };
+        // Questions that wait for a server that hangs would fill the link.
+        let own = timeout(DISK_TIMEOUT, own).await.map_err(try_again)??;
+        Ok((digest(&own) != known).then_some(own))
+    }
+
+    /// Leaves the first numbers of each sequence to the writers. Returns how far this node had drawn.
+    pub(crate) async fn leave_to_writers(&self) -> Result<Drawn, Error> {
+        let mut session = sql::connect(&self.local.shared, "sequences").await?;
+        know_of_writers(&session).await?;
+        align_sequences(&mut session).await?;
+        guard_tables(&session).await?;
+        if !session.query_typed(STILL_ALONE, &[]).await?.is_empty() {
+            return Err(try_again("some of its sequences are locked"));
+        }
+        of_writers(&session).await
+    }
+
+    /// Returns whether all members have done that. None begins unless all can.
+    pub(crate) async fn all_leave_to_writers(&self, peers: Peers<'_>, patience: Duration) -> Result<bool, Error> {
+        let (members, able) = (
+            self.local.shared.members(),
+            peers.ask_all::<Option<Drawn>>(&WriterRequest::Drawn(0), patience).await,
+        );
+        let mut missing = Vec::from_iter(
+            members
+                .origins()
+                .map(|member| member.node)
+                .filter(|node| !able.contains_key(node)),
+        );
+        let asked = members
+            .origins()
+            .filter(|peer| *peer != self.local.shared.me && missing.is_empty());
+        for peer in Vec::from_iter(asked) {
+            match peers.ask(peer, &WriterRequest::LeaveSequences, DISK_TIMEOUT).await {
+                Ok(drawn) => note(&*self.local.session().await?, drawn, false).await?,
+                Err(error) => {
+                    tracing::debug!(%peer, %error, "a node has not left its sequences to the writer yet");
+                    missing.push(peer.node);
+                }
+            }
+        }
+        let have_left = missing.is_empty();
+        *self.missing.lock().expect(UNPOISONED) = missing;
+        Ok(have_left)
+    }
+}
