@@ -1,6 +1,8 @@
 //! Whether the cells fit together: each shard has one cell, no row is in another, no unique key is in two, and the
 //! reference tables are equal.
 
+pub(crate) mod duplicates;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,10 +14,10 @@ use synapse_engine_local::error::Error;
 use synapse_engine_writer::read_placement;
 use synapse_shard_map::{Placement, ShardSet};
 
-use crate::Moves;
+use crate::adding::Roster;
 use crate::messages::OfWriter;
-use crate::plan::in_cell;
-use crate::writing::Writing;
+use crate::node::Node;
+use crate::writers::{Writers, in_cell};
 
 /// How long reading all rows may take.
 pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
@@ -45,17 +47,17 @@ pub(crate) struct Contents {
     strays: BTreeMap<String, String>,
 }
 
-impl Writing {
+impl Contents {
     /// Without `is_first` it reads only the reference tables, and outside of `main` waits for their last change.
-    pub(crate) async fn contents(&self, is_first: bool) -> Result<Contents, Error> {
-        let session = self.term.node.session().await?;
-        if !is_first && !self.term.node.shared.cell().is_main() {
+    pub(crate) async fn read(node: &Node, is_first: bool) -> Result<Contents, Error> {
+        let session = node.session().await?;
+        if !is_first && !node.shared.cell().is_main() {
             session.batch_execute(TURN).await?;
         }
         session
             .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
             .await?;
-        let mut it = Contents {
+        let mut contents = Contents {
             placement: read_placement(&session).await?,
             digests: BTreeMap::new(),
             strays: BTreeMap::new(),
@@ -65,39 +67,33 @@ impl Writing {
             let (name, all) = (
                 table.try_get(0)?,
                 if table.try_get(1)? {
-                    &mut it.digests
+                    &mut contents.digests
                 } else {
-                    &mut it.strays
+                    &mut contents.strays
                 },
             );
             all.extend(answer.map(|answer| (name, answer)));
         }
-        Ok(it)
+        Ok(contents)
     }
 }
 
-impl Moves {
-    /// Reads the writers of all cells. If they seem to differ, it holds changes of all cells up, and looks again.
-    ///
-    /// # Errors
-    /// When a cell does not answer.
-    pub fn audit(&self) -> BoxFuture<'_, Result<Audit, Error>> {
-        Box::pin(async move {
-            in_cell(
-                CellName::MAIN,
-                self.ask(CellName::MAIN, OfWriter::Audit, AUDIT_PATIENCE).await,
-            )
-        })
-    }
+/// Compares the cells, on the writer of `main`.
+#[derive(Clone, Copy)]
+pub(crate) struct Auditor<'a> {
+    pub(crate) writers: &'a Writers,
+    pub(crate) roster: &'a Roster,
+}
 
-    pub(crate) fn answer_audit<'a>(&'a self, main: &'a Writing) -> BoxFuture<'a, Result<Audit, Error>> {
+impl<'a> Auditor<'a> {
+    pub(crate) fn run(self) -> BoxFuture<'a, Result<Audit, Error>> {
         Box::pin(async move {
-            let cells = main.added(false).await?;
+            let cells = self.roster.added(false).await?;
             let first = self.contents(&cells, true).await?;
             let mut findings = differences(&first);
             if !findings.is_empty() {
                 // It is rolled back when it is dropped.
-                let holder = self.node.session().await?;
+                let holder = self.writers.node.session().await?;
                 holder.batch_execute(&format!("BEGIN; {TURN}")).await?;
                 findings = differences(&self.contents(&cells, false).await?);
             }
@@ -109,7 +105,7 @@ impl Moves {
                     )
                 }));
             }
-            findings.extend(self.duplicates(main, &cells).await?);
+            findings.extend(duplicates::find(self.writers, &cells).await?);
             Ok(Audit {
                 cells: cells.into_iter().collect(),
                 findings,
@@ -117,9 +113,15 @@ impl Moves {
         })
     }
 
-    async fn contents(&self, cells: &BTreeSet<CellName>, is_first: bool) -> Result<Vec<Contents>, Error> {
-        let of =
-            |cell| async move { in_cell(cell, self.ask(cell, OfWriter::Contents(is_first), AUDIT_PATIENCE).await) };
+    async fn contents(self, cells: &BTreeSet<CellName>, is_first: bool) -> Result<Vec<Contents>, Error> {
+        let of = |cell| async move {
+            in_cell(
+                cell,
+                self.writers
+                    .ask(cell, OfWriter::Contents(is_first), AUDIT_PATIENCE)
+                    .await,
+            )
+        };
         try_join_all(cells.iter().copied().map(of)).await
     }
 }

@@ -11,10 +11,9 @@ use synapse_shard_map::{IdWatch, Sequences, Written};
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
-use crate::Moves;
 use crate::messages::OfWriter;
-use crate::plan::{PATIENCE, SCAN_PATIENCE, in_cell};
-use crate::writing::Writing;
+use crate::node::Node;
+use crate::writers::{PATIENCE, SCAN_PATIENCE, Writers, in_cell};
 
 const EVERY: Duration = Duration::from_secs(3);
 /// Fewer failures in a row come with each failover and each migration.
@@ -42,6 +41,23 @@ impl Default for Inserts {
 }
 
 impl Inserts {
+    pub(crate) async fn written(&self, node: &Node, since: Option<Mark>) -> Result<(Mark, Vec<String>), Error> {
+        let session = node.session().await?;
+        let counts = session.query_typed(COUNTS, &[]).await?;
+        let counts = counts.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?)));
+        let (mark, tables) = self.changed(counts.collect::<Result<_, Error>>()?, since);
+        let names = match tables.is_empty() {
+            true => Vec::new(),
+            false => {
+                let sql = "SELECT ARRAY(SELECT DISTINCT synapse.sequences_of($1))";
+                let row = session.query_typed_one(sql, &[(&tables, Type::OID_ARRAY)]).await?;
+                row.try_get(0)?
+            }
+        };
+        node.keep(session);
+        Ok((mark, names))
+    }
+
     /// Takes a reading. Returns its mark, and what has changed after the other one.
     fn changed(&self, counts: Vec<(u32, i64)>, since: Option<Mark>) -> (Mark, Vec<u32>) {
         let (mark, tables) = &mut *self.0.lock().expect(UNPOISONED);
@@ -57,56 +73,32 @@ impl Inserts {
     }
 }
 
-impl Writing {
-    pub(crate) async fn written(&self, since: Option<Mark>) -> Result<Written<Moves>, Error> {
-        let session = self.term.node.session().await?;
-        let counts = session.query_typed(COUNTS, &[]).await?;
-        let counts = counts.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?)));
-        let (mark, tables) = self.inserts.changed(counts.collect::<Result<_, Error>>()?, since);
-        let names = match tables.is_empty() {
-            true => Vec::new(),
-            false => {
-                let sql = "SELECT ARRAY(SELECT DISTINCT synapse.sequences_of($1))";
-                let row = session.query_typed_one(sql, &[(&tables, Type::OID_ARRAY)]).await?;
-                row.try_get(0)?
-            }
-        };
-        self.term.node.keep(session);
-        Ok((mark, names))
-    }
-
-    pub(crate) async fn ids_met(&self, ahead: &str) -> Result<Vec<(String, String)>, Error> {
-        let (session, sql) = (
-            self.term.node.session().await?,
-            "SELECT * FROM synapse.ids_met($1::jsonb)",
-        );
-        let rows = session.query_typed(sql, &[(&ahead, Type::TEXT)]).await?;
-        self.term.node.keep(session);
-        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-    }
+pub(crate) async fn ids_met(node: &Node, ahead: &str) -> Result<Vec<(String, String)>, Error> {
+    let (session, sql) = (node.session().await?, "SELECT * FROM synapse.ids_met($1::jsonb)");
+    let rows = session.query_typed(sql, &[(&ahead, Type::TEXT)]).await?;
+    node.keep(session);
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
-impl Moves {
-    pub(crate) async fn watch_ids(&self) {
-        let (mut watch, mut failures) = (IdWatch::default(), 0_u32);
-        loop {
-            sleep(EVERY).await;
-            let agreed = self.node.membership.state().unwrap_or_default();
-            let cells = agreed.cells().filter(|(_, members)| members.count() > 0);
-            let cells = BTreeSet::from_iter(cells.map(|(cell, _)| cell));
-            if cells.len() < 2 {
-                continue;
-            }
-            let error = watch.look(self, self.node.shared.cell(), &cells).await.err();
-            failures = error.as_ref().map_or(0, |_| failures.saturating_add(1));
-            if let Some(error) = error.filter(|_| failures == FAILURES_MAX) {
-                tracing::warn!(%error, "sequences cannot be compared with the ids in other cells; retrying");
-            }
+pub(crate) async fn watch(writers: &Writers) {
+    let (mut watch, mut failures) = (IdWatch::default(), 0_u32);
+    loop {
+        sleep(EVERY).await;
+        let agreed = writers.node.membership.state().unwrap_or_default();
+        let cells = agreed.cells().filter(|(_, members)| members.count() > 0);
+        let cells = BTreeSet::from_iter(cells.map(|(cell, _)| cell));
+        if cells.len() < 2 {
+            continue;
+        }
+        let error = watch.look(writers, writers.node.shared.cell(), &cells).await.err();
+        failures = error.as_ref().map_or(0, |_| failures.saturating_add(1));
+        if let Some(error) = error.filter(|_| failures == FAILURES_MAX) {
+            tracing::warn!(%error, "sequences cannot be compared with the ids in other cells; retrying");
         }
     }
 }
 
-impl Sequences for Moves {
+impl Sequences for Writers {
     type Error = Error;
     type Name = String;
     type Mark = Mark;

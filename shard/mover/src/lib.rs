@@ -6,6 +6,8 @@
 //! *The picture.* Floor 9.
 //!
 //! ```text
+//! operator, requests -> writers -> writing -> moves, commits, points, rebalance, adding, audit -> tables, node
+//!
 //! source   snapshot, slot -> stream -> changes -> Rows ==messages==> rows -> commit   target
 //!          members: apply, await transactions                        members: the same
 //! ```
@@ -15,43 +17,38 @@
 //!
 //! *What it is not.* It decides no step, routes no statement, and keeps no slot: all are temporary.
 //!
-//! *Where to start.* `term`, `parts` and `points`, then `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
+//! *Where to start.* `writing`, which names the part for each question. Then `moves`, `commits`, `points` or `rebalance`,
+//! and `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
 
 mod adding;
 mod audit;
-mod balance;
-mod cells;
-mod changes;
-mod decoder;
-mod digests;
-mod duplicates;
+mod commits;
 mod ids;
 mod members;
 mod messages;
 mod moves;
 mod node;
-mod parts;
+mod operator;
 mod placement;
-mod plan;
 mod points;
 mod policies;
 mod rebalance;
-mod rows;
+mod requests;
+mod service;
 mod status;
-mod stream;
 mod tables;
-mod term;
-mod waits;
+mod writers;
 mod writing;
 
+pub use adding::CellPlan;
 pub use audit::{AUDIT_PATIENCE, Audit};
-pub use balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};
-pub use cells::CellPlan;
-pub use moves::Moves;
-pub use plan::{Plan, PlannedMove};
-pub use points::{Archiver, POINT_PATIENCE, RestorePoint};
+pub use moves::plan::{Plan, PlannedMove};
+pub use operator::commits::{Deadlock, LockWait, Waits};
+pub use points::archive::Archiver;
+pub use points::{POINT_PATIENCE, RestorePoint};
+pub use rebalance::balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};
+pub use service::Moves;
 pub use status::{Cell, Moving, OpenPart, Overview, Progress};
-pub use waits::{Deadlock, LockWait, Waits};
 
 use synapse_engine_local::error::Error;
 

@@ -7,12 +7,13 @@ use synapse_engine_schema::Snapshot;
 use synapse_shard_map::{Request, ShardSet};
 use synapse_shard_span::{Decision, Id};
 
-use crate::BalanceChange;
-use crate::changes::Rows;
-use crate::duplicates::KeyQuestion;
+use crate::audit::duplicates::KeyQuestion;
 use crate::ids::Mark;
 use crate::members::Round;
-use crate::points::{MemberStep, WriterStep};
+use crate::points::archive::MemberStep;
+use crate::points::hold::WriterStep;
+use crate::rebalance::balance::BalanceChange;
+use crate::tables::changes::Rows;
 
 /// A longer question goes in parts: one row can be larger than a message between nodes.
 pub(crate) const PART_BYTES: usize = 4 << 20;

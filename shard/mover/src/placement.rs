@@ -1,9 +1,12 @@
-//! Changes and holds the row of `synapse.placement`.
+//! Reads, changes and holds the row of `synapse.placement`.
 
 use synapse_engine_local::error::Error;
 use synapse_shard_map::{Placement, ShardSet, Version};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
+
+use crate::failure;
+use crate::node::Node;
 
 /// Without a row the version is 0.
 const REPLACE: &str = "INSERT INTO synapse.placement AS p (cell, version, serves, moving, stage, source, after, target) \
@@ -15,6 +18,20 @@ const NOTE: &str = "INSERT INTO synapse.past_commits (cell, digest) \
     SELECT CASE cell WHEN source THEN target ELSE source END, hashtextextended((source || ' ' || after) COLLATE \"C\", 0) \
       FROM synapse.placement WHERE version = $1 AND serves <> $2::bit(256) AND stage IS NOT NULL";
 const HOLD: &str = "SELECT moving::text FROM synapse.placement WHERE version = $1 FOR SHARE";
+
+/// This cell's placement.
+pub(crate) async fn read(node: &Node) -> Result<Placement, Error> {
+    let session = node.session().await?;
+    let now = synapse_engine_writer::read_placement(&session).await?;
+    node.keep(session);
+    let cell = node.shared.cell();
+    (now.cell == cell).then_some(now).ok_or_else(|| {
+        failure(format!(
+            "its database has the placement of cell {}; hint: copy this node from another one of cell {cell}",
+            now.cell
+        ))
+    })
+}
 
 /// Returns false unless the placement has this version. The open transaction must not commit then.
 pub(crate) async fn replace(session: &Client, version: Version, new: &Placement) -> Result<bool, Error> {

@@ -3,6 +3,7 @@
 //! Each writer compares regularly. So a cell that was down, or is added later, needs no further step.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
@@ -13,8 +14,8 @@ use tokio::time::sleep;
 
 use crate::failure;
 use crate::messages::OfWriter;
-use crate::plan::PATIENCE;
-use crate::writing::Writing;
+use crate::node::Node;
+use crate::writers::PATIENCE;
 
 const EVERY: Duration = Duration::from_secs(5);
 const LATEST: &str = "SELECT schema_name, table_name, (array_agg(policy ORDER BY epoch DESC))[1], \
@@ -25,28 +26,43 @@ const LATEST: &str = "SELECT schema_name, table_name, (array_agg(policy ORDER BY
 /// By schema and table: the policy, and the rule for foreign keys.
 pub(crate) type Policies = BTreeMap<(String, String), (String, Option<String>)>;
 
-impl Writing {
-    pub(crate) async fn policies(&self) -> Result<Policies, Error> {
-        let session = self.term.node.session().await?;
+/// Keeps this cell's policies equal to those of `main`.
+#[derive(Debug)]
+pub(crate) struct PolicyFollower {
+    node: Arc<Node>,
+    /// Why this cell lacks a policy of `main`.
+    failure: Mutex<Option<String>>,
+}
+
+impl PolicyFollower {
+    pub(crate) fn new(node: Arc<Node>) -> Self {
+        PolicyFollower {
+            node,
+            failure: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.lock().expect(UNPOISONED).clone()
+    }
+
+    pub(crate) async fn read(&self) -> Result<Policies, Error> {
+        let session = self.node.session().await?;
         let rows = session.query_typed(LATEST, &[]).await?;
-        self.term.node.keep(session);
+        self.node.keep(session);
         let entry =
             |row: &tokio_postgres::Row| Ok(((row.try_get(0)?, row.try_get(1)?), (row.try_get(2)?, row.try_get(3)?)));
         rows.iter().map(entry).collect()
     }
 
-    pub(crate) async fn follow_policies(&self) {
+    pub(crate) async fn run(&self) {
         loop {
             sleep(EVERY).await;
             // Whether `main` answers is told elsewhere.
-            let asked = self
-                .term
-                .node
-                .ask_writer(CellName::MAIN, OfWriter::Policies, PATIENCE)
-                .await;
+            let asked = self.node.ask_writer(CellName::MAIN, OfWriter::Policies, PATIENCE).await;
             if let Ok(wanted) = asked {
                 let why = self.take_policies(wanted).await.err().map(|error| error.to_string());
-                *self.policy_failure.lock().expect(UNPOISONED) = why;
+                *self.failure.lock().expect(UNPOISONED) = why;
             }
         }
     }
@@ -55,7 +71,7 @@ impl Writing {
         if wanted.is_empty() || !self.is_added().await? {
             return Ok(());
         }
-        let own = self.policies().await?;
+        let own = self.read().await?;
         for (name, (policy, rule)) in wanted {
             let (own_policy, own_rule) = own
                 .get(&name)
@@ -65,7 +81,7 @@ impl Writing {
                 .map(PolicyRequest::Policy);
             let rule = rule.filter(|it| Some(it) != own_rule).map(PolicyRequest::ForeignKeys);
             for request in policy.into_iter().chain(rule) {
-                let set = set_in_cell(&self.term.node.shared, &name.0, &name.1, request).await;
+                let set = set_in_cell(&self.node.shared, &name.0, &name.1, request).await;
                 set.map_err(|error| failure(format!("{}.{}: {error}", name.0, name.1)))?;
             }
         }
@@ -73,11 +89,11 @@ impl Writing {
     }
 
     async fn is_added(&self) -> Result<bool, Error> {
-        let session = self.term.node.session().await?;
+        let session = self.node.session().await?;
         let row = session
             .query_typed_one("SELECT synapse.other_cells() <> '{}'", &[])
             .await?;
-        self.term.node.keep(session);
+        self.node.keep(session);
         Ok(row.try_get(0)?)
     }
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_shard_map::{Placement, ShardSet};
 
-use crate::Rebalancing;
+use crate::rebalance::balance::Rebalancing;
 
 /// All cells, as a node has heard of them in the last seconds.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

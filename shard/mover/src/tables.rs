@@ -1,10 +1,12 @@
-//! The sharded tables of a cell, and what keeps their rows from moving.
+//! The sharded tables of a cell. The modules below read their changes from a stream, and write them elsewhere.
 
-use std::collections::{BTreeMap, BTreeSet};
+pub(crate) mod changes;
+pub(crate) mod decoder;
+pub(crate) mod rows;
+
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-use synapse_engine_identity::CellName;
 use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::tables::{TableCatalog, exclusions};
@@ -13,29 +15,12 @@ use synapse_engine_setup::TABLE_VERSION;
 use synapse_shard_map::ShardSet;
 use tokio_postgres::{Client, Row};
 
-use crate::changes::{KeyType, Layout};
 use crate::failure;
+use crate::node::Node;
+use crate::tables::changes::{KeyType, Layout};
 
 const KINDS: &str = "FROM synapse.all_kinds k JOIN pg_class rel ON rel.oid = relation JOIN pg_namespace n ON n.oid = relnamespace \
     WHERE k.relkind = 'r'";
-const OBSTACLES: &str = "SELECT why || '; hint: ' || hint FROM synapse.obstacles() \
-    UNION SELECT 'no transaction could write in two cells; hint: set max_prepared_transactions to max_connections on all nodes, and restart' \
-     WHERE current_setting('max_prepared_transactions') = '0' \
-    UNION SELECT format('the constraint %I of %s is deferrable, so a move would not notice a duplicate; hint: add %I to it, or make it \
-                         NOT DEFERRABLE', conname, root, shard_key) \
-      FROM pg_constraint u JOIN synapse.all_kinds ON relation = conrelid \
-     WHERE contype IN ('p', 'u', 'x') AND condeferrable AND conparentid = 0 AND key <> ALL (conkey) AND NOT EXISTS (\
-           SELECT FROM pg_constraint f JOIN synapse.kinds p ON p.relation = f.confrelid \
-            WHERE f.conrelid = u.conrelid AND f.conkey <@ u.conkey AND p.kind = 'sharded' \
-              AND (to_jsonb(f) -> 'conenforced') IS DISTINCT FROM 'false') \
-    UNION SELECT format('the %s %I of %s would fire for the rows that a move copies and deletes; hint: ALTER TABLE %s ENABLE %s %I, without ALWAYS \
-                         or REPLICA', what, name, relation, relation, upper(what), name) \
-      FROM (SELECT 'trigger', tgname, tgrelid FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid \
-             WHERE tgenabled IN ('A', 'R') AND tgtype & 28 <> 0 AND pronamespace <> 'synapse'::regnamespace \
-            UNION ALL SELECT 'rule', rulename, ev_class FROM pg_rewrite WHERE ev_enabled IN ('A', 'R')) AS fired (what, name, of) \
-      JOIN synapse.kinds ON relation = of WHERE kind = 'sharded' \
-    UNION SELECT 'a commit in several cells needs PostgreSQL 15; hint: upgrade its nodes' WHERE current_setting('server_version_num')::int < 150000 \
-    UNION SELECT 'the server does not count scans; hint: set track_counts = on' WHERE NOT current_setting('track_counts')::boolean ORDER BY 1";
 
 /// A table that holds rows: a sharded one without partitions, or a partition.
 #[derive(Debug)]
@@ -52,14 +37,15 @@ pub(crate) struct Sharded {
 #[derive(Debug)]
 pub(crate) struct Tables(pub(crate) BTreeMap<String, Sharded>);
 
-/// What a cell says before a move.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Readiness {
-    pub(crate) definitions: Vec<String>,
-    pub(crate) obstacles: Vec<String>,
-}
-
 impl Tables {
+    /// Reads them on one of the sessions that the node keeps.
+    pub(crate) async fn of_cell(node: &Node, shards: ShardSet) -> Result<Tables, Error> {
+        let mut session = node.session().await?;
+        let tables = Tables::read(&node.shared, &mut session, shards).await?;
+        node.keep(session);
+        Ok(tables)
+    }
+
     /// Without the tables of tenants in other shards.
     pub(crate) async fn read(shared: &Shared, session: &mut Client, shards: ShardSet) -> Result<Self, Error> {
         let catalog = TableCatalog::read(session, &exclusions(shared), &shared.numbers).await?;
@@ -108,6 +94,16 @@ impl Tables {
 }
 
 impl Sharded {
+    /// `None` if the table has no row of its shards.
+    pub(crate) async fn pages(&self, node: &Node) -> Result<Option<u32>, Error> {
+        let session = node.session().await?;
+        session.batch_execute("BEGIN READ ONLY").await?;
+        let pages = self.rows.pages(&session).await?;
+        session.batch_execute("COMMIT").await?;
+        node.keep(session);
+        Ok(pages)
+    }
+
     fn of(row: &Row, catalog: &TableCatalog, shards: ShardSet) -> Result<Self, Error> {
         let name: String = row.try_get(0)?;
         let unfit = || {
@@ -161,12 +157,6 @@ pub(crate) async fn version(session: &Client) -> Result<Option<String>, Error> {
     Ok(session.query_typed_one(&sql, &[]).await?.try_get(0)?)
 }
 
-/// What the schema of this cell has in the way of a move.
-pub(crate) async fn obstacles(session: &Client) -> Result<Vec<String>, Error> {
-    let rows = session.query_typed(OBSTACLES, &[]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
-}
-
 /// Fails if a foreign key joins rows of two shards. Its trigger does not see what another node writes at the same time.
 pub(crate) async fn check_foreign_keys(session: &Client) -> Result<(), Error> {
     let checks = "SELECT query, hint FROM synapse.row_checks(true)";
@@ -177,18 +167,4 @@ pub(crate) async fn check_foreign_keys(session: &Client) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-/// The first difference between the definitions of two cells.
-pub(crate) fn difference(cells: [(CellName, &[String]); 2]) -> Option<String> {
-    let [(one, first), (other, second)] = cells.map(|(cell, tables)| (cell, BTreeSet::from_iter(tables)));
-    let table = first.symmetric_difference(&second).next()?;
-    let (has, lacks) = if first.contains(table) {
-        (one, other)
-    } else {
-        (other, one)
-    };
-    Some(format!(
-        "cell {has} has the table {table}, and cell {lacks} has not; hint: synapsectl schema diff"
-    ))
 }

@@ -3,9 +3,9 @@
 use synapse_engine_local::error::Error;
 use tokio_postgres::Client;
 
-use crate::changes::{Rows, Step};
 use crate::failure;
 use crate::tables::Tables;
+use crate::tables::changes::{Rows, Step};
 
 /// The statistics do not know of the rows that have just come.
 const BY_INDEX: &str =

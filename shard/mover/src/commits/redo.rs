@@ -9,11 +9,11 @@ use synapse_wal_pgoutput::{InStream, Message, decode};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::{Parts, member};
-use crate::decoder::Decoder;
+use crate::commits::{Parts, member};
 use crate::node::Node;
-use crate::tables::Tables;
-use crate::{failure, placement, rows};
+use crate::tables::decoder::Decoder;
+use crate::tables::{Tables, rows};
+use crate::{failure, placement};
 
 /// An earlier attempt may still commit. This one then waits for it, and finds nothing.
 const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";

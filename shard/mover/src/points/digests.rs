@@ -10,21 +10,29 @@ use synapse_engine_local::error::Error;
 use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_span::{Id, Point, mark_all};
 
-use crate::points::WriterStep;
-use crate::writing::Writing;
-use crate::{Moves, failure};
+use crate::failure;
+use crate::points::PointMaker;
+use crate::points::hold::WriterStep;
 
-/// Its number names its holds.
-struct Look<'a>(&'a Moves, i64);
+/// One look at the digests of all cells.
+struct Look<'a> {
+    maker: PointMaker<'a>,
+    /// Names the holds.
+    number: i64,
+}
 
-impl Moves {
+impl PointMaker<'_> {
     /// Returns whether it has found a difference. If another task holds the cells, it does nothing.
-    pub(crate) async fn even(&self, main: &Writing) -> Result<bool, Error> {
-        let Ok(_alone) = main.points.making.try_lock() else {
+    pub(crate) async fn even_digests(self) -> Result<bool, Error> {
+        let Ok(_alone) = self.points.making.try_lock() else {
             return Ok(false);
         };
-        let cells = Vec::from_iter(main.added(false).await?);
-        let (all, mut has_evened) = (mark_all(&Look(self, rand::random()), &cells).await?, false);
+        let cells = Vec::from_iter(self.roster.added(false).await?);
+        let look = Look {
+            maker: self,
+            number: rand::random(),
+        };
+        let (all, mut has_evened) = (mark_all(&look, &cells).await?, false);
         let digest = |of: usize, other: usize| all[of].get(&cells[other]).map_or(0, |it| it.0);
         for (one, other) in (0..cells.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
             let difference = digest(one, other) ^ digest(other, one);
@@ -45,7 +53,7 @@ impl Point for Look<'_> {
     type Marks = BTreeMap<CellName, Id>;
 
     async fn hold(&self, cell: CellName) -> Result<(Placement, Vec<Id>), Error> {
-        self.0.step(cell, WriterStep::Hold(self.1)).await
+        self.maker.step(cell, WriterStep::Hold(self.number)).await
     }
 
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
@@ -56,10 +64,10 @@ impl Point for Look<'_> {
     }
 
     async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
-        let ended = WriterStep::Position(Some(self.1), decided.to_vec());
-        self.0.step::<(VersionVector, Vec<Origin>)>(cell, ended).await?;
+        let ended = WriterStep::Position(Some(self.number), decided.to_vec());
+        self.maker.step::<(VersionVector, Vec<Origin>)>(cell, ended).await?;
         Ok(self
-            .0
+            .maker
             .step::<Vec<_>>(cell, WriterStep::Digests)
             .await?
             .into_iter()
@@ -67,6 +75,6 @@ impl Point for Look<'_> {
     }
 
     async fn release(&self, cell: CellName) -> Result<(), Error> {
-        self.0.step(cell, WriterStep::Release(self.1)).await
+        self.maker.step(cell, WriterStep::Release(self.number)).await
     }
 }

@@ -14,14 +14,14 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::changes::Rows;
 use crate::members::{Awaited, settle};
 use crate::messages::OfWriter;
+use crate::moves::stream::Stream;
 use crate::node::Node;
 use crate::status::Progress;
-use crate::stream::Stream;
-use crate::tables::{Sharded, Tables};
-use crate::{failure, placement, rows};
+use crate::tables::changes::Rows;
+use crate::tables::{Tables, rows};
+use crate::{failure, placement};
 
 /// How long a pause waits for the transactions that write its shards.
 const DRAIN_MAX: Duration = Duration::from_millis(250);
@@ -44,11 +44,11 @@ const PACE: (u32, Duration) = (32, Duration::from_secs(2));
 
 #[derive(Debug)]
 pub(crate) struct Term {
-    pub(crate) node: Arc<Node>,
-    pub(crate) tenure: Tenure,
-    pub(crate) progress: watch::Sender<Progress>,
+    pub(super) node: Arc<Node>,
+    pub(super) tenure: Tenure,
+    pub(super) progress: watch::Sender<Progress>,
     /// Since when shards of this cell take no writes.
-    pub(crate) closed: watch::Sender<Option<Instant>>,
+    pub(super) closed: watch::Sender<Option<Instant>>,
     /// The tables of the move that this cell receives, and how many pieces of its copy it has written.
     receiving: Mutex<Option<(Version, Tables, u32)>>,
 }
@@ -62,36 +62,6 @@ impl Term {
             closed: watch::Sender::default(),
             receiving: Mutex::default(),
         }
-    }
-
-    pub(crate) async fn tables(&self, shards: ShardSet) -> Result<Tables, Error> {
-        let mut session = self.node.session().await?;
-        let tables = Tables::read(&self.node.shared, &mut session, shards).await?;
-        self.node.keep(session);
-        Ok(tables)
-    }
-
-    pub(crate) async fn read_placement(&self) -> Result<Placement, Error> {
-        let session = self.node.session().await?;
-        let now = synapse_engine_writer::read_placement(&session).await?;
-        self.node.keep(session);
-        let cell = self.node.shared.cell();
-        (now.cell == cell).then_some(now).ok_or_else(|| {
-            failure(format!(
-                "its database has the placement of cell {}; hint: copy this node from another one of cell {cell}",
-                now.cell
-            ))
-        })
-    }
-
-    /// `None` if the table has no row of its shards.
-    pub(crate) async fn pages(&self, table: &Sharded) -> Result<Option<u32>, Error> {
-        let session = self.node.session().await?;
-        session.batch_execute("BEGIN READ ONLY").await?;
-        let pages = table.rows.pages(&session).await?;
-        session.batch_execute("COMMIT").await?;
-        self.node.keep(session);
-        Ok(pages)
     }
 
     fn here<T>(&self, outcome: Result<T, Error>) -> Result<T, MoveError> {
@@ -177,7 +147,7 @@ impl Term {
             Request::Take(_) | Request::Stage(_) => (false, STAGE_MAX),
         };
         let definitions = match compares {
-            true => Some(self.tables(ShardSet::ALL).await?.definitions()),
+            true => Some(Tables::of_cell(&self.node, ShardSet::ALL).await?.definitions()),
             false => None,
         };
         self.node
@@ -189,7 +159,7 @@ impl Term {
         // A pause would not outlast a member that lags, or a long transaction. So these are awaited before it.
         if self.closed.borrow().is_none() {
             self.doing("catching up");
-            let now = self.read_placement().await?;
+            let now = placement::read(&self.node).await?;
             let shards = now.moving.map_or(ShardSet::EMPTY, |(it, _)| it.shards);
             self.settle(Awaited::Writers(shards, Version(0))).await?;
         }
@@ -201,7 +171,7 @@ impl Term {
         let (session, shards) = self.begin(version).await?;
         let known = match receiving.take().filter(|(of, ..)| *of == version) {
             Some(known) => known,
-            None => (version, self.tables(shards).await?, 0),
+            None => (version, Tables::of_cell(&self.node, shards).await?, 0),
         };
         let ((_, tables, pieces), is_copy) = (receiving.insert(known), rows.is_copy);
         rows::write(&session, tables, rows).await?;
@@ -213,7 +183,7 @@ impl Term {
     }
 
     async fn digest_rows(&self, shards: ShardSet) -> Result<u128, Error> {
-        let (tables, session) = (self.tables(shards).await?, self.node.session().await?);
+        let (tables, session) = (Tables::of_cell(&self.node, shards).await?, self.node.session().await?);
         session.batch_execute("BEGIN READ ONLY").await?;
         tables.digest(&session).await
     }
@@ -224,8 +194,8 @@ impl Term {
         // A source that has missed the target's last answer has not failed.
         self.progress.send_modify(|it| it.failure = None);
         let (mut has_found, mut transactions) = (false, 0);
-        for table in self.tables(shards).await?.0.values() {
-            let pages = self.pages(table).await?;
+        for table in Tables::of_cell(&self.node, shards).await?.0.values() {
+            let pages = table.pages(&self.node).await?;
             has_found |= pages.is_some();
             for first in (0..pages.unwrap_or(0)).step_by(DELETE_PAGES as usize) {
                 let (session, _) = self.begin(version).await?;
@@ -252,7 +222,7 @@ impl Host for Term {
     type Stream = Stream;
 
     async fn placement(&self) -> Result<Placement, MoveError> {
-        self.here(self.read_placement().await)
+        self.here(placement::read(&self.node).await)
     }
 
     async fn replace(&self, version: Version, new: &Placement) -> Result<(), MoveError> {

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::carrier::Carriers;
-use super::reader::{Piece, Reader};
+use crate::commits::carrier::Carriers;
+use crate::commits::reader::{Piece, Reader};
 use crate::failure;
 use crate::node::Node;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use synapse_shard_map::ShardSet;
 use synapse_wal_pgoutput::{Message, RelationMessage, TupleData, Value};
 
-use crate::changes::{Changes, Layout};
 use crate::tables::Tables;
+use crate::tables::changes::{Changes, Layout};
 
 const CHANGED: &str = "a sharded table was changed or truncated";
 

@@ -14,10 +14,11 @@ use synapse_wal_pgoutput::{InStream, Message, decode};
 use synapse_wal_types::{Lsn, PgTimestamp, SlotName};
 use tokio_postgres::Client;
 
-use crate::changes::{Rows, Step};
-use crate::decoder::Decoder;
 use crate::failure;
+use crate::moves::readiness;
 use crate::node::Node;
+use crate::tables::changes::{Rows, Step};
+use crate::tables::decoder::Decoder;
 use crate::tables::{self, Tables};
 
 /// Commits stall behind a large transaction, so the target writes about this much in one.
@@ -86,7 +87,7 @@ impl Stream {
     pub(crate) async fn open(node: &Node, shards: ShardSet) -> Result<Self, Error> {
         let mut session = node.session().await?;
         let version = tables::version(&session).await?;
-        if let Some(obstacle) = tables::obstacles(&session).await?.first() {
+        if let Some(obstacle) = readiness::obstacles(&session).await?.first() {
             return Err(failure(obstacle));
         }
         let tables = Tables::read(&node.shared, &mut session, shards).await?;

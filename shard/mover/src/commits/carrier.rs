@@ -14,8 +14,8 @@ use tokio::sync::Mutex;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use super::Parts;
-use super::reader::PIECE_BYTES;
+use crate::commits::Parts;
+use crate::commits::reader::PIECE_BYTES;
 use crate::failure;
 use crate::node::Node;
 

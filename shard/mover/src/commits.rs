@@ -20,10 +20,11 @@ use synapse_shard_span::{Decision, Id, Part, Settler, forget};
 use tokio::time::{Instant, sleep};
 
 use crate::node::Node;
-pub(crate) use carrier::offer_carriers;
-pub(crate) use member::{admit_here, open_here};
 use pause::{Held, Pauses};
 use store::Store;
+
+pub(crate) use carrier::offer_carriers;
+pub(crate) use member::{admit_here, open_here};
 
 /// A part that has lost its endpoint keeps its locks for up to twice this time.
 const SETTLE_EVERY: Duration = Duration::from_millis(500);

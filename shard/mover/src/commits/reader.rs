@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_postgres::types::Type;
 
-use super::carrier::{Carrier, Carriers};
+use crate::commits::carrier::{Carrier, Carriers};
 use crate::failure;
 use crate::node::Node;
 

@@ -10,10 +10,11 @@ use synapse_shard_span::{Host, Id, Kind, Part, Question, Reply, Stored};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::{Parts, member};
+use crate::commits::{Parts, member};
+use crate::failure;
 use crate::messages::OfWriter;
 use crate::node::Parameters;
-use crate::{OpenPart, failure};
+use crate::status::OpenPart;
 
 /// How long the other cell may take for a commit.
 const ANSWER_MAX: Duration = Duration::from_secs(5);

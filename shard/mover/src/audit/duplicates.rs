@@ -1,0 +1,81 @@
+//! Finds a unique key that rows of two cells have. Each cell enforces a key among its own rows only.
+//!
+//! One cell reads its keys page by page, and the others look each page up. A row travels as a JSON array: its shard, and then its
+//! key as texts. A row that moves keeps its shard, so only rows of different shards count.
+
+use std::collections::BTreeSet;
+
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+
+use crate::failure;
+use crate::messages::OfWriter;
+use crate::node::Node;
+use crate::writers::{SCAN_PATIENCE, Writers, in_cell};
+
+/// The unique indexes whose equal values can lie in two cells, or the one named `$1`. Each has a query for the page after a row,
+/// and one for the first row that meets a page.
+const INDEXES: &str = include_str!("duplicates.sql");
+
+/// What the writer of a cell reads of an index. The answer is `Option<(String, String)>`.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(crate) enum KeyQuestion {
+    /// The rows after this one, and the last of them.
+    Page(Option<String>),
+    /// A served row with a key of these rows, as a page and in words.
+    Meet(String),
+}
+
+async fn indexes(node: &Node, name: Option<&str>) -> Result<Vec<Row>, Error> {
+    let session = node.session().await?;
+    let rows = session.query_typed(INDEXES, &[(&name, Type::TEXT)]).await?;
+    node.keep(session);
+    Ok(rows)
+}
+
+pub(crate) async fn keys(node: &Node, index: &str, question: KeyQuestion) -> Result<Option<(String, String)>, Error> {
+    let queries = indexes(node, Some(index)).await?.pop();
+    let queries = queries.ok_or_else(|| failure(format!("{index} has changed; hint: try again")))?;
+    let (sql, rows) = match question {
+        KeyQuestion::Page(after) => (queries.try_get("page")?, after),
+        KeyQuestion::Meet(page) => (queries.try_get("meet")?, Some(page)),
+    };
+    let session = node.session().await?;
+    let found = session.query_typed(sql, &[(&rows, Type::TEXT)]).await?.pop();
+    node.keep(session);
+    found.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
+}
+
+/// Names the first duplicate of each index in each pair of cells.
+pub(super) async fn find(writers: &Writers, cells: &BTreeSet<CellName>) -> Result<Vec<String>, Error> {
+    let mut findings = Vec::new();
+    for index in indexes(&writers.node, None).await? {
+        let index: &str = index.try_get("name")?;
+        let ask = async |cell, question| -> Result<Option<(String, String)>, Error> {
+            let question = OfWriter::Keys(index.to_owned(), question);
+            in_cell(cell, writers.ask(cell, question, SCAN_PATIENCE).await)
+        };
+        for &cell in cells {
+            let (mut others, mut after) = (Vec::from_iter(cells.iter().copied().filter(|it| *it > cell)), None);
+            while !others.is_empty()
+                && let Some((page, last)) = ask(cell, KeyQuestion::Page(after.take())).await?
+            {
+                for other in others.clone() {
+                    // The first row may have been deleted before the second came.
+                    if let Some((theirs, _)) = ask(other, KeyQuestion::Meet(page.clone())).await?
+                        && let Some((_, key)) = ask(cell, KeyQuestion::Meet(theirs)).await?
+                    {
+                        others.retain(|it| *it != other);
+                        findings.push(format!(
+                                "{key} is in the cells {cell} and {other}, and breaks {index}; hint: change or delete one of the rows, with synapse.cell=NAME, and verify again"
+                            ));
+                    }
+                }
+                after = Some(last);
+            }
+        }
+    }
+    Ok(findings)
+}

@@ -1,0 +1,143 @@
+//! Plans moves, by asking the writers of the cells that would take part.
+
+use std::collections::BTreeSet;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_shard_map::{Move, Placement, ShardSet};
+use synapse_shard_tables::Sizes;
+
+use crate::failure;
+use crate::messages::OfWriter;
+use crate::moves::readiness::{Readiness, difference};
+use crate::writers::{PATIENCE, SCAN_PATIENCE, Writers, in_cell};
+
+/// The moves that would bring shards into a cell, or even the cells.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "Plan2")]
+pub struct Plan {
+    /// In their order. It is empty if the shards are where they belong.
+    pub moves: Vec<PlannedMove>,
+    /// What has to change first.
+    pub obstacles: Vec<String>,
+    /// Whether it has begun. Of a move by hand only the first part has: each further one needs another request.
+    pub begun: bool,
+}
+
+/// Up to 64 shards of one cell.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct PlannedMove {
+    /// The cell that has them.
+    pub source: CellName,
+    /// The cell that gets them.
+    pub target: CellName,
+    /// The shards, like `0-15,32`.
+    pub shards: String,
+    /// Their rows, perhaps from a sample.
+    pub rows: u64,
+    /// Their size with indexes.
+    pub bytes: u64,
+}
+
+impl Plan {
+    pub(crate) fn with_obstacle(obstacle: String) -> Self {
+        Plan {
+            obstacles: vec![obstacle],
+            ..Plan::default()
+        }
+    }
+}
+
+/// Runs on any node.
+#[derive(Clone, Copy)]
+pub(crate) struct Planner<'a> {
+    pub(crate) writers: &'a Writers,
+}
+
+impl Planner<'_> {
+    /// Changes nothing. `None` if there is no such cell.
+    pub(crate) async fn plan(self, shards: ShardSet, target: CellName) -> Result<Option<Plan>, Error> {
+        if !self.writers.names().contains(&target) {
+            return Ok((target.is_main()).then(Plan::default));
+        }
+        if !self.writers.added().await?.contains(&target) {
+            return Ok(Some(Plan::with_obstacle(not_added(target))));
+        }
+        let (to, _) = in_cell(target, self.writers.status(target).await)?;
+        let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
+        let mut silent = Vec::new();
+        for source in self.writers.names().into_iter().filter(|it| *it != target) {
+            match in_cell(source, self.writers.status(source).await) {
+                Ok((from, _)) if from.serves & left != ShardSet::EMPTY => {
+                    plan.moves.extend(self.cut(from.serves & left, source, target).await?);
+                    left = left - from.serves;
+                    involved.push(from);
+                }
+                Ok(_) => {}
+                Err(error) => silent.push(error),
+            }
+        }
+        if left != ShardSet::EMPTY {
+            silent.into_iter().next().map_or(Ok(()), Err)?;
+            plan.obstacles
+                .push(format!("no cell serves the shards {left}; hint: synapsectl cell list"));
+        }
+        if !plan.moves.is_empty() {
+            plan.obstacles.extend(self.obstacles(&involved).await?);
+            plan.obstacles.extend(self.other_locales(&plan.moves).await);
+        }
+        Ok(Some(plan))
+    }
+
+    /// Has the source's writer begin a move.
+    pub(crate) async fn begin(self, it: &PlannedMove) -> Result<(), Error> {
+        let order = OfWriter::Send(it.shards.parse().map_err(failure)?, it.target);
+        in_cell(it.source, self.writers.ask(it.source, order, PATIENCE).await)
+    }
+
+    async fn cut(self, shards: ShardSet, source: CellName, target: CellName) -> Result<Vec<PlannedMove>, Error> {
+        let sizes: Sizes = in_cell(source, self.writers.ask(source, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+        let sized = ShardSet::ALL
+            .iter()
+            .zip(&sizes.shards)
+            .filter(|(shard, _)| shards.contains(*shard));
+        let planned = |part: &[(_, &synapse_shard_tables::ShardSize)]| PlannedMove {
+            source,
+            target,
+            shards: ShardSet::from_iter(part.iter().map(|(shard, _)| *shard)).to_string(),
+            rows: part.iter().map(|(_, it)| it.rows).sum(),
+            bytes: part.iter().map(|(_, it)| it.bytes).sum(),
+        };
+        Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
+    }
+
+    /// A cell with another collation than `main` may give its shards away, and gets none.
+    pub(crate) async fn other_locales(self, moves: &[PlannedMove]) -> Vec<String> {
+        let mut found = Vec::new();
+        for cell in BTreeSet::from_iter(moves.iter().map(|it| it.target).filter(|it| !it.is_main())) {
+            let problems = self.writers.node.membership.unlike_main(cell).await.problems;
+            found.extend(problems.iter().map(|it| format!("in cell {cell}: {it}")));
+        }
+        found
+    }
+
+    /// The first of `cells` is the target.
+    pub(crate) async fn obstacles(self, cells: &[Placement]) -> Result<BTreeSet<String>, Error> {
+        let (mut found, mut wanted) = (BTreeSet::new(), None);
+        for &Placement { cell, moving, .. } in cells {
+            let Readiness { definitions, obstacles } =
+                in_cell(cell, self.writers.ask(cell, OfWriter::Readiness, SCAN_PATIENCE).await)?;
+            let (target, tables) = wanted.get_or_insert_with(|| (cell, definitions.clone()));
+            found.extend(difference([(*target, tables), (cell, &definitions)]));
+            found.extend(obstacles.iter().map(|it| format!("in cell {cell}: {it}")));
+            found.extend(moving.map(|_| synapse_shard_map::Error::Busy(cell).to_string()));
+        }
+        Ok(found)
+    }
+}
+
+pub(crate) fn not_added(cell: CellName) -> String {
+    format!("cell {cell} does not follow the schema of main; hint: synapsectl cell add {cell}")
+}

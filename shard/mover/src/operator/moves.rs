@@ -1,0 +1,89 @@
+//! What an operator asks about moves and rebalancing.
+
+use futures_util::future::{BoxFuture, join_all};
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_shard_map::ShardSet;
+
+use crate::messages::OfWriter;
+use crate::moves::plan::{Plan, PlannedMove, Planner};
+use crate::rebalance::balance::{BalanceChange, Rebalancing};
+use crate::service::Moves;
+use crate::writers::{PATIENCE, SCAN_PATIENCE, in_cell};
+
+impl Moves {
+    /// Changes nothing. `None` if there is no such cell.
+    ///
+    /// # Errors
+    /// When a cell that takes part does not answer.
+    pub fn plan(&self, shards: ShardSet, target: CellName) -> BoxFuture<'_, Result<Option<Plan>, Error>> {
+        Box::pin(Planner { writers: &self.writers }.plan(shards, target))
+    }
+
+    /// Has the source's writer begin a move. It goes on without the caller.
+    ///
+    /// # Errors
+    /// When that writer has another move, or does not answer.
+    pub fn begin<'a>(&'a self, planned: &'a PlannedMove) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(Planner { writers: &self.writers }.begin(planned))
+    }
+
+    /// Has all cells stop sending, and returns those that were. A move whose shards were given goes on.
+    ///
+    /// # Errors
+    /// When a cell does not answer. The others were told all the same.
+    pub fn cancel(&self) -> BoxFuture<'_, Result<Vec<CellName>, Error>> {
+        let cancel = async |cell| {
+            let was_sending: bool = in_cell(cell, self.writers.ask(cell, OfWriter::Cancel, PATIENCE).await)?;
+            Ok(was_sending.then_some(cell))
+        };
+        Box::pin(async move {
+            let answers = join_all(self.writers.names().into_iter().map(cancel)).await;
+            answers.into_iter().filter_map(Result::transpose).collect()
+        })
+    }
+
+    /// The moves after which each cell has its share under the changed settings. With `confirm` and without an obstacle these are
+    /// stored, and the writer of `main` makes the moves.
+    ///
+    /// # Errors
+    /// When a cell does not answer.
+    pub fn rebalance(&self, change: BalanceChange, confirm: bool) -> BoxFuture<'_, Result<Plan, Error>> {
+        Box::pin(
+            self.writers
+                .ask(CellName::MAIN, OfWriter::Rebalance(change, confirm), SCAN_PATIENCE),
+        )
+    }
+
+    /// Stops rebalancing and undoes the moves that can be undone, or lets it go on.
+    ///
+    /// # Errors
+    /// When a cell does not answer.
+    pub fn pause(&self, paused: bool) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            in_cell(
+                CellName::MAIN,
+                self.writers
+                    .ask::<()>(CellName::MAIN, OfWriter::Pause(paused), PATIENCE)
+                    .await,
+            )?;
+            if paused { self.cancel().await.map(drop) } else { Ok(()) }
+        })
+    }
+
+    /// Asks the writer of `main`.
+    ///
+    /// # Errors
+    /// When that does not answer.
+    pub fn rebalancing(&self) -> BoxFuture<'_, Result<Rebalancing, Error>> {
+        Box::pin(async move {
+            match self.writers.has_cells() || self.writers.node.membership.state().is_none() {
+                true => in_cell(
+                    CellName::MAIN,
+                    self.writers.ask(CellName::MAIN, OfWriter::Rebalancing, PATIENCE).await,
+                ),
+                false => Ok(Rebalancing::default()),
+            }
+        })
+    }
+}

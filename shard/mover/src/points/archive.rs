@@ -1,0 +1,119 @@
+//! What a member with an archive does for a restore point.
+
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, join_all};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::{CellName, Origin, VersionVector};
+use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::{decode, encode};
+use synapse_wal_types::Lsn;
+use tokio_postgres::types::Type;
+
+use crate::messages::Question;
+use crate::node::Node;
+use crate::points::RestorePoint;
+use crate::writers::{PATIENCE, in_cell};
+use crate::{failure, members};
+
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(90);
+
+/// This node's archive.
+pub trait Archiver: Send + Sync {
+    /// Whether it has a backup, and gets the WAL.
+    fn can_restore(&self) -> bool;
+    /// Waits until it has the WAL up to here.
+    fn until_archived(self: Arc<Self>, end: Lsn) -> BoxFuture<'static, Result<(), String>>;
+    /// Lists a point.
+    fn note(self: Arc<Self>, point: RestorePoint) -> BoxFuture<'static, Result<(), String>>;
+}
+
+/// What a member does.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum MemberStep {
+    /// `bool`.
+    HasArchive,
+    /// `bool`: whether its archive can restore it, and it has applied this.
+    CatchUp(VersionVector),
+    /// `u64`: where its WAL has this name, after it has applied this.
+    Mark(VersionVector, String),
+    /// `()`, once its archive has that.
+    Archive(u64),
+    /// `()`.
+    Note(RestorePoint),
+}
+
+/// This node, as one that may have an archive.
+#[derive(Debug)]
+pub(crate) struct Archive {
+    node: Arc<Node>,
+    pub(crate) archiver: OnceLock<Weak<dyn Archiver>>,
+}
+
+impl Archive {
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        Archive {
+            node: Arc::clone(node),
+            archiver: OnceLock::new(),
+        }
+    }
+
+    pub(crate) async fn step(&self, step: MemberStep) -> Result<Bytes, Error> {
+        let archiver = self.archiver.get().and_then(Weak::upgrade);
+        let archiver = archiver.ok_or_else(|| failure("the node is stopping"))?;
+        Ok(match step {
+            MemberStep::HasArchive => encode(&self.node.shared.config.archive.is_some()),
+            MemberStep::CatchUp(position) => {
+                encode(&(archiver.can_restore() && members::catch_up(&self.node, position).await.is_ok()))
+            }
+            MemberStep::Mark(position, target) => {
+                members::catch_up(&self.node, position).await?;
+                let (session, sql) = (self.node.session().await?, "SELECT synapse.mark_point($1)::text");
+                let end: String = session
+                    .query_typed_one(sql, &[(&target, Type::TEXT)])
+                    .await?
+                    .try_get(0)?;
+                self.node.keep(session);
+                encode(&end.parse::<Lsn>().map_err(failure)?.0)
+            }
+            MemberStep::Archive(end) => encode(&archiver.until_archived(Lsn(end)).await.map_err(failure)?),
+            MemberStep::Note(point) => encode(&archiver.note(point).await.map_err(failure)?),
+        })
+    }
+
+    /// The answers of those members that succeed. One has to.
+    pub(super) async fn on_some<T: DeserializeOwned>(
+        &self,
+        cell: CellName,
+        steps: Vec<(Origin, MemberStep)>,
+    ) -> Result<(CellName, Vec<(Origin, T)>), Error> {
+        let outcomes = steps.into_iter().map(|(member, step)| async move {
+            let patience = match step {
+                MemberStep::HasArchive | MemberStep::CatchUp(_) | MemberStep::Mark(..) => PATIENCE,
+                MemberStep::Archive(_) | MemberStep::Note(_) => ARCHIVE_PATIENCE,
+            };
+            let answer = match member == self.node.shared.me {
+                true => self.step(step).await.and_then(|it| Ok(decode(&it)?)),
+                false => self.node.ask(member, &Question::OfPoint(step), patience).await,
+            };
+            answer
+                .map(|it| (member, it))
+                .map_err(|error| format!("{}: {error}", member.node))
+        });
+        let (mut answers, mut errors) = (Vec::new(), Vec::new());
+        for outcome in join_all(outcomes).await {
+            outcome.map_or_else(|it| errors.push(it), |it| answers.push(it));
+        }
+        in_cell(
+            cell,
+            if answers.is_empty() {
+                Err(failure(errors.join("; ")))
+            } else {
+                Ok((cell, answers))
+            },
+        )
+    }
+}

@@ -1,0 +1,105 @@
+//! What each cell's writer does for a restore point: it holds its decisions and its placement still.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::encode;
+use synapse_engine_local::shared::UNPOISONED;
+use synapse_shard_span::{Host, Id};
+use tokio::time::{Instant, sleep};
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+
+use super::HOLD_MAX;
+use crate::commits::Parts;
+use crate::node::Node;
+use crate::{failure, placement};
+
+const UNFINISHED: &str = "SELECT FROM synapse.distributed_transactions WHERE id = ANY ($1) LIMIT 1";
+
+/// What the writer of each cell does. Each names the type of its answer.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum WriterStep {
+    /// `(VersionVector, Vec<Origin>)`: its position and its members, once the parts of these commits have ended. With a
+    /// time, only the writer answers that holds for it.
+    Position(Option<i64>, Vec<Id>),
+    /// `(Placement, Vec<Id>)`: its placement and its decisions, which stay as they are for the point of this time.
+    Hold(i64),
+    /// `()`, if they have stayed so, and no failover can take them back.
+    Release(i64),
+    /// `Vec<(CellName, Id)>`: its digests for the other cells.
+    Digests,
+    /// `()`, once its digest for that cell differs by these bits.
+    Even(CellName, Id),
+}
+
+/// The hold of one writer.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    node: Arc<Node>,
+    parts: Arc<Parts>,
+    /// The time of the point, and the session whose transaction holds for it.
+    held: Mutex<Option<(i64, Client)>>,
+}
+
+impl Hold {
+    pub(crate) fn new(node: Arc<Node>, parts: Arc<Parts>) -> Self {
+        Hold {
+            node,
+            parts,
+            held: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn step(&self, step: WriterStep) -> Result<Bytes, Error> {
+        let node = &self.node;
+        match step {
+            WriterStep::Position(time, decided) => {
+                let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(it, _)| *it);
+                if time.is_some() && time != held {
+                    return Err(failure("its writer has changed"));
+                }
+                let (session, began) = (node.session().await?, Instant::now());
+                let ids = Vec::from_iter(decided.iter().map(|it| it.0));
+                while !session
+                    .query_typed(UNFINISHED, &[(&ids, Type::INT8_ARRAY)])
+                    .await?
+                    .is_empty()
+                {
+                    if began.elapsed() > HOLD_MAX {
+                        return Err(failure(
+                            "a part does not commit; hint: `synapsectl cell settle` shows it",
+                        ));
+                    }
+                    sleep(Duration::from_millis(2)).await;
+                }
+                node.keep(session);
+                let position = node.writer.positions.committed().await?;
+                Ok(encode(&(position, Vec::from_iter(node.shared.members().origins()))))
+            }
+            WriterStep::Hold(time) => {
+                drop(self.held.lock().expect(UNPOISONED).take());
+                let session = node.session().await?;
+                let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", HOLD_MAX.as_millis());
+                session.batch_execute(&hold).await?;
+                *self.held.lock().expect(UNPOISONED) = Some((time, session));
+                let decided = Vec::from_iter(self.parts.decisions().await?.into_iter().map(|(_, id)| id));
+                Ok(encode(&(placement::read(node).await?, decided)))
+            }
+            WriterStep::Digests => self.parts.digests().await.map(|it| encode(&it)),
+            WriterStep::Even(other, difference) => self.parts.even(other, difference).await.map(|()| encode(&())),
+            WriterStep::Release(time) => {
+                let held = self.held.lock().expect(UNPOISONED).take_if(|(it, _)| *it == time);
+                let (_, session) = held.ok_or_else(|| failure("its writer has changed"))?;
+                let late = |_| failure(format!("the point took more than {} s", HOLD_MAX.as_secs()));
+                session.batch_execute("COMMIT").await.map_err(late)?;
+                node.keep(session);
+                self.parts.confirm().await.map(|()| encode(&()))
+            }
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The cells as they are: their placements, and the sizes of their shards.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use synapse_engine_identity::CellName;
+use synapse_engine_local::error::Error;
+use synapse_shard_map::{Layout, Placement, Planned, Shard, ShardSet, Usage};
+use synapse_shard_tables::{ShardSize, Sizes};
+
+use crate::messages::OfWriter;
+use crate::moves::plan::PlannedMove;
+use crate::rebalance::balance::{Balance, When};
+use crate::writers::{SCAN_PATIENCE, Writers, in_cell};
+
+/// The cells as they are.
+pub(super) struct Survey {
+    pub(super) placements: Vec<Placement>,
+    served: BTreeMap<Shard, (CellName, ShardSize)>,
+}
+
+impl Survey {
+    pub(super) async fn take(writers: &Writers, cells: &BTreeSet<CellName>) -> Result<Survey, Error> {
+        let (mut placements, mut served) = (Vec::new(), BTreeMap::new());
+        for &cell in cells {
+            let (placement, _) = in_cell(cell, writers.status(cell).await)?;
+            let sizes: Sizes = in_cell(cell, writers.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+            let own = ShardSet::ALL.iter().zip(sizes.shards);
+            served.extend(
+                own.filter(|(it, _)| placement.serves.contains(*it))
+                    .map(|(shard, size)| (shard, (cell, size))),
+            );
+            placements.push(placement);
+        }
+        Ok(Survey { placements, served })
+    }
+
+    pub(super) fn layout(&self, settings: &Balance, load: &[u64]) -> Result<Layout, String> {
+        let load = if settings.when == When::Load { load } else { &[] };
+        // Files do not shrink when rows leave. By their bytes, a cell that has given shards would look as full as before.
+        let usage = |(shard, (cell, size)): (&Shard, &(CellName, ShardSize))| {
+            let transactions = load.get(usize::from(shard.0)).copied().unwrap_or_default();
+            (
+                *cell,
+                Usage {
+                    bytes: size.rows,
+                    transactions,
+                },
+            )
+        };
+        Ok(Layout {
+            shards: Vec::from_iter(self.served.iter().map(usage)).try_into().map_err(|_| {
+                let missing = ShardSet::ALL - self.served.keys().copied().collect();
+                format!(
+                    "no cell serves the shards {missing}; hint: try again when `synapsectl cell list` shows no move"
+                )
+            })?,
+            capacities: self
+                .placements
+                .iter()
+                .map(|it| (it.cell, settings.capacity(it.cell)))
+                .collect(),
+            pins: settings
+                .pins
+                .iter()
+                .map(|(shard, cell)| (Shard(*shard), *cell))
+                .collect(),
+        })
+    }
+
+    pub(super) fn sized(&self, Planned { source, target, shards }: Planned) -> PlannedMove {
+        PlannedMove {
+            source,
+            target,
+            shards: shards.to_string(),
+            rows: shards.iter().map(|it| self.served[&it].1.rows).sum(),
+            bytes: shards.iter().map(|it| self.served[&it].1.bytes).sum(),
+        }
+    }
+}

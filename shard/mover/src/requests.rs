@@ -1,0 +1,117 @@
+//! Takes the requests of other nodes, and those of endpoints, to the part that answers them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use synapse_engine_identity::{NodeId, Origin};
+use synapse_engine_local::error::Error;
+use synapse_engine_local::messages::{decode, encode};
+use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_membership::Respondent;
+use synapse_engine_writer::PartKeeper;
+use synapse_shard_gate::{Answer, PartRequest};
+
+use crate::messages::Question;
+use crate::node::Node;
+use crate::points::archive::Archive;
+use crate::writers::Writers;
+use crate::{commits, failure, members};
+
+/// A question in parts has a row of PostgreSQL's largest size at most, and little else.
+const QUESTION_BYTES_MAX: usize = 5 << 28;
+
+/// Answers on every node. A request for the writer fails unless this node writes.
+#[derive(Debug)]
+pub(crate) struct Requests {
+    node: Arc<Node>,
+    writers: Arc<Writers>,
+    archive: Arc<Archive>,
+    /// The long question that each node is asking, with its number.
+    unfinished: Mutex<BTreeMap<NodeId, (u64, Vec<u8>)>>,
+}
+
+impl Requests {
+    pub(crate) fn new(writers: &Arc<Writers>, archive: &Arc<Archive>) -> Self {
+        Requests {
+            node: Arc::clone(&writers.node),
+            writers: Arc::clone(writers),
+            archive: Arc::clone(archive),
+            unfinished: Mutex::default(),
+        }
+    }
+
+    async fn answer_node(&self, from: Origin, question: &[u8]) -> Result<Bytes, Error> {
+        let agreed = self.node.membership.state().unwrap_or_default();
+        let cell = agreed
+            .cell_of(from.node)
+            .filter(|cell| agreed.members(*cell).contains(from));
+        let cell = cell.ok_or_else(|| {
+            failure(format!(
+                "it does not know {from}; hint: try again if its daemon has just started"
+            ))
+        })?;
+        let mut question = decode(question)?;
+        loop {
+            question = match question {
+                Question::Round(round) => return Ok(encode(&members::answer(&self.node, &round).await?)),
+                Question::Open(ids) => return Ok(encode(&commits::open_here(&self.node, &ids).await?)),
+                Question::Admit(digests) if cell == self.node.shared.cell() => {
+                    return Ok(encode(&commits::admit_here(&self.node, &digests, 0).await?));
+                }
+                Question::Admit(_) => return Err(failure(format!("{from} is in another cell"))),
+                Question::OfPoint(step) => return self.archive.step(step).await,
+                Question::Writer(question) => return self.writers.answer_as_writer(cell, question).await,
+                Question::Part(number, part) => return self.collect(from.node, number, &part).map(|()| encode(&())),
+                Question::LastPart(number, part) => {
+                    self.collect(from.node, number, &part)?;
+                    let whole = self.unfinished.lock().expect(UNPOISONED).remove(&from.node);
+                    decode(&whole.unwrap_or_default().1)?
+                }
+            };
+        }
+    }
+
+    fn collect(&self, from: NodeId, number: u64, part: &[u8]) -> Result<(), Error> {
+        let mut unfinished = self.unfinished.lock().expect(UNPOISONED);
+        let (known, bytes) = unfinished.entry(from).or_default();
+        if std::mem::replace(known, number) != number {
+            bytes.clear();
+        }
+        if bytes.len() + part.len() > QUESTION_BYTES_MAX {
+            *bytes = Vec::new();
+            return Err(failure("a row is larger than 1 GB as text; hint: make it smaller"));
+        }
+        bytes.extend_from_slice(part);
+        Ok(())
+    }
+}
+
+impl Respondent for Requests {
+    fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            let answer = self.answer_node(from, &question).await;
+            answer.map(Vec::from).map_err(|error| error.to_string())
+        })
+    }
+}
+
+impl PartKeeper for Requests {
+    fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>> {
+        Box::pin(async move {
+            let writing = self.writers.own()?;
+            let answer = async {
+                if matches!(request, PartRequest::Even) && self.node.shared.cell().is_main() {
+                    return writing
+                        .point_maker(&self.writers)
+                        .even_digests()
+                        .await
+                        .map(Answer::Whether);
+                }
+                writing.parts.answer(request).await
+            };
+            writing.tenure.during(answer).await?
+        })
+    }
+}
