@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synapse_backup_catalog::Point;
-use synapse_shard_mover::{Archiver, RestorePoint};
+use synapse_shard_mover::{ArchiveError, Archiver, RestorePoint};
 use synapse_wal_types::{Lsn, PgTimestamp};
 
 use crate::backups::{open, until_received, with_causes};
@@ -15,11 +15,11 @@ impl Archiver for Daemon {
         self.backups.status().age_seconds.is_some() && self.archived.borrow().error.is_none()
     }
 
-    fn until_archived(self: Arc<Self>, end: Lsn) -> BoxFuture<'static, Result<(), String>> {
-        Box::pin(async move { until_received(&self, move |now| now.durable >= end).await })
+    fn until_archived(self: Arc<Self>, end: Lsn) -> BoxFuture<'static, Result<(), ArchiveError>> {
+        Box::pin(async move { Ok(until_received(&self, move |now| now.durable >= end).await?) })
     }
 
-    fn note(self: Arc<Self>, point: RestorePoint) -> BoxFuture<'static, Result<(), String>> {
+    fn note(self: Arc<Self>, point: RestorePoint) -> BoxFuture<'static, Result<(), ArchiveError>> {
         Box::pin(async move {
             let section = self.shared.config.archive.as_ref().ok_or("it has no archive")?;
             let point = Point {
@@ -28,7 +28,7 @@ impl Archiver for Daemon {
                 name: point.name,
                 nodes: point.nodes.iter().map(ToString::to_string).collect(),
             };
-            open(section).await?.note_point(&point).await.map_err(with_causes)
+            Ok(open(section).await?.note_point(&point).await.map_err(with_causes)?)
         })
     }
 }

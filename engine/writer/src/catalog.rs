@@ -8,7 +8,6 @@ pub(crate) mod versions;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::{self, BoxFuture, FutureExt};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
@@ -16,6 +15,7 @@ use synapse_shard_oids::{Form, Type, Types};
 
 use crate::catalog::versions::Versions;
 use crate::cells::CellView;
+use crate::error::Error;
 use crate::local::Local;
 
 /// A domain has the `typsend` of its base type. The name of an array's own type may differ between nodes.
@@ -57,7 +57,7 @@ const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c
       AND (relpersistence <> 't' OR NOT EXISTS (SELECT FROM pg_class o WHERE o.relname = c.relname AND o.relpersistence <> 't'))";
 
 /// One reading of the catalogue, for all endpoints. It outlasts a question that has timed out.
-type Reading = future::Shared<BoxFuture<'static, Result<Catalog, String>>>;
+type Reading = future::Shared<BoxFuture<'static, Result<Catalog, Arc<Error>>>>;
 
 /// Answers the questions of endpoints about the catalogue.
 #[derive(Debug)]
@@ -99,10 +99,10 @@ impl CatalogReader {
         let reading = {
             let (mut last, shared) = (self.last.lock().expect(UNPOISONED), Arc::clone(&self.local.shared));
             last.take_if(|(of, reading)| *of != version || matches!(reading.peek(), Some(Err(_))));
-            let new = async move { read(&shared, has_cells).await.map_err(|error| error.to_string()) };
+            let new = async move { read(&shared, has_cells).await.map_err(Arc::new) };
             last.get_or_insert_with(|| (version, new.boxed().shared())).1.clone()
         };
-        reading.await.map_err(Error::TryAgain)
+        reading.await.map_err(Error::Catalog)
     }
 }
 

@@ -8,13 +8,13 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_membership::Membership;
 use synapse_shard_gate::{CellsReport, Report};
 use synapse_shard_map::{Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
 use tokio_postgres::Client;
 
+use crate::error::Error;
 use crate::gates::Gates;
 
 /// A database that version 0.1.0 has set up lacks it.
@@ -65,7 +65,7 @@ pub async fn read_placement(session: &Client) -> Result<Placement, Error> {
     let row = session.query_typed_one(READ, &[]).await?;
     let cell = |at| {
         let name = row.try_get::<_, &str>(at)?.parse::<CellName>();
-        name.map_err(|error| Error::TryAgain(error.to_string()))
+        name.map_err(Error::CellName)
     };
     let version = |at| Ok::<_, Error>(Version(row.try_get::<_, i64>(at)?.cast_unsigned()));
     let moving = match row.try_get::<_, Option<&str>>(4)?.and_then(Stage::named) {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_membership::Membership;
 use tokio::time::sleep;
 
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
 

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use synapse_engine_failover::Settings;
 use synapse_engine_local::config::endpoint::{EndpointSection, Quorum};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::sql;
 use tokio::sync::Mutex;
 use tokio_postgres::Client;
+
+use crate::error::Error;
 
 /// The node that this daemon runs.
 #[derive(Debug)]

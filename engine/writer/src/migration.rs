@@ -9,10 +9,10 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use synapse_engine_failover::handover::Move;
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
-use synapse_engine_local::error::Error;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::types::Type;
 
+use crate::error::Error;
 use crate::local::Local;
 use crate::messages::WriterRequest;
 use crate::peers::Peers;
@@ -61,12 +61,7 @@ impl Migrations<'_> {
                 (true, _) => sleep(POLL_INTERVAL).await,
                 // Some applications refresh all the time.
                 (false, false) => break,
-                (false, true) => {
-                    let hint = "run `synapsectl wait` first, raise --timeout, or use --force";
-                    return Err(Error::Refused(format!(
-                        "{node} is still running `{summary}`; hint: {hint}"
-                    )));
-                }
+                (false, true) => return Err(Error::BuildsIndex { node, summary }),
             }
         }
         let waited = Duration::from_secs(began.elapsed().as_secs());

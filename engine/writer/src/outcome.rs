@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex};
 
 use synapse_engine_identity::Origin;
 use synapse_engine_journal::Log;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_local::sql;
 use synapse_shard_gate::{Doubt, Outcome};
 use synapse_wal_types::Lsn;
 use tokio_postgres::error::SqlState;
 
+use crate::error::Error;
 use crate::exposed::Exposed;
 use crate::gates::Gates;
 use crate::local::Local;

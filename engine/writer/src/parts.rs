@@ -3,14 +3,18 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_gate::{Answer, Gate, GateState, PartRequest};
+
+use crate::error::Error;
 
 /// Stores and settles the parts of this node's cell.
 pub trait PartKeeper: Send + Sync {
     /// Answers an endpoint.
-    fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>>;
+    fn answer(
+        self: Arc<Self>,
+        request: PartRequest,
+    ) -> BoxFuture<'static, Result<Answer, Box<dyn std::error::Error + Send + Sync>>>;
 }
 
 /// Passes the requests of endpoints on to the keeper, and knows whether that has settled what this term has inherited.
@@ -29,7 +33,11 @@ impl Parts {
 
     pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
         let keeper = self.keeper.lock().expect(UNPOISONED).as_ref().and_then(Weak::upgrade);
-        keeper.ok_or(Error::Stopping)?.answer(request).await
+        keeper
+            .ok_or(Error::Stopping)?
+            .answer(request)
+            .await
+            .map_err(Error::Keeper)
     }
 
     pub(crate) fn note_settled(&self, gate: &Gate) {

@@ -8,13 +8,13 @@ use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_engine_journal::{EncodedBlock, Log};
 use synapse_engine_links::peer_rpc;
 use synapse_engine_local::captured;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_local::stream::lock;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::error::Error;
 use crate::local::Local;
 
 /// A link that still ships brings a block within this time. Fetching it as well would only disturb.
@@ -71,9 +71,7 @@ impl Positions {
         if *self.local.shared.stream.captured.borrow() < Lsn(end.cast_unsigned()) {
             captured::last(&self.local.shared, &session).await?;
         }
-        let applied = self
-            .known_applied()
-            .ok_or_else(|| Error::TryAgain("capture starts again".to_owned()))?;
+        let applied = self.known_applied().ok_or(Error::CaptureRestarts)?;
         Ok(self.without_past(applied.iter()))
     }
 
@@ -142,16 +140,14 @@ impl Positions {
     pub(crate) async fn catch_up(&self, from: NodeId, wanted: &VersionVector) -> Result<(), Error> {
         // Its copy says where its logs begin.
         if !self.local.shared.joining.follows() {
-            let me = self.local.shared.me.node;
-            return Err(Error::TryAgain(format!("{me} waits for its first copy")));
+            return Err(Error::NotCopied(self.local.shared.me.node));
         }
         for (origin, until) in wanted
             .iter()
             .filter(|(origin, _)| *origin != self.local.shared.me && origin.node != from)
         {
             let fetched = timeout(DISK_TIMEOUT, self.fetch_blocks(from, origin, until)).await;
-            fetched
-                .map_err(|_| Error::TryAgain(format!("it fetches transactions of {} from {from}", origin.node)))??;
+            fetched.map_err(|_| Error::Fetching { of: origin.node, from })??;
         }
         Ok(())
     }
@@ -161,7 +157,7 @@ impl Positions {
             self.local.shared.logs.journal.log(origin)?,
             self.local.shared.logs.growth.of(origin),
         );
-        let failed = |error: synapse_engine_local::error::AskError| Error::TryAgain(error.to_string());
+
         while log.end() < until {
             if timeout(SHIPPING, grown.changed()).await.is_ok() {
                 continue;
@@ -175,13 +171,10 @@ impl Positions {
                     until,
                 },
             )
-            .await
-            .map_err(failed)?;
-            while let Some(part) = asked.next().await.map_err(failed)? {
+            .await?;
+            while let Some(part) = asked.next().await? {
                 if matches!(part, Answer::Held { begin, .. } if begin > log.end()) {
-                    return Err(Error::TryAgain(format!(
-                        "{from} no longer has all that is missing of {origin}"
-                    )));
+                    return Err(Error::Pruned { of: origin, from });
                 }
                 if let Answer::Block(bytes) = part {
                     log.append(&EncodedBlock::from_bytes(bytes)?)?;

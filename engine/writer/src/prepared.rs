@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_failover::{Unfinished, handover};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::provisional::committing;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_span::Part;
 
+use crate::error::Error;
 use crate::local::Local;
 
 /// So many prepared transactions are named in each report to an endpoint.

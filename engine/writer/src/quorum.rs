@@ -9,13 +9,13 @@ use synapse_engine_failover::quorum::{self, count};
 use synapse_engine_failover::{Clock, DISK_TIMEOUT, Host, Journal};
 use synapse_engine_identity::Origin;
 use synapse_engine_local::config::endpoint::Quorum;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::peer::SPARE_REST;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::host::FailoverHost;
 use crate::local::Local;

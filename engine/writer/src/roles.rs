@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use synapse_engine_failover::{DISK_TIMEOUT, Host, witness};
 use synapse_engine_identity::Origin;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_gate::{Appended, Role};
 use tokio_postgres::types::Type;
 
 use crate::digest::digest;
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::gates::Gates;
 use crate::local::Local;
@@ -121,7 +121,7 @@ impl Roles {
 
     pub(crate) async fn passwords_unless(&self, known: u64) -> Result<Option<Passwords>, Error> {
         if self.gates.writer().is_none() {
-            return Err(Error::TryAgain("it is not the writer".to_owned()));
+            return Err(Error::NotWriter);
         }
         Ok(Some(self.passwords().await?.0).filter(|passwords| digest(passwords) != known))
     }
@@ -154,7 +154,7 @@ impl Roles {
         let theirs: Option<Passwords> = peers
             .ask(writer, &WriterRequest::Passwords(digest(&own)), DISK_TIMEOUT)
             .await
-            .map_err(|error| Error::TryAgain(error.to_string()))?;
+            .map_err(Error::Protocol)?;
         self.set_passwords(&own, theirs.unwrap_or_default(), writer).await
     }
 
@@ -165,8 +165,7 @@ impl Roles {
             &WriterRequest::DatedPasswords,
             self.local.config.failover_after.min(DISK_TIMEOUT),
         );
-        let (mut theirs, their_times): (Passwords, Changed) =
-            asked.await.map_err(|error| Error::TryAgain(error.to_string()))?;
+        let (mut theirs, their_times): (Passwords, Changed) = asked.await.map_err(Error::Protocol)?;
         let (own, times) = self.passwords().await?;
         theirs.retain(|role, _| their_times.get(role) > times.get(role));
         self.set_passwords(&own, theirs, from).await.map(drop)

@@ -13,17 +13,17 @@ use std::time::Duration;
 
 use synapse_engine_failover::{DISK_TIMEOUT, Host};
 use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
 use synapse_engine_setup::{guard_tables, has_writer_sequences};
 use tokio::time::{Instant, sleep};
 
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::gates::Gates;
 use crate::local::Local;
 use crate::peers::Peers;
-use crate::sequences::drawn::{Draws, try_again};
+use crate::sequences::drawn::Draws;
 use crate::sequences::follower::Follower;
 use crate::sequences::reservation::ReservationFile;
 use crate::sequences::reserver::{Reserver, take};
@@ -152,7 +152,7 @@ impl Sequences {
         patience: Duration,
     ) -> Result<(), Error> {
         let (reservation, members) = (
-            self.file.stored().await.map_err(try_again)?,
+            self.file.stored().await.map_err(Error::Protocol)?,
             self.local.shared.members(),
         );
         // In another cell, a node's first windows would lie within that of the writers of `main`.

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::error::Error;
 use synapse_shard_gate::Gate;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
+use crate::error::Error;
 use crate::gates::Gates;
 use crate::health::Health;
 use crate::host::FailoverHost;
@@ -97,10 +97,7 @@ impl Tenure {
         if shared.state().term.is_some_and(|term| term.marks) && self.local.is_synchronous() {
             return Ok(());
         }
-        Err(Error::TryAgain(format!(
-            "commits on {} do not wait for a quorum; hint: [endpoint] needs writes = \"one\" and a quorum, and no quorum-degrade-after",
-            shared.me.node
-        )))
+        Err(Error::NoQuorumCommit(shared.me.node))
     }
 
     /// Commits the session's transaction, which has written. Returns when no failover can make it void.
@@ -131,6 +128,6 @@ impl Tenure {
     }
 
     fn over(&self) -> Error {
-        Error::TryAgain(format!("{} is no longer the writer", self.local.shared.me.node))
+        Error::TermOver(self.local.shared.me.node)
     }
 }

@@ -7,12 +7,12 @@ use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_failover::{Host, witness};
 use synapse_engine_identity::Origin;
 use synapse_engine_local::config::endpoint::{Quorum, Writes};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::schema::Turn;
 use synapse_engine_membership::Membership;
 use synapse_wal_types::Lsn;
 use tokio::time::sleep;
 
+use crate::error::Error;
 use crate::local::Local;
 use crate::messages::WriterRequest;
 use crate::peers::Peers;
@@ -125,9 +125,8 @@ impl Terms {
             .shared
             .fates
             .send_modify(|fates| fates.resumed = Some(Lsn::ZERO));
-        self.local
-            .shared
-            .change_state(|state| state.term = Some(OwnTerm { epoch, marks: true }))
+        let term = Some(OwnTerm { epoch, marks: true });
+        Ok(self.local.shared.change_state(|state| state.term = term)?)
     }
 
     /// Whether endpoints should mark their commits now.

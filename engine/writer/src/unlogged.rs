@@ -1,10 +1,10 @@
 //! Empties a new writer's unlogged tables. Applications expect to lose such rows, but not that old ones return.
 
 use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use tokio_postgres::types::Type;
 
+use crate::error::Error;
 use crate::local::Local;
 
 const HAS_UNLOGGED: &str = "SELECT to_regproc('synapse.empty_unlogged') IS NOT NULL FROM pg_class \

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_membership::Membership;
 use synapse_shard_span::{Backend, Name, Process, Wait};
 use tokio::time::Instant;
 
+use crate::error::Error;
 use crate::local::Local;
 
 /// An endpoint names its processes again several times within this time, for as long as they wait.

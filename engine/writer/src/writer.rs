@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_failover::{handover, lease};
+use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_membership::Membership;
 use tokio::sync::broadcast;
@@ -129,7 +130,7 @@ impl Writer {
     pub fn run(
         self: Arc<Self>,
         unusable: Box<dyn Fn() -> Option<String> + Send + Sync>,
-    ) -> BoxFuture<'static, Result<(), synapse_engine_local::error::Error>> {
+    ) -> BoxFuture<'static, Result<(), Error>> {
         Box::pin(async move {
             let host = &*self.host;
             let FailoverHost {

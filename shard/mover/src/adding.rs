@@ -11,7 +11,6 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_schema::Snapshot;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::{Placement, ShardSet};
@@ -20,6 +19,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::commits::Parts;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::readiness::unfitness;
 use crate::node::Node;
@@ -92,7 +92,7 @@ impl Roster {
         let session = self.node.session().await?;
         session.batch_execute("BEGIN").await?;
         session.execute_typed(REPLACE, &[(&others, Type::TEXT_ARRAY)]).await?;
-        self.tenure.commit(&session).await
+        Ok(self.tenure.commit(&session).await?)
     }
 
     pub(crate) async fn add(&self, cell: CellName, capacity: Option<u16>, confirm: bool) -> Result<CellPlan, Error> {

@@ -10,11 +10,11 @@ use futures_util::future::{BoxFuture, try_join_all};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_writer::read_placement;
 use synapse_shard_map::{Placement, ShardSet};
 
 use crate::adding::Roster;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
 use crate::writers::{Writers, in_cell};

@@ -12,13 +12,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_writer::Tenure;
 use synapse_shard_gate::{Answer, PartRequest};
 use synapse_shard_span::{Decision, Id, Part, Settler, forget};
 use tokio::time::{Instant, sleep};
 
+use crate::error::Error;
 use crate::node::Node;
 use pause::{Held, Pauses};
 use store::Store;
@@ -158,7 +158,7 @@ impl Parts {
             PartRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
             PartRequest::Carry(part) => match self.carry(part).await? {
                 Some(stands) => Ok(Answer::Whether(stands)),
-                None => Err(crate::failure("its changes are still being read")),
+                None => Err(Error::StillReading),
             },
             PartRequest::Stored(stream, id) => self.store.has(stream, id).await,
             PartRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
@@ -179,7 +179,7 @@ impl Parts {
                 self.pauses.end(read);
                 Ok(Answer::Whether(true))
             }
-            PartRequest::Even => Err(crate::failure("only the writer of main evens digests")),
+            PartRequest::Even => Err(Error::NotMain),
             PartRequest::Settle(id) => {
                 let left = self.settle(Some(id)).await?;
                 Ok(Answer::Whether(left.iter().all(|it| it.id != id)))

@@ -5,12 +5,12 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_map::{IdWatch, Sequences, Written};
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
 use crate::writers::{PATIENCE, SCAN_PATIENCE, Writers, in_cell};

@@ -23,6 +23,7 @@
 mod adding;
 mod audit;
 mod commits;
+mod error;
 mod ids;
 mod members;
 mod messages;
@@ -42,17 +43,11 @@ mod writing;
 
 pub use adding::CellPlan;
 pub use audit::{AUDIT_PATIENCE, Audit};
+pub use error::{ChangeError, Error};
 pub use moves::plan::{Plan, PlannedMove};
 pub use operator::commits::{Deadlock, LockWait, Waits};
-pub use points::archive::Archiver;
+pub use points::archive::{ArchiveError, Archiver};
 pub use points::{POINT_PATIENCE, RestorePoint};
 pub use rebalance::balance::{Balance, BalanceChange, CAPACITY, Rebalancing, When};
 pub use service::Moves;
 pub use status::{Cell, Moving, OpenPart, Overview, Progress};
-
-use synapse_engine_local::error::Error;
-
-/// The reason why a move cannot go on, in words for an operator.
-fn failure(why: impl ToString) -> Error {
-    Error::TryAgain(why.to_string())
-}

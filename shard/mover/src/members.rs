@@ -6,7 +6,6 @@ use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_local::state::Join;
 use synapse_shard_map::{ShardSet, Version};
@@ -14,7 +13,7 @@ use tokio::time::timeout;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::Question;
 use crate::node::Node;
 
@@ -44,7 +43,7 @@ pub(crate) struct Round {
     limit: Duration,
 }
 
-/// All that has committed afterwards, or what has outlasted the limit.
+/// All that has committed afterwards, or what has outlasted the limit. It crosses the link in this form.
 pub(crate) type Outcome = Result<VersionVector, String>;
 
 /// Has each member wait for its transactions, and then apply those of all the others. Returns what has outlasted the limit.
@@ -80,12 +79,7 @@ async fn ask(node: &Node, member: Origin, round: &Round) -> Result<Outcome, Erro
                 .await
         }
     };
-    outcome.map_err(|error| {
-        let member = member.node;
-        failure(format!(
-            "{member}: {error}; hint: a move needs every node of both cells"
-        ))
-    })
+    outcome.map_err(|error| Error::OnMember(member.node, Box::new(error)))
 }
 
 /// Waits briefly until this node has applied a position.
@@ -96,8 +90,8 @@ pub(crate) async fn catch_up(node: &Node, applied: VersionVector) -> Result<(), 
         awaits_repairs: false,
         limit: APPLY_MIN,
     };
-    let late = |what| failure(format!("it has waited too long for {what}"));
-    answer(node, &round).await?.map(drop).map_err(late)
+
+    answer(node, &round).await?.map(drop).map_err(Error::WaitedTooLong)
 }
 
 /// A member's side.
@@ -158,7 +152,7 @@ async fn await_transactions(session: &Client, round: &Round) -> Result<Option<St
         Awaited::Readers(version) => (None, version),
         Awaited::Writers(shards, version) => (Some(shards.bits()), version),
     };
-    let limit_ms = i64::try_from(round.limit.as_millis()).map_err(failure)?;
+    let limit_ms = i64::try_from(round.limit.as_millis()).map_err(Error::value)?;
     let parameters = [
         (&shards as _, Type::TEXT),
         (&version.0.cast_signed() as _, Type::INT8),

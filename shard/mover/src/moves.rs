@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::{Error as MoveError, Mover, Placement, Reply, Request, ShardSet};
 use tokio::sync::watch;
@@ -18,16 +17,16 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use crate::adding::Roster;
+use crate::error::Error;
 use crate::messages::OfWriter;
-use crate::moves::plan::not_added;
 use crate::moves::term::Term;
 use crate::node::Node;
+use crate::placement;
 use crate::service::RECOVER_EVERY;
 use crate::status::Progress;
 use crate::tables::Tables;
 use crate::tables::changes::Rows;
 use crate::writers::{SCAN_PATIENCE, in_cell};
-use crate::{failure, placement};
 
 /// Fewer failures in a row are no problem: a question can meet a step of the other cell, or its failover.
 const FAILURES_MAX: u32 = 3;
@@ -85,7 +84,7 @@ impl MoveRunner {
             }
             is_free
         });
-        is_taken.then_some(()).ok_or_else(|| failure(MoveError::Busy(now.cell)))
+        is_taken.then_some(()).ok_or(Error::Move(MoveError::Busy(now.cell)))
     }
 
     /// Returns whether this cell was sending shards.
@@ -128,27 +127,24 @@ impl MoveRunner {
         self.term.closed.send_replace(None);
         let endpoint = self.term.node.shared.config.endpoint.as_ref();
         let limit = endpoint.map_or(PAUSE_MAX, |it| it.failover_after.max(PAUSE_MAX));
-        let mut differs = false;
+
         let outcome = tokio::select! {
-            sent = mover.send(shards, target) => {
-                differs = matches!(sent, Err(MoveError::Differs(_)));
-                sent.map_err(|error| error.to_string())
-            }
-            () = cancelled.cancelled() => Err("it was cancelled".to_owned()),
-            () = self.until_paused_for(limit) => {
-                Err(format!("the switch took more than {} s; hint: `synapsectl status` in both cells", limit.as_secs()))
-            }
+            sent = mover.send(shards, target) => sent.map_err(Error::Move),
+            () = cancelled.cancelled() => Err(Error::Cancelled),
+            () = self.until_paused_for(limit) => Err(Error::SwitchTooLong(limit)),
         };
         let pause = self.term.closed.borrow().filter(|_| outcome.is_ok());
         let pause_ms = pause.and_then(|since| u64::try_from(since.elapsed().as_millis()).ok());
-        match &outcome {
-            Ok(()) => tracing::info!(%shards, %target, pause_ms, "shards have moved"),
-            Err(why) => {
+        let differs = matches!(outcome, Err(Error::Move(MoveError::Differs(_))));
+        let failure = outcome.err().map(|error| error.to_string());
+        match &failure {
+            None => tracing::info!(%shards, %target, pause_ms, "shards have moved"),
+            Some(why) => {
                 tracing::warn!(%shards, %target, why, "a move has failed; it is undone unless its shards were given")
             }
         }
         self.term.progress.send_modify(|it| {
-            (it.doing, it.waits_for, it.pause_ms, it.failure) = (None, None, pause_ms, outcome.err());
+            (it.doing, it.waits_for, it.pause_ms, it.failure) = (None, None, pause_ms, failure);
             it.differs = differs;
         });
         self.order.send_replace(None);
@@ -176,7 +172,7 @@ impl MoveRunner {
         if let Some(theirs) = definitions {
             let ours = Tables::of_cell(node, ShardSet::ALL).await?.definitions();
             if let Some(difference) = readiness::difference([(source, &theirs), (node.shared.cell(), &ours)]) {
-                return Err(failure(difference));
+                return Err(Error::Obstacle(difference));
             }
         }
         if let Request::Begin(new) = request {
@@ -185,9 +181,9 @@ impl MoveRunner {
         // The source adds the name of this cell.
         synapse_shard_map::answer(&self.term, request).await.map_err(|error| {
             if let MoveError::Host(_, why) = error {
-                failure(why)
+                Error::Step(why)
             } else {
-                failure(error)
+                Error::Move(error)
             }
         })
     }
@@ -196,7 +192,7 @@ impl MoveRunner {
     async fn require_room(&self, shards: ShardSet) -> Result<(), Error> {
         let now = placement::read(&self.term.node).await?;
         if now.moving.is_some() || self.order.borrow().is_some() {
-            return Err(failure(MoveError::Busy(now.cell)));
+            return Err(Error::Move(MoveError::Busy(now.cell)));
         }
         if !now.cell.is_main() {
             let added = self
@@ -205,13 +201,11 @@ impl MoveRunner {
                 .ask_writer(CellName::MAIN, OfWriter::Added(true), SCAN_PATIENCE)
                 .await;
             let added: BTreeSet<CellName> = in_cell(CellName::MAIN, added)?;
-            added.get(&now.cell).ok_or_else(|| failure(not_added(now.cell)))?;
+            added.get(&now.cell).ok_or(Error::NotAdded(now.cell))?;
         }
         for (name, table) in Tables::of_cell(&self.term.node, shards - now.serves).await?.0 {
             if table.pages(&self.term.node).await?.is_some() {
-                return Err(failure(format!(
-                    "{name} has rows of these shards already; hint: save them, and delete them under SET session_replication_role = replica"
-                )));
+                return Err(Error::HasRows(name));
             }
         }
         Ok(())

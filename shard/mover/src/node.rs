@@ -6,7 +6,6 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use synapse_engine_cluster::LeaseName;
 use synapse_engine_identity::{CellName, Origin};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::{OfWriter, PART_BYTES, Question};
 
 /// A lock on the placement is held for as long as a commit waits for its quorum.
@@ -94,7 +93,7 @@ impl Node {
             .unwrap_or((began, 0));
         *hung = Some((Instant::now(), times + u32::from(began >= at)));
         tracing::warn!("a process of the server does not answer the daemon, which opens new sessions");
-        failure("a process of its server does not answer")
+        Error::Hung
     }
 
     /// The server may have been frozen as a whole, and that has ended the last term.
@@ -151,7 +150,7 @@ impl Node {
     pub(crate) fn writer_of(&self, cell: CellName) -> Result<Origin, Error> {
         let agreed = self.membership.state();
         let holder = agreed.and_then(|agreed| agreed.lease(&LeaseName::writer(cell))?.holder);
-        holder.ok_or_else(|| failure("no node writes; hint: `synapsectl writer show` on a node of that cell"))
+        holder.ok_or(Error::NoWriter)
     }
 
     /// No name of a cell is used twice, so one without members stays so.
@@ -180,7 +179,7 @@ impl Node {
     ) -> Result<T, Error> {
         let send = async |message| {
             let answer = self.membership.ask_about_shards(to, message, patience).await;
-            answer.map_err(failure)
+            answer.map_err(Error::Peer)
         };
         let mut message = encode(question);
         if message.len() > PART_BYTES {

@@ -1,11 +1,10 @@
 //! Reads, changes and holds the row of `synapse.placement`.
 
-use synapse_engine_local::error::Error;
 use synapse_shard_map::{Placement, ShardSet, Version};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::failure;
+use crate::error::Error;
 use crate::node::Node;
 
 /// Without a row the version is 0.
@@ -25,11 +24,9 @@ pub(crate) async fn read(node: &Node) -> Result<Placement, Error> {
     let now = synapse_engine_writer::read_placement(&session).await?;
     node.keep(session);
     let cell = node.shared.cell();
-    (now.cell == cell).then_some(now).ok_or_else(|| {
-        failure(format!(
-            "its database has the placement of cell {}; hint: copy this node from another one of cell {cell}",
-            now.cell
-        ))
+    (now.cell == cell).then_some(now).ok_or(Error::ForeignPlacement {
+        found: now.cell,
+        own: cell,
     })
 }
 

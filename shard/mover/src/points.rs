@@ -15,14 +15,13 @@ use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_span::{Id, Point, mark_all};
 use tokio::time::sleep;
 
 use crate::adding::Roster;
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::points::archive::{Archive, MemberStep};
 use crate::points::hold::WriterStep;
@@ -82,7 +81,7 @@ impl<'a> PointMaker<'a> {
             let why = match self.roster.added(false).await.is_ok_and(|it| it.len() == 1) {
                 true => None,
                 false => match self.make(None).await {
-                    Ok(None) => has_made_one.then(|| no_archive(CellName::MAIN)),
+                    Ok(None) => has_made_one.then_some(Error::NoArchive(CellName::MAIN)),
                     outcome => {
                         has_made_one |= outcome.is_ok();
                         outcome.err()
@@ -155,7 +154,7 @@ impl<'a> PointMaker<'a> {
                 .map(|it| (it, MemberStep::CatchUp(position.clone())));
             let (_, answers) = self.archive.on_some::<bool>(cell, steps.collect()).await?;
             let ready = Vec::from_iter(answers.into_iter().filter_map(|(it, is_ready)| is_ready.then_some(it)));
-            ready.first().ok_or_else(|| no_archive(cell))?;
+            ready.first().ok_or(Error::NoArchive(cell))?;
             all.insert(cell, ready);
         }
         Ok(all)
@@ -184,8 +183,7 @@ impl Point for Attempt<'_> {
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
         let served = placements.iter().fold(ShardSet::EMPTY, |all, it| all | it.serves);
         let are_all = served == ShardSet::ALL && self.maker.roster.added(false).await?.iter().eq(self.archivers.keys());
-        let why = "shards are between two cells; hint: `synapsectl cell list` shows them";
-        are_all.then_some(()).ok_or_else(|| failure(why))
+        are_all.then_some(()).ok_or(Error::PointInTransit)
     }
 
     async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
@@ -203,8 +201,8 @@ impl Point for Attempt<'_> {
 
 impl RestorePoint {
     fn now(name: Option<String>) -> Result<Self, Error> {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).map_err(failure)?;
-        let unix_micros = i64::try_from(since.as_micros()).map_err(failure)?;
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).map_err(Error::value)?;
+        let unix_micros = i64::try_from(since.as_micros()).map_err(Error::value)?;
         Ok(RestorePoint {
             target: format!("{}{unix_micros}", synapse_engine_setup::POINT),
             unix_micros,
@@ -212,10 +210,4 @@ impl RestorePoint {
             nodes: Vec::new(),
         })
     }
-}
-
-pub(crate) fn no_archive(cell: CellName) -> Error {
-    failure(format!(
-        "no node of cell {cell} is up to date, archives and has a backup; hint: give one an [archive], and run `synapsectl backup take` there"
-    ))
 }

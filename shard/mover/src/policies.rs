@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_policies::set::{PolicyRequest, set_in_cell};
 use tokio::time::sleep;
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
 use crate::writers::PATIENCE;
@@ -82,7 +81,11 @@ impl PolicyFollower {
             let rule = rule.filter(|it| Some(it) != own_rule).map(PolicyRequest::ForeignKeys);
             for request in policy.into_iter().chain(rule) {
                 let set = set_in_cell(&self.node.shared, &name.0, &name.1, request).await;
-                set.map_err(|error| failure(format!("{}.{}: {error}", name.0, name.1)))?;
+                set.map_err(|error| Error::Policy {
+                    schema: name.0.clone(),
+                    table: name.1.clone(),
+                    error: Box::new(error),
+                })?;
             }
         }
         Ok(())

@@ -9,13 +9,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_shard_map::{Shard, ShardSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::adding::Roster;
-use crate::failure;
-use crate::moves::plan::{Plan, PlannedMove, Planner, not_added};
+use crate::error::Error;
+use crate::moves::plan::{Plan, PlannedMove, Planner};
 use crate::rebalance::balance::{Balance, BalanceChange, When};
 use crate::rebalance::settings::Balancer;
 use crate::rebalance::survey::Survey;
@@ -47,7 +46,7 @@ impl<'a> Rebalancer<'a> {
             let (mut settings, added) = (self.balancer.read().await?, self.roster.added(false).await?);
             settings.apply(&change);
             let mut plan = match change.cells().find(|it| !added.contains(it)) {
-                Some(cell) => Plan::with_obstacle(not_added(cell)),
+                Some(cell) => Plan::with_obstacle(Error::NotAdded(cell).to_string()),
                 None => self.plan_evenly(&settings, &added).await?,
             };
             if confirm && plan.obstacles.is_empty() {
@@ -66,9 +65,9 @@ impl<'a> Rebalancer<'a> {
     async fn plan_evenly(self, settings: &Balance, cells: &BTreeSet<CellName>) -> Result<Plan, Error> {
         let mut survey = Survey::take(self.writers, cells).await?;
         let layout = survey.layout(settings, &self.balancer.state().load);
-        let planned = match layout.and_then(|it| it.plan().map_err(|error| error.to_string())) {
+        let planned = match layout.and_then(|it| it.plan().map_err(Error::Move)) {
             Ok(planned) => planned,
-            Err(obstacle) => return Ok(Plan::with_obstacle(obstacle)),
+            Err(obstacle) => return Ok(Plan::with_obstacle(obstacle.to_string())),
         };
         let moves = Vec::from_iter(planned.into_iter().map(|it| survey.sized(it)));
         let takes_part = |cell| moves.iter().any(|it| it.source == cell || it.target == cell);
@@ -126,7 +125,9 @@ impl<'a> Rebalancer<'a> {
         }
         // It plans once: sizes from a sample could send a shard back and forth.
         let Plan { moves, obstacles, .. } = self.plan_evenly(&settings, &cells).await?;
-        obstacles.first().map_or(Ok(()), |it| Err(failure(it)))?;
+        if let Some(obstacle) = obstacles.into_iter().next() {
+            return Err(Error::Obstacle(obstacle));
+        }
         for (done, it) in moves.iter().enumerate() {
             {
                 // A pause finds the move that has begun before it.
@@ -144,7 +145,7 @@ impl<'a> Rebalancer<'a> {
 
     /// Only the placements say how a move has ended. The cells answer at different moments, so one look can miss it in both.
     async fn until_moved(self, it: &PlannedMove) -> Result<(), Error> {
-        let (shards, mut was_over): (ShardSet, _) = (it.shards.parse().map_err(failure)?, false);
+        let (shards, mut was_over): (ShardSet, _) = (it.shards.parse().map_err(Error::Move)?, false);
         loop {
             sleep(FOLLOW_EVERY).await;
             let (source, target) = tokio::join!(self.writers.status(it.source), self.writers.status(it.target));
@@ -160,7 +161,7 @@ impl<'a> Rebalancer<'a> {
             let why = sent
                 .failure
                 .unwrap_or_else(|| "its cell has got another writer".to_owned());
-            return Err(failure(format!("the move of shards {shards} was undone: {why}")));
+            return Err(Error::Undone { shards, why });
         }
     }
 

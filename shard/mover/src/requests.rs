@@ -6,18 +6,18 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_membership::Respondent;
 use synapse_engine_writer::PartKeeper;
 use synapse_shard_gate::{Answer, PartRequest};
 
+use crate::error::Error;
 use crate::messages::Question;
 use crate::node::Node;
 use crate::points::archive::Archive;
 use crate::writers::Writers;
-use crate::{commits, failure, members};
+use crate::{commits, members};
 
 /// A question in parts has a row of PostgreSQL's largest size at most, and little else.
 const QUESTION_BYTES_MAX: usize = 5 << 28;
@@ -47,11 +47,7 @@ impl Requests {
         let cell = agreed
             .cell_of(from.node)
             .filter(|cell| agreed.members(*cell).contains(from));
-        let cell = cell.ok_or_else(|| {
-            failure(format!(
-                "it does not know {from}; hint: try again if its daemon has just started"
-            ))
-        })?;
+        let cell = cell.ok_or(Error::Stranger(from))?;
         let mut question = decode(question)?;
         loop {
             question = match question {
@@ -60,7 +56,7 @@ impl Requests {
                 Question::Admit(digests) if cell == self.node.shared.cell() => {
                     return Ok(encode(&commits::admit_here(&self.node, &digests, 0).await?));
                 }
-                Question::Admit(_) => return Err(failure(format!("{from} is in another cell"))),
+                Question::Admit(_) => return Err(Error::OtherCell(from)),
                 Question::OfPoint(step) => return self.archive.step(step).await,
                 Question::Writer(question) => return self.writers.answer_as_writer(cell, question).await,
                 Question::Part(number, part) => return self.collect(from.node, number, &part).map(|()| encode(&())),
@@ -81,7 +77,7 @@ impl Requests {
         }
         if bytes.len() + part.len() > QUESTION_BYTES_MAX {
             *bytes = Vec::new();
-            return Err(failure("a row is larger than 1 GB as text; hint: make it smaller"));
+            return Err(Error::RowTooLarge);
         }
         bytes.extend_from_slice(part);
         Ok(())
@@ -98,7 +94,10 @@ impl Respondent for Requests {
 }
 
 impl PartKeeper for Requests {
-    fn answer(self: Arc<Self>, request: PartRequest) -> BoxFuture<'static, Result<Answer, Error>> {
+    fn answer(
+        self: Arc<Self>,
+        request: PartRequest,
+    ) -> BoxFuture<'static, Result<Answer, Box<dyn std::error::Error + Send + Sync>>> {
         Box::pin(async move {
             let writing = self.writers.own()?;
             let answer = async {
@@ -111,7 +110,7 @@ impl PartKeeper for Requests {
                 }
                 writing.parts.answer(request).await
             };
-            writing.tenure.during(answer).await?
+            Ok(writing.tenure.during(answer).await??)
         })
     }
 }

@@ -7,7 +7,6 @@ pub(crate) mod rows;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use synapse_engine_local::tables::{TableCatalog, exclusions};
 use synapse_engine_session::Subset;
@@ -15,7 +14,7 @@ use synapse_engine_setup::TABLE_VERSION;
 use synapse_shard_map::ShardSet;
 use tokio_postgres::{Client, Row};
 
-use crate::failure;
+use crate::error::Error;
 use crate::node::Node;
 use crate::tables::changes::{KeyType, Layout};
 
@@ -106,11 +105,7 @@ impl Sharded {
 
     fn of(row: &Row, catalog: &TableCatalog, shards: ShardSet) -> Result<Self, Error> {
         let name: String = row.try_get(0)?;
-        let unfit = || {
-            failure(format!(
-                "{name} is not replicated, or has no fit key; hint: `synapsectl table list` says why"
-            ))
-        };
+        let unfit = || Error::UnfitTable(name.clone());
         let table = catalog.get(row.try_get(1)?, row.try_get(2)?).ok_or_else(unfit)?;
         let writable = table.columns.iter().filter(|it| it.writable && !it.dropped);
         let types = BTreeMap::from_iter(writable.map(|it| (it.name.as_str(), it.type_sql.as_str())));
@@ -163,7 +158,7 @@ pub(crate) async fn check_foreign_keys(session: &Client) -> Result<(), Error> {
     for check in session.query_typed(checks, &[]).await? {
         if let Some(found) = session.query_typed(check.try_get(0)?, &[]).await?.first() {
             let (why, hint): (&str, &str) = (found.try_get(0)?, check.try_get(1)?);
-            return Err(failure(format!("{why}; hint: {hint}")));
+            return Err(Error::Obstacle(format!("{why}; hint: {hint}")));
         }
     }
     Ok(())

@@ -7,12 +7,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::decode;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_map::Placement;
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
 use crate::status::Progress;
@@ -44,7 +43,7 @@ impl Writers {
 
     pub(crate) fn own(&self) -> Result<Arc<Writing>, Error> {
         let writing = self.own.lock().expect(UNPOISONED).clone();
-        writing.ok_or_else(|| failure(format!("{} does not write at the moment", self.node.shared.me.node)))
+        writing.ok_or(Error::NotWriting(self.node.shared.me.node))
     }
 
     /// Whether the cluster has ever had a second cell, or was restored from one that had.
@@ -98,5 +97,5 @@ impl Writers {
 }
 
 pub(crate) fn in_cell<T>(cell: CellName, outcome: Result<T, Error>) -> Result<T, Error> {
-    outcome.map_err(|error| failure(format!("in cell {cell}: {error}")))
+    outcome.map_err(|error| Error::InCell(cell, Box::new(error)))
 }

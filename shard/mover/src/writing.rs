@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::encode;
 use synapse_engine_schema::Snapshot;
 use synapse_engine_writer::Tenure;
@@ -14,6 +13,7 @@ use crate::adding::Roster;
 use crate::adding::candidate::{self, Candidate};
 use crate::audit::{Auditor, Contents, duplicates};
 use crate::commits::Parts;
+use crate::error::Error;
 use crate::ids::{self, Inserts};
 use crate::messages::OfWriter;
 use crate::moves::MoveRunner;

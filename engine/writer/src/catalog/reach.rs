@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use synapse_engine_local::error::Error;
 use synapse_shard_classify::{Code, Leaves, Reach, Use};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
+
+use crate::error::Error;
 
 const REACH: &str = include_str!("../../sql/reach.sql");
 const HAS_CACHED_SEQUENCE: &str = "SELECT EXISTS (SELECT FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid WHERE seqcache > 1 AND relpersistence <> 't')";
@@ -39,9 +40,7 @@ pub(crate) async fn read(session: &Client, rows: Vec<Row>) -> Result<Reach, Erro
 
 /// Megabytes of sources must not hold up the renewal of the lease.
 pub(crate) async fn off_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| Error::TryAgain(error.to_string()))
+    tokio::task::spawn_blocking(work).await.map_err(Error::Task)
 }
 
 /// The server lists an extension's settings itself, and a client may have no right to read one.

@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
-use synapse_engine_local::error::Error;
 use synapse_shard_classify::{Sources, Use};
 use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, UniqueKey};
 use tokio_postgres::{Client, Row};
 
 use crate::catalog::reach;
+use crate::error::Error;
 
 /// Changes with the names of relations, and with sharded tables.
 pub(crate) const VERSION: &str = "SELECT coalesce(sum(hashtext(version))::int8, 0) FROM (\

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use tokio::time::{Instant, sleep_until};
 
 use crate::catalog::announce::{Announcements, Announcer};
 use crate::catalog::routes;
 use crate::cells::CellView;
 use crate::digest::digest;
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
 

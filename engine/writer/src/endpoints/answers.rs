@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use synapse_shard_gate::{Answer, NodeRequest, Signal};
 use tokio::sync::broadcast;
 
 use crate::catalog::CatalogReader;
 use crate::cells::CellView;
+use crate::error::Error;
 use crate::gates::Gates;
 use crate::local::Local;
 use crate::outcome::Outcomes;
@@ -65,7 +65,7 @@ impl Answers {
             NodeRequest::Position => {
                 let position = self.positions.committed().await?;
                 if self.local.config.writes == Writes::One && self.gates.memory.lock().has_lapsed() {
-                    return Err(Error::TryAgain("it could not renew the writer lease".to_owned()));
+                    return Err(Error::LeaseLapsed);
                 }
                 Answer::Position(position)
             }

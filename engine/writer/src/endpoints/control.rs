@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synapse_engine_failover::{DISK_TIMEOUT, GIVE_UP};
-use synapse_engine_local::error::Error;
 use synapse_shard_gate::{FromNode, NodeRequest, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::split;
@@ -17,6 +16,7 @@ use crate::cells::CellView;
 use crate::endpoints::answers::Answers;
 use crate::endpoints::audit::{EndpointLogs, Log};
 use crate::endpoints::report::Reporter;
+use crate::error::Error;
 use crate::gates::Gates;
 use crate::local::Local;
 
@@ -64,7 +64,7 @@ impl Control {
             }
             is_subscribed.fetch_or(matches!(question, NodeRequest::Subscribe), Ordering::Relaxed);
             let answer = timeout(DISK_TIMEOUT, self.answers.answer(question)).await;
-            let answer = answer.unwrap_or_else(|_| Err(Error::TryAgain("its server does not answer".to_owned())));
+            let answer = answer.unwrap_or(Err(Error::Silent));
             Ok(answer
                 .map_err(|error| error.to_string())
                 .transpose()

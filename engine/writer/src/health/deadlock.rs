@@ -6,10 +6,10 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::sql;
 use tokio::time::sleep;
 
+use crate::error::Error;
 use crate::health::Health;
 use crate::health::stall::Stall;
 use crate::local::Local;

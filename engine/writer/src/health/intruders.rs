@@ -6,11 +6,11 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
 

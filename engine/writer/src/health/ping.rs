@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use synapse_engine_failover::GIVE_UP;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::server::Phase;
 use synapse_engine_local::sql;
 use synapse_engine_local::stream::lock;
@@ -16,9 +15,10 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Row;
 
 use crate::cells::CellView;
+use crate::error::Error;
 use crate::gates::{Gates, Liveness};
+use crate::health::Health;
 use crate::health::logins::Logins;
-use crate::health::{FROZEN, Health};
 use crate::local::Local;
 use crate::prepared::Prepared;
 
@@ -73,15 +73,15 @@ impl Pinger<'_> {
                 .kernel()
                 .filter(|_| shared.server.phase() == Phase::Streaming)
         };
-        let not_captured = || Error::TryAgain(unusable().unwrap_or_else(|| "it starts".to_owned()));
-        let is_whole = || self.membership.lacks().map_or(Ok(()), |why| Err(Error::TryAgain(why)));
+        let not_captured = || Error::Unusable(unusable().unwrap_or_else(|| "it starts".to_owned()));
+        let is_whole = || self.membership.lacks().map_or(Ok(()), |why| Err(Error::Unusable(why)));
         kernel().ok_or_else(not_captured)?;
         self.health.note_streaming();
         is_whole()?;
         // As long as this session lives, the server has not restarted.
         let client = sql::connect(shared, "quorum 0/0").await?;
         let server_run = match sql::server_run(&client).await? {
-            0 => return Err(Error::Refused("the daemon's role lacks pg_monitor".to_owned())),
+            0 => return Err(Error::NoMonitor),
             run if run != self.local.server_run() => return Err(not_captured()),
             run => run,
         };
@@ -107,7 +107,7 @@ impl Pinger<'_> {
                 client.query_opt(&ping, &[&slot, &name]),
             )
             .await;
-            if let Some(row) = row.map_err(|_| Error::TryAgain(FROZEN.to_owned()))?? {
+            if let Some(row) = row.map_err(|_| Error::Frozen)?? {
                 self.note_ping(&row)?;
             }
             self.gates.answered(server_run, unusable());

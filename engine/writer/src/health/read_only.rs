@@ -3,11 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::sql::{Server, Tls};
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::health::Health;
 use crate::local::Local;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::Shared;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};
 
+use crate::error::Error;
 use crate::health::Health;
 
 /// Capture may need so long for an ordinary transaction on a busy machine.

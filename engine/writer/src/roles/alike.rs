@@ -8,13 +8,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_gate::Appended;
 use tokio::time::{sleep, timeout};
 
 use super::NAMED_MAX;
 use crate::digest::digest;
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
 use crate::messages::WriterRequest;
@@ -89,8 +89,10 @@ impl Profiles {
             return Ok(None);
         }
         // Questions that wait for a server that hangs would fill the link.
-        let silent = |_| Error::TryAgain("its server does not answer".to_owned());
-        let profile = timeout(DISK_TIMEOUT, self.profile()).await.map_err(silent)??;
+
+        let profile = timeout(DISK_TIMEOUT, self.profile())
+            .await
+            .map_err(|_| Error::Silent)??;
         Ok((digest(&profile) != known).then_some(profile))
     }
 

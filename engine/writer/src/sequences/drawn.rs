@@ -6,7 +6,6 @@ use std::time::Duration;
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_local::sql;
 use synapse_engine_setup::{align_sequences, guard_tables, has_writer_sequences};
@@ -14,6 +13,7 @@ use tokio::time::timeout;
 use tokio_postgres::Client;
 
 use crate::digest::digest;
+use crate::error::Error;
 use crate::local::Local;
 use crate::messages::WriterRequest;
 use crate::peers::Peers;
@@ -24,10 +24,6 @@ const STILL_ALONE: &str = "SELECT FROM synapse.reserved JOIN pg_class c ON c.oid
 
 /// The name of a sequence, a place, and the last number that may have been drawn there.
 pub(crate) type Drawn = Vec<(String, i32, i64)>;
-
-pub(crate) fn try_again(error: impl std::fmt::Display) -> Error {
-    Error::TryAgain(error.to_string())
-}
 
 async fn read(session: &Client, from: &str) -> Result<Drawn, Error> {
     let rows = session
@@ -98,12 +94,12 @@ impl Draws {
         let own = async {
             let session = self.local.session().await?;
             if !has_writer_sequences(&session).await? {
-                return Err(try_again("its database was set up by an older version"));
+                return Err(Error::OlderSchema);
             }
             read(&session, "synapse.own_drawn()").await
         };
         // Questions that wait for a server that hangs would fill the link.
-        let own = timeout(DISK_TIMEOUT, own).await.map_err(try_again)??;
+        let own = timeout(DISK_TIMEOUT, own).await.map_err(Error::TimedOut)??;
         Ok((digest(&own) != known).then_some(own))
     }
 
@@ -114,7 +110,7 @@ impl Draws {
         align_sequences(&mut session).await?;
         guard_tables(&session).await?;
         if !session.query_typed(STILL_ALONE, &[]).await?.is_empty() {
-            return Err(try_again("some of its sequences are locked"));
+            return Err(Error::SequencesLocked);
         }
         of_writers(&session).await
     }

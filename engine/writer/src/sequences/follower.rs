@@ -5,17 +5,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
 use synapse_engine_setup::has_writer_sequences;
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
 use crate::digest::digest;
+use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
 use crate::messages::WriterRequest;
 use crate::peers::Peers;
-use crate::sequences::drawn::{Drawn, know_of_writers, note, note_reserved, try_again};
+use crate::sequences::drawn::{Drawn, know_of_writers, note, note_reserved};
 use crate::sequences::reservation::ReservationFile;
 use crate::sequences::reserver::Reserver;
 
@@ -57,7 +57,10 @@ impl Follower<'_> {
     }
 
     async fn follow_reservation(&self, session: &Client, version: &mut (u64, u64)) -> Result<(), Error> {
-        let (reserver, reservation) = (self.reserver.lock().await, self.file.stored().await.map_err(try_again)?);
+        let (reserver, reservation) = (
+            self.reserver.lock().await,
+            self.file.stored().await.map_err(Error::Protocol)?,
+        );
         if reserver.is_none() && reservation.version > *version {
             know_of_writers(session).await?;
             note_reserved(session, &reservation).await?;

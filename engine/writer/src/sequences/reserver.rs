@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use synapse_engine_failover::sequences::reserve;
 use synapse_engine_failover::{DISK_TIMEOUT, Host};
-use synapse_engine_local::error::Error;
 use synapse_engine_replication::Members;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::sequences::drawn::{self, try_again};
+use crate::error::Error;
+use crate::sequences::drawn;
 
 /// After a look at all sequences it rests this many times as long. Sessions that cannot wait for that ask.
 const REST: u32 = 50;
@@ -67,7 +67,9 @@ impl Reserver {
                 .await?
                 .into_iter()
                 .map(|(name, _, end)| (name, end));
-            reserve(host, self.epoch, ends.collect()).await.map_err(try_again)?;
+            reserve(host, self.epoch, ends.collect())
+                .await
+                .map_err(Error::Protocol)?;
         }
         self.session
             .batch_execute(&format!("SELECT synapse.confirm_reservation({wal_end})"))

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_schema::{Difference, Snapshot};
 use synapse_engine_writer::Tenure;
 use synapse_shard_span::Host;
@@ -10,6 +9,7 @@ use tokio_postgres::types::Type;
 
 use super::NAMED_MAX;
 use crate::commits::Parts;
+use crate::error::Error;
 use crate::moves::readiness::unfitness;
 use crate::node::Node;
 

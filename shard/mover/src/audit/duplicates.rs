@@ -6,11 +6,10 @@
 use std::collections::BTreeSet;
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
 use crate::writers::{SCAN_PATIENCE, Writers, in_cell};
@@ -37,7 +36,7 @@ async fn indexes(node: &Node, name: Option<&str>) -> Result<Vec<Row>, Error> {
 
 pub(crate) async fn keys(node: &Node, index: &str, question: KeyQuestion) -> Result<Option<(String, String)>, Error> {
     let queries = indexes(node, Some(index)).await?.pop();
-    let queries = queries.ok_or_else(|| failure(format!("{index} has changed; hint: try again")))?;
+    let queries = queries.ok_or_else(|| Error::IndexChanged(index.to_owned()))?;
     let (sql, rows) = match question {
         KeyQuestion::Page(after) => (queries.try_get("page")?, after),
         KeyQuestion::Meet(page) => (queries.try_get("meet")?, Some(page)),

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
 use synapse_engine_cluster::State;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::parts;
 use synapse_engine_setup::parts_in_doubt;
 use synapse_shard_span::{Host, Id, Part};
@@ -16,7 +15,7 @@ use tokio_postgres::types::Type;
 
 use crate::commits::Parts;
 use crate::commits::reader::PIECE_BYTES;
-use crate::failure;
+use crate::error::Error;
 use crate::node::Node;
 
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.carried') IS NOT NULL";
@@ -51,9 +50,9 @@ pub(crate) async fn offer_carriers(node: &Node) -> Result<(), Error> {
     {
         return Ok(());
     } else if node.read(IS_INSTALLED, &[]).await?.is_empty() {
-        return Err(failure("its schema synapse is of an earlier version"));
+        return Err(Error::OlderSchema);
     }
-    node.membership.put(&name, Some(&value)).await
+    Ok(node.membership.put(&name, Some(&value)).await?)
 }
 
 impl Carrier {
@@ -151,7 +150,7 @@ impl Parts {
                 session
                     .execute_typed("SELECT synapse.carry($1, $2)", &parameters)
                     .await?;
-                self.tenure.commit(&session).await
+                Ok(self.tenure.commit(&session).await?)
             })
             .await?;
             node.keep(session);
@@ -171,7 +170,7 @@ impl Parts {
                 let (in_doubt, carried) = (parts_in_doubt(&session).await?, parts::carried(&session).await?);
                 self.node.keep(session);
                 match (carried.contains_key(name), in_doubt.iter().any(|it| it == name)) {
-                    (false, true) => Err(failure("its carrier waits for the quorum")),
+                    (false, true) => Err(Error::CarrierInDoubt),
                     (is_carried, _) => Ok(is_carried),
                 }
             })
@@ -193,7 +192,7 @@ impl Parts {
             Some(false) if self.prepared().await?.contains(&part) => {
                 self.tenure
                     .end(&format!("{part} has lost its carrier, so it is made again"));
-                return Err(failure("it has lost its carrier"));
+                return Err(Error::CarrierLost);
             }
             Some(false) => {}
         }
@@ -203,10 +202,8 @@ impl Parts {
     pub(super) async fn roll_back_carried(&self, part: Part) -> Result<(), Error> {
         self.store.carriers.forget(part.id).await;
         if self.has_carrier(&part.to_string()).await? {
-            return Err(failure(format!(
-                "the peers may have {part} already, so it can only commit"
-            )));
+            return Err(Error::Carried(part));
         }
-        parts::end(&self.node.shared, part, false).await
+        Ok(parts::end(&self.node.shared, part, false).await?)
     }
 }

@@ -4,14 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::parts;
 use synapse_shard_span::{Host, Id, Kind, Part, Question, Reply, Stored};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::commits::{Parts, member};
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Parameters;
 use crate::status::OpenPart;
@@ -138,7 +137,7 @@ impl Host for Parts {
         match (part.kind, commits) {
             (Kind::Carried, true) => self.commit_carried(part).await.map(drop),
             (Kind::Carried, false) => self.roll_back_carried(part).await,
-            (Kind::Rows | Kind::Final, _) => parts::end(&self.node.shared, part, commits).await,
+            (Kind::Rows | Kind::Final, _) => Ok(parts::end(&self.node.shared, part, commits).await?),
         }
     }
 
@@ -150,7 +149,7 @@ impl Host for Parts {
         }
         let written = self.redo(part).await;
         self.note_written(part, written.is_ok());
-        written.map_err(|error| failure(format!("{part} cannot be written: {error}")))?;
+        written.map_err(|error| Error::NotWritten(part, Box::new(error)))?;
         tracing::info!(%part, "the writer has committed a part from its stored rows");
         Ok(())
     }
@@ -167,7 +166,7 @@ impl Host for Parts {
         let agreed = self.node.membership.latest().await?;
         let late = self.node.shared.late_turns(&agreed).await?;
         late.first().map_or(Ok(()), |it| {
-            Err(member::only_it_knows(it.holder, &"its outcome has not arrived"))
+            Err(Error::OnlyNodeKnows(it.holder.node, Box::new(Error::OutcomeLate)))
         })
     }
 
@@ -202,8 +201,6 @@ impl Host for Parts {
             });
         }
         let reply = self.node.ask_writer(cell, OfWriter::Commits(question), ANSWER_MAX);
-        reply
-            .await
-            .map_err(|error| failure(format!("cell {cell} does not answer: {error}")))
+        reply.await.map_err(|error| Error::CellSilent(cell, Box::new(error)))
     }
 }

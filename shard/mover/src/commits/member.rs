@@ -1,17 +1,15 @@
 //! What a writer needs of all members of its cell for a final part: one that changes the schema or the roles.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use synapse_engine_identity::{Origin, VersionVector};
-use synapse_engine_local::error::Error;
 use synapse_shard_span::Id;
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::Question;
 use crate::node::Node;
 
@@ -39,17 +37,14 @@ pub(crate) async fn open_here(node: &Node, ids: &[Id]) -> Result<(BTreeSet<Id>, 
 pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id>, Error> {
     let members = node.shared.members();
     if let Some(removed) = members.removed().next() {
-        return Err(failure(format!(
-            "the last transactions of {} have not arrived",
-            removed.node
-        )));
+        return Err(Error::RemovedLags(removed.node));
     }
     let ask = async |member: Origin| {
         let answer = match member == node.shared.me {
             true => open_here(node, ids).await,
             false => node.ask(member, &Question::Open(ids.to_vec()), ANSWER_MAX).await,
         };
-        answer.map_err(|error| only_it_knows(member, &error))
+        answer.map_err(|error| Error::OnlyNodeKnows(member.node, Box::new(error)))
     };
     let (mut open, mut committed) = (BTreeSet::new(), VersionVector::new());
     for (theirs, position) in try_join_all(members.origins().map(ask)).await? {
@@ -58,19 +53,8 @@ pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id
     }
     node.shared.applier_awaited.send_replace(());
     let applied = timeout(ANSWER_MAX, node.writer.positions.until_applied(&committed)).await;
-    applied.map_err(|_| {
-        failure(format!(
-            "{} has not applied the transactions of its cell yet",
-            node.shared.me.node
-        ))
-    })?;
+    applied.map_err(|_| Error::NotApplied(node.shared.me.node))?;
     Ok(open)
-}
-
-pub(super) fn only_it_knows(Origin { node, .. }: Origin, why: &dyn Display) -> Error {
-    failure(format!(
-        "only {node} knows whether it has committed a change of the schema, so start it again or remove it ({why})"
-    ))
 }
 
 /// `pid` is 0 for the daemon itself.
@@ -95,7 +79,7 @@ fn admitted(node: &Node) -> String {
 pub(super) async fn admit_recorded(node: &Node) -> Result<(), Error> {
     let (agreed, prefix, mut digests) = (node.membership.latest().await?, admitted(node), Vec::new());
     for (_, text) in agreed.settings_below(&prefix) {
-        digests.extend(serde_json::from_str::<Vec<[u8; 32]>>(text).map_err(failure)?);
+        digests.extend(serde_json::from_str::<Vec<[u8; 32]>>(text).map_err(Error::value)?);
     }
     admit_here(node, &digests, 0).await
 }
@@ -107,7 +91,7 @@ pub(super) async fn admit(node: &Node, digests: Vec<[u8; 32]>) -> Result<(), Err
             admitted(node) + node.shared.me.node.as_str(),
             serde_json::to_string(&digests),
         );
-        node.membership.put(&name, Some(&text.map_err(failure)?)).await?;
+        node.membership.put(&name, Some(&text.map_err(Error::value)?)).await?;
     }
     let (members, question) = (node.shared.members(), &Question::Admit(digests.clone()));
     let tell = async |peer: Origin| {

@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
+use crate::error::Error;
 use crate::node::Node;
 
 /// How long commits wait for reads at most.

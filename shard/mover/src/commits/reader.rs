@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synapse_engine_local::clock;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::parts::{self, CARRIED};
 use synapse_engine_setup::{COMMITS, SCHEMA};
 use synapse_shard_span::{Kind, Part};
@@ -17,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use tokio_postgres::types::Type;
 
 use crate::commits::carrier::{Carrier, Carriers};
-use crate::failure;
+use crate::error::Error;
 use crate::node::Node;
 
 /// How often the server hears that it may remove its WAL.
@@ -40,7 +39,22 @@ pub(super) struct Piece {
     pub(super) number: i32,
     pub(super) changes: Vec<u8>,
     /// Only the last one has it.
-    pub(super) outcome: Option<Result<(), String>>,
+    pub(super) outcome: Option<Result<(), Refusal>>,
+}
+
+/// Why a part will never be stored.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Refusal {
+    #[error("it has truncated a table")]
+    Truncated,
+    #[error("its writer has not expected it")]
+    Unexpected,
+    #[error("capture would not know that it has a carrier")]
+    Unmarked,
+    #[error("it has changed {0}, which is not sharded")]
+    NotSharded(String),
+    #[error("it has changed a row of {0} that is larger than 64 MB as text")]
+    RowTooLarge(String),
 }
 
 /// A table, as the stream has last described it.
@@ -91,11 +105,14 @@ impl<'a> Reader<'a> {
                 stream.status(Feedback::all(read), clock::now(), Reply::Wanted).await?;
                 continue;
             };
-            let at = match event?.ok_or_else(|| failure("the server has ended the stream"))? {
+            let at = match event?.ok_or(Error::StreamEnded)? {
                 Event::Keepalive { wal_end, .. } => wal_end,
                 Event::XLogData { data, start, .. } => {
                     if let Some(piece) = self.take(&data).await? {
-                        pieces.send(piece).await.map_err(|_| Error::Stopping)?;
+                        pieces
+                            .send(piece)
+                            .await
+                            .map_err(|_| Error::Node(synapse_engine_writer::Error::Stopping))?;
                     }
                     start
                 }
@@ -141,7 +158,7 @@ impl<'a> Reader<'a> {
             Message::Truncate(it) => {
                 self.carry(&it.relations, data).await?;
                 return Ok(match self.stores() {
-                    true => self.refuse("it has truncated a table".to_owned()).await,
+                    true => self.refuse(Refusal::Truncated).await,
                     false => None,
                 });
             }
@@ -163,11 +180,7 @@ impl<'a> Reader<'a> {
         let carrier = match part.kind {
             Kind::Carried if self.carriers.is_wanted(part.id).await => Some(Carrier::begin(self.node, data).await?),
             Kind::Carried => {
-                return Ok(Some(Piece::last(
-                    part,
-                    0,
-                    Err("its writer has not expected it".to_owned()),
-                )));
+                return Ok(Some(Piece::last(part, 0, Err(Refusal::Unexpected))));
             }
             Kind::Rows | Kind::Final => None,
         };
@@ -188,9 +201,7 @@ impl<'a> Reader<'a> {
             .and_then(|it| it.carrier.as_ref())
             .is_some_and(|it| !it.is_marked)
         {
-            return Ok(self
-                .refuse("capture would not know that it has a carrier".to_owned())
-                .await);
+            return Ok(self.refuse(Refusal::Unmarked).await);
         }
         let Some(Open { piece, carrier, .. }) = self.open.take() else {
             return Ok(None);
@@ -213,7 +224,7 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         for table in tables {
-            let relation = self.relations.get(&table.0).ok_or_else(undescribed)?;
+            let relation = self.relations.get(&table.0).ok_or(Error::Undescribed)?;
             carrier.describe(*table, &relation.message);
         }
         carrier.append(self.node, data).await
@@ -236,7 +247,7 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         let (relation, is_final) = (
-            self.relations.get_mut(&table).ok_or_else(undescribed)?,
+            self.relations.get_mut(&table).ok_or(Error::Undescribed)?,
             piece.part.kind.is_final(),
         );
         let ours = relation.name.strip_prefix(SCHEMA).and_then(|it| it.strip_prefix('.'));
@@ -251,31 +262,24 @@ impl<'a> Reader<'a> {
             relation.has_kind = Some(!found.is_empty());
         }
         if relation.has_kind != Some(true) {
-            let why = format!("it has changed {}, which is not sharded", relation.name);
+            let why = Refusal::NotSharded(relation.name.clone());
             return Ok(self.refuse(why).await);
         }
         if data.len() > MESSAGE_BYTES_MAX {
-            let why = format!(
-                "it has changed a row of {} that is larger than 64 MB as text",
-                relation.name
-            );
+            let why = Refusal::RowTooLarge(relation.name.clone());
             return Ok(self.refuse(why).await);
         }
         let description = described.insert(table).then_some(&relation.message[..]);
         Ok(piece.append(description.into_iter().chain([data])))
     }
 
-    async fn refuse(&mut self, why: String) -> Option<Piece> {
+    async fn refuse(&mut self, why: Refusal) -> Option<Piece> {
         let Open { piece, carrier, .. } = self.open.take()?;
         if carrier.is_some() {
             self.carriers.forget(piece.part.id).await;
         }
         Some(Piece::last(piece.part, piece.number, Err(why)))
     }
-}
-
-fn undescribed() -> Error {
-    failure("the stream has not described a table")
 }
 
 impl Piece {
@@ -286,7 +290,7 @@ impl Piece {
         (self.changes.len() >= PIECE_BYTES).then(|| std::mem::replace(self, next))
     }
 
-    fn last(part: Part, number: i32, outcome: Result<(), String>) -> Self {
+    fn last(part: Part, number: i32, outcome: Result<(), Refusal>) -> Self {
         Piece {
             outcome: Some(outcome),
             ..Piece::empty(part, number)

@@ -1,6 +1,5 @@
 //! Commits a part from its stored rows, on a server that has not prepared it.
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::parts::{self, CARRIED};
 use synapse_shard_gate::Answer;
 use synapse_shard_map::ShardSet;
@@ -10,10 +9,11 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::commits::{Parts, member};
+use crate::error::Error;
 use crate::node::Node;
+use crate::placement;
 use crate::tables::decoder::Decoder;
 use crate::tables::{Tables, rows};
-use crate::{failure, placement};
 
 /// An earlier attempt may still commit. This one then waits for it, and finds nothing.
 const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";
@@ -39,7 +39,7 @@ impl Parts {
             return Ok(());
         }
         match part.kind {
-            Kind::Rows => self.tenure.commit(&session).await,
+            Kind::Rows => Ok(self.tenure.commit(&session).await?),
             Kind::Carried => self.commit_with_carrier(&session).await,
             Kind::Final => {
                 session.batch_execute("COMMIT").await?;
@@ -73,15 +73,13 @@ impl Parts {
         let (id, decider, kind) = (Id(rand::random()), self.cell(), Kind::Carried);
         let (own, ready) = (Part { id, decider, kind }, self.store.ready_to_carry(id).await);
         let Answer::Stream(stream) = ready else {
-            return Err(failure(format!("its changes cannot be read: {ready:?}")));
+            return Err(Error::Unreadable(Box::new(ready)));
         };
         let prepare = format!("SELECT pg_logical_emit_message(true, '{CARRIED}', ''); PREPARE TRANSACTION '{own}'");
         session.batch_execute(&prepare).await?;
         while matches!(self.store.has(stream, id).await?, Answer::Whether(false)) {}
         let has_committed = self.commit_carried(own).await?;
-        has_committed
-            .then_some(())
-            .ok_or_else(|| failure("it has got no carrier"))
+        has_committed.then_some(()).ok_or(Error::NoCarrier)
     }
 }
 
@@ -138,7 +136,7 @@ impl Redo<'_> {
         if let Message::Message(it) = message {
             self.flush().await?;
             (self.tables, self.decoder) = (None, Decoder::new(self.serves));
-            let batch = str::from_utf8(it.content).map_err(failure)?;
+            let batch = str::from_utf8(it.content).map_err(Error::value)?;
             let parameters = [
                 (&batch as _, Type::TEXT),
                 (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
@@ -158,15 +156,13 @@ impl Redo<'_> {
         let is_known = self
             .decoder
             .take(self.tables.insert(tables), message)
-            .map_err(failure)?;
-        is_known
-            .then_some(())
-            .ok_or_else(|| failure("one of its tables is no longer sharded, or has another name"))
+            .map_err(Error::Change)?;
+        is_known.then_some(()).ok_or(Error::TableGone)
     }
 
     async fn flush(&mut self) -> Result<(), Error> {
         if self.decoder.changes.has_others {
-            return Err(failure("it has rows of shards that this cell does not serve"));
+            return Err(Error::ForeignRows);
         }
         let Some((changes, tables)) = self.decoder.changes.take().zip(self.tables.as_ref()) else {
             return Ok(());

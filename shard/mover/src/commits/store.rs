@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
 use synapse_engine_setup::PUBLICATION;
 use synapse_engine_writer::Tenure;
 use synapse_shard_gate::Answer;
@@ -19,8 +18,8 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::commits::carrier::Carriers;
-use crate::commits::reader::{Piece, Reader};
-use crate::failure;
+use crate::commits::reader::{Piece, Reader, Refusal};
+use crate::error::Error;
 use crate::node::Node;
 
 /// The server decodes all its WAL a second time for the stream. It ends when no endpoint has wanted it for so long.
@@ -46,12 +45,12 @@ pub(super) struct Store {
 enum State {
     Off,
     /// It could not begin.
-    Refused(String),
+    Refused(Error),
     Reading {
         number: u64,
         used: Instant,
         /// The parts that a quorum has, or why it never will.
-        done: BTreeMap<Id, (Result<(), String>, Instant)>,
+        done: BTreeMap<Id, (Result<(), Refusal>, Instant)>,
     },
 }
 
@@ -75,7 +74,7 @@ impl Store {
             self.wanted.notify_one();
             changed.changed().await.expect("the store has the sender");
             if let State::Refused(why) = &*changed.borrow() {
-                return Answer::Refused(why.clone());
+                return Answer::Refused(why.to_string());
             }
         }
     }
@@ -103,9 +102,7 @@ impl Store {
     pub(super) async fn has(&self, stream: u64, id: Id) -> Result<Answer, Error> {
         let look = |state: &State| match state {
             State::Reading { number, done, .. } if *number == stream => done.get(&id).map(|(it, _)| Ok(it.clone())),
-            State::Off | State::Refused(_) | State::Reading { .. } => {
-                Some(Err(failure("it has stopped reading parts")))
-            }
+            State::Off | State::Refused(_) | State::Reading { .. } => Some(Err(Error::NotReading)),
         };
         let (mut changed, mut found) = (self.state.subscribe(), None);
         self.touch();
@@ -115,7 +112,7 @@ impl Store {
         });
         timeout(WAIT_MAX, is_found).await.ok();
         Ok(match found.transpose()? {
-            Some(Err(why)) => Answer::Refused(why),
+            Some(Err(why)) => Answer::Refused(why.to_string()),
             outcome => Answer::Whether(outcome.is_some()),
         })
     }
@@ -126,7 +123,7 @@ impl Store {
             let (stream, floor) = match self.open().await {
                 Ok(opened) => opened,
                 Err(error) => {
-                    self.state.send_replace(State::Refused(error.to_string()));
+                    self.state.send_replace(State::Refused(error));
                     continue;
                 }
             };
@@ -162,7 +159,7 @@ impl Store {
             self.node.shared.server.slot
         );
         let floor = connection.rows(&copy).await?.into_iter().flatten().flatten().next();
-        let floor: Lsn = floor.unwrap_or_default().parse().map_err(failure)?;
+        let floor: Lsn = floor.unwrap_or_default().parse().map_err(Error::value)?;
         let start = LogicalStart {
             publications: vec![PUBLICATION.to_owned()],
             streaming: Streaming::Off,
@@ -170,7 +167,7 @@ impl Store {
             messages: true,
             ..LogicalStart::default()
         };
-        let slot: SlotName = slot.parse().map_err(failure)?;
+        let slot: SlotName = slot.parse().map_err(Error::value)?;
         Ok((connection.start_logical(&slot, floor, start).await?, floor))
     }
 
@@ -231,6 +228,6 @@ impl Store {
             (&changes as _, Type::BYTEA_ARRAY),
         ];
         tokio::try_join!(biased; session.batch_execute("BEGIN"), session.execute_typed(INSERT, &columns))?;
-        self.tenure.commit(session).await
+        Ok(self.tenure.commit(session).await?)
     }
 }

@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_shard_map::{Move, Placement, ShardSet};
 use synapse_shard_tables::Sizes;
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::readiness::{Readiness, difference};
 use crate::writers::{PATIENCE, SCAN_PATIENCE, Writers, in_cell};
@@ -63,7 +62,7 @@ impl Planner<'_> {
             return Ok((target.is_main()).then(Plan::default));
         }
         if !self.writers.added().await?.contains(&target) {
-            return Ok(Some(Plan::with_obstacle(not_added(target))));
+            return Ok(Some(Plan::with_obstacle(Error::NotAdded(target).to_string())));
         }
         let (to, _) = in_cell(target, self.writers.status(target).await)?;
         let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
@@ -93,7 +92,7 @@ impl Planner<'_> {
 
     /// Has the source's writer begin a move.
     pub(crate) async fn begin(self, it: &PlannedMove) -> Result<(), Error> {
-        let order = OfWriter::Send(it.shards.parse().map_err(failure)?, it.target);
+        let order = OfWriter::Send(it.shards.parse().map_err(Error::Move)?, it.target);
         in_cell(it.source, self.writers.ask(it.source, order, PATIENCE).await)
     }
 
@@ -136,8 +135,4 @@ impl Planner<'_> {
         }
         Ok(found)
     }
-}
-
-pub(crate) fn not_added(cell: CellName) -> String {
-    format!("cell {cell} does not follow the schema of main; hint: synapsectl cell add {cell}")
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::ShardSet;
 use tokio_postgres::Client;
 
+use crate::error::Error;
 use crate::members;
 use crate::node::Node;
 use crate::tables::Tables;

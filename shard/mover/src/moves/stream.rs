@@ -4,7 +4,6 @@ use bytes::{Bytes, BytesMut};
 use futures_util::TryStreamExt;
 use futures_util::stream::BoxStream;
 use synapse_engine_local::captured;
-use synapse_engine_local::error::Error;
 use synapse_engine_setup::PUBLICATION;
 use synapse_shard_map::ShardSet;
 use synapse_wal_client::{
@@ -14,7 +13,7 @@ use synapse_wal_pgoutput::{InStream, Message, decode};
 use synapse_wal_types::{Lsn, PgTimestamp, SlotName};
 use tokio_postgres::Client;
 
-use crate::failure;
+use crate::error::Error;
 use crate::moves::readiness;
 use crate::node::Node;
 use crate::tables::changes::{Rows, Step};
@@ -25,7 +24,6 @@ use crate::tables::{self, Tables};
 const COPY_BYTES: usize = 256 << 10;
 /// A pause begins when few such pieces are left.
 const CHANGES_BYTES: usize = 128 << 10;
-const CHANGED: &str = "a sharded table was changed during the move; hint: move again";
 
 /// The slot goes when this is dropped.
 pub(crate) struct Stream {
@@ -63,15 +61,13 @@ impl Snapshot {
         let mut connection = node.walsender(&session, "move").await?;
         let slot: SlotName = format!("synapse_move_{}", rand::random::<u64>())
             .parse()
-            .map_err(failure)?;
+            .map_err(Error::value)?;
         let temporary = LogicalSlot {
             life: SlotLife::Temporary,
             snapshot: SlotSnapshot::Export,
         };
         let created = connection.create_logical_slot(&slot, temporary).await?;
-        let name = created
-            .snapshot
-            .ok_or_else(|| failure("the server exported no snapshot"))?;
+        let name = created.snapshot.ok_or(Error::NoSnapshot)?;
         let begin = format!("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET TRANSACTION SNAPSHOT '{name}'");
         session.batch_execute(&begin).await?;
         Ok(Snapshot {
@@ -87,8 +83,8 @@ impl Stream {
     pub(crate) async fn open(node: &Node, shards: ShardSet) -> Result<Self, Error> {
         let mut session = node.session().await?;
         let version = tables::version(&session).await?;
-        if let Some(obstacle) = readiness::obstacles(&session).await?.first() {
-            return Err(failure(obstacle));
+        if let Some(obstacle) = readiness::obstacles(&session).await?.into_iter().next() {
+            return Err(Error::Obstacle(obstacle));
         }
         let tables = Tables::read(&node.shared, &mut session, shards).await?;
         node.keep(session);
@@ -130,9 +126,7 @@ impl Stream {
         let mut committed = None;
         while self.reached < self.end && self.decoder.changes.bytes() < CHANGES_BYTES {
             let event = self.slot.next().await?;
-            if let Event::XLogData { data, clock, .. } =
-                event.ok_or_else(|| failure("the server has ended the stream"))?
-            {
+            if let Event::XLogData { data, clock, .. } = event.ok_or(Error::StreamEnded)? {
                 committed = self
                     .take(&decode(&data, InStream::No)?)?
                     .map(|end| (end, clock))
@@ -150,7 +144,7 @@ impl Stream {
         let session = node.session().await?;
         self.end = captured::flush(&session).await?;
         if tables::version(&session).await? != self.version {
-            return Err(failure(CHANGED));
+            return Err(Error::TableChanged);
         }
         node.keep(session);
         Ok(())
@@ -184,9 +178,7 @@ impl Stream {
             return Ok(Some(commit.end_lsn));
         }
         let known = self.decoder.take(&self.tables, message);
-        known
-            .map(|_| None)
-            .map_err(|why| failure(format!("{why}; hint: move again")))
+        known.map(|_| None).map_err(Error::Unmovable)
     }
 }
 

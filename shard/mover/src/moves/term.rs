@@ -6,7 +6,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use synapse_engine_compare::wait::applied_everywhere;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::{Error as MoveError, Host, Placement, Reply, Request, ShardSet, Stage, Version};
 use tokio::sync::{Mutex, watch};
@@ -14,14 +13,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
+use crate::error::Error;
 use crate::members::{Awaited, settle};
 use crate::messages::OfWriter;
 use crate::moves::stream::Stream;
 use crate::node::Node;
+use crate::placement;
 use crate::status::Progress;
 use crate::tables::changes::Rows;
 use crate::tables::{Tables, rows};
-use crate::{failure, placement};
 
 /// How long a pause waits for the transactions that write its shards.
 const DRAIN_MAX: Duration = Duration::from_millis(250);
@@ -64,6 +64,7 @@ impl Term {
         }
     }
 
+    /// The protocol keeps only the text of a failure of its host.
     fn here<T>(&self, outcome: Result<T, Error>) -> Result<T, MoveError> {
         outcome.map_err(|error| MoveError::Host(self.node.shared.cell(), error.to_string()))
     }
@@ -86,7 +87,7 @@ impl Term {
             match what {
                 None => return Ok(()),
                 Some(what) if began.elapsed() > WAITS_MAX => {
-                    return Err(failure(format!("it has waited too long for {what}")));
+                    return Err(Error::WaitedTooLong(what));
                 }
                 Some(_) => tokio::time::sleep(WAIT_MIN).await,
             }
@@ -100,7 +101,7 @@ impl Term {
         let shards = placement::hold(&session, version).await?;
         Ok((
             session,
-            shards.ok_or_else(|| failure(MoveError::Over(self.node.shared.cell())))?,
+            shards.ok_or_else(|| Error::Move(MoveError::Over(self.node.shared.cell())))?,
         ))
     }
 
@@ -236,8 +237,6 @@ impl Host for Term {
     }
 
     async fn await_inherited_parts(&self) -> Result<(), MoveError> {
-        let why = "its writer has inherited a transaction in several cells that has not ended; \
-            hint: `synapsectl cell settle` shows it";
         if self.tenure.until_open().now_or_never().is_none() {
             let parts = self.here(
                 self.node
@@ -247,7 +246,7 @@ impl Host for Term {
             note_wait_for(parts.len());
         }
         let opened = timeout(INHERITED_MAX, self.tenure.until_open()).await;
-        self.here(opened.map_err(|_| failure(why)))
+        self.here(opened.map_err(|_| Error::InheritedPart))
     }
 
     async fn await_open_parts(&self) -> Result<(), MoveError> {
@@ -265,12 +264,7 @@ impl Host for Term {
             }
             Ok(())
         };
-        let why = "a transaction in several cells does not end there; hint: `synapsectl cell settle` shows it";
-        self.here(
-            timeout(INHERITED_MAX, ended)
-                .await
-                .unwrap_or_else(|_| Err(failure(why))),
-        )
+        self.here(timeout(INHERITED_MAX, ended).await.unwrap_or(Err(Error::OpenPart)))
     }
 
     async fn await_readers(&self) -> Result<(), MoveError> {

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_schema::{Diff, Snapshot};
 use synapse_shard_map::ShardSet;
 use synapse_shard_tables::Sizes;
 
 use crate::adding::CellPlan;
 use crate::audit::{AUDIT_PATIENCE, Audit};
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::service::Moves;
 use crate::status::{Cell, Moving, Progress};

@@ -6,12 +6,11 @@ use futures_util::future::{BoxFuture, join_all};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_shard_span::{Decision, Id, Process, Wait};
 
-use crate::failure;
+use crate::error::Error;
 use crate::messages::OfWriter;
-use crate::points::{POINT_PATIENCE, RestorePoint, no_archive};
+use crate::points::{POINT_PATIENCE, RestorePoint};
 use crate::service::Moves;
 use crate::status::OpenPart;
 use crate::writers::{PATIENCE, SCAN_PATIENCE, in_cell};
@@ -89,9 +88,7 @@ impl Moves {
                 if let Ok(decider) = part.decider.parse()
                     && self.writers.status(decider).await.is_ok()
                 {
-                    return Err(failure(format!(
-                        "cell {decider} has a writer, and decides this transaction itself"
-                    )));
+                    return Err(Error::DecidesItself(decider));
                 }
                 let settled = self
                     .writers
@@ -112,7 +109,7 @@ impl Moves {
                 .writers
                 .ask(CellName::MAIN, OfWriter::Point(name), POINT_PATIENCE)
                 .await?;
-            point.ok_or_else(|| no_archive(CellName::MAIN))
+            point.ok_or(Error::NoArchive(CellName::MAIN))
         })
     }
 

@@ -2,9 +2,9 @@
 
 use futures_util::future::{BoxFuture, join_all};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_shard_map::ShardSet;
 
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::plan::{Plan, PlannedMove, Planner};
 use crate::rebalance::balance::{BalanceChange, Rebalancing};

@@ -8,27 +8,30 @@ use futures_util::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, Origin, VersionVector};
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::{decode, encode};
 use synapse_wal_types::Lsn;
 use tokio_postgres::types::Type;
 
+use crate::error::Error;
+use crate::members;
 use crate::messages::Question;
 use crate::node::Node;
 use crate::points::RestorePoint;
 use crate::writers::{PATIENCE, in_cell};
-use crate::{failure, members};
 
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(90);
+
+/// Why an archive has failed.
+pub type ArchiveError = Box<dyn std::error::Error + Send + Sync>;
 
 /// This node's archive.
 pub trait Archiver: Send + Sync {
     /// Whether it has a backup, and gets the WAL.
     fn can_restore(&self) -> bool;
     /// Waits until it has the WAL up to here.
-    fn until_archived(self: Arc<Self>, end: Lsn) -> BoxFuture<'static, Result<(), String>>;
+    fn until_archived(self: Arc<Self>, end: Lsn) -> BoxFuture<'static, Result<(), ArchiveError>>;
     /// Lists a point.
-    fn note(self: Arc<Self>, point: RestorePoint) -> BoxFuture<'static, Result<(), String>>;
+    fn note(self: Arc<Self>, point: RestorePoint) -> BoxFuture<'static, Result<(), ArchiveError>>;
 }
 
 /// What a member does.
@@ -63,7 +66,7 @@ impl Archive {
 
     pub(crate) async fn step(&self, step: MemberStep) -> Result<Bytes, Error> {
         let archiver = self.archiver.get().and_then(Weak::upgrade);
-        let archiver = archiver.ok_or_else(|| failure("the node is stopping"))?;
+        let archiver = archiver.ok_or(Error::Stopping)?;
         Ok(match step {
             MemberStep::HasArchive => encode(&self.node.shared.config.archive.is_some()),
             MemberStep::CatchUp(position) => {
@@ -77,10 +80,10 @@ impl Archive {
                     .await?
                     .try_get(0)?;
                 self.node.keep(session);
-                encode(&end.parse::<Lsn>().map_err(failure)?.0)
+                encode(&end.parse::<Lsn>().map_err(Error::value)?.0)
             }
-            MemberStep::Archive(end) => encode(&archiver.until_archived(Lsn(end)).await.map_err(failure)?),
-            MemberStep::Note(point) => encode(&archiver.note(point).await.map_err(failure)?),
+            MemberStep::Archive(end) => encode(&archiver.until_archived(Lsn(end)).await.map_err(Error::Archive)?),
+            MemberStep::Note(point) => encode(&archiver.note(point).await.map_err(Error::Archive)?),
         })
     }
 
@@ -99,18 +102,19 @@ impl Archive {
                 true => self.step(step).await.and_then(|it| Ok(decode(&it)?)),
                 false => self.node.ask(member, &Question::OfPoint(step), patience).await,
             };
-            answer
-                .map(|it| (member, it))
-                .map_err(|error| format!("{}: {error}", member.node))
+            (member, answer)
         });
         let (mut answers, mut errors) = (Vec::new(), Vec::new());
-        for outcome in join_all(outcomes).await {
-            outcome.map_or_else(|it| errors.push(it), |it| answers.push(it));
+        for (member, outcome) in join_all(outcomes).await {
+            match outcome {
+                Ok(answer) => answers.push((member, answer)),
+                Err(error) => errors.push((member.node, error)),
+            }
         }
         in_cell(
             cell,
             if answers.is_empty() {
-                Err(failure(errors.join("; ")))
+                Err(Error::NoMember(errors))
             } else {
                 Ok((cell, answers))
             },

@@ -6,11 +6,10 @@
 use std::collections::BTreeMap;
 
 use synapse_engine_identity::{CellName, Origin, VersionVector};
-use synapse_engine_local::error::Error;
 use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_span::{Id, Point, mark_all};
 
-use crate::failure;
+use crate::error::Error;
 use crate::points::PointMaker;
 use crate::points::hold::WriterStep;
 
@@ -58,9 +57,7 @@ impl Point for Look<'_> {
 
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
         let served = placements.iter().fold(ShardSet::EMPTY, |all, it| all | it.serves);
-        (served == ShardSet::ALL)
-            .then_some(())
-            .ok_or_else(|| failure("shards are between two cells"))
+        (served == ShardSet::ALL).then_some(()).ok_or(Error::InTransit)
     }
 
     async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_local::messages::encode;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_span::{Host, Id};
@@ -16,8 +15,9 @@ use tokio_postgres::types::Type;
 
 use super::HOLD_MAX;
 use crate::commits::Parts;
+use crate::error::Error;
 use crate::node::Node;
-use crate::{failure, placement};
+use crate::placement;
 
 const UNFINISHED: &str = "SELECT FROM synapse.distributed_transactions WHERE id = ANY ($1) LIMIT 1";
 
@@ -61,7 +61,7 @@ impl Hold {
             WriterStep::Position(time, decided) => {
                 let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(it, _)| *it);
                 if time.is_some() && time != held {
-                    return Err(failure("its writer has changed"));
+                    return Err(Error::WriterChanged);
                 }
                 let (session, began) = (node.session().await?, Instant::now());
                 let ids = Vec::from_iter(decided.iter().map(|it| it.0));
@@ -71,9 +71,7 @@ impl Hold {
                     .is_empty()
                 {
                     if began.elapsed() > HOLD_MAX {
-                        return Err(failure(
-                            "a part does not commit; hint: `synapsectl cell settle` shows it",
-                        ));
+                        return Err(Error::PartOpen);
                     }
                     sleep(Duration::from_millis(2)).await;
                 }
@@ -94,8 +92,8 @@ impl Hold {
             WriterStep::Even(other, difference) => self.parts.even(other, difference).await.map(|()| encode(&())),
             WriterStep::Release(time) => {
                 let held = self.held.lock().expect(UNPOISONED).take_if(|(it, _)| *it == time);
-                let (_, session) = held.ok_or_else(|| failure("its writer has changed"))?;
-                let late = |_| failure(format!("the point took more than {} s", HOLD_MAX.as_secs()));
+                let (_, session) = held.ok_or(Error::WriterChanged)?;
+                let late = |_| Error::HeldTooLong(HOLD_MAX);
                 session.batch_execute("COMMIT").await.map_err(late)?;
                 node.keep(session);
                 self.parts.confirm().await.map(|()| encode(&()))

@@ -2,14 +2,13 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use synapse_engine_local::error::Error;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_writer::Tenure;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_postgres::types::Type;
 
-use crate::failure;
+use crate::error::Error;
 use crate::node::Node;
 use crate::rebalance::balance::{Balance, Rebalancing};
 
@@ -64,14 +63,14 @@ impl Balancer {
         let rows = session.query_typed(READ, &[]).await?;
         self.node.keep(session);
         let settings = rows.first().map_or(Ok("{}"), |row| row.try_get(0))?;
-        serde_json::from_str(settings).map_err(|error| failure(format!("synapse.balance cannot be read: {error}")))
+        serde_json::from_str(settings).map_err(Error::Balance)
     }
 
     pub(crate) async fn change(&self, change: impl FnOnce(&mut Balance)) -> Result<(), Error> {
         let _alone = self.changing.lock().await;
         let (mut settings, session) = (self.read().await?, self.node.session().await?);
         change(&mut settings);
-        let settings = serde_json::to_string(&settings).map_err(failure)?;
+        let settings = serde_json::to_string(&settings).map_err(Error::value)?;
         session.batch_execute("BEGIN").await?;
         session.execute_typed(WRITE, &[(&settings, Type::TEXT)]).await?;
         self.tenure.commit(&session).await?;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_shard_map::{Layout, Placement, Planned, Shard, ShardSet, Usage};
 use synapse_shard_tables::{ShardSize, Sizes};
 
+use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::plan::PlannedMove;
 use crate::rebalance::balance::{Balance, When};
@@ -34,7 +34,7 @@ impl Survey {
         Ok(Survey { placements, served })
     }
 
-    pub(super) fn layout(&self, settings: &Balance, load: &[u64]) -> Result<Layout, String> {
+    pub(super) fn layout(&self, settings: &Balance, load: &[u64]) -> Result<Layout, Error> {
         let load = if settings.when == When::Load { load } else { &[] };
         // Files do not shrink when rows leave. By their bytes, a cell that has given shards would look as full as before.
         let usage = |(shard, (cell, size)): (&Shard, &(CellName, ShardSize))| {
@@ -50,9 +50,7 @@ impl Survey {
         Ok(Layout {
             shards: Vec::from_iter(self.served.iter().map(usage)).try_into().map_err(|_| {
                 let missing = ShardSet::ALL - self.served.keys().copied().collect();
-                format!(
-                    "no cell serves the shards {missing}; hint: try again when `synapsectl cell list` shows no move"
-                )
+                Error::Unserved(missing)
             })?,
             capacities: self
                 .placements

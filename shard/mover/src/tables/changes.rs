@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use synapse_shard_map::{Key, ShardSet};
 use synapse_wal_pgoutput::Value;
 
+use crate::error::ChangeError;
+
 /// What a key or a row costs besides its text.
 const ENTRY_BYTES: usize = 16;
 
@@ -108,7 +110,12 @@ impl Changes {
     /// Takes an insert, an update or a delete. Of the old row only the key counts.
     ///
     /// An update can change a row's shard: an applier writes a delete and an insert of one key as such.
-    pub(crate) fn push(&mut self, table: &Layout, old: Option<&[Value]>, new: Option<&[Value]>) -> Result<(), String> {
+    pub(crate) fn push(
+        &mut self,
+        table: &Layout,
+        old: Option<&[Value]>,
+        new: Option<&[Value]>,
+    ) -> Result<(), ChangeError> {
         let named = old.filter(|_| table.shard_key.is_none_or(|(at, _)| table.key.contains(&at)));
         let (moved, moves) = (self.has(table, named)?, self.has(table, new)?);
         self.has_others |= [moved, moves].contains(&Some(false));
@@ -153,7 +160,7 @@ impl Changes {
                 ));
             }
             (None, None) if moves.is_none() => {}
-            (None, None) => return Err(format!("a row of {} has got another shard key", table.name)),
+            (None, None) => return Err(ChangeError::KeyChanged(table.name.clone())),
         }
         Ok(())
     }
@@ -167,7 +174,7 @@ impl Changes {
     }
 
     /// Whether a row is of the moving shards. `None` if the stream does not say.
-    fn has(&self, table: &Layout, row: Option<&[Value]>) -> Result<Option<bool>, String> {
+    fn has(&self, table: &Layout, row: Option<&[Value]>) -> Result<Option<bool>, ChangeError> {
         let Some((at, key_type)) = table.shard_key else {
             return Ok(row.map(|_| true));
         };
@@ -175,7 +182,7 @@ impl Changes {
             return Ok(None);
         };
         let key = key_type.parse(text);
-        let key = key.ok_or_else(|| format!("a shard key of {} cannot be read", table.name))?;
+        let key = key.ok_or_else(|| ChangeError::KeyUnreadable(table.name.clone()))?;
         Ok(Some(self.shards.contains(key.shard())))
     }
 
@@ -202,12 +209,10 @@ impl Changes {
     }
 }
 
-fn key(table: &Layout, row: &[Value]) -> Result<Vec<Bytes>, String> {
+fn key(table: &Layout, row: &[Value]) -> Result<Vec<Bytes>, ChangeError> {
     let text = |at: &usize| match row[*at] {
         Value::Text(text) => Ok(Bytes::copy_from_slice(text)),
-        Value::Null | Value::UnchangedToast | Value::Binary(_) => {
-            Err(format!("the stream lacks the key of a row of {}", table.name))
-        }
+        Value::Null | Value::UnchangedToast | Value::Binary(_) => Err(ChangeError::KeyMissing(table.name.clone())),
     };
     table.key.iter().map(text).collect()
 }

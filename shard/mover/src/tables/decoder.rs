@@ -6,10 +6,9 @@ use std::sync::Arc;
 use synapse_shard_map::ShardSet;
 use synapse_wal_pgoutput::{Message, RelationMessage, TupleData, Value};
 
+use crate::error::ChangeError;
 use crate::tables::Tables;
 use crate::tables::changes::{Changes, Layout};
-
-const CHANGED: &str = "a sharded table was changed or truncated";
 
 pub(crate) struct Decoder {
     /// By a table's OID on the stream's server: where the stream has each column of its layout.
@@ -27,7 +26,7 @@ impl Decoder {
 
     /// Returns false for a change of a table that is none of these.
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others carry no rows")]
-    pub(crate) fn take(&mut self, tables: &Tables, message: &Message) -> Result<bool, String> {
+    pub(crate) fn take(&mut self, tables: &Tables, message: &Message) -> Result<bool, ChangeError> {
         match message {
             Message::Relation(relation) => self.describe(tables, relation).map(|()| true),
             Message::Insert(it) => self.change(it.relation.0, None, Some(&it.new)),
@@ -37,24 +36,24 @@ impl Decoder {
                 self.change(it.relation.0, Some(old), Some(&it.new))
             }
             Message::Truncate(it) if it.relations.iter().any(|oid| self.columns.contains_key(&oid.0)) => {
-                Err(CHANGED.to_owned())
+                Err(ChangeError::TableChanged)
             }
             _ => Ok(true),
         }
     }
 
-    fn describe(&mut self, tables: &Tables, relation: &RelationMessage) -> Result<(), String> {
+    fn describe(&mut self, tables: &Tables, relation: &RelationMessage) -> Result<(), ChangeError> {
         let mut all = tables.0.values();
         if let Some(table) = all.find(|table| table.name == [relation.schema, relation.name]) {
             let place = |name: &String| relation.columns.iter().position(|column| column.name == name);
             let places: Option<_> = table.layout.columns.iter().map(place).collect();
-            let columns = (Arc::clone(&table.layout), places.ok_or(CHANGED)?);
+            let columns = (Arc::clone(&table.layout), places.ok_or(ChangeError::TableChanged)?);
             self.columns.insert(relation.oid.0, columns);
         }
         Ok(())
     }
 
-    fn change(&mut self, table: u32, old: Option<&TupleData>, new: Option<&TupleData>) -> Result<bool, String> {
+    fn change(&mut self, table: u32, old: Option<&TupleData>, new: Option<&TupleData>) -> Result<bool, ChangeError> {
         let Some((layout, places)) = self.columns.get(&table) else {
             return Ok(false);
         };
@@ -63,12 +62,12 @@ impl Decoder {
     }
 }
 
-fn pick<'a>(row: Option<&TupleData<'a>>, places: &[usize]) -> Result<Option<Vec<Value<'a>>>, &'static str> {
+fn pick<'a>(row: Option<&TupleData<'a>>, places: &[usize]) -> Result<Option<Vec<Value<'a>>>, ChangeError> {
     let values = |row: &TupleData<'a>| {
         places
             .iter()
             .map(|at| row.values.get(*at).copied())
             .collect::<Option<_>>()
     };
-    row.map(|row| values(row).ok_or(CHANGED)).transpose()
+    row.map(|row| values(row).ok_or(ChangeError::TableChanged)).transpose()
 }

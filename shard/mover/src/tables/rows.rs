@@ -1,9 +1,8 @@
 //! Writes the rows that a target gets.
 
-use synapse_engine_local::error::Error;
 use tokio_postgres::Client;
 
-use crate::failure;
+use crate::error::Error;
 use crate::tables::Tables;
 use crate::tables::changes::{Rows, Step};
 
@@ -18,9 +17,7 @@ pub(crate) async fn write(session: &Client, tables: &Tables, rows: Rows) -> Resu
     }
     for (name, step) in rows.steps {
         let table = tables.0.get(&name);
-        let table = &table
-            .ok_or_else(|| failure(format!("{name} is not sharded here")))?
-            .rows;
+        let table = &table.ok_or_else(|| Error::NotSharded(name.clone()))?.rows;
         let written = match step {
             Step::Delete(keys) => table.delete(session, &keys).await.map(|()| true),
             Step::Insert(text) => table.insert(session, text).await.map(|()| true),
@@ -33,18 +30,9 @@ pub(crate) async fn write(session: &Client, tables: &Tables, rows: Rows) -> Resu
                 existed.map(|existed| existed || !must_exist)
             }
         };
-        if !written.map_err(|error| refused(&name, &error))? {
-            return Err(failure(format!(
-                "the copy of {name} lacks a row; hint: do not change shard keys with triggers disabled, and move again"
-            )));
+        if !written.map_err(|error| Error::RowRefused(name.clone(), Box::new(error)))? {
+            return Err(Error::RowMissing(name));
         }
     }
     Ok(())
-}
-
-fn refused(table: &str, error: &synapse_engine_session::Error) -> Error {
-    failure(format!(
-        "{table}: {error}; hint: the server's log has the row. If two cells have one key, change it in one of them. If it breaks a \
-         NOT VALID constraint, correct it or drop that"
-    ))
 }
