@@ -51,6 +51,6 @@ pub use membership::{Membership, own_address};
 pub use messages::Removal;
 pub use removing::NotChanged;
 pub use renewing::keep_certificate;
-pub use respondents::Respondent;
+pub use respondents::{Malformed, Request, Respondent, Response, Subject, Unanswered};
 pub use token::{InvalidToken, JoinToken};
 pub use view::{LogView, MemberView, View};

@@ -6,7 +6,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -29,7 +29,7 @@ use crate::founding::{founding, removal};
 use crate::messages::{Question, Removal, Reply, Standing, decode, encode};
 use crate::past::Past;
 use crate::presence::{Health, Presence, TICK};
-use crate::respondents::{Respondent, respond};
+use crate::respondents::{Respondents, Subject};
 
 /// How long a decision of the cluster may take. A new leader is chosen within that time.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
@@ -68,9 +68,7 @@ pub struct Membership {
     pub(crate) away: Mutex<BTreeMap<NodeId, Instant>>,
     pub(crate) alike: Alike,
     pub(crate) past: Past,
-    pub(crate) writer: OnceLock<Weak<dyn Respondent>>,
-    pub(crate) shards: OnceLock<Weak<dyn Respondent>>,
-    pub(crate) audit: OnceLock<Weak<dyn Respondent>>,
+    pub(crate) respondents: Respondents,
 }
 
 impl fmt::Debug for Membership {
@@ -110,9 +108,7 @@ impl Membership {
             away: Mutex::default(),
             alike: Alike::default(),
             past: Past::new(&shared),
-            writer: OnceLock::new(),
-            shards: OnceLock::new(),
-            audit: OnceLock::new(),
+            respondents: Respondents::default(),
             shared,
             keys,
         })
@@ -470,9 +466,11 @@ impl Addressee for Membership {
                 Some(Question::Standing) => Reply::Standing(self.standing(from)),
                 Some(Question::Enter(entrant)) => self.admit(from, CellName::MAIN, entrant).await,
                 Some(Question::EnterCell(cell, entrant)) => self.admit(from, cell, entrant).await,
-                Some(Question::Writer(question)) => respond(&self.writer, from, question).await,
-                Some(Question::Shards(question)) => respond(&self.shards, from, question.into()).await,
-                Some(Question::Audit(question)) => respond(&self.audit, from, question).await,
+                Some(Question::Writer(question)) => self.respondents.respond(Subject::Writer, from, question).await,
+                Some(Question::Shards(question)) => {
+                    self.respondents.respond(Subject::Shards, from, question.into()).await
+                }
+                Some(Question::Audit(question)) => self.respondents.respond(Subject::Audit, from, question).await,
                 Some(Question::Computing(reading)) => self.answer_computing(reading).await,
                 Some(Question::Past(cell)) => self.answer_past(cell),
                 None => Reply::Unknown,

@@ -1,74 +1,180 @@
-//! Carries the questions that higher parts of the daemon ask each other.
+//! Carries the requests that higher parts of the daemon send to their like on other nodes.
 
+use std::fmt::Display;
+use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use synapse_engine_identity::Origin;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use synapse_engine_identity::{NodeId, Origin};
 
 use crate::Membership;
 use crate::messages::{Question, Reply};
 
-/// Answers the questions about one subject.
-pub trait Respondent: Send + Sync {
-    /// The answer, or why there is none.
-    fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>>;
+/// The part of the daemon that a request is for.
+#[derive(Clone, Copy, Debug)]
+pub enum Subject {
+    /// The writer of the asker's cell.
+    Writer,
+    /// Shards and distributed transactions, in any cell.
+    Shards,
+    /// The audit log, in any cell.
+    Audit,
+}
+
+/// All requests about one subject. Each variant names the type of its response.
+pub trait Request: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Who answers, and thereby the format on the wire.
+    const SUBJECT: Subject;
+}
+
+/// Answers the requests about one subject.
+pub trait Respondent: Send + Sync + 'static {
+    /// What it is asked.
+    type Request: Request;
+    /// The asker gets its text.
+    type Error: Display;
+
+    /// A request of a later version may be [`Malformed`] here.
+    fn answer(
+        self: Arc<Self>,
+        from: Origin,
+        request: Result<Self::Request, Malformed>,
+    ) -> BoxFuture<'static, Result<Response<Self::Request>, Self::Error>>;
+}
+
+/// The response to an `R`, in the format of its subject. A node that asks itself reads it in the same way.
+#[derive(Debug)]
+pub struct Response<R>(Vec<u8>, PhantomData<R>);
+
+/// A request or a response is not of the expected type.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct Malformed(Box<dyn std::error::Error + Send + Sync>);
+
+/// Why a request has got no response.
+#[derive(Debug, thiserror::Error)]
+pub enum Unanswered {
+    /// The link has failed, or the node is silent.
+    #[error("{0}")]
+    Unreachable(String),
+    /// The text of the respondent's error.
+    #[error("{0}")]
+    Failed(String),
+    /// The node does not know the subject.
+    #[error("{0} runs an older program")]
+    Unknown(NodeId),
 }
 
 impl Membership {
-    /// Registers, once, what answers about the writer.
-    pub fn writer_answered_by(&self, answers: Weak<dyn Respondent>) {
-        self.writer.set(answers).expect("a daemon has one part for the writer");
-    }
-
-    /// Registers, once, what answers about shards.
-    pub fn shards_answered_by(&self, answers: Weak<dyn Respondent>) {
-        self.shards.set(answers).expect("a daemon has one part for moves");
-    }
-
-    /// Registers, once, what answers about the audit log.
-    pub fn audit_answered_by(&self, answers: Weak<dyn Respondent>) {
-        self.audit.set(answers).expect("a daemon has one audit log");
-    }
-
-    /// Asks another node, of any cell.
-    ///
-    /// # Errors
-    /// Why there is no answer.
-    pub async fn ask_about_audit(&self, to: Origin, question: Vec<u8>, patience: Duration) -> Result<Vec<u8>, String> {
-        answer(to, self.ask(to, &Question::Audit(question), patience).await?)
+    /// Registers, once, what answers about a subject. It does so for as long as the caller keeps it.
+    pub fn answered_by<T: Respondent>(&self, respondent: &Arc<T>) {
+        let slot = self.respondents.of(T::Request::SUBJECT);
+        let registered = slot.set(Arc::downgrade(respondent) as _);
+        registered.expect("a daemon has one part for each subject");
     }
 
     /// Asks another node.
     ///
     /// # Errors
-    /// Why there is no answer.
-    pub async fn ask_about_writer(&self, to: Origin, question: Vec<u8>, patience: Duration) -> Result<Vec<u8>, String> {
-        answer(to, self.ask(to, &Question::Writer(question), patience).await?)
+    /// Why there is no response.
+    pub async fn request<R: Request>(
+        &self,
+        to: Origin,
+        request: &R,
+        patience: Duration,
+    ) -> Result<Response<R>, Unanswered> {
+        let bytes = R::SUBJECT.encode(request);
+        let question = match R::SUBJECT {
+            Subject::Writer => Question::Writer(bytes),
+            Subject::Shards => Question::Shards(bytes.into()),
+            Subject::Audit => Question::Audit(bytes),
+        };
+        match self
+            .ask(to, &question, patience)
+            .await
+            .map_err(Unanswered::Unreachable)?
+        {
+            Reply::Log(response) => Ok(Response(response, PhantomData)),
+            Reply::NotNow(why) => Err(Unanswered::Failed(why)),
+            Reply::Standing(_) | Reply::Entered | Reply::Unknown => Err(Unanswered::Unknown(to.node)),
+        }
+    }
+}
+
+impl<R: Request> Response<R> {
+    /// `value` has the type that the request names.
+    pub fn of(value: &impl Serialize) -> Self {
+        Response(R::SUBJECT.encode(value), PhantomData)
     }
 
-    /// Asks another node, of any cell.
+    /// Decodes the response.
     ///
     /// # Errors
-    /// Why there is no answer.
-    pub async fn ask_about_shards(&self, to: Origin, question: Bytes, patience: Duration) -> Result<Vec<u8>, String> {
-        answer(to, self.ask(to, &Question::Shards(question), patience).await?)
+    /// When it has another type.
+    pub fn read<T: DeserializeOwned>(&self) -> Result<T, Malformed> {
+        R::SUBJECT.decode(&self.0)
     }
 }
 
-pub(crate) async fn respond(respondent: &OnceLock<Weak<dyn Respondent>>, from: Origin, question: Vec<u8>) -> Reply {
-    let Some(respondent) = respondent.get().and_then(Weak::upgrade) else {
-        return Reply::Unknown;
-    };
-    let answer = respondent.answer(from, question).await;
-    answer.map_or_else(Reply::NotNow, Reply::Log)
+impl Subject {
+    fn encode(self, value: &impl Serialize) -> Vec<u8> {
+        match self {
+            Subject::Writer | Subject::Shards => postcard::to_stdvec(value).expect("plain data always encodes"),
+            Subject::Audit => serde_json::to_vec(value).expect("plain data always encodes"),
+        }
+    }
+
+    fn decode<T: DeserializeOwned>(self, bytes: &[u8]) -> Result<T, Malformed> {
+        match self {
+            Subject::Writer | Subject::Shards => postcard::from_bytes(bytes).map_err(|error| Malformed(error.into())),
+            Subject::Audit => serde_json::from_slice(bytes).map_err(|error| Malformed(error.into())),
+        }
+    }
 }
 
-fn answer(from: Origin, reply: Reply) -> Result<Vec<u8>, String> {
-    match reply {
-        Reply::Log(answer) => Ok(answer),
-        Reply::NotNow(why) => Err(why),
-        Reply::Standing(_) | Reply::Entered | Reply::Unknown => Err(format!("{} runs an older program", from.node)),
+/// The respondent of each subject.
+#[derive(Default)]
+pub(crate) struct Respondents {
+    writer: Slot,
+    shards: Slot,
+    audit: Slot,
+}
+
+type Slot = OnceLock<Weak<dyn Untyped>>;
+
+impl Respondents {
+    pub(crate) async fn respond(&self, subject: Subject, from: Origin, request: Vec<u8>) -> Reply {
+        let Some(respondent) = self.of(subject).get().and_then(Weak::upgrade) else {
+            return Reply::Unknown;
+        };
+        respondent.respond(from, request).await
+    }
+
+    fn of(&self, subject: Subject) -> &Slot {
+        match subject {
+            Subject::Writer => &self.writer,
+            Subject::Shards => &self.shards,
+            Subject::Audit => &self.audit,
+        }
+    }
+}
+
+/// A [`Respondent`] without its types.
+trait Untyped: Send + Sync {
+    fn respond(self: Arc<Self>, from: Origin, request: Vec<u8>) -> BoxFuture<'static, Reply>;
+}
+
+impl<T: Respondent> Untyped for T {
+    fn respond(self: Arc<Self>, from: Origin, request: Vec<u8>) -> BoxFuture<'static, Reply> {
+        let answer = self.answer(from, T::Request::SUBJECT.decode(&request));
+        Box::pin(async move {
+            match answer.await {
+                Ok(Response(response, _)) => Reply::Log(response),
+                Err(error) => Reply::NotNow(error.to_string()),
+            }
+        })
     }
 }

@@ -40,7 +40,7 @@ impl Auditor {
             membership,
             taking: Mutex::default(),
         });
-        auditor.membership.audit_answered_by(Arc::downgrade(&auditor) as _);
+        auditor.membership.answered_by(&auditor);
         auditor
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_cluster::terms::Certain;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_identity::{Origin, TxnId, VersionVector};
+use synapse_engine_membership::Subject;
 use synapse_shard_gate::Appended;
 use synapse_wal_types::Lsn;
 
@@ -50,6 +51,12 @@ pub(crate) enum WriterRequest {
     /// `Option<Job>`: what it has yet to build or refresh, after a short wait for these transactions.
     Job(VersionVector),
 }
+
+impl synapse_engine_membership::Request for WriterRequest {
+    const SUBJECT: Subject = Subject::Writer;
+}
+
+pub(crate) type Response = synapse_engine_membership::Response<WriterRequest>;
 
 /// What a node says of itself.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

@@ -8,12 +8,11 @@ use serde::de::DeserializeOwned;
 use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_engine_local::messages::{decode, encode};
 use synapse_shard_gate::Appended;
 use tokio::time::timeout;
 
-use crate::host::FailoverHost;
-use crate::messages::{NodeStatus, WriterRequest};
+use crate::host::{FailoverHost, failed};
+use crate::messages::{NodeStatus, Response, WriterRequest};
 
 /// The members of this node's cell. A request to this node itself is answered without a link.
 #[derive(Clone, Copy)]
@@ -41,11 +40,11 @@ impl<'a> Peers<'a> {
             Request::Reserve(reservation) => WriterRequest::Reserve(Arc::unwrap_or_clone(reservation)),
             Request::CatchUp(wanted) => WriterRequest::CatchUp(wanted),
         };
-        let bytes = self.exchange(to, &question, limit).await?;
-        let (epoch, ()) = read(to, &bytes)?;
+        let response = self.exchange(to, &question, limit).await?;
+        let (epoch, ()) = read(to, &response)?;
         let reply = match request {
             Request::Candidate => {
-                let (_, status): (_, NodeStatus) = read(to, &bytes)?;
+                let (_, status): (_, NodeStatus) = read(to, &response)?;
                 Reply::Candidate(Candidate {
                     writes: status.writes,
                     unfit: status.unfit,
@@ -54,14 +53,14 @@ impl<'a> Peers<'a> {
                 })
             }
             Request::Seal(_) => {
-                let (_, (seal, Appended(own_term), Appended(reservation))) = read(to, &bytes)?;
+                let (_, (seal, Appended(own_term), Appended(reservation))) = read(to, &response)?;
                 Reply::Sealed(Sealed {
                     seal,
                     own_term,
                     reservation: Arc::new(reservation),
                 })
             }
-            Request::Hold(_) => Reply::Held(read(to, &bytes)?.1),
+            Request::Hold(_) => Reply::Held(read(to, &response)?.1),
             Request::Renew { .. } | Request::Resign | Request::Keep(_) | Request::CatchUp(_) | Request::Reserve(_) => {
                 Reply::Done
             }
@@ -95,19 +94,18 @@ impl<'a> Peers<'a> {
         .await
     }
 
-    async fn exchange(self, to: Origin, question: &WriterRequest, limit: Duration) -> Result<Vec<u8>, Error> {
+    async fn exchange(self, to: Origin, question: &WriterRequest, limit: Duration) -> Result<Response, Error> {
         if to == self.host.local.shared.me {
             let answer = timeout(limit, self.host.witness(to, question.clone())).await;
             return answer.map_err(|_| Error::NoAnswer(to.node))?;
         }
-        let answer = self
-            .host
-            .membership
-            .ask_about_writer(to, encode(question).into(), limit);
-        answer.await.map_err(Error::Host)
+        let answer = self.host.membership.request(to, question, limit);
+        answer.await.map_err(failed)
     }
 }
 
-fn read<T: DeserializeOwned>(from: Origin, answer: &[u8]) -> Result<(u64, T), Error> {
-    decode(answer).map_err(|error| Error::Host(format!("cannot read the answer of {}: {error}", from.node)))
+fn read<T: DeserializeOwned>(from: Origin, response: &Response) -> Result<(u64, T), Error> {
+    response
+        .read()
+        .map_err(|error| Error::Host(format!("cannot read the answer of {}: {error}", from.node)))
 }

@@ -7,26 +7,32 @@ use serde::Serialize;
 use synapse_engine_failover::handover::hand_over;
 use synapse_engine_failover::{Answer, Candidate, Error, POLL_TIMEOUT, Reply, Request, Sealed, witness};
 use synapse_engine_identity::{Origin, VersionVector};
-use synapse_engine_local::messages::{decode, encode};
 use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_membership::Respondent;
+use synapse_engine_membership::{Malformed, Respondent};
 use synapse_shard_gate::Appended;
 
 use crate::host::{FailoverHost, failed};
-use crate::messages::{NodeStatus, WriterRequest};
+use crate::messages::{NodeStatus, Response, WriterRequest};
 
 impl Respondent for FailoverHost {
-    fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
+    type Request = WriterRequest;
+    type Error = Error;
+
+    fn answer(
+        self: Arc<Self>,
+        from: Origin,
+        request: Result<WriterRequest, Malformed>,
+    ) -> BoxFuture<'static, Result<Response, Error>> {
         Box::pin(async move {
-            let question = decode(&question).map_err(|_| "it runs an older program")?;
-            self.witness(from, question).await.map_err(|error| error.to_string())
+            let request = request.map_err(|_| failed("it runs an older program"))?;
+            self.witness(from, request).await
         })
     }
 }
 
 impl FailoverHost {
     /// The future is boxed because some answers ask other nodes.
-    pub(crate) fn witness(&self, from: Origin, question: WriterRequest) -> BoxFuture<'_, Result<Vec<u8>, Error>> {
+    pub(crate) fn witness(&self, from: Origin, question: WriterRequest) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(async move {
             witness::admit(self, from)?;
             let request = match question {
@@ -84,22 +90,21 @@ impl FailoverHost {
                 }
             };
             let Answer { epoch, reply } = witness::answer(self, from, request).await?;
-            let encoded = match reply {
-                Reply::Candidate(candidate) => encode(&(epoch, self.standing(candidate))),
+            Ok(match reply {
+                Reply::Candidate(candidate) => Response::of(&(epoch, self.standing(candidate))),
                 Reply::Sealed(Sealed {
                     seal,
                     own_term,
                     reservation,
-                }) => encode(&(epoch, (seal, Appended(own_term), Appended(&*reservation)))),
-                Reply::Held(until) => encode(&(epoch, until)),
-                Reply::Done => encode(&(epoch, ())),
-            };
-            Ok(encoded.into())
+                }) => Response::of(&(epoch, (seal, Appended(own_term), Appended(&*reservation)))),
+                Reply::Held(until) => Response::of(&(epoch, until)),
+                Reply::Done => Response::of(&(epoch, ())),
+            })
         })
     }
 
-    fn with_epoch(&self, answer: impl Serialize) -> Vec<u8> {
-        encode(&(self.gates.memory.lock().epoch(), answer)).into()
+    fn with_epoch(&self, answer: impl Serialize) -> Response {
+        Response::of(&(self.gates.memory.lock().epoch(), answer))
     }
 
     fn standing(&self, candidate: Candidate) -> NodeStatus {

@@ -106,7 +106,7 @@ impl Writer {
             reporter,
             answers,
         };
-        membership.writer_answered_by(Arc::downgrade(&host) as _);
+        membership.answered_by(&host);
         Arc::new(Writer {
             endpoints: Arc::new(Endpoints::new(control, &logins)),
             positions: Arc::clone(&host.positions),

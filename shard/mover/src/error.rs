@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use synapse_engine_identity::{CellName, NodeId, Origin};
+use synapse_engine_membership::{Malformed, Unanswered};
 use synapse_engine_policies::set::SetError;
 use synapse_shard_gate::Answer;
 use synapse_shard_map::{Error as MoveError, ShardSet};
@@ -22,9 +23,10 @@ pub enum Error {
     Move(MoveError),
     #[error(transparent)]
     Change(ChangeError),
-    /// Another node has not answered, or has failed. Its reason crosses the link as a text.
-    #[error("{0}")]
-    Peer(String),
+    #[error(transparent)]
+    Peer(Unanswered),
+    #[error("cannot read a peer's message: {0}")]
+    Malformed(Malformed),
     /// An operator has to change this first. Plans list such texts.
     #[error("{0}")]
     Obstacle(String),

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
+use synapse_engine_membership::Subject;
 use synapse_engine_schema::Snapshot;
 use synapse_shard_map::{Request, ShardSet};
 use synapse_shard_span::{Decision, Id};
@@ -36,6 +37,12 @@ pub(crate) enum Question {
     /// From a member of any cell.
     OfPoint(MemberStep),
 }
+
+impl synapse_engine_membership::Request for Question {
+    const SUBJECT: Subject = Subject::Shards;
+}
+
+pub(crate) type Response = synapse_engine_membership::Response<Question>;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum OfWriter {

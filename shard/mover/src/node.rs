@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use synapse_engine_cluster::LeaseName;
 use synapse_engine_identity::{CellName, Origin};
-use synapse_engine_local::messages::{decode, encode};
+use synapse_engine_local::messages::encode;
 use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
@@ -17,7 +17,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use crate::error::Error;
-use crate::messages::{OfWriter, PART_BYTES, Question};
+use crate::messages::{OfWriter, PART_BYTES, Question, Response};
 
 /// A lock on the placement is held for as long as a commit waits for its quorum.
 const SETTINGS: &str = "SET lock_timeout = '30s'; SET jit = off";
@@ -177,18 +177,25 @@ impl Node {
         question: &Question,
         patience: Duration,
     ) -> Result<T, Error> {
-        let send = async |message| {
-            let answer = self.membership.ask_about_shards(to, message, patience).await;
-            answer.map_err(Error::Peer)
-        };
-        let mut message = encode(question);
-        if message.len() > PART_BYTES {
+        let mut rest = encode(question);
+        let response = if rest.len() > PART_BYTES {
             let number = rand::random();
-            while message.len() > PART_BYTES {
-                send(encode(&Question::Part(number, message.split_to(PART_BYTES)))).await?;
+            while rest.len() > PART_BYTES {
+                self.send(to, &Question::Part(number, rest.split_to(PART_BYTES)), patience)
+                    .await?;
             }
-            message = encode(&Question::LastPart(number, message));
-        }
-        Ok(decode(&send(message).await?)?)
+            self.send(to, &Question::LastPart(number, rest), patience).await?
+        } else {
+            drop(rest);
+            self.send(to, question, patience).await?
+        };
+        response.read().map_err(Error::Malformed)
+    }
+
+    async fn send(&self, to: Origin, question: &Question, patience: Duration) -> Result<Response, Error> {
+        self.membership
+            .request(to, question, patience)
+            .await
+            .map_err(Error::Peer)
     }
 }

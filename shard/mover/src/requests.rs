@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_local::messages::{decode, encode};
+use synapse_engine_local::messages::decode;
 use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_membership::Respondent;
+use synapse_engine_membership::{Malformed, Respondent};
 use synapse_engine_writer::PartKeeper;
 use synapse_shard_gate::{Answer, PartRequest};
 
 use crate::error::Error;
-use crate::messages::Question;
+use crate::messages::{Question, Response};
 use crate::node::Node;
 use crate::points::archive::Archive;
 use crate::writers::Writers;
@@ -42,24 +41,26 @@ impl Requests {
         }
     }
 
-    async fn answer_node(&self, from: Origin, question: &[u8]) -> Result<Bytes, Error> {
+    async fn answer_node(&self, from: Origin, question: Result<Question, Malformed>) -> Result<Response, Error> {
         let agreed = self.node.membership.state().unwrap_or_default();
         let cell = agreed
             .cell_of(from.node)
             .filter(|cell| agreed.members(*cell).contains(from));
         let cell = cell.ok_or(Error::Stranger(from))?;
-        let mut question = decode(question)?;
+        let mut question = question.map_err(Error::Malformed)?;
         loop {
             question = match question {
-                Question::Round(round) => return Ok(encode(&members::answer(&self.node, &round).await?)),
-                Question::Open(ids) => return Ok(encode(&commits::open_here(&self.node, &ids).await?)),
+                Question::Round(round) => return Ok(Response::of(&members::answer(&self.node, &round).await?)),
+                Question::Open(ids) => return Ok(Response::of(&commits::open_here(&self.node, &ids).await?)),
                 Question::Admit(digests) if cell == self.node.shared.cell() => {
-                    return Ok(encode(&commits::admit_here(&self.node, &digests, 0).await?));
+                    return Ok(Response::of(&commits::admit_here(&self.node, &digests, 0).await?));
                 }
                 Question::Admit(_) => return Err(Error::OtherCell(from)),
                 Question::OfPoint(step) => return self.archive.step(step).await,
                 Question::Writer(question) => return self.writers.answer_as_writer(cell, question).await,
-                Question::Part(number, part) => return self.collect(from.node, number, &part).map(|()| encode(&())),
+                Question::Part(number, part) => {
+                    return self.collect(from.node, number, &part).map(|()| Response::of(&()));
+                }
                 Question::LastPart(number, part) => {
                     self.collect(from.node, number, &part)?;
                     let whole = self.unfinished.lock().expect(UNPOISONED).remove(&from.node);
@@ -85,11 +86,15 @@ impl Requests {
 }
 
 impl Respondent for Requests {
-    fn answer(self: Arc<Self>, from: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
-        Box::pin(async move {
-            let answer = self.answer_node(from, &question).await;
-            answer.map(Vec::from).map_err(|error| error.to_string())
-        })
+    type Request = Question;
+    type Error = Error;
+
+    fn answer(
+        self: Arc<Self>,
+        from: Origin,
+        question: Result<Question, Malformed>,
+    ) -> BoxFuture<'static, Result<Response, Error>> {
+        Box::pin(async move { self.answer_node(from, question).await })
     }
 }
 

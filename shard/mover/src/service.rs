@@ -45,7 +45,7 @@ impl Moves {
         let node = Arc::new(Node::new(shared, membership, writer));
         let (writers, archive) = (Arc::new(Writers::new(Arc::clone(&node))), Arc::new(Archive::new(&node)));
         let requests = Arc::new(Requests::new(&writers, &archive));
-        node.membership.shards_answered_by(Arc::downgrade(&requests) as _);
+        node.membership.answered_by(&requests);
         node.writer.parts.kept_by(Arc::downgrade(&requests) as _);
         Arc::new(Moves {
             writers,

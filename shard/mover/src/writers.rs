@@ -4,15 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::messages::decode;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_map::Placement;
 
 use crate::error::Error;
-use crate::messages::OfWriter;
+use crate::messages::{OfWriter, Response};
 use crate::node::Node;
 use crate::status::Progress;
 use crate::writing::Writing;
@@ -87,10 +85,11 @@ impl Writers {
         if self.node.writer_of(cell)? != self.node.shared.me {
             return self.node.ask_writer(cell, question, patience).await;
         }
-        Ok(decode(&self.answer_as_writer(cell, question).await?)?)
+        let response = self.answer_as_writer(cell, question).await?;
+        response.read().map_err(Error::Malformed)
     }
 
-    pub(crate) async fn answer_as_writer(&self, asker: CellName, question: OfWriter) -> Result<Bytes, Error> {
+    pub(crate) async fn answer_as_writer(&self, asker: CellName, question: OfWriter) -> Result<Response, Error> {
         let writing = self.own()?;
         writing.tenure.during(writing.answer(self, asker, question)).await?
     }

@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::messages::encode;
 use synapse_engine_schema::Snapshot;
 use synapse_engine_writer::Tenure;
 use tokio::time::sleep;
@@ -15,7 +13,7 @@ use crate::audit::{Auditor, Contents, duplicates};
 use crate::commits::Parts;
 use crate::error::Error;
 use crate::ids::{self, Inserts};
-use crate::messages::OfWriter;
+use crate::messages::{OfWriter, Response};
 use crate::moves::MoveRunner;
 use crate::moves::readiness::Readiness;
 use crate::node::Node;
@@ -86,41 +84,54 @@ impl Writing {
         tokio::join!(self.moves.run(&self.roster), self.parts.run(), of_cell);
     }
 
-    pub(crate) async fn answer(&self, writers: &Writers, asker: CellName, question: OfWriter) -> Result<Bytes, Error> {
+    pub(crate) async fn answer(
+        &self,
+        writers: &Writers,
+        asker: CellName,
+        question: OfWriter,
+    ) -> Result<Response, Error> {
         let (node, roster) = (&*self.node, &self.roster);
         Ok(match question {
-            OfWriter::Status => encode(&self.moves.status().await?),
-            OfWriter::Sizes => encode(&synapse_shard_tables::sizes(&node.session().await?).await?),
-            OfWriter::Readiness => encode(&Readiness::of(node, &self.tenure).await?),
-            OfWriter::Send(shards, target) => encode(&self.moves.take_order(shards, target).await?),
-            OfWriter::Cancel => encode(&self.moves.cancel()),
-            OfWriter::Commits(question) => encode(&synapse_shard_span::answer(&*self.parts, asker, question).await?),
-            OfWriter::Waits => encode(&(
+            OfWriter::Status => Response::of(&self.moves.status().await?),
+            OfWriter::Sizes => Response::of(&synapse_shard_tables::sizes(&node.session().await?).await?),
+            OfWriter::Readiness => Response::of(&Readiness::of(node, &self.tenure).await?),
+            OfWriter::Send(shards, target) => Response::of(&self.moves.take_order(shards, target).await?),
+            OfWriter::Cancel => Response::of(&self.moves.cancel()),
+            OfWriter::Commits(question) => {
+                Response::of(&synapse_shard_span::answer(&*self.parts, asker, question).await?)
+            }
+            OfWriter::Waits => Response::of(&(
                 node.writer.lock_waits.read(Vec::new()).await?,
                 node.writer.lock_waits.deadlocks(),
             )),
-            OfWriter::OpenParts => encode(&self.parts.open_parts().await?),
-            OfWriter::Settle(id, decision) => encode(&self.parts.settle_by_hand(id, decision).await?),
-            OfWriter::Added(for_good) => encode(&roster.added(for_good).await?),
-            OfWriter::Add(cell, capacity, confirm) => encode(&roster.add(cell, capacity, confirm).await?),
-            OfWriter::Rebalance(change, confirm) => encode(&self.rebalancer(writers).answer(change, confirm).await?),
-            OfWriter::Pause(paused) => encode(&self.balancer.change(|it| it.paused = paused).await?),
-            OfWriter::Rebalancing => encode(&self.balancer.rebalancing().await?),
-            OfWriter::Policies => encode(&self.policies.read().await?),
-            OfWriter::Audit => encode(&Auditor { writers, roster }.run().await?),
-            OfWriter::Contents(is_first) => encode(&Contents::read(node, is_first).await?),
-            OfWriter::Keys(index, question) => encode(&duplicates::keys(node, &index, question).await?),
-            OfWriter::Written(since) => encode(&self.inserts.written(node, since).await?),
-            OfWriter::IdsMet(ahead) => encode(&ids::ids_met(node, &ahead).await?),
-            OfWriter::Point(name) => encode(&self.point_maker(writers).make(name).await?),
+            OfWriter::OpenParts => Response::of(&self.parts.open_parts().await?),
+            OfWriter::Settle(id, decision) => Response::of(&self.parts.settle_by_hand(id, decision).await?),
+            OfWriter::Added(for_good) => Response::of(&roster.added(for_good).await?),
+            OfWriter::Add(cell, capacity, confirm) => Response::of(&roster.add(cell, capacity, confirm).await?),
+            OfWriter::Rebalance(change, confirm) => {
+                Response::of(&self.rebalancer(writers).answer(change, confirm).await?)
+            }
+            OfWriter::Pause(paused) => Response::of(&self.balancer.change(|it| it.paused = paused).await?),
+            OfWriter::Rebalancing => Response::of(&self.balancer.rebalancing().await?),
+            OfWriter::Policies => Response::of(&self.policies.read().await?),
+            OfWriter::Audit => Response::of(&Auditor { writers, roster }.run().await?),
+            OfWriter::Contents(is_first) => Response::of(&Contents::read(node, is_first).await?),
+            OfWriter::Keys(index, question) => Response::of(&duplicates::keys(node, &index, question).await?),
+            OfWriter::Written(since) => Response::of(&self.inserts.written(node, since).await?),
+            OfWriter::IdsMet(ahead) => Response::of(&ids::ids_met(node, &ahead).await?),
+            OfWriter::Point(name) => Response::of(&self.point_maker(writers).make(name).await?),
             OfWriter::OfPoint(step) => self.hold.step(step).await?,
-            OfWriter::Remove(cell, confirm) => encode(&roster.remove(cell, confirm).await?),
-            OfWriter::Candidate(main, references) => encode(&self.candidate().obstacles(main, &references).await?),
-            OfWriter::Passwords => encode(&candidate::passwords(node).await?),
-            OfWriter::Follow(batch) => encode(&self.candidate().follow(&batch).await?),
-            OfWriter::Compare(theirs, filter) => encode(&theirs.compare(Snapshot::take(&node.shared, &filter).await?)),
+            OfWriter::Remove(cell, confirm) => Response::of(&roster.remove(cell, confirm).await?),
+            OfWriter::Candidate(main, references) => {
+                Response::of(&self.candidate().obstacles(main, &references).await?)
+            }
+            OfWriter::Passwords => Response::of(&candidate::passwords(node).await?),
+            OfWriter::Follow(batch) => Response::of(&self.candidate().follow(&batch).await?),
+            OfWriter::Compare(theirs, filter) => {
+                Response::of(&theirs.compare(Snapshot::take(&node.shared, &filter).await?))
+            }
             OfWriter::Step(request, definitions) => {
-                encode(&self.moves.step_as_target(asker, request, definitions).await?)
+                Response::of(&self.moves.step_as_target(asker, request, definitions).await?)
             }
         })
     }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_audit::{Filter, Head, Verdict};
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_membership::Respondent;
+use synapse_engine_membership::{Malformed, Request, Respondent, Response, Subject};
 use tokio::time::timeout;
 
 use super::{Auditor, heads, reading, schema};
@@ -26,6 +26,10 @@ pub(crate) enum Question {
     List(Filter),
     /// For a verdict. The asker adds the head that it knows.
     Verify(Option<Head>),
+}
+
+impl Request for Question {
+    const SUBJECT: Subject = Subject::Audit;
 }
 
 impl Auditor {
@@ -51,13 +55,15 @@ impl Auditor {
         let answer = if node == self.shared.me {
             self.read(question).await?
         } else {
-            let question = serde_json::to_vec(&question).expect("plain data");
-            self.membership.ask_about_audit(node, question, PATIENCE).await?
+            let answer = self.membership.request(node, &question, PATIENCE).await;
+            answer.map_err(|error| error.to_string())?
         };
-        serde_json::from_slice(&answer).map_err(|error| format!("its answer cannot be read: {error}"))
+        answer
+            .read()
+            .map_err(|error| format!("its answer cannot be read: {error}"))
     }
 
-    async fn read(&self, question: Question) -> Result<Vec<u8>, String> {
+    async fn read(&self, question: Question) -> Result<Response<Question>, String> {
         if !matches!(timeout(SERVER_PATIENCE, schema::take(self)).await, Ok(Ok(()))) {
             tracing::warn!("the latest schema changes may not be in the audit log yet");
         }
@@ -67,21 +73,25 @@ impl Auditor {
         let own = self.log.head();
         let answer = reading(&self.log, move |directory| {
             Ok(match question {
-                Question::List(filter) => serde_json::to_vec(&filter.list(directory)?),
+                Question::List(filter) => Response::of(&filter.list(directory)?),
                 Question::Verify(head) => {
-                    serde_json::to_vec(&Verdict::of(directory, &Vec::from_iter(head.into_iter().chain([own])))?)
+                    Response::of(&Verdict::of(directory, &Vec::from_iter(head.into_iter().chain([own])))?)
                 }
             })
         });
-        Ok(answer.await?.expect("plain data"))
+        answer.await
     }
 }
 
 impl Respondent for Auditor {
-    fn answer(self: Arc<Self>, _: Origin, question: Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> {
-        Box::pin(async move {
-            let question = serde_json::from_slice(&question).map_err(|_| "it runs an older program".to_owned())?;
-            self.read(question).await
-        })
+    type Request = Question;
+    type Error = String;
+
+    fn answer(
+        self: Arc<Self>,
+        _: Origin,
+        question: Result<Question, Malformed>,
+    ) -> BoxFuture<'static, Result<Response<Question>, String>> {
+        Box::pin(async move { self.read(question.map_err(|_| "it runs an older program")?).await })
     }
 }

@@ -3,18 +3,16 @@
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, Origin, VersionVector};
-use synapse_engine_local::messages::{decode, encode};
 use synapse_wal_types::Lsn;
 use tokio_postgres::types::Type;
 
 use crate::error::Error;
 use crate::members;
-use crate::messages::Question;
+use crate::messages::{Question, Response};
 use crate::node::Node;
 use crate::points::RestorePoint;
 use crate::writers::{PATIENCE, in_cell};
@@ -64,13 +62,13 @@ impl Archive {
         }
     }
 
-    pub(crate) async fn step(&self, step: MemberStep) -> Result<Bytes, Error> {
+    pub(crate) async fn step(&self, step: MemberStep) -> Result<Response, Error> {
         let archiver = self.archiver.get().and_then(Weak::upgrade);
         let archiver = archiver.ok_or(Error::Stopping)?;
         Ok(match step {
-            MemberStep::HasArchive => encode(&self.node.shared.config.archive.is_some()),
+            MemberStep::HasArchive => Response::of(&self.node.shared.config.archive.is_some()),
             MemberStep::CatchUp(position) => {
-                encode(&(archiver.can_restore() && members::catch_up(&self.node, position).await.is_ok()))
+                Response::of(&(archiver.can_restore() && members::catch_up(&self.node, position).await.is_ok()))
             }
             MemberStep::Mark(position, target) => {
                 members::catch_up(&self.node, position).await?;
@@ -80,10 +78,10 @@ impl Archive {
                     .await?
                     .try_get(0)?;
                 self.node.keep(session);
-                encode(&end.parse::<Lsn>().map_err(Error::value)?.0)
+                Response::of(&end.parse::<Lsn>().map_err(Error::value)?.0)
             }
-            MemberStep::Archive(end) => encode(&archiver.until_archived(Lsn(end)).await.map_err(Error::Archive)?),
-            MemberStep::Note(point) => encode(&archiver.note(point).await.map_err(Error::Archive)?),
+            MemberStep::Archive(end) => Response::of(&archiver.until_archived(Lsn(end)).await.map_err(Error::Archive)?),
+            MemberStep::Note(point) => Response::of(&archiver.note(point).await.map_err(Error::Archive)?),
         })
     }
 
@@ -99,7 +97,10 @@ impl Archive {
                 MemberStep::Archive(_) | MemberStep::Note(_) => ARCHIVE_PATIENCE,
             };
             let answer = match member == self.node.shared.me {
-                true => self.step(step).await.and_then(|it| Ok(decode(&it)?)),
+                true => self
+                    .step(step)
+                    .await
+                    .and_then(|response| response.read().map_err(Error::Malformed)),
                 false => self.node.ask(member, &Question::OfPoint(step), patience).await,
             };
             (member, answer)

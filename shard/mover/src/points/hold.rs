@@ -3,10 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::messages::encode;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_shard_span::{Host, Id};
 use tokio::time::{Instant, sleep};
@@ -16,6 +14,7 @@ use tokio_postgres::types::Type;
 use super::HOLD_MAX;
 use crate::commits::Parts;
 use crate::error::Error;
+use crate::messages::Response;
 use crate::node::Node;
 use crate::placement;
 
@@ -55,7 +54,7 @@ impl Hold {
         }
     }
 
-    pub(crate) async fn step(&self, step: WriterStep) -> Result<Bytes, Error> {
+    pub(crate) async fn step(&self, step: WriterStep) -> Result<Response, Error> {
         let node = &self.node;
         match step {
             WriterStep::Position(time, decided) => {
@@ -77,7 +76,10 @@ impl Hold {
                 }
                 node.keep(session);
                 let position = node.writer.positions.committed().await?;
-                Ok(encode(&(position, Vec::from_iter(node.shared.members().origins()))))
+                Ok(Response::of(&(
+                    position,
+                    Vec::from_iter(node.shared.members().origins()),
+                )))
             }
             WriterStep::Hold(time) => {
                 drop(self.held.lock().expect(UNPOISONED).take());
@@ -86,17 +88,17 @@ impl Hold {
                 session.batch_execute(&hold).await?;
                 *self.held.lock().expect(UNPOISONED) = Some((time, session));
                 let decided = Vec::from_iter(self.parts.decisions().await?.into_iter().map(|(_, id)| id));
-                Ok(encode(&(placement::read(node).await?, decided)))
+                Ok(Response::of(&(placement::read(node).await?, decided)))
             }
-            WriterStep::Digests => self.parts.digests().await.map(|it| encode(&it)),
-            WriterStep::Even(other, difference) => self.parts.even(other, difference).await.map(|()| encode(&())),
+            WriterStep::Digests => self.parts.digests().await.map(|it| Response::of(&it)),
+            WriterStep::Even(other, difference) => self.parts.even(other, difference).await.map(|()| Response::of(&())),
             WriterStep::Release(time) => {
                 let held = self.held.lock().expect(UNPOISONED).take_if(|(it, _)| *it == time);
                 let (_, session) = held.ok_or(Error::WriterChanged)?;
                 let late = |_| Error::HeldTooLong(HOLD_MAX);
                 session.batch_execute("COMMIT").await.map_err(late)?;
                 node.keep(session);
-                self.parts.confirm().await.map(|()| encode(&()))
+                self.parts.confirm().await.map(|()| Response::of(&()))
             }
         }
     }
