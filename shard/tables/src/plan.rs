@@ -1,6 +1,7 @@
 //! Tries new kinds in a transaction that never commits.
 
 use futures_util::future::BoxFuture;
+use postgres_protocol::escape::escape_identifier;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_local::error::Error;
@@ -71,10 +72,11 @@ pub fn plan(client: &Client, tables: Vec<TableKind>) -> BoxFuture<'_, Result<Pla
 
 /// Only an endpoint carries a change to all cells, and the daemon has no password for one.
 fn needs_endpoint(tables: &[TableKind]) -> Option<Obstacle> {
-    let text = |it: &str| format!("'{}'", it.replace('\'', "''"));
+    // A user reads this SQL, and `escape_literal` would write a name with a backslash as ` E'…'`.
+    let text = |name: &str| format!("'{}'", name.replace('\'', "''"));
     let call = |it: &TableKind| {
         let name = match it.by_schema {
-            true => text(&format!("\"{}\"", it.table.replace('"', "\"\""))),
+            true => text(&escape_identifier(&it.table)),
             false => text(&it.table),
         };
         match (it.kind, it.by_schema) {
