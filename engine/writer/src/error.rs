@@ -22,7 +22,7 @@ pub enum Error {
     /// All that have waited for one reading of the catalogue share its failure.
     #[error(transparent)]
     Catalog(Arc<Error>),
-    /// The [`PartKeeper`](crate::PartKeeper) has failed.
+    /// The [`BranchKeeper`](crate::BranchKeeper) has failed.
     #[error("{0}")]
     Keeper(Box<dyn std::error::Error + Send + Sync>),
     #[error(transparent)]

@@ -7,7 +7,7 @@
 //!
 //! ```text
 //! writer      puts the parts together, and runs their tasks
-//! endpoints   <- endpoints: tunnels, reports, answers    uses catalog, cells, outcome, parts, waits
+//! endpoints   <- endpoints: tunnels, reports, answers    uses catalog, cells, outcome, branches, waits
 //! host        <- the protocol; witness <- other nodes    uses term, sequences, roles, migration, prepared, unlogged
 //! quorum      -> capture's confirm                       health -> general gate
 //! gates, positions, local                                what all of these stand on
@@ -19,6 +19,7 @@
 //!
 //! *Where to start.* `writer`, then `host`. Each part owns its state, and asks other nodes through the `Peers` that it is lent.
 
+mod branches;
 mod catalog;
 mod cells;
 mod defaults;
@@ -36,7 +37,6 @@ mod local;
 mod messages;
 mod migration;
 mod outcome;
-mod parts;
 mod peers;
 mod positions;
 mod prepared;
@@ -51,13 +51,13 @@ mod waits;
 mod witness;
 mod writer;
 
+pub use branches::{BranchKeeper, Branches};
 pub use cells::{CellView, read_placement};
 pub use endpoints::Endpoints;
 pub use endpoints::audit::EndpointLogs;
 pub use error::Error;
 pub use handover::NotMoved;
 pub use messages::NodeStatus;
-pub use parts::{PartKeeper, Parts};
 pub use positions::Positions;
 pub use status::{Overview, WriterStatus};
 pub use synapse_engine_failover::handover::Move;

@@ -19,7 +19,7 @@ use crate::peers::Peers;
 use crate::positions::Positions;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Those among `$1` whose session, or the schema, has been at work in the last five seconds. A leader's lock is held for good.
+/// The locks among `$1` whose session, or the schema, has been at work in the last five seconds. A leader's lock is held for good.
 const BUSY_LOCKS: &str = "SELECT ARRAY(SELECT lock FROM pg_locks l JOIN pg_stat_activity a USING (pid), \
         concat_ws(' ', pid, classid, objid, relation) lock \
     WHERE (locktype = 'advisory' AND mode = 'ExclusiveLock' \

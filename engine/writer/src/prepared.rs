@@ -46,13 +46,13 @@ impl Prepared {
         // In this order, because PREPARE takes a transaction from one to the other.
         let is_committing = committing(&session).await?.is_some();
         let names: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;
-        // The next writer has the rows of a part.
-        let (parts, prepared): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| Part::named(name).is_some());
+        // The next writer has the rows of a branch.
+        let (branches, prepared): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| Part::named(name).is_some());
         // The endpoints hear of them before the next writer begins.
         self.note(&prepared);
         Ok(Unfinished {
             prepared,
-            is_committing: is_committing || !parts.is_empty(),
+            is_committing: is_committing || !branches.is_empty(),
         })
     }
 

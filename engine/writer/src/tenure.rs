@@ -8,12 +8,12 @@ use synapse_shard_gate::Gate;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
+use crate::branches::Branches;
 use crate::error::Error;
 use crate::gates::Gates;
 use crate::health::Health;
 use crate::host::FailoverHost;
 use crate::local::Local;
-use crate::parts::Parts;
 use crate::positions::Positions;
 
 /// How often a commit looks whether a lapsed lease has been renewed.
@@ -28,13 +28,13 @@ pub struct Tenure {
     gates: Arc<Gates>,
     positions: Arc<Positions>,
     health: Arc<Health>,
-    parts: Arc<Parts>,
+    branches: Arc<Branches>,
     gate: Arc<Gate>,
 }
 
 impl Tenure {
     /// Waits until this node writes.
-    pub(crate) async fn next(host: &FailoverHost, parts: &Arc<Parts>) -> Self {
+    pub(crate) async fn next(host: &FailoverHost, branches: &Arc<Branches>) -> Self {
         let mut changed = host.gates.changed.subscribe();
         loop {
             if let Some(gate) = host.gates.writer().filter(|gate| gate.state().is_some()) {
@@ -43,7 +43,7 @@ impl Tenure {
                     gates: Arc::clone(&host.gates),
                     positions: Arc::clone(&host.positions),
                     health: Arc::clone(&host.health),
-                    parts: Arc::clone(parts),
+                    branches: Arc::clone(branches),
                     gate,
                 };
             }
@@ -63,9 +63,9 @@ impl Tenure {
         }
     }
 
-    /// Lets endpoints begin transactions: the parts that it has inherited have ended.
+    /// Lets endpoints begin transactions: the branches that it has inherited have ended.
     pub fn open(&self) {
-        self.parts.note_settled(&self.gate);
+        self.branches.note_settled(&self.gate);
         self.gates.announce();
     }
 
@@ -83,7 +83,7 @@ impl Tenure {
     /// Waits until [`Tenure::open`] was called.
     pub async fn until_open(&self) {
         let mut changed = self.gates.changed.subscribe();
-        while self.gate.state().is_none_or(|gate| self.parts.are_unsettled(gate)) {
+        while self.gate.state().is_none_or(|gate| self.branches.are_unsettled(gate)) {
             changed.changed().await.expect("the gates have the sender");
         }
     }

@@ -93,10 +93,10 @@ impl Terms {
         for record in self.local.shared.late_turns(&agreed).await? {
             let (holder, xid, tables) = (record.holder, record.xid, record.commit.map(|commit| commit.tables));
             tracing::warn!(epoch, %holder, xid, ?tables, "a former writer may have committed a schema change; its tables take no writes until that is known");
-            let (turn, tables) = (Turn { holder, xid }, tables.unwrap_or_default());
+            let (ddl_lock, tables) = (Turn { holder, xid }, tables.unwrap_or_default());
             self.local
                 .shared
-                .fence(&*self.local.session().await?, turn, &tables)
+                .fence(&*self.local.session().await?, ddl_lock, &tables)
                 .await?;
         }
         Ok(())

@@ -16,7 +16,7 @@ use crate::local::Local;
 const NAMED_FOR: Duration = Duration::from_secs(2);
 /// So many deadlocks are remembered for operators.
 const DEADLOCKS_MAX: usize = 16;
-/// A prepared transaction is process 0. The last two say whether the waiter is an applier, and whether a final part is prepared.
+/// A prepared transaction is process 0. The last two say whether the waiter is an applier, and whether a final branch is prepared.
 const WAITS: &str = "WITH a AS MATERIALIZED (\
         SELECT pid, leader_pid, wait_event_type, coalesce(extract(epoch FROM xact_start) * 1000000, 0)::int8 AS began, \
                usename = session_user AND application_name LIKE 'synapsed apply %' AS applies FROM pg_stat_activity \

@@ -10,6 +10,7 @@ use synapse_engine_local::shared::Shared;
 use synapse_engine_membership::Membership;
 use tokio::sync::broadcast;
 
+use crate::branches::Branches;
 use crate::catalog::CatalogReader;
 use crate::catalog::announce::Announcements;
 use crate::catalog::versions::Versions;
@@ -26,7 +27,6 @@ use crate::health::ping::Pinger;
 use crate::health::read_only::ReadOnlyWatch;
 use crate::host::FailoverHost;
 use crate::local::Local;
-use crate::parts::Parts;
 use crate::positions::Positions;
 use crate::quorum::QuorumCount;
 use crate::tenure::Tenure;
@@ -47,8 +47,8 @@ pub struct Writer {
     pub positions: Arc<Positions>,
     /// This cell's placement.
     pub cell: Arc<CellView>,
-    /// The parts of transactions in several cells.
-    pub parts: Arc<Parts>,
+    /// The prepared branches of distributed transactions.
+    pub branches: Arc<Branches>,
     /// Who waits for whom on this node's server.
     pub lock_waits: Arc<LockWaits>,
     pub(crate) host: Arc<FailoverHost>,
@@ -78,7 +78,7 @@ impl Writer {
             Arc::new(Logins::new(local)),
             Arc::new(LockWaits::new(local, membership)),
         );
-        let (parts, endpoint_logs) = (Arc::default(), Arc::default());
+        let (branches, endpoint_logs) = (Arc::default(), Arc::default());
         let answers = Answers {
             local: Arc::clone(local),
             gates: Arc::clone(gates),
@@ -86,7 +86,7 @@ impl Writer {
             cell: Arc::clone(&cell),
             roles: Arc::clone(&host.roles),
             catalog: CatalogReader::new(local, &cell, &versions),
-            parts: Arc::clone(&parts),
+            branches: Arc::clone(&branches),
             lock_waits: Arc::clone(&lock_waits),
             outcomes: Arc::clone(&host.outcomes),
             signals: broadcast::Sender::new(SIGNALS_MAX),
@@ -94,7 +94,7 @@ impl Writer {
         let reporter = Reporter {
             host: Arc::clone(&host),
             cell: Arc::clone(&cell),
-            parts: Arc::clone(&parts),
+            branches: Arc::clone(&branches),
             announcements: Arc::clone(&announcements),
         };
         let control = Control {
@@ -115,7 +115,7 @@ impl Writer {
             shown: Mutex::new((0, SystemTime::now())),
             endpoint_logs,
             cell,
-            parts,
+            branches,
             lock_waits,
             host,
             logins,
@@ -180,6 +180,6 @@ impl Writer {
 
     /// Waits until this node writes.
     pub async fn tenure(&self) -> Tenure {
-        Tenure::next(&self.host, &self.parts).await
+        Tenure::next(&self.host, &self.branches).await
     }
 }

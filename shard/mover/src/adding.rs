@@ -18,7 +18,7 @@ use synapse_shard_span::Host;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::commits::Parts;
+use crate::commits::Branches;
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::readiness::unfitness;
@@ -48,18 +48,18 @@ pub struct CellPlan {
 pub(crate) struct Roster {
     node: Arc<Node>,
     tenure: Tenure,
-    parts: Arc<Parts>,
+    branches: Arc<Branches>,
     balancer: Arc<Balancer>,
     /// Held while a cell is added or removed.
     changing: tokio::sync::Mutex<()>,
 }
 
 impl Roster {
-    pub(crate) fn new(node: Arc<Node>, tenure: Tenure, parts: Arc<Parts>, balancer: Arc<Balancer>) -> Self {
+    pub(crate) fn new(node: Arc<Node>, tenure: Tenure, branches: Arc<Branches>, balancer: Arc<Balancer>) -> Self {
         Roster {
             node,
             tenure,
-            parts,
+            branches,
             balancer,
             changing: tokio::sync::Mutex::default(),
         }
@@ -73,7 +73,7 @@ impl Roster {
             .await?
             .try_get(0)?;
         self.node.keep(session);
-        let others = others.iter().filter_map(|it| it.parse().ok());
+        let others = others.iter().filter_map(|name| name.parse().ok());
         Ok(others.chain([CellName::MAIN]).collect())
     }
 
@@ -84,11 +84,11 @@ impl Roster {
         }
         let _unchanged = self.changing.lock().await;
         let added = self.read_added().await?;
-        self.parts.confirm().await.map(|()| added)
+        self.branches.confirm().await.map(|()| added)
     }
 
     async fn replace_added(&self, added: &BTreeSet<CellName>) -> Result<(), Error> {
-        let others = Vec::from_iter(added.iter().filter(|it| !it.is_main()).map(CellName::as_str));
+        let others = Vec::from_iter(added.iter().filter(|cell| !cell.is_main()).map(CellName::as_str));
         let session = self.node.session().await?;
         session.batch_execute("BEGIN").await?;
         session.execute_typed(REPLACE, &[(&others, Type::TEXT_ARRAY)]).await?;
@@ -99,7 +99,7 @@ impl Roster {
         let (node, _alone) = (&self.node, self.changing.lock().await);
         let mut added = self.read_added().await?;
         if !added.insert(cell) {
-            return self.parts.confirm().await.map(|()| CellPlan::done());
+            return self.branches.confirm().await.map(|()| CellPlan::done());
         }
         let obstacles = self.obstacles_to_adding(cell).await?;
         if !confirm || !obstacles.is_empty() {
@@ -127,12 +127,12 @@ impl Roster {
         }
         // In this order no failure leaves a cell that gets no share, or that gets one against the operator's word.
         let (has_tables, capacity) = (self.balancer.has_sharded_tables().await?, capacity.unwrap_or(CAPACITY));
-        let share = |it: &mut Balance| {
-            it.apply(&BalanceChange {
+        let share = |balance: &mut Balance| {
+            balance.apply(&BalanceChange {
                 capacities: [(cell, capacity)].into(),
                 ..BalanceChange::default()
             });
-            it.due |= has_tables && capacity > 0 && it.when != When::Manual;
+            balance.due |= has_tables && capacity > 0 && balance.when != When::Manual;
         };
         self.balancer.change(share).await?;
         self.replace_added(&added).await?;
@@ -152,7 +152,7 @@ impl Roster {
         theirs.extend(self.other_passwords(cell).await?);
         let all = [(CellName::MAIN, unfitness(node, &self.tenure).await?), (cell, theirs)].into_iter();
         Ok(all
-            .flat_map(|(cell, all)| all.into_iter().map(move |it| format!("in cell {cell}: {it}")))
+            .flat_map(|(cell, all)| all.into_iter().map(move |why| format!("in cell {cell}: {why}")))
             .collect())
     }
 
@@ -163,7 +163,7 @@ impl Roster {
             answer => in_cell(cell, answer)?,
         };
         let mut ours = candidate::passwords(&self.node).await?;
-        ours.retain(|role, own| theirs.get(role).is_some_and(|it| it != own));
+        ours.retain(|role, own| theirs.get(role).is_some_and(|digest| digest != own));
         let named = Vec::from_iter(ours.into_keys().take(NAMED_MAX)).join(", ");
         Ok((!named.is_empty()).then(|| {
             format!(
@@ -176,7 +176,7 @@ impl Roster {
         let _alone = self.changing.lock().await;
         let mut added = self.read_added().await?;
         if !added.remove(&cell) {
-            return self.parts.confirm().await.map(|()| CellPlan::done());
+            return self.branches.confirm().await.map(|()| CellPlan::done());
         }
         let obstacles = match self.node.has_ended(cell) {
             true => Vec::new(),
@@ -186,7 +186,7 @@ impl Roster {
             return Ok(CellPlan::of(obstacles));
         }
         self.replace_added(&added).await?;
-        self.balancer.change(|it| it.forget(cell)).await?;
+        self.balancer.change(|balance| balance.forget(cell)).await?;
         tracing::info!(%cell, "a cell was removed: it no longer follows the schema and the reference tables");
         Ok(CellPlan::done())
     }
@@ -194,7 +194,7 @@ impl Roster {
     /// The cell itself need not answer.
     async fn obstacles_to_removing(&self, cell: CellName, others: &BTreeSet<CellName>) -> Result<Vec<String>, Error> {
         let (node, mut left) = (&self.node, ShardSet::ALL);
-        for &other in others.iter().filter(|it| !node.has_ended(**it)) {
+        for &other in others.iter().filter(|other| !node.has_ended(**other)) {
             let placement = match other.is_main() {
                 true => placement::read(node).await?,
                 false => {
@@ -225,8 +225,13 @@ impl Roster {
     pub(crate) async fn forget_ended_cells(&self) -> Result<(), Error> {
         let node = &self.node;
         let agreed = node.membership.state().unwrap_or_default();
-        if node.shared.cell().is_main() && agreed.cells().any(|(it, _)| node.has_ended(it)) {
-            for cell in self.read_added().await?.into_iter().filter(|it| node.has_ended(*it)) {
+        if node.shared.cell().is_main() && agreed.cells().any(|(cell, _)| node.has_ended(cell)) {
+            for cell in self
+                .read_added()
+                .await?
+                .into_iter()
+                .filter(|cell| node.has_ended(*cell))
+            {
                 self.remove(cell, true).await?;
             }
         }

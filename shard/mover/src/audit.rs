@@ -21,8 +21,8 @@ use crate::writers::{Writers, in_cell};
 
 /// How long reading all rows may take.
 pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
-/// The turn of the changes of all cells (broadcast.sql). A prepared part has it too.
-const TURN: &str = "SELECT pg_advisory_xact_lock(1400456200, 8)";
+/// The lock that a change of all cells holds (broadcast.sql). A prepared branch has it too.
+const BROADCAST_LOCK: &str = "SELECT pg_advisory_xact_lock(1400456200, 8)";
 /// Each table with a query, whose answer is null if there is nothing to say.
 const QUERIES: &str = "SELECT relation::text, kind = 'reference', CASE kind \
     WHEN 'reference' THEN format('SELECT concat(count(*), '' '', sum(hashtextextended(concat(t.*) COLLATE \"C\", 1))) FROM ONLY %s t', relation) \
@@ -52,7 +52,7 @@ impl Contents {
     pub(crate) async fn read(node: &Node, is_first: bool) -> Result<Contents, Error> {
         let session = node.session().await?;
         if !is_first && !node.shared.cell().is_main() {
-            session.batch_execute(TURN).await?;
+            session.batch_execute(BROADCAST_LOCK).await?;
         }
         session
             .batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
@@ -94,7 +94,7 @@ impl<'a> Auditor<'a> {
             if !findings.is_empty() {
                 // It is rolled back when it is dropped.
                 let holder = self.writers.node.session().await?;
-                holder.batch_execute(&format!("BEGIN; {TURN}")).await?;
+                holder.batch_execute(&format!("BEGIN; {BROADCAST_LOCK}")).await?;
                 findings = differences(&self.contents(&cells, false).await?);
             }
             for Contents { placement, strays, .. } in &first {
@@ -130,12 +130,12 @@ impl<'a> Auditor<'a> {
 fn differences(all: &[Contents]) -> Vec<String> {
     let (mut moving, mut served, mut twice, mut findings) =
         (ShardSet::EMPTY, ShardSet::EMPTY, ShardSet::EMPTY, Vec::new());
-    let main = all.iter().find(|it| it.placement.cell.is_main());
+    let main = all.iter().find(|contents| contents.placement.cell.is_main());
     for Contents { placement, digests, .. } in all {
-        moving = placement.moving.map_or(moving, |(it, _)| moving | it.shards);
+        moving = placement.moving.map_or(moving, |(ongoing, _)| moving | ongoing.shards);
         (twice, served) = (twice | (served & placement.serves), served | placement.serves);
         let differs = |(table, digest): &(&String, &String)| digests.get(*table) != Some(digest);
-        findings.extend(main.iter().flat_map(|it| &it.digests).filter(differs).map(|(table, _)| {
+        findings.extend(main.iter().flat_map(|main| &main.digests).filter(differs).map(|(table, _)| {
             format!(
                 "in cell {}, the reference table {table} differs from that of main; hint: SELECT synapse.reference_table(…) through an endpoint sends it again",
                 placement.cell

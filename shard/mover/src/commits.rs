@@ -1,4 +1,4 @@
-//! Gives the rules of `shard/span` this cell's server, for one term of its writer. Nothing is decided here.
+//! Gives the rules of distributed transactions (`shard/span`) this cell's server, for one term of its writer. Nothing is decided here.
 
 mod carrier;
 mod host;
@@ -26,18 +26,18 @@ use store::Store;
 pub(crate) use carrier::offer_carriers;
 pub(crate) use member::{admit_here, open_here};
 
-/// A part that has lost its endpoint keeps its locks for up to twice this time.
+/// A branch that has lost its endpoint keeps its locks for up to twice this time.
 const SETTLE_EVERY: Duration = Duration::from_millis(500);
 /// Before the gate opens, clients wait for each attempt.
 const OPEN_EVERY: Duration = Duration::from_millis(50);
 /// Failures for a shorter time are no problem: the other cell may fail over.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// A writer gives way when its sessions have hung so often in turn, or a part could not be written for so long.
+/// A writer gives way when its sessions have hung so often in turn, or a branch could not be written for so long.
 const HANGS_MAX: u32 = 3;
 const UNWRITTEN_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
-pub(crate) struct Parts {
+pub(crate) struct Branches {
     node: Arc<Node>,
     tenure: Tenure,
     store: Store,
@@ -52,13 +52,13 @@ struct Seen {
     is_open: bool,
     /// Since when attempts fail, and why the last one has.
     failing: Option<(Instant, String)>,
-    /// Since when a stored part cannot be written here.
+    /// Since when a stored branch cannot be written here.
     unwritten: Option<Instant>,
 }
 
-impl Parts {
+impl Branches {
     pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
-        Parts {
+        Branches {
             store: Store::new(Arc::clone(&node), tenure.clone()),
             pauses: Pauses::default(),
             settler: tokio::sync::Mutex::default(),
@@ -69,7 +69,7 @@ impl Parts {
     }
 
     pub(crate) async fn run(&self) {
-        // An inherited part may need a carrier.
+        // An inherited branch may need a carrier.
         tokio::join!(self.open_and_settle(), self.store.run());
     }
 
@@ -99,7 +99,7 @@ impl Parts {
         tokio::join!(settling, forgetting, self.pauses.run(&self.node));
     }
 
-    /// Returns whether no part of an earlier term is left.
+    /// Returns whether no branch of an earlier term is left.
     async fn inherit(&self) -> Result<bool, Error> {
         Ok(!self.is_installed().await? || self.settle(None).await?.is_empty())
     }
@@ -121,11 +121,11 @@ impl Parts {
     }
 
     /// Another member may be able to write what this one cannot.
-    fn note_written(&self, part: Part, is_written: bool) {
+    fn note_written(&self, branch: Part, is_written: bool) {
         let unwritten = &mut self.seen.lock().expect(UNPOISONED).unwritten;
         *unwritten = (!is_written).then(|| unwritten.unwrap_or_else(Instant::now));
         if unwritten.is_some_and(|since| since.elapsed() > UNWRITTEN_MAX) {
-            self.tenure.give_way(format!("it cannot write {part}"));
+            self.tenure.give_way(format!("it cannot write {branch}"));
         }
     }
 
@@ -156,7 +156,7 @@ impl Parts {
         match request {
             PartRequest::Ready => Ok(self.store.ready().await),
             PartRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
-            PartRequest::Carry(part) => match self.carry(part).await? {
+            PartRequest::Carry(branch) => match self.carry(branch).await? {
                 Some(stands) => Ok(Answer::Whether(stands)),
                 None => Err(Error::StillReading),
             },
@@ -182,7 +182,7 @@ impl Parts {
             PartRequest::Even => Err(Error::NotMain),
             PartRequest::Settle(id) => {
                 let left = self.settle(Some(id)).await?;
-                Ok(Answer::Whether(left.iter().all(|it| it.id != id)))
+                Ok(Answer::Whether(left.iter().all(|branch| branch.id != id)))
             }
         }
     }

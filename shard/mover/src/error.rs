@@ -84,9 +84,9 @@ pub enum Error {
         "its writer has inherited a transaction in several cells that has not ended; \
             hint: `synapsectl cell settle` shows it"
     )]
-    InheritedPart,
+    InheritedBranch,
     #[error("a transaction in several cells does not end there; hint: `synapsectl cell settle` shows it")]
-    OpenPart,
+    BranchOpen,
     #[error("the server exported no snapshot")]
     NoSnapshot,
     #[error("the server has ended the stream")]
@@ -161,7 +161,7 @@ pub enum Error {
     #[error("its writer has changed")]
     WriterChanged,
     #[error("a part does not commit; hint: `synapsectl cell settle` shows it")]
-    PartOpen,
+    BranchUncommitted,
     #[error("the point took more than {} s", .0.as_secs())]
     HeldTooLong(Duration),
     #[error("shards are between two cells")]

@@ -67,7 +67,7 @@ impl Inserts {
             (table, same.unwrap_or((count, mark.1)))
         };
         *tables = counts.into_iter().map(entry).collect();
-        let since = since.filter(|it| it.0 == mark.0).map_or(0, |it| it.1);
+        let since = since.filter(|since| since.0 == mark.0).map_or(0, |since| since.1);
         let changed = tables.iter().filter(|(_, (_, at))| *at > since);
         (*mark, changed.map(|(table, _)| *table).collect())
     }

@@ -1,4 +1,4 @@
-//! What the writers of cells do together: they move shards, and end the parts of transactions in several cells.
+//! What the writers of cells do together: they move shards, and end the prepared branches of distributed transactions.
 //!
 //! *What it is.* [`Moves`] runs on every node. On a cell's writer it is the host of the protocols of [`synapse_shard_map`]
 //! and [`synapse_shard_span`]. On each member it waits for transactions when the writer asks.
@@ -17,7 +17,7 @@
 //!
 //! *What it is not.* It decides no step, routes no statement, and keeps no slot: all are temporary.
 //!
-//! *Where to start.* `writing`, which names the part for each question. Then `moves`, `commits`, `points` or `rebalance`,
+//! *Where to start.* `writing`, which names the task for each question. Then `moves`, `commits`, `points` or `rebalance`,
 //! and `moves.sql` and `parts.sql` in `engine/setup/sql/shard`.
 
 mod adding;

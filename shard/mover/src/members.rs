@@ -27,9 +27,9 @@ const APPLY_MIN: Duration = Duration::from_secs(1);
 pub(crate) enum Awaited {
     /// None.
     Nothing,
-    /// Those that have read the placement. From now on no sharded table is changed under an earlier version.
+    /// Transactions that have read the placement. From now on no sharded table is changed under an earlier version.
     Readers(Version),
-    /// Those that write these shards. From now on none does under an earlier version.
+    /// Transactions that write these shards. From now on none does under an earlier version.
     Writers(ShardSet, Version),
 }
 

@@ -16,8 +16,8 @@ use crate::points::hold::WriterStep;
 use crate::rebalance::balance::BalanceChange;
 use crate::tables::changes::Rows;
 
-/// A longer question goes in parts: one row can be larger than a message between nodes.
-pub(crate) const PART_BYTES: usize = 4 << 20;
+/// A longer question goes in chunks: one row can be larger than a message between nodes.
+pub(crate) const CHUNK_BYTES: usize = 4 << 20;
 
 /// Each names the type of its answer.
 #[derive(Serialize, Deserialize)]
@@ -27,9 +27,9 @@ pub(crate) enum Question {
     /// From a cell's writer.
     Writer(OfWriter),
     /// `()`. The next bytes of the question with this number.
-    Part(u64, Bytes),
-    /// The answer to that question.
-    LastPart(u64, Bytes),
+    Chunk(u64, Bytes),
+    /// The last bytes of that question. The answer is that of the whole question.
+    LastChunk(u64, Bytes),
     /// `(BTreeSet<Id>, VersionVector)`, from a member: which of these transactions are open there, and all that it has committed since.
     Open(Vec<Id>),
     /// `()`, from a member: its daemon may follow the batches with these digests.
@@ -63,14 +63,14 @@ pub(crate) enum OfWriter {
     /// `(Vec<Wait>, Vec<(Duration, Vec<Wait>)>)`: the present waits, and the last deadlocks.
     Waits,
     /// `Vec<OpenPart>`.
-    OpenParts,
-    /// `bool`: whether it had such a part.
+    OpenBranches,
+    /// `bool`: whether it had such a branch.
     Settle(Id, Decision),
     /// `BTreeSet<CellName>`, from `main`: the cells that were added. With `true` no failover takes that answer back.
     Added(bool),
     /// `CellPlan`, from `main`. With `true` and without an obstacle it adds the cell, with this capacity.
     Add(CellName, Option<u16>, bool),
-    /// The same for its removal.
+    /// `CellPlan`, from `main`. With `true` and without an obstacle it removes the cell.
     Remove(CellName, bool),
     /// `Vec<String>`: what keeps it from being added, given the schema of `main` and the names of its reference tables.
     Candidate(Snapshot, Vec<String>),
@@ -86,7 +86,7 @@ pub(crate) enum OfWriter {
     Rebalancing,
     /// `Option<RestorePoint>`, from `main`: a new one with this name, unless none of its nodes has an archive.
     Point(Option<String>),
-    /// Its share in one.
+    /// The writer's step of a restore point.
     OfPoint(WriterStep),
     /// `Policies`, from `main`.
     Policies,

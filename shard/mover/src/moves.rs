@@ -108,7 +108,7 @@ impl MoveRunner {
                 tracing::warn!(problem, "cannot end or undo a move of shards; retrying");
             }
             let problem = problem.filter(|_| failures >= FAILURES_MAX);
-            self.term.progress.send_modify(|it| it.problem = problem);
+            self.term.progress.send_modify(|progress| progress.problem = problem);
             let order = ordered.borrow_and_update().clone();
             match order {
                 Some(order) => self.send(&mut mover, order).await,
@@ -126,7 +126,7 @@ impl MoveRunner {
         tracing::info!(%shards, %target, "shards begin to move");
         self.term.closed.send_replace(None);
         let endpoint = self.term.node.shared.config.endpoint.as_ref();
-        let limit = endpoint.map_or(PAUSE_MAX, |it| it.failover_after.max(PAUSE_MAX));
+        let limit = endpoint.map_or(PAUSE_MAX, |endpoint| endpoint.failover_after.max(PAUSE_MAX));
 
         let outcome = tokio::select! {
             sent = mover.send(shards, target) => sent.map_err(Error::Move),
@@ -143,9 +143,9 @@ impl MoveRunner {
                 tracing::warn!(%shards, %target, why, "a move has failed; it is undone unless its shards were given")
             }
         }
-        self.term.progress.send_modify(|it| {
-            (it.doing, it.waits_for, it.pause_ms, it.failure) = (None, None, pause_ms, failure);
-            it.differs = differs;
+        self.term.progress.send_modify(|progress| {
+            (progress.doing, progress.waits_for, progress.pause_ms, progress.failure) = (None, None, pause_ms, failure);
+            progress.differs = differs;
         });
         self.order.send_replace(None);
     }

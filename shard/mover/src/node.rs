@@ -17,7 +17,7 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use crate::error::Error;
-use crate::messages::{OfWriter, PART_BYTES, Question, Response};
+use crate::messages::{CHUNK_BYTES, OfWriter, Question, Response};
 
 /// A lock on the placement is held for as long as a commit waits for its quorum.
 const SETTINGS: &str = "SET lock_timeout = '30s'; SET jit = off";
@@ -156,7 +156,11 @@ impl Node {
     /// No name of a cell is used twice, so one without members stays so.
     pub(crate) fn has_ended(&self, cell: CellName) -> bool {
         let agreed = self.membership.state();
-        agreed.is_some_and(|agreed| agreed.cells().any(|(it, members)| it == cell && members.count() == 0))
+        agreed.is_some_and(|agreed| {
+            agreed
+                .cells()
+                .any(|(name, members)| name == cell && members.count() == 0)
+        })
     }
 
     /// Asks the writer of another cell.
@@ -178,13 +182,13 @@ impl Node {
         patience: Duration,
     ) -> Result<T, Error> {
         let mut rest = encode(question);
-        let response = if rest.len() > PART_BYTES {
+        let response = if rest.len() > CHUNK_BYTES {
             let number = rand::random();
-            while rest.len() > PART_BYTES {
-                self.send(to, &Question::Part(number, rest.split_to(PART_BYTES)), patience)
+            while rest.len() > CHUNK_BYTES {
+                self.send(to, &Question::Chunk(number, rest.split_to(CHUNK_BYTES)), patience)
                     .await?;
             }
-            self.send(to, &Question::LastPart(number, rest), patience).await?
+            self.send(to, &Question::LastChunk(number, rest), patience).await?
         } else {
             drop(rest);
             self.send(to, question, patience).await?

@@ -32,16 +32,22 @@ pub(crate) async fn read(node: &Node) -> Result<Placement, Error> {
 
 /// Returns false unless the placement has this version. The open transaction must not commit then.
 pub(crate) async fn replace(session: &Client, version: Version, new: &Placement) -> Result<bool, Error> {
-    let it = new.moving.map(|(it, _)| it);
+    let ongoing = new.moving.map(|(ongoing, _)| ongoing);
     let parameters = [
         (&new.cell.to_string() as _, Type::TEXT),
         (&new.version.0.cast_signed() as _, Type::INT8),
         (&new.serves.bits() as _, Type::TEXT),
-        (&it.map_or(ShardSet::EMPTY, |it| it.shards).bits() as _, Type::TEXT),
+        (
+            &ongoing.map_or(ShardSet::EMPTY, |ongoing| ongoing.shards).bits() as _,
+            Type::TEXT,
+        ),
         (&new.moving.map(|(_, stage)| stage.name()) as _, Type::TEXT),
-        (&it.map(|it| it.id.source.to_string()) as _, Type::TEXT),
-        (&it.map(|it| it.id.after.0.cast_signed()) as _, Type::INT8),
-        (&it.map(|it| it.target.to_string()) as _, Type::TEXT),
+        (&ongoing.map(|ongoing| ongoing.id.source.to_string()) as _, Type::TEXT),
+        (
+            &ongoing.map(|ongoing| ongoing.id.after.0.cast_signed()) as _,
+            Type::INT8,
+        ),
+        (&ongoing.map(|ongoing| ongoing.target.to_string()) as _, Type::TEXT),
         (&version.0.cast_signed() as _, Type::INT8),
     ];
     session

@@ -28,7 +28,7 @@ use crate::points::hold::WriterStep;
 use crate::writers::{PATIENCE, Writers, in_cell};
 
 const EVERY: Duration = Duration::from_secs(60);
-/// How long commits in several cells wait for a point.
+/// How long distributed transactions wait for a point.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 /// An attempt fails if it meets a switch of shards, or a busy node.
 const ATTEMPTS: u32 = 3;
@@ -78,7 +78,7 @@ impl<'a> PointMaker<'a> {
         let mut has_made_one = false;
         loop {
             sleep(EVERY).await;
-            let why = match self.roster.added(false).await.is_ok_and(|it| it.len() == 1) {
+            let why = match self.roster.added(false).await.is_ok_and(|added| added.len() == 1) {
                 true => None,
                 false => match self.make(None).await {
                     Ok(None) => has_made_one.then_some(Error::NoArchive(CellName::MAIN)),
@@ -89,8 +89,9 @@ impl<'a> PointMaker<'a> {
                 },
             };
             let why = why.map(|error| error.to_string());
-            why.iter()
-                .for_each(|why| tracing::warn!(why, "cannot make a restore point of all cells; retrying later"));
+            if let Some(why) = &why {
+                tracing::warn!(why, "cannot make a restore point of all cells; retrying later");
+            }
             *self.points.failure.lock().expect(UNPOISONED) = why;
         }
     }
@@ -105,10 +106,10 @@ impl<'a> PointMaker<'a> {
                     .shared
                     .members()
                     .origins()
-                    .map(|it| (it, MemberStep::HasArchive)),
+                    .map(|member| (member, MemberStep::HasArchive)),
             );
             let (_, answers) = self.archive.on_some::<bool>(CellName::MAIN, members).await?;
-            if !answers.iter().any(|(_, it)| *it) {
+            if !answers.iter().any(|(_, has_archive)| *has_archive) {
                 return Ok(None);
             }
             let (mut point, marks) = loop {
@@ -129,13 +130,19 @@ impl<'a> PointMaker<'a> {
             let archived = marks.into_iter().map(|(cell, marks)| {
                 self.archive.on_some(
                     cell,
-                    Vec::from_iter(marks.into_iter().map(|(it, end)| (it, MemberStep::Archive(end)))),
+                    Vec::from_iter(
+                        marks
+                            .into_iter()
+                            .map(|(member, end)| (member, MemberStep::Archive(end))),
+                    ),
                 )
             });
             let archived: BTreeMap<_, Vec<(Origin, ())>> = try_join_all(archived).await?.into_iter().collect();
-            point.nodes = archived.values().flatten().map(|(it, ())| it.node).collect();
+            point.nodes = archived.values().flatten().map(|(member, ())| member.node).collect();
             for (cell, nodes) in archived {
-                let notes = nodes.into_iter().map(|(it, ())| (it, MemberStep::Note(point.clone())));
+                let notes = nodes
+                    .into_iter()
+                    .map(|(member, ())| (member, MemberStep::Note(point.clone())));
                 self.archive.on_some::<()>(cell, notes.collect()).await?;
             }
             *self.points.failure.lock().expect(UNPOISONED) = None;
@@ -151,9 +158,13 @@ impl<'a> PointMaker<'a> {
                 self.step(cell, WriterStep::Position(None, Vec::new())).await?;
             let steps = members
                 .into_iter()
-                .map(|it| (it, MemberStep::CatchUp(position.clone())));
+                .map(|member| (member, MemberStep::CatchUp(position.clone())));
             let (_, answers) = self.archive.on_some::<bool>(cell, steps.collect()).await?;
-            let ready = Vec::from_iter(answers.into_iter().filter_map(|(it, is_ready)| is_ready.then_some(it)));
+            let ready = Vec::from_iter(
+                answers
+                    .into_iter()
+                    .filter_map(|(member, is_ready)| is_ready.then_some(member)),
+            );
             ready.first().ok_or(Error::NoArchive(cell))?;
             all.insert(cell, ready);
         }
@@ -181,7 +192,9 @@ impl Point for Attempt<'_> {
     }
 
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
-        let served = placements.iter().fold(ShardSet::EMPTY, |all, it| all | it.serves);
+        let served = placements
+            .iter()
+            .fold(ShardSet::EMPTY, |all, placement| all | placement.serves);
         let are_all = served == ShardSet::ALL && self.maker.roster.added(false).await?.iter().eq(self.archivers.keys());
         are_all.then_some(()).ok_or(Error::PointInTransit)
     }
@@ -189,7 +202,7 @@ impl Point for Attempt<'_> {
     async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
         let step = WriterStep::Position(Some(self.point.unix_micros), decided.to_vec());
         let (position, _): (VersionVector, Vec<Origin>) = self.maker.step(cell, step).await?;
-        let mark = |it: &Origin| (*it, MemberStep::Mark(position.clone(), self.point.target.clone()));
+        let mark = |member: &Origin| (*member, MemberStep::Mark(position.clone(), self.point.target.clone()));
         let marks = self.archivers[&cell].iter().map(mark).collect();
         self.maker.archive.on_some(cell, marks).await
     }

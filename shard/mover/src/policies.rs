@@ -76,9 +76,11 @@ impl PolicyFollower {
                 .get(&name)
                 .map_or((None, None), |(policy, rule)| (Some(policy), rule.as_ref()));
             let policy = Some(policy)
-                .filter(|it| Some(it) != own_policy)
+                .filter(|policy| Some(policy) != own_policy)
                 .map(PolicyRequest::Policy);
-            let rule = rule.filter(|it| Some(it) != own_rule).map(PolicyRequest::ForeignKeys);
+            let rule = rule
+                .filter(|rule| Some(rule) != own_rule)
+                .map(PolicyRequest::ForeignKeys);
             for request in policy.into_iter().chain(rule) {
                 let set = set_in_cell(&self.node.shared, &name.0, &name.1, request).await;
                 set.map_err(|error| Error::Policy {

@@ -45,14 +45,14 @@ impl<'a> Rebalancer<'a> {
         Box::pin(async move {
             let (mut settings, added) = (self.balancer.read().await?, self.roster.added(false).await?);
             settings.apply(&change);
-            let mut plan = match change.cells().find(|it| !added.contains(it)) {
+            let mut plan = match change.cells().find(|cell| !added.contains(cell)) {
                 Some(cell) => Plan::with_obstacle(Error::NotAdded(cell).to_string()),
                 None => self.plan_evenly(&settings, &added).await?,
             };
             if confirm && plan.obstacles.is_empty() {
-                let due = |it: &mut Balance| {
-                    it.apply(&change);
-                    it.due = true;
+                let due = |balance: &mut Balance| {
+                    balance.apply(&change);
+                    balance.due = true;
                 };
                 self.balancer.change(due).await?;
                 plan.begun = true;
@@ -65,14 +65,20 @@ impl<'a> Rebalancer<'a> {
     async fn plan_evenly(self, settings: &Balance, cells: &BTreeSet<CellName>) -> Result<Plan, Error> {
         let mut survey = Survey::take(self.writers, cells).await?;
         let layout = survey.layout(settings, &self.balancer.state().load);
-        let planned = match layout.and_then(|it| it.plan().map_err(Error::Move)) {
+        let planned = match layout.and_then(|layout| layout.plan().map_err(Error::Move)) {
             Ok(planned) => planned,
             Err(obstacle) => return Ok(Plan::with_obstacle(obstacle.to_string())),
         };
-        let moves = Vec::from_iter(planned.into_iter().map(|it| survey.sized(it)));
-        let takes_part = |cell| moves.iter().any(|it| it.source == cell || it.target == cell);
-        survey.placements.retain(|it| takes_part(it.cell));
-        survey.placements.iter_mut().for_each(|it| it.moving = None);
+        let moves = Vec::from_iter(planned.into_iter().map(|planned| survey.sized(planned)));
+        let takes_part = |cell| {
+            moves
+                .iter()
+                .any(|planned| planned.source == cell || planned.target == cell)
+        };
+        survey.placements.retain(|placement| takes_part(placement.cell));
+        for placement in &mut survey.placements {
+            placement.moving = None;
+        }
         let mut obstacles = Vec::from_iter(self.planner().obstacles(&survey.placements).await?);
         obstacles.extend(self.planner().other_locales(&moves).await);
         Ok(Plan {
@@ -87,8 +93,9 @@ impl<'a> Rebalancer<'a> {
         loop {
             let outcome = self.even_if_due().await;
             let why = outcome.err().map(|error| error.to_string());
-            why.iter()
-                .for_each(|why| tracing::warn!(why, ?pause, "rebalancing has failed; retrying"));
+            if let Some(why) = &why {
+                tracing::warn!(why, ?pause, "rebalancing has failed; retrying");
+            }
             let wait = if why.is_some() { pause } else { LOOK_EVERY };
             pause = if why.is_some() {
                 (2 * pause).min(RETRY_AFTER.1)
@@ -128,35 +135,38 @@ impl<'a> Rebalancer<'a> {
         if let Some(obstacle) = obstacles.into_iter().next() {
             return Err(Error::Obstacle(obstacle));
         }
-        for (done, it) in moves.iter().enumerate() {
+        for (done, planned) in moves.iter().enumerate() {
             {
                 // A pause finds the move that has begun before it.
                 let _unchanged = self.balancer.changing.lock().await;
                 if self.balancer.read().await? != settings {
                     return Ok(());
                 }
-                self.planner().begin(it).await?;
+                self.planner().begin(planned).await?;
             }
             self.balancer.has_begun(moves.len() - done);
-            self.until_moved(it).await?;
+            self.until_moved(planned).await?;
         }
-        self.balancer.change(|it| it.due &= *it != settings).await
+        self.balancer
+            .change(|balance| balance.due &= *balance != settings)
+            .await
     }
 
     /// Only the placements say how a move has ended. The cells answer at different moments, so one look can miss it in both.
-    async fn until_moved(self, it: &PlannedMove) -> Result<(), Error> {
-        let (shards, mut was_over): (ShardSet, _) = (it.shards.parse().map_err(Error::Move)?, false);
+    async fn until_moved(self, planned: &PlannedMove) -> Result<(), Error> {
+        let (shards, mut was_over): (ShardSet, _) = (planned.shards.parse().map_err(Error::Move)?, false);
         loop {
             sleep(FOLLOW_EVERY).await;
-            let (source, target) = tokio::join!(self.writers.status(it.source), self.writers.status(it.target));
-            let ((from, sent), (to, _)) = (in_cell(it.source, source)?, in_cell(it.target, target)?);
+            let (source, target) =
+                tokio::join!(self.writers.status(planned.source), self.writers.status(planned.target));
+            let ((from, sent), (to, _)) = (in_cell(planned.source, source)?, in_cell(planned.target, target)?);
             let is_over = from.moving.is_none() && to.moving.is_none() && !sent.sends;
             if !(std::mem::replace(&mut was_over, is_over) && is_over) {
                 continue;
             } else if shards - to.serves == ShardSet::EMPTY || self.balancer.read().await?.paused {
                 return Ok(());
             } else if sent.differs {
-                self.balancer.change(|it| it.paused = true).await?;
+                self.balancer.change(|balance| balance.paused = true).await?;
             }
             let why = sent
                 .failure
@@ -179,14 +189,15 @@ impl<'a> Rebalancer<'a> {
             let sum = |at| state.load.get(at).unwrap_or(&0) / 2 + new.get(at).unwrap_or(&0);
             state.load = (0..Shard::COUNT).map(sum).collect();
             let layout = survey.layout(settings, &state.load);
-            let helps = layout.is_ok_and(|it| it.is_overloaded() && it.plan().is_ok_and(|moves| !moves.is_empty()));
+            let helps =
+                layout.is_ok_and(|layout| layout.is_overloaded() && layout.plan().is_ok_and(|moves| !moves.is_empty()));
             let in_a_row = if helps { in_a_row + 1 } else { 0 };
             (state.looked, state.failure) = (Some((Instant::now(), in_a_row % LOOKS)), None);
             in_a_row == LOOKS
         };
         if is_due && self.balancer.has_sharded_tables().await? {
             tracing::info!("a cell is overloaded, so rebalancing begins");
-            self.balancer.change(|it| it.due = true).await?;
+            self.balancer.change(|balance| balance.due = true).await?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Takes the requests of other nodes, and those of endpoints, to the part that answers them.
+//! Takes the requests of other nodes, and those of endpoints, to the task that answers them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -8,7 +8,7 @@ use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_local::messages::decode;
 use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_membership::{Malformed, Respondent};
-use synapse_engine_writer::PartKeeper;
+use synapse_engine_writer::BranchKeeper;
 use synapse_shard_gate::{Answer, PartRequest};
 
 use crate::error::Error;
@@ -18,7 +18,7 @@ use crate::points::archive::Archive;
 use crate::writers::Writers;
 use crate::{commits, members};
 
-/// A question in parts has a row of PostgreSQL's largest size at most, and little else.
+/// A question in chunks has a row of PostgreSQL's largest size at most, and little else.
 const QUESTION_BYTES_MAX: usize = 5 << 28;
 
 /// Answers on every node. A request for the writer fails unless this node writes.
@@ -58,11 +58,11 @@ impl Requests {
                 Question::Admit(_) => return Err(Error::OtherCell(from)),
                 Question::OfPoint(step) => return self.archive.step(step).await,
                 Question::Writer(question) => return self.writers.answer_as_writer(cell, question).await,
-                Question::Part(number, part) => {
-                    return self.collect(from.node, number, &part).map(|()| Response::of(&()));
+                Question::Chunk(number, chunk) => {
+                    return self.collect(from.node, number, &chunk).map(|()| Response::of(&()));
                 }
-                Question::LastPart(number, part) => {
-                    self.collect(from.node, number, &part)?;
+                Question::LastChunk(number, chunk) => {
+                    self.collect(from.node, number, &chunk)?;
                     let whole = self.unfinished.lock().expect(UNPOISONED).remove(&from.node);
                     decode(&whole.unwrap_or_default().1)?
                 }
@@ -70,17 +70,17 @@ impl Requests {
         }
     }
 
-    fn collect(&self, from: NodeId, number: u64, part: &[u8]) -> Result<(), Error> {
+    fn collect(&self, from: NodeId, number: u64, chunk: &[u8]) -> Result<(), Error> {
         let mut unfinished = self.unfinished.lock().expect(UNPOISONED);
         let (known, bytes) = unfinished.entry(from).or_default();
         if std::mem::replace(known, number) != number {
             bytes.clear();
         }
-        if bytes.len() + part.len() > QUESTION_BYTES_MAX {
+        if bytes.len() + chunk.len() > QUESTION_BYTES_MAX {
             *bytes = Vec::new();
             return Err(Error::RowTooLarge);
         }
-        bytes.extend_from_slice(part);
+        bytes.extend_from_slice(chunk);
         Ok(())
     }
 }
@@ -98,7 +98,7 @@ impl Respondent for Requests {
     }
 }
 
-impl PartKeeper for Requests {
+impl BranchKeeper for Requests {
     fn answer(
         self: Arc<Self>,
         request: PartRequest,
@@ -113,7 +113,7 @@ impl PartKeeper for Requests {
                         .await
                         .map(Answer::Whether);
                 }
-                writing.parts.answer(request).await
+                writing.branches.answer(request).await
             };
             Ok(writing.tenure.during(answer).await??)
         })

@@ -46,7 +46,7 @@ impl Moves {
         let (writers, archive) = (Arc::new(Writers::new(Arc::clone(&node))), Arc::new(Archive::new(&node)));
         let requests = Arc::new(Requests::new(&writers, &archive));
         node.membership.answered_by(&requests);
-        node.writer.parts.kept_by(Arc::downgrade(&requests) as _);
+        node.writer.branches.kept_by(Arc::downgrade(&requests) as _);
         Arc::new(Moves {
             writers,
             archive,
@@ -73,15 +73,15 @@ impl Moves {
         self.writers.has_cells()
     }
 
-    /// Why this cell's move, or a part of a transaction, does not end. Only its writer knows.
+    /// Why this cell's move, or a prepared branch, does not end. Only its writer knows.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let Ok(writing) = self.writers.own() else {
             return Vec::new();
         };
-        let alone = self.overview().filter(|it| {
+        let alone = self.overview().filter(|overview| {
             !self.writers.knows_cells()
-                && it
+                && overview
                     .cells
                     .iter()
                     .filter_map(Cell::counts)
@@ -95,7 +95,7 @@ impl Moves {
         let hung = (self.writers.node.hangs() > 1).then(|| HUNG.to_owned());
         of_move
             .into_iter()
-            .chain(writing.parts.problem())
+            .chain(writing.branches.problem())
             .chain(hung)
             .chain(alone)
             .collect()

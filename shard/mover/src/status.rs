@@ -23,11 +23,12 @@ pub struct Overview {
 impl Overview {
     /// A server's message may quote a row.
     pub fn drop_values(&mut self) {
-        let hide = |text: &mut Option<String>| text.iter_mut().for_each(|it| *it = "ask the node itself".to_owned());
-        for Progress { failure, problem, .. } in self.cells.iter_mut().map(|it| &mut it.progress) {
-            [failure, problem].into_iter().for_each(hide);
+        let progress = self.cells.iter_mut().map(|cell| &mut cell.progress);
+        let of_moves = progress.flat_map(|Progress { failure, problem, .. }| [failure, problem]);
+        let of_rebalancing = self.rebalancing.as_mut().map(|rebalancing| &mut rebalancing.failure);
+        for text in of_moves.chain(of_rebalancing).flatten() {
+            *text = "ask the node itself".to_owned();
         }
-        self.rebalancing.iter_mut().for_each(|it| hide(&mut it.failure));
     }
 }
 
@@ -105,20 +106,20 @@ impl Cell {
     /// How many shards it serves, and how many it sends or gets. `None` if it has not answered.
     #[must_use]
     pub fn counts(&self) -> Option<(usize, usize)> {
-        let count = |text: &str| text.parse().map_or(0, |it: ShardSet| it.count());
+        let count = |text: &str| text.parse().map_or(0, |shards: ShardSet| shards.count());
         Some((
             count(self.shards.as_ref()?),
-            self.moving.as_ref().map_or(0, |it| count(&it.shards)),
+            self.moving.as_ref().map_or(0, |moving| count(&moving.shards)),
         ))
     }
 }
 
 impl Moving {
     pub(crate) fn of(placement: &Placement) -> Option<Self> {
-        placement.moving.map(|(it, stage)| Moving {
-            source: it.id.source,
-            target: it.target,
-            shards: it.shards.to_string(),
+        placement.moving.map(|(ongoing, stage)| Moving {
+            source: ongoing.id.source,
+            target: ongoing.target,
+            shards: ongoing.shards.to_string(),
             stage: stage.name().to_owned(),
         })
     }

@@ -107,9 +107,9 @@ impl Sharded {
         let name: String = row.try_get(0)?;
         let unfit = || Error::UnfitTable(name.clone());
         let table = catalog.get(row.try_get(1)?, row.try_get(2)?).ok_or_else(unfit)?;
-        let writable = table.columns.iter().filter(|it| it.writable && !it.dropped);
-        let types = BTreeMap::from_iter(writable.map(|it| (it.name.as_str(), it.type_sql.as_str())));
-        let place = |name: &str| types.keys().position(|it| *it == name).ok_or_else(unfit);
+        let writable = table.columns.iter().filter(|column| column.writable && !column.dropped);
+        let types = BTreeMap::from_iter(writable.map(|column| (column.name.as_str(), column.type_sql.as_str())));
+        let place = |name: &str| types.keys().position(|column| *column == name).ok_or_else(unfit);
         let key = Vec::from_iter(table.key.iter().map(|id| table.at(*id).name.as_str()));
         let (shard_key, key_type): (Option<&str>, Option<&str>) = (row.try_get(3)?, row.try_get(4)?);
         let hashed = |name| Ok::<_, Error>((place(name)?, key_type.and_then(KeyType::named).ok_or_else(unfit)?));

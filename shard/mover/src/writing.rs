@@ -1,4 +1,4 @@
-//! This node as its cell's writer, for one term: the tasks that it runs, and the part that answers each question.
+//! This node as its cell's writer, for one term: the tasks that it runs, and the one that answers each question.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::adding::Roster;
 use crate::adding::candidate::{self, Candidate};
 use crate::audit::{Auditor, Contents, duplicates};
-use crate::commits::Parts;
+use crate::commits::Branches;
 use crate::error::Error;
 use crate::ids::{self, Inserts};
 use crate::messages::{OfWriter, Response};
@@ -26,14 +26,14 @@ use crate::rebalance::settings::Balancer;
 use crate::service::RECOVER_EVERY;
 use crate::writers::Writers;
 
-/// The parts that live as long as one term.
+/// What lives as long as one term.
 #[derive(Debug)]
 pub(crate) struct Writing {
     node: Arc<Node>,
     archive: Arc<Archive>,
     pub(crate) tenure: Tenure,
     pub(crate) moves: MoveRunner,
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) branches: Arc<Branches>,
     pub(crate) balancer: Arc<Balancer>,
     pub(crate) points: Points,
     pub(crate) policies: PolicyFollower,
@@ -44,7 +44,7 @@ pub(crate) struct Writing {
 
 impl Writing {
     pub(crate) fn new(node: &Arc<Node>, archive: &Arc<Archive>, tenure: Tenure) -> Self {
-        let parts = Arc::new(Parts::new(Arc::clone(node), tenure.clone()));
+        let branches = Arc::new(Branches::new(Arc::clone(node), tenure.clone()));
         let balancer = Arc::new(Balancer::new(Arc::clone(node), tenure.clone()));
         Writing {
             node: Arc::clone(node),
@@ -55,13 +55,13 @@ impl Writing {
             roster: Roster::new(
                 Arc::clone(node),
                 tenure.clone(),
-                Arc::clone(&parts),
+                Arc::clone(&branches),
                 Arc::clone(&balancer),
             ),
-            hold: Hold::new(Arc::clone(node), Arc::clone(&parts)),
+            hold: Hold::new(Arc::clone(node), Arc::clone(&branches)),
             inserts: Inserts::default(),
             tenure,
-            parts,
+            branches,
             balancer,
         }
     }
@@ -81,7 +81,7 @@ impl Writing {
                 self.policies.run().await;
             }
         };
-        tokio::join!(self.moves.run(&self.roster), self.parts.run(), of_cell);
+        tokio::join!(self.moves.run(&self.roster), self.branches.run(), of_cell);
     }
 
     pub(crate) async fn answer(
@@ -98,20 +98,20 @@ impl Writing {
             OfWriter::Send(shards, target) => Response::of(&self.moves.take_order(shards, target).await?),
             OfWriter::Cancel => Response::of(&self.moves.cancel()),
             OfWriter::Commits(question) => {
-                Response::of(&synapse_shard_span::answer(&*self.parts, asker, question).await?)
+                Response::of(&synapse_shard_span::answer(&*self.branches, asker, question).await?)
             }
             OfWriter::Waits => Response::of(&(
                 node.writer.lock_waits.read(Vec::new()).await?,
                 node.writer.lock_waits.deadlocks(),
             )),
-            OfWriter::OpenParts => Response::of(&self.parts.open_parts().await?),
-            OfWriter::Settle(id, decision) => Response::of(&self.parts.settle_by_hand(id, decision).await?),
+            OfWriter::OpenBranches => Response::of(&self.branches.open_branches().await?),
+            OfWriter::Settle(id, decision) => Response::of(&self.branches.settle_by_hand(id, decision).await?),
             OfWriter::Added(for_good) => Response::of(&roster.added(for_good).await?),
             OfWriter::Add(cell, capacity, confirm) => Response::of(&roster.add(cell, capacity, confirm).await?),
             OfWriter::Rebalance(change, confirm) => {
                 Response::of(&self.rebalancer(writers).answer(change, confirm).await?)
             }
-            OfWriter::Pause(paused) => Response::of(&self.balancer.change(|it| it.paused = paused).await?),
+            OfWriter::Pause(paused) => Response::of(&self.balancer.change(|balance| balance.paused = paused).await?),
             OfWriter::Rebalancing => Response::of(&self.balancer.rebalancing().await?),
             OfWriter::Policies => Response::of(&self.policies.read().await?),
             OfWriter::Audit => Response::of(&Auditor { writers, roster }.run().await?),
@@ -157,7 +157,7 @@ impl Writing {
         Candidate {
             node: &self.node,
             tenure: &self.tenure,
-            parts: &self.parts,
+            branches: &self.branches,
         }
     }
 }

@@ -8,13 +8,13 @@ use synapse_engine_local::sql;
 use synapse_shard_gate::{Answer, NodeRequest, Signal};
 use tokio::sync::broadcast;
 
+use crate::branches::Branches;
 use crate::catalog::CatalogReader;
 use crate::cells::CellView;
 use crate::error::Error;
 use crate::gates::Gates;
 use crate::local::Local;
 use crate::outcome::Outcomes;
-use crate::parts::Parts;
 use crate::positions::Positions;
 use crate::roles::Roles;
 use crate::waits::LockWaits;
@@ -31,7 +31,7 @@ pub(crate) struct Answers {
     pub(crate) cell: Arc<CellView>,
     pub(crate) roles: Arc<Roles>,
     pub(crate) catalog: CatalogReader,
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) branches: Arc<Branches>,
     pub(crate) lock_waits: Arc<LockWaits>,
     pub(crate) outcomes: Arc<Outcomes>,
     pub(crate) signals: broadcast::Sender<Signal>,
@@ -76,7 +76,7 @@ impl Answers {
             NodeRequest::Lives(server_run) => {
                 Answer::Whether(server_run == sql::server_run(&sql::connect(&self.local.shared, "probe").await?).await?)
             }
-            NodeRequest::Part(request) => self.parts.answer(request).await?,
+            NodeRequest::Part(request) => self.branches.answer(request).await?,
             NodeRequest::Waits(named) => Answer::Waits(self.lock_waits.read(named).await?),
             NodeRequest::Deadlock(cycle) => {
                 self.lock_waits.note_deadlock(cycle);

@@ -6,17 +6,17 @@ use synapse_engine_audit::Seal;
 use synapse_engine_failover::quorum;
 use synapse_shard_gate::{Appended, FromNode, GateState, Report};
 
+use crate::branches::Branches;
 use crate::catalog::announce::Announcements;
 use crate::cells::{CellView, Listener};
 use crate::host::FailoverHost;
-use crate::parts::Parts;
 
 /// Collects a report from the parts of this node.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     pub(crate) host: Arc<FailoverHost>,
     pub(crate) cell: Arc<CellView>,
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) branches: Arc<Branches>,
     pub(crate) announcements: Arc<Announcements>,
 }
 
@@ -43,7 +43,7 @@ impl Reporter {
                 .collect(),
             epoch: memory.epoch(),
             writer: writer.map(|gate| GateState {
-                closing: gate.closing || host.exposed.has_any() || has_cells && self.parts.are_unsettled(gate),
+                closing: gate.closing || host.exposed.has_any() || has_cells && self.branches.are_unsettled(gate),
                 ..gate
             }),
             general: general.gate.as_ref().and_then(|gate| gate.state()),

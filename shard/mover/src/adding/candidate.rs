@@ -8,7 +8,7 @@ use synapse_shard_span::Host;
 use tokio_postgres::types::Type;
 
 use super::NAMED_MAX;
-use crate::commits::Parts;
+use crate::commits::Branches;
 use crate::error::Error;
 use crate::moves::readiness::unfitness;
 use crate::node::Node;
@@ -23,7 +23,7 @@ const WITH_ROWS: &str = "SELECT format('%s has rows; hint: TRUNCATE it there, or
 pub(crate) struct Candidate<'a> {
     pub(crate) node: &'a Node,
     pub(crate) tenure: &'a Tenure,
-    pub(crate) parts: &'a Parts,
+    pub(crate) branches: &'a Branches,
 }
 
 impl Candidate<'_> {
@@ -31,12 +31,12 @@ impl Candidate<'_> {
     pub(crate) async fn obstacles(&self, main: Snapshot, references: &[String]) -> Result<Vec<String>, Error> {
         let (node, mut obstacles) = (self.node, unfitness(self.node, self.tenure).await?);
         let diff = main.compare(Snapshot::take(&node.shared, "").await?);
-        let differences = Vec::from_iter(diff.differences.iter().filter_map(|it| self.say(it)));
+        let differences = Vec::from_iter(diff.differences.iter().filter_map(|difference| self.say(difference)));
         if !differences.is_empty() {
             let more = differences
                 .len()
                 .checked_sub(NAMED_MAX + 1)
-                .map(|it| format!("{} more", it + 1));
+                .map(|rest| format!("{} more", rest + 1));
             let named = Vec::from_iter(differences.into_iter().take(NAMED_MAX).chain(more)).join("; ");
             obstacles.push(format!(
                 "its schema is not that of main: {named}; hint: give an empty database there the roles and the schema, with pg_dumpall --roles-only and pg_dump --schema-only"
@@ -62,7 +62,7 @@ impl Candidate<'_> {
     fn say(&self, Difference { object, part, variants }: &Difference) -> Option<String> {
         let me = self.node.shared.me.node;
         let [here, there] = [true, false].map(|is_here| {
-            let variant = variants.iter().find(|it| it.nodes.contains(&me) == is_here)?;
+            let variant = variants.iter().find(|variant| variant.nodes.contains(&me) == is_here)?;
             variant.definition.as_deref()
         });
         let name = if part.is_empty() {
@@ -90,14 +90,19 @@ impl Candidate<'_> {
         for sql in [admit, "SELECT synapse.follow($1, $2)"] {
             session.execute_typed(sql, &parameters).await?;
         }
-        self.parts.confirm().await
+        self.branches.confirm().await
     }
 }
 
 /// A digest of the stored password of each role that may use an endpoint.
 pub(crate) async fn passwords(node: &Node) -> Result<BTreeMap<String, Vec<u8>>, Error> {
     let session = node.session().await?;
-    let superusers = node.shared.config.endpoint.as_ref().is_some_and(|it| it.superusers);
+    let superusers = node
+        .shared
+        .config
+        .endpoint
+        .as_ref()
+        .is_some_and(|endpoint| endpoint.superusers);
     let rows = session.query_typed(PASSWORDS, &[(&superusers, Type::BOOL)]).await?;
     node.keep(session);
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()

@@ -57,7 +57,10 @@ pub(super) async fn find(writers: &Writers, cells: &BTreeSet<CellName>) -> Resul
             in_cell(cell, writers.ask(cell, question, SCAN_PATIENCE).await)
         };
         for &cell in cells {
-            let (mut others, mut after) = (Vec::from_iter(cells.iter().copied().filter(|it| *it > cell)), None);
+            let (mut others, mut after) = (
+                Vec::from_iter(cells.iter().copied().filter(|other| *other > cell)),
+                None,
+            );
             while !others.is_empty()
                 && let Some((page, last)) = ask(cell, KeyQuestion::Page(after.take())).await?
             {
@@ -66,7 +69,7 @@ pub(super) async fn find(writers: &Writers, cells: &BTreeSet<CellName>) -> Resul
                     if let Some((theirs, _)) = ask(other, KeyQuestion::Meet(page.clone())).await?
                         && let Some((_, key)) = ask(cell, KeyQuestion::Meet(theirs)).await?
                     {
-                        others.retain(|it| *it != other);
+                        others.retain(|left| *left != other);
                         findings.push(format!(
                                 "{key} is in the cells {cell} and {other}, and breaks {index}; hint: change or delete one of the rows, with synapse.cell=NAME, and verify again"
                             ));

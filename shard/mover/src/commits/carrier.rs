@@ -1,4 +1,4 @@
-//! The law **peers first**: the changes of a prepared schema change go to the peers in a provisional commit, and the part commits
+//! The law **peers first**: the changes of a prepared schema change go to the peers in a provisional commit, and the branch commits
 //! when that stands (decision 38).
 
 use std::collections::BTreeSet;
@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::commits::Parts;
+use crate::commits::Branches;
 use crate::commits::reader::PIECE_BYTES;
 use crate::error::Error;
 use crate::node::Node;
@@ -40,13 +40,13 @@ enum Stage {
     Written(Client),
 }
 
-/// Tells the members, once, that this node can write and end parts with carriers.
+/// Tells the members, once, that this node can write and end branches with carriers.
 pub(crate) async fn offer_carriers(node: &Node) -> Result<(), Error> {
     let (name, value) = State::carrier_setting(node.shared.me);
     if node
         .membership
         .state()
-        .is_none_or(|it| it.knows_carriers(node.shared.me))
+        .is_none_or(|agreed| agreed.knows_carriers(node.shared.me))
     {
         return Ok(());
     } else if node.read(IS_INSTALLED, &[]).await?.is_empty() {
@@ -109,39 +109,39 @@ impl Carriers {
         *self.0.lock().await = Some((id, Stage::Wanted(stream)));
     }
 
-    /// Any role can prepare a transaction with the name of a part. Only an endpoint can ask for its carrier.
+    /// Any role can prepare a transaction with the name of a branch. Only an endpoint can ask for its carrier.
     pub(super) async fn is_wanted(&self, id: Id) -> bool {
-        matches!(*self.0.lock().await, Some((it, Stage::Wanted(_))) if it == id)
+        matches!(*self.0.lock().await, Some((own, Stage::Wanted(_))) if own == id)
     }
 
     pub(super) async fn keep(&self, id: Id, session: Client) {
-        if let Some((_, stage)) = self.0.lock().await.as_mut().filter(|(it, _)| *it == id) {
+        if let Some((_, stage)) = self.0.lock().await.as_mut().filter(|(own, _)| *own == id) {
             *stage = Stage::Written(session);
         }
     }
 
     /// Rolls its carrier back.
     pub(super) async fn forget(&self, id: Id) {
-        self.0.lock().await.take_if(|(it, _)| *it == id);
+        self.0.lock().await.take_if(|(own, _)| *own == id);
     }
 
     pub(super) fn has_one(&self) -> bool {
         !self
             .0
             .try_lock()
-            .is_ok_and(|it| !matches!(*it, Some((_, Stage::Written(_)))))
+            .is_ok_and(|carrier| !matches!(*carrier, Some((_, Stage::Written(_)))))
     }
 }
 
-impl Parts {
-    /// Commits a part's carrier. Returns whether that stands, or never will. `None` while it is being written.
-    pub(super) async fn carry(&self, part: Part) -> Result<Option<bool>, Error> {
-        let (mut carrier, node, name) = (self.store.carriers.0.lock().await, &self.node, part.to_string());
-        if matches!(*carrier, Some((id, Stage::Wanted(stream))) if id == part.id && self.store.touch() == Some(stream))
+impl Branches {
+    /// Commits a branch's carrier. Returns whether that stands, or never will. `None` while it is being written.
+    pub(super) async fn carry(&self, branch: Part) -> Result<Option<bool>, Error> {
+        let (mut carrier, node, name) = (self.store.carriers.0.lock().await, &self.node, branch.to_string());
+        if matches!(*carrier, Some((id, Stage::Wanted(stream))) if id == branch.id && self.store.touch() == Some(stream))
         {
             return Ok(None);
         }
-        if let Some((_, Stage::Written(session))) = carrier.take_if(|(id, _)| *id == part.id) {
+        if let Some((_, Stage::Written(session))) = carrier.take_if(|(id, _)| *id == branch.id) {
             let parameters = [
                 (&&node.shared.schema.key[..] as _, Type::BYTEA),
                 (&name as _, Type::TEXT),
@@ -169,7 +169,7 @@ impl Parts {
                 let session = self.node.session().await?;
                 let (in_doubt, carried) = (parts_in_doubt(&session).await?, parts::carried(&session).await?);
                 self.node.keep(session);
-                match (carried.contains_key(name), in_doubt.iter().any(|it| it == name)) {
+                match (carried.contains_key(name), in_doubt.iter().any(|other| other == name)) {
                     (false, true) => Err(Error::CarrierInDoubt),
                     (is_carried, _) => Ok(is_carried),
                 }
@@ -178,20 +178,20 @@ impl Parts {
     }
 
     /// Returns whether it has committed.
-    pub(super) async fn commit_carried(&self, part: Part) -> Result<bool, Error> {
+    pub(super) async fn commit_carried(&self, branch: Part) -> Result<bool, Error> {
         let shared = &self.node.shared;
-        match self.carry(part).await? {
+        match self.carry(branch).await? {
             None => return Ok(false),
             Some(true) => {
-                parts::end(shared, part, true).await?;
+                parts::end(shared, branch, true).await?;
                 shared.schema.changed.store(true, Ordering::Release);
                 return Ok(true);
             }
-            Some(false) if part.decider == shared.cell() => parts::end(shared, part, false).await?,
+            Some(false) if branch.decider == shared.cell() => parts::end(shared, branch, false).await?,
             // Its locks have to last for as long as clients can write here.
-            Some(false) if self.prepared().await?.contains(&part) => {
+            Some(false) if self.prepared().await?.contains(&branch) => {
                 self.tenure
-                    .end(&format!("{part} has lost its carrier, so it is made again"));
+                    .end(&format!("{branch} has lost its carrier, so it is made again"));
                 return Err(Error::CarrierLost);
             }
             Some(false) => {}
@@ -199,11 +199,11 @@ impl Parts {
         Ok(false)
     }
 
-    pub(super) async fn roll_back_carried(&self, part: Part) -> Result<(), Error> {
-        self.store.carriers.forget(part.id).await;
-        if self.has_carrier(&part.to_string()).await? {
-            return Err(Error::Carried(part));
+    pub(super) async fn roll_back_carried(&self, branch: Part) -> Result<(), Error> {
+        self.store.carriers.forget(branch.id).await;
+        if self.has_carrier(&branch.to_string()).await? {
+            return Err(Error::Carried(branch));
         }
-        Ok(parts::end(&self.node.shared, part, false).await?)
+        Ok(parts::end(&self.node.shared, branch, false).await?)
     }
 }

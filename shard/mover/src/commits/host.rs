@@ -1,4 +1,4 @@
-//! The statements behind the rules of `shard/span`.
+//! The statements behind the rules of distributed transactions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use synapse_shard_span::{Host, Id, Kind, Part, Question, Reply, Stored};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use crate::commits::{Parts, member};
+use crate::commits::{Branches, member};
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Parameters;
@@ -31,7 +31,7 @@ const KEEP_DIGESTS: &str = "older AS (DELETE FROM synapse.past_commits WHERE cel
 const EVEN: &str = "INSERT INTO synapse.past_commits (cell, digest) VALUES ($1, $2) RETURNING digest";
 /// Peers are asked only for a commit that changes a row. The next sweep deletes it.
 const CONFIRM: &str = "INSERT INTO synapse.commits VALUES ($1, '', false) RETURNING id";
-const OPEN_PARTS: &str = "SELECT id, decider, state, extract(epoch FROM now() - prepared)::float8 FROM synapse.distributed_transactions ORDER BY prepared";
+const OPEN_BRANCHES: &str = "SELECT id, decider, state, extract(epoch FROM now() - prepared)::float8 FROM synapse.distributed_transactions ORDER BY prepared";
 
 fn numbers(ids: &[Id]) -> Vec<i64> {
     ids.iter().map(|id| id.0).collect()
@@ -47,7 +47,7 @@ fn with_cells(rows: &[Row]) -> impl Iterator<Item = (CellName, Id)> {
         .filter_map(|row| Some((row.get::<_, &str>(1).parse().ok()?, Id(row.get(0)))))
 }
 
-impl Parts {
+impl Branches {
     /// The statement returns a row if it has written.
     async fn write(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
         let written = async {
@@ -81,8 +81,8 @@ impl Parts {
             .map(drop)
     }
 
-    pub(crate) async fn open_parts(&self) -> Result<Vec<OpenPart>, Error> {
-        let part = |row: &Row| {
+    pub(crate) async fn open_branches(&self) -> Result<Vec<OpenPart>, Error> {
+        let branch = |row: &Row| {
             Ok(OpenPart {
                 id: row.try_get::<_, i64>(0)?.to_string(),
                 cell: self.node.shared.cell(),
@@ -91,11 +91,11 @@ impl Parts {
                 seconds: row.try_get(3)?,
             })
         };
-        self.node.read(OPEN_PARTS, &[]).await?.iter().map(part).collect()
+        self.node.read(OPEN_BRANCHES, &[]).await?.iter().map(branch).collect()
     }
 }
 
-impl Host for Parts {
+impl Host for Branches {
     type Error = Error;
 
     fn cell(&self) -> CellName {
@@ -104,7 +104,7 @@ impl Host for Parts {
 
     async fn stored(&self) -> Result<BTreeSet<Part>, Error> {
         let rows = self.node.read(STORED, &[]).await?;
-        let part = |row: &Row| {
+        let branch = |row: &Row| {
             Some(Part {
                 id: Id(row.get(0)),
                 decider: row.get::<_, &str>(1).parse().ok()?,
@@ -115,7 +115,7 @@ impl Host for Parts {
                 },
             })
         };
-        Ok(rows.iter().filter_map(part).collect())
+        Ok(rows.iter().filter_map(branch).collect())
     }
 
     async fn prepared(&self) -> Result<BTreeSet<Part>, Error> {
@@ -132,25 +132,25 @@ impl Host for Parts {
         ids(&self.write(&[SWEEP, KEEP_DIGESTS].concat(), &[]).await?)
     }
 
-    async fn end(&self, part: Part, commits: bool) -> Result<(), Error> {
-        tracing::info!(%part, commits, "the writer ends a prepared part that its endpoint has left");
-        match (part.kind, commits) {
-            (Kind::Carried, true) => self.commit_carried(part).await.map(drop),
-            (Kind::Carried, false) => self.roll_back_carried(part).await,
-            (Kind::Rows | Kind::Final, _) => Ok(parts::end(&self.node.shared, part, commits).await?),
+    async fn end(&self, branch: Part, commits: bool) -> Result<(), Error> {
+        tracing::info!(part = %branch, commits, "the writer ends a prepared part that its endpoint has left");
+        match (branch.kind, commits) {
+            (Kind::Carried, true) => self.commit_carried(branch).await.map(drop),
+            (Kind::Carried, false) => self.roll_back_carried(branch).await,
+            (Kind::Rows | Kind::Final, _) => Ok(parts::end(&self.node.shared, branch, commits).await?),
         }
     }
 
-    async fn take(&self, part: Part, commits: bool) -> Result<(), Error> {
+    async fn take(&self, branch: Part, commits: bool) -> Result<(), Error> {
         if !commits {
-            self.store.carriers.forget(part.id).await;
+            self.store.carriers.forget(branch.id).await;
             let discard = "DELETE FROM synapse.parts WHERE id = $1 RETURNING id";
-            return self.write(discard, &[(&part.id.0, Type::INT8)]).await.map(drop);
+            return self.write(discard, &[(&branch.id.0, Type::INT8)]).await.map(drop);
         }
-        let written = self.redo(part).await;
-        self.note_written(part, written.is_ok());
-        written.map_err(|error| Error::NotWritten(part, Box::new(error)))?;
-        tracing::info!(%part, "the writer has committed a part from its stored rows");
+        let written = self.redo(branch).await;
+        self.note_written(branch, written.is_ok());
+        written.map_err(|error| Error::NotWritten(branch, Box::new(error)))?;
+        tracing::info!(part = %branch, "the writer has committed a part from its stored rows");
         Ok(())
     }
 
@@ -165,8 +165,8 @@ impl Host for Parts {
     async fn require_no_late_commit(&self) -> Result<(), Error> {
         let agreed = self.node.membership.latest().await?;
         let late = self.node.shared.late_turns(&agreed).await?;
-        late.first().map_or(Ok(()), |it| {
-            Err(Error::OnlyNodeKnows(it.holder.node, Box::new(Error::OutcomeLate)))
+        late.first().map_or(Ok(()), |record| {
+            Err(Error::OnlyNodeKnows(record.holder.node, Box::new(Error::OutcomeLate)))
         })
     }
 

@@ -1,4 +1,4 @@
-//! What a writer needs of all members of its cell for a final part: one that changes the schema or the roles.
+//! What a writer needs of all members of its cell for a final branch: one that changes the schema or the roles.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -59,7 +59,7 @@ pub(super) async fn open_anywhere(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id
 
 /// `pid` is 0 for the daemon itself.
 pub(crate) async fn admit_here(node: &Node, digests: &[[u8; 32]], pid: u32) -> Result<(), Error> {
-    let digests = Vec::from_iter(digests.iter().map(|it| &it[..]));
+    let digests = Vec::from_iter(digests.iter().map(|digest| &digest[..]));
     let parameters = [
         (&&node.shared.schema.key[..] as _, Type::BYTEA),
         (&digests as _, Type::BYTEA_ARRAY),
@@ -99,6 +99,6 @@ pub(super) async fn admit(node: &Node, digests: Vec<[u8; 32]>) -> Result<(), Err
             tracing::info!(%peer, %error, "a peer has not heard of a change of all cells");
         }
     };
-    let peers = members.origins().filter(|it| *it != node.shared.me);
+    let peers = members.origins().filter(|peer| *peer != node.shared.me);
     tokio::join!(admit_here(node, &digests, 0), join_all(peers.map(tell))).0
 }

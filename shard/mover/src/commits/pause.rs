@@ -14,7 +14,7 @@ use crate::node::Node;
 
 /// How long commits wait for reads at most.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
-/// Deciders hold that lock until their quorum has their commit.
+/// Deciding cells hold that lock until their quorum has their commit.
 const HOLD: &str = "BEGIN; SET LOCAL lock_timeout = '250ms'; SELECT pg_advisory_xact_lock(1400456200, 9)";
 /// The other commits that come through an endpoint hold this one.
 const HOLD_OTHERS: &str = ", pg_advisory_xact_lock(1400456200, 10)";
@@ -39,13 +39,14 @@ struct Reads {
 impl Pauses {
     /// Returns when the commits are held for this read, or cannot be.
     pub(super) async fn begin(&self, read: u64, held: Held) {
-        self.0.send_if_modified(|it| it.waiting.insert(read, held).is_none());
-        self.until(|it| !it.waiting.contains_key(&read)).await;
+        self.0
+            .send_if_modified(|reads| reads.waiting.insert(read, held).is_none());
+        self.until(|reads| !reads.waiting.contains_key(&read)).await;
     }
 
     pub(super) fn end(&self, read: u64) {
         self.0
-            .send_if_modified(|it| it.holding.remove(&read) | it.waiting.remove(&read).is_some());
+            .send_if_modified(|reads| reads.holding.remove(&read) | reads.waiting.remove(&read).is_some());
     }
 
     async fn until(&self, holds: impl FnMut(&Reads) -> bool) {
@@ -54,7 +55,7 @@ impl Pauses {
 
     pub(super) async fn run(&self, node: &Node) {
         loop {
-            self.until(|it| !it.waiting.is_empty()).await;
+            self.until(|reads| !reads.waiting.is_empty()).await;
             if let Err(error) = self.hold(node).await {
                 tracing::debug!(%error, "cannot hold commits back for a read of several cells");
                 self.0.send_replace(Reads::default());
@@ -74,11 +75,11 @@ impl Pauses {
             .unwrap_or(Held::Decisions);
         let sql = [HOLD, if held == Held::All { HOLD_OTHERS } else { "" }].concat();
         node.briefly(async { Ok(session.batch_execute(&sql).await?) }).await?;
-        self.0.send_modify(|it| {
-            let served = it.waiting.extract_if(.., |_, wanted| *wanted <= held);
-            it.holding = served.map(|(read, _)| read).collect();
+        self.0.send_modify(|reads| {
+            let served = reads.waiting.extract_if(.., |_, wanted| *wanted <= held);
+            reads.holding = served.map(|(read, _)| read).collect();
         });
-        if timeout(PAUSE_MAX, self.until(|it| it.holding.is_empty()))
+        if timeout(PAUSE_MAX, self.until(|reads| reads.holding.is_empty()))
             .await
             .is_err()
         {

@@ -1,4 +1,4 @@
-//! Cuts the prepared parts of a stream into pieces, and writes their carriers.
+//! Cuts the prepared branches of a stream into pieces, and writes their carriers.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -33,16 +33,16 @@ const FOLLOW: &str = "synapse-follow";
 const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1 \
     UNION ALL SELECT WHERE $2 AND NOT EXISTS (SELECT FROM pg_class WHERE oid = $1)";
 
-/// The next changes of a part.
+/// The next changes of a branch.
 pub(super) struct Piece {
-    pub(super) part: Part,
+    pub(super) branch: Part,
     pub(super) number: i32,
     pub(super) changes: Vec<u8>,
     /// Only the last one has it.
     pub(super) outcome: Option<Result<(), Refusal>>,
 }
 
-/// Why a part will never be stored.
+/// Why a branch will never be stored.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("it has truncated a table")]
@@ -61,16 +61,16 @@ pub(super) enum Refusal {
 struct Relation {
     message: Bytes,
     name: String,
-    /// `None` until a part has changed it.
+    /// `None` until a branch has changed it.
     has_kind: Option<bool>,
 }
 
-/// The part that is being read.
+/// The branch that is being read.
 struct Open {
     piece: Piece,
     /// The tables that its pieces have the description of.
     described: BTreeSet<u32>,
-    /// Whether its present changes come from a batch of `main`. A final part stores that in their place.
+    /// Whether its present changes come from a batch of `main`. A final branch stores that in their place.
     follows: bool,
     carrier: Option<Carrier>,
 }
@@ -78,7 +78,7 @@ struct Open {
 pub(super) struct Reader<'a> {
     node: &'a Node,
     carriers: &'a Carriers,
-    /// The server sends an earlier `PREPARE` with its commit. Another stream has stored that part, and it must not come back.
+    /// The server sends an earlier `PREPARE` with its commit. Another stream has stored that branch, and it must not come back.
     floor: Lsn,
     relations: HashMap<u32, Relation>,
     open: Option<Open>,
@@ -130,33 +130,39 @@ impl<'a> Reader<'a> {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the others carry no rows")]
     async fn take(&mut self, data: &Bytes) -> Result<Option<Piece>, Error> {
         let table = match decode(data, InStream::No)? {
-            Message::Relation(it) => {
+            Message::Relation(described) => {
                 let relation = Relation {
                     message: Bytes::copy_from_slice(data),
-                    name: format!("{}.{}", it.schema, it.name),
+                    name: format!("{}.{}", described.schema, described.name),
                     has_kind: None,
                 };
-                self.relations.insert(it.oid.0, relation);
+                self.relations.insert(described.oid.0, relation);
                 if let Some(open) = &mut self.open {
-                    open.described.remove(&it.oid.0);
-                    open.carrier.iter_mut().for_each(|carrier| carrier.forget(it.oid));
+                    open.described.remove(&described.oid.0);
+                    if let Some(carrier) = &mut open.carrier {
+                        carrier.forget(described.oid);
+                    }
                 }
                 return Ok(None);
             }
-            Message::BeginPrepare(it) if it.prepare_lsn >= self.floor => return self.begin(it.gid, data).await,
-            Message::Message(it) if it.transactional => return Ok(self.hear(it.prefix, it.content, data)),
+            Message::BeginPrepare(begin) if begin.prepare_lsn >= self.floor => {
+                return self.begin(begin.gid, data).await;
+            }
+            Message::Message(message) if message.transactional => {
+                return Ok(self.hear(message.prefix, message.content, data));
+            }
             Message::Prepare(_) => return self.end().await,
-            Message::RollbackPrepared(it) => {
-                if let Some(part) = Part::named(it.gid).filter(|it| it.kind == Kind::Carried) {
-                    self.carriers.forget(part.id).await;
+            Message::RollbackPrepared(rollback) => {
+                if let Some(branch) = Part::named(rollback.gid).filter(|branch| branch.kind == Kind::Carried) {
+                    self.carriers.forget(branch.id).await;
                 }
                 return Ok(None);
             }
-            Message::Insert(it) => it.relation,
-            Message::Update(it) => it.relation,
-            Message::Delete(it) => it.relation,
-            Message::Truncate(it) => {
-                self.carry(&it.relations, data).await?;
+            Message::Insert(insert) => insert.relation,
+            Message::Update(update) => update.relation,
+            Message::Delete(delete) => delete.relation,
+            Message::Truncate(truncate) => {
+                self.carry(&truncate.relations, data).await?;
                 return Ok(match self.stores() {
                     true => self.refuse(Refusal::Truncated).await,
                     false => None,
@@ -171,22 +177,22 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A part with a carrier begins with an empty piece, by which later writers know it.
+    /// A branch with a carrier begins with an empty piece, by which later writers know it.
     async fn begin(&mut self, name: &str, data: &[u8]) -> Result<Option<Piece>, Error> {
         self.open = None;
-        let Some(part) = Part::named(name) else {
+        let Some(branch) = Part::named(name) else {
             return Ok(None);
         };
-        let carrier = match part.kind {
-            Kind::Carried if self.carriers.is_wanted(part.id).await => Some(Carrier::begin(self.node, data).await?),
+        let carrier = match branch.kind {
+            Kind::Carried if self.carriers.is_wanted(branch.id).await => Some(Carrier::begin(self.node, data).await?),
             Kind::Carried => {
-                return Ok(Some(Piece::last(part, 0, Err(Refusal::Unexpected))));
+                return Ok(Some(Piece::last(branch, 0, Err(Refusal::Unexpected))));
             }
             Kind::Rows | Kind::Final => None,
         };
-        let mark = carrier.as_ref().map(|_| Piece::empty(part, -1));
+        let mark = carrier.as_ref().map(|_| Piece::empty(branch, -1));
         self.open = Some(Open {
-            piece: Piece::empty(part, 0),
+            piece: Piece::empty(branch, 0),
             described: BTreeSet::new(),
             follows: false,
             carrier,
@@ -198,8 +204,8 @@ impl<'a> Reader<'a> {
         if self
             .open
             .as_ref()
-            .and_then(|it| it.carrier.as_ref())
-            .is_some_and(|it| !it.is_marked)
+            .and_then(|open| open.carrier.as_ref())
+            .is_some_and(|carrier| !carrier.is_marked)
         {
             return Ok(self.refuse(Refusal::Unmarked).await);
         }
@@ -207,7 +213,7 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         if let Some(carrier) = carrier {
-            self.carriers.keep(piece.part.id, carrier.end(self.node).await?).await;
+            self.carriers.keep(piece.branch.id, carrier.end(self.node).await?).await;
         }
         let outcome = Some(Ok(()));
         Ok(Some(Piece { outcome, ..piece }))
@@ -215,12 +221,12 @@ impl<'a> Reader<'a> {
 
     /// Whether the present change belongs into the pieces.
     fn stores(&self) -> bool {
-        let is_stored = |it: &Open| !it.follows && it.piece.part.decider != self.node.shared.cell();
+        let is_stored = |open: &Open| !open.follows && open.piece.branch.decider != self.node.shared.cell();
         self.open.as_ref().is_some_and(is_stored)
     }
 
     async fn carry(&mut self, tables: &[Oid], data: &[u8]) -> Result<(), Error> {
-        let Some(carrier) = self.open.as_mut().and_then(|it| it.carrier.as_mut()) else {
+        let Some(carrier) = self.open.as_mut().and_then(|open| open.carrier.as_mut()) else {
             return Ok(());
         };
         for table in tables {
@@ -232,9 +238,11 @@ impl<'a> Reader<'a> {
 
     /// An empty batch ends the one before it.
     fn hear(&mut self, prefix: &str, content: &[u8], data: &[u8]) -> Option<Piece> {
-        let open = self.open.as_mut().filter(|it| it.piece.part.kind.is_final())?;
-        open.carrier.iter_mut().for_each(|it| it.is_marked |= prefix == CARRIED);
-        if prefix != FOLLOW || open.piece.part.decider == self.node.shared.cell() {
+        let open = self.open.as_mut().filter(|open| open.piece.branch.kind.is_final())?;
+        if let Some(carrier) = &mut open.carrier {
+            carrier.is_marked |= prefix == CARRIED;
+        }
+        if prefix != FOLLOW || open.piece.branch.decider == self.node.shared.cell() {
             return None;
         }
         open.follows = !content.is_empty();
@@ -248,10 +256,13 @@ impl<'a> Reader<'a> {
         };
         let (relation, is_final) = (
             self.relations.get_mut(&table).ok_or(Error::Undescribed)?,
-            piece.part.kind.is_final(),
+            piece.branch.kind.is_final(),
         );
-        let ours = relation.name.strip_prefix(SCHEMA).and_then(|it| it.strip_prefix('.'));
-        if ours.is_some_and(|it| it == COMMITS || is_final) {
+        let ours = relation
+            .name
+            .strip_prefix(SCHEMA)
+            .and_then(|rest| rest.strip_prefix('.'));
+        if ours.is_some_and(|name| name == COMMITS || is_final) {
             return Ok(None);
         }
         if relation.has_kind.is_none() {
@@ -276,30 +287,32 @@ impl<'a> Reader<'a> {
     async fn refuse(&mut self, why: Refusal) -> Option<Piece> {
         let Open { piece, carrier, .. } = self.open.take()?;
         if carrier.is_some() {
-            self.carriers.forget(piece.part.id).await;
+            self.carriers.forget(piece.branch.id).await;
         }
-        Some(Piece::last(piece.part, piece.number, Err(why)))
+        Some(Piece::last(piece.branch, piece.number, Err(why)))
     }
 }
 
 impl Piece {
     /// Returns itself when it is full, and is the next one then.
     fn append<'a>(&mut self, messages: impl IntoIterator<Item = &'a [u8]>) -> Option<Piece> {
-        messages.into_iter().for_each(|it| parts::append(&mut self.changes, it));
-        let next = Piece::empty(self.part, self.number + 1);
+        for message in messages {
+            parts::append(&mut self.changes, message);
+        }
+        let next = Piece::empty(self.branch, self.number + 1);
         (self.changes.len() >= PIECE_BYTES).then(|| std::mem::replace(self, next))
     }
 
-    fn last(part: Part, number: i32, outcome: Result<(), Refusal>) -> Self {
+    fn last(branch: Part, number: i32, outcome: Result<(), Refusal>) -> Self {
         Piece {
             outcome: Some(outcome),
-            ..Piece::empty(part, number)
+            ..Piece::empty(branch, number)
         }
     }
 
-    fn empty(part: Part, number: i32) -> Self {
+    fn empty(branch: Part, number: i32) -> Self {
         Piece {
-            part,
+            branch,
             number,
             changes: Vec::new(),
             outcome: None,

@@ -1,4 +1,4 @@
-//! Commits a part from its stored rows, on a server that has not prepared it.
+//! Commits a branch from its stored rows, on a server that has not prepared it.
 
 use synapse_engine_local::parts::{self, CARRIED};
 use synapse_shard_gate::Answer;
@@ -8,7 +8,7 @@ use synapse_wal_pgoutput::{InStream, Message, decode};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
-use crate::commits::{Parts, member};
+use crate::commits::{Branches, member};
 use crate::error::Error;
 use crate::node::Node;
 use crate::placement;
@@ -18,27 +18,27 @@ use crate::tables::{Tables, rows};
 /// An earlier attempt may still commit. This one then waits for it, and finds nothing.
 const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";
 const TAKE: &str = "DELETE FROM synapse.parts WHERE (id, piece) = ($1, $2) RETURNING changes";
-/// As the prepared part has, for the cell's digest.
+/// Notes the commit as the prepared branch has, for the cell's digest.
 const NOTE: &str = "INSERT INTO synapse.commits VALUES ($1, $2, false) ON CONFLICT DO NOTHING";
 /// The schema of version 0.2.0 lacks the function.
 const CAN_PAUSE: &str = "SELECT WHERE to_regproc('synapse.pause_triggers') IS NOT NULL";
 const PAUSE: &str = "SELECT synapse.pause_triggers($1, $2::jsonb)::text";
 
-impl Parts {
+impl Branches {
     /// Returns when a quorum has it.
-    pub(super) async fn redo(&self, part: Part) -> Result<(), Error> {
-        let (node, turn) = (&*self.node, self.prepare_redo(part).await?);
+    pub(super) async fn redo(&self, branch: Part) -> Result<(), Error> {
+        let (node, ddl_lock) = (&*self.node, self.prepare_redo(branch).await?);
         let session = node.session().await?;
         session.batch_execute("BEGIN").await?;
-        if let Some(sql) = turn {
+        if let Some(sql) = ddl_lock {
             session
                 .execute_typed(sql, &[(&&node.shared.schema.key[..], Type::BYTEA)])
                 .await?;
         }
-        if !write(node, &session, part).await? {
+        if !write(node, &session, branch).await? {
             return Ok(());
         }
-        match part.kind {
+        match branch.kind {
             Kind::Rows => Ok(self.tenure.commit(&session).await?),
             Kind::Carried => self.commit_with_carrier(&session).await,
             Kind::Final => {
@@ -48,27 +48,27 @@ impl Parts {
         }
     }
 
-    /// Returns the statement that gets the turn, if it needs one.
-    async fn prepare_redo(&self, part: Part) -> Result<Option<&'static str>, Error> {
-        if part.kind == Kind::Rows {
+    /// Returns the statement that gets the DDL lock, if it needs one.
+    async fn prepare_redo(&self, branch: Part) -> Result<Option<&'static str>, Error> {
+        if branch.kind == Kind::Rows {
             return Ok(None);
         }
         member::admit_recorded(&self.node).await?;
-        if part.kind == Kind::Final {
+        if branch.kind == Kind::Final {
             return Ok(Some("SELECT synapse.hold_schema($1)"));
         }
         for earlier in self
             .prepared()
             .await?
             .into_iter()
-            .filter(|it| it.decider == self.cell())
+            .filter(|other| other.decider == self.cell())
         {
             self.end(earlier, true).await?;
         }
         Ok(Some("SELECT synapse.inherit_turn($1)"))
     }
 
-    /// As a decider does.
+    /// Commits as a deciding cell does.
     async fn commit_with_carrier(&self, session: &Client) -> Result<(), Error> {
         let (id, decider, kind) = (Id(rand::random()), self.cell(), Kind::Carried);
         let (own, ready) = (Part { id, decider, kind }, self.store.ready_to_carry(id).await);
@@ -83,7 +83,7 @@ impl Parts {
     }
 }
 
-/// In the session's open transaction. Returns false if the part has ended.
+/// In the session's open transaction. Returns false if the branch has ended.
 async fn write(
     node: &Node,
     session: &Client,
@@ -133,10 +133,10 @@ struct Redo<'a> {
 
 impl Redo<'_> {
     async fn take(&mut self, message: &Message<'_>) -> Result<(), Error> {
-        if let Message::Message(it) = message {
+        if let Message::Message(logical) = message {
             self.flush().await?;
             (self.tables, self.decoder) = (None, Decoder::new(self.serves));
-            let batch = str::from_utf8(it.content).map_err(Error::value)?;
+            let batch = str::from_utf8(logical.content).map_err(Error::value)?;
             let parameters = [
                 (&batch as _, Type::TEXT),
                 (&&self.node.shared.schema.key[..] as _, Type::BYTEA),

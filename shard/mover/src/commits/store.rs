@@ -1,4 +1,4 @@
-//! Brings the rows of prepared parts to a quorum, as rows of `synapse.parts`.
+//! Brings the rows of prepared branches to a quorum, as rows of `synapse.parts`.
 //!
 //! Capture sees a transaction only at its commit. So a temporary copy of its slot reads each `PREPARE`, for as long as there are any.
 
@@ -24,7 +24,7 @@ use crate::node::Node;
 
 /// The server decodes all its WAL a second time for the stream. It ends when no endpoint has wanted it for so long.
 const IDLE_MAX: Duration = Duration::from_secs(20);
-/// How long one question waits for a part.
+/// How long one question waits for a branch.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 /// Commits stall behind a large transaction, so about this much is stored in one.
 const COMMIT_BYTES: usize = 1 << 20;
@@ -44,12 +44,12 @@ pub(super) struct Store {
 #[derive(Debug)]
 enum State {
     Off,
-    /// It could not begin.
+    /// The stream could not begin.
     Refused(Error),
     Reading {
         number: u64,
         used: Instant,
-        /// The parts that a quorum has, or why it never will.
+        /// The branches that a quorum has, or why it never will.
         done: BTreeMap<Id, (Result<(), Refusal>, Instant)>,
     },
 }
@@ -101,7 +101,9 @@ impl Store {
 
     pub(super) async fn has(&self, stream: u64, id: Id) -> Result<Answer, Error> {
         let look = |state: &State| match state {
-            State::Reading { number, done, .. } if *number == stream => done.get(&id).map(|(it, _)| Ok(it.clone())),
+            State::Reading { number, done, .. } if *number == stream => {
+                done.get(&id).map(|(outcome, _)| Ok(outcome.clone()))
+            }
             State::Off | State::Refused(_) | State::Reading { .. } => Some(Err(Error::NotReading)),
         };
         let (mut changed, mut found) = (self.state.subscribe(), None);
@@ -188,7 +190,7 @@ impl Store {
         }
     }
 
-    /// A part that lacks pieces is harmless: its decider does not commit.
+    /// A branch that lacks pieces is harmless: its deciding cell does not commit.
     async fn write(&self, mut waiting: mpsc::Receiver<Piece>) -> Result<(), Error> {
         let (session, mut pieces) = (self.node.session().await?, Vec::<Piece>::new());
         while let Some(first) = waiting.recv().await {
@@ -201,7 +203,7 @@ impl Store {
             self.node.briefly(self.insert(&session, &pieces)).await?;
             self.state.send_modify(|state| {
                 if let State::Reading { done, .. } = state {
-                    let outcome = |it: Piece| Some((it.part.id, (it.outcome?, Instant::now())));
+                    let outcome = |piece: Piece| Some((piece.branch.id, (piece.outcome?, Instant::now())));
                     done.extend(pieces.drain(..).filter_map(outcome));
                 }
             });
@@ -211,15 +213,19 @@ impl Store {
 
     async fn insert(&self, session: &Client, pieces: &[Piece]) -> Result<(), Error> {
         // What this cell decides itself needs no later writer.
-        let pieces = Vec::from_iter(pieces.iter().filter(|it| it.part.decider != self.node.shared.cell()));
+        let pieces = Vec::from_iter(
+            pieces
+                .iter()
+                .filter(|piece| piece.branch.decider != self.node.shared.cell()),
+        );
         if pieces.is_empty() {
             return Ok(());
         }
-        let ids = Vec::from_iter(pieces.iter().map(|it| it.part.id.0));
-        let numbers = Vec::from_iter(pieces.iter().map(|it| it.number));
-        let deciders = Vec::from_iter(pieces.iter().map(|it| it.part.decider.as_str()));
-        let finals = Vec::from_iter(pieces.iter().map(|it| it.part.kind.is_final()));
-        let changes = Vec::from_iter(pieces.iter().map(|it| &it.changes[..]));
+        let ids = Vec::from_iter(pieces.iter().map(|piece| piece.branch.id.0));
+        let numbers = Vec::from_iter(pieces.iter().map(|piece| piece.number));
+        let deciders = Vec::from_iter(pieces.iter().map(|piece| piece.branch.decider.as_str()));
+        let finals = Vec::from_iter(pieces.iter().map(|piece| piece.branch.kind.is_final()));
+        let changes = Vec::from_iter(pieces.iter().map(|piece| &piece.changes[..]));
         let columns = [
             (&ids as _, Type::INT8_ARRAY),
             (&numbers as _, Type::INT4_ARRAY),

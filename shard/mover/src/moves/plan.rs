@@ -6,7 +6,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Move, Placement, ShardSet};
-use synapse_shard_tables::Sizes;
+use synapse_shard_tables::{ShardSize, Sizes};
 
 use crate::error::Error;
 use crate::messages::OfWriter;
@@ -67,7 +67,7 @@ impl Planner<'_> {
         let (to, _) = in_cell(target, self.writers.status(target).await)?;
         let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
         let mut silent = Vec::new();
-        for source in self.writers.names().into_iter().filter(|it| *it != target) {
+        for source in self.writers.names().into_iter().filter(|cell| *cell != target) {
             match in_cell(source, self.writers.status(source).await) {
                 Ok((from, _)) if from.serves & left != ShardSet::EMPTY => {
                     plan.moves.extend(self.cut(from.serves & left, source, target).await?);
@@ -91,9 +91,9 @@ impl Planner<'_> {
     }
 
     /// Has the source's writer begin a move.
-    pub(crate) async fn begin(self, it: &PlannedMove) -> Result<(), Error> {
-        let order = OfWriter::Send(it.shards.parse().map_err(Error::Move)?, it.target);
-        in_cell(it.source, self.writers.ask(it.source, order, PATIENCE).await)
+    pub(crate) async fn begin(self, planned: &PlannedMove) -> Result<(), Error> {
+        let order = OfWriter::Send(planned.shards.parse().map_err(Error::Move)?, planned.target);
+        in_cell(planned.source, self.writers.ask(planned.source, order, PATIENCE).await)
     }
 
     async fn cut(self, shards: ShardSet, source: CellName, target: CellName) -> Result<Vec<PlannedMove>, Error> {
@@ -102,12 +102,12 @@ impl Planner<'_> {
             .iter()
             .zip(&sizes.shards)
             .filter(|(shard, _)| shards.contains(*shard));
-        let planned = |part: &[(_, &synapse_shard_tables::ShardSize)]| PlannedMove {
+        let planned = |chunk: &[(_, &ShardSize)]| PlannedMove {
             source,
             target,
-            shards: ShardSet::from_iter(part.iter().map(|(shard, _)| *shard)).to_string(),
-            rows: part.iter().map(|(_, it)| it.rows).sum(),
-            bytes: part.iter().map(|(_, it)| it.bytes).sum(),
+            shards: ShardSet::from_iter(chunk.iter().map(|(shard, _)| *shard)).to_string(),
+            rows: chunk.iter().map(|(_, size)| size.rows).sum(),
+            bytes: chunk.iter().map(|(_, size)| size.bytes).sum(),
         };
         Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
     }
@@ -115,9 +115,14 @@ impl Planner<'_> {
     /// A cell with another collation than `main` may give its shards away, and gets none.
     pub(crate) async fn other_locales(self, moves: &[PlannedMove]) -> Vec<String> {
         let mut found = Vec::new();
-        for cell in BTreeSet::from_iter(moves.iter().map(|it| it.target).filter(|it| !it.is_main())) {
+        for cell in BTreeSet::from_iter(
+            moves
+                .iter()
+                .map(|planned| planned.target)
+                .filter(|cell| !cell.is_main()),
+        ) {
             let problems = self.writers.node.membership.unlike_main(cell).await.problems;
-            found.extend(problems.iter().map(|it| format!("in cell {cell}: {it}")));
+            found.extend(problems.iter().map(|problem| format!("in cell {cell}: {problem}")));
         }
         found
     }
@@ -130,7 +135,7 @@ impl Planner<'_> {
                 in_cell(cell, self.writers.ask(cell, OfWriter::Readiness, SCAN_PATIENCE).await)?;
             let (target, tables) = wanted.get_or_insert_with(|| (cell, definitions.clone()));
             found.extend(difference([(*target, tables), (cell, &definitions)]));
-            found.extend(obstacles.iter().map(|it| format!("in cell {cell}: {it}")));
+            found.extend(obstacles.iter().map(|obstacle| format!("in cell {cell}: {obstacle}")));
             found.extend(moving.map(|_| synapse_shard_map::Error::Busy(cell).to_string()));
         }
         Ok(found)

@@ -55,7 +55,7 @@ struct Snapshot {
 }
 
 impl Snapshot {
-    /// It waits for all transactions that have written.
+    /// Waits for all transactions that have written.
     async fn take(node: &Node) -> Result<Self, Error> {
         let session = node.session().await?;
         let mut connection = node.walsender(&session, "move").await?;

@@ -33,10 +33,10 @@ const WAITS_MAX: Duration = Duration::from_secs(300);
 const STEP_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the other cell may take to say how far it has come.
 const STAGE_MAX: Duration = Duration::from_secs(10);
-/// How long a move waits for a writer to end its parts. That takes milliseconds if their deciders answer.
+/// How long a move waits for a writer to end its branches. That takes milliseconds if their deciding cells answer.
 const INHERITED_MAX: Duration = Duration::from_secs(5);
-const PART_EVERY: Duration = Duration::from_millis(1);
-const OPEN_PARTS: &str = "SELECT id FROM synapse.distributed_transactions WHERE coalesce(id = ANY ($1), true)";
+const BRANCH_EVERY: Duration = Duration::from_millis(1);
+const OPEN_BRANCHES: &str = "SELECT id FROM synapse.distributed_transactions WHERE coalesce(id = ANY ($1), true)";
 /// One transaction deletes the strays of so many pages. The cell's other commits wait while capture reads it.
 const DELETE_PAGES: u32 = 32;
 /// After so many transactions of a copy or a deletion, peers get this long to apply them.
@@ -70,7 +70,8 @@ impl Term {
     }
 
     fn doing(&self, what: &str) {
-        self.progress.send_modify(|it| it.doing = Some(what.to_owned()));
+        self.progress
+            .send_modify(|progress| progress.doing = Some(what.to_owned()));
     }
 
     /// Waits for as long as transactions may reasonably take.
@@ -78,11 +79,11 @@ impl Term {
         let began = Instant::now();
         loop {
             let what = settle(&self.node, awaited, began.elapsed().max(WAIT_MIN)).await?;
-            self.progress.send_modify(|it| {
-                if let Some(what) = what.as_ref().filter(|_| what != it.waits_for) {
+            self.progress.send_modify(|progress| {
+                if let Some(what) = what.as_ref().filter(|_| what != progress.waits_for) {
                     tracing::info!("a move of shards waits for {what}");
                 }
-                it.waits_for.clone_from(&what);
+                progress.waits_for.clone_from(&what);
             });
             match what {
                 None => return Ok(()),
@@ -134,7 +135,9 @@ impl Term {
             Some(Stage::Given | Stage::Receiving) => {}
             Some(Stage::Sending) => drop(self.closed.send_replace(None)),
             Some(Stage::Discarding) | None => {
-                let clear = |it: &mut Progress| (it.doing, it.waits_for, it.problem) = (None, None, None);
+                let clear = |progress: &mut Progress| {
+                    (progress.doing, progress.waits_for, progress.problem) = (None, None, None)
+                };
                 self.progress.send_modify(clear);
             }
         }
@@ -161,7 +164,7 @@ impl Term {
         if self.closed.borrow().is_none() {
             self.doing("catching up");
             let now = placement::read(&self.node).await?;
-            let shards = now.moving.map_or(ShardSet::EMPTY, |(it, _)| it.shards);
+            let shards = now.moving.map_or(ShardSet::EMPTY, |(ongoing, _)| ongoing.shards);
             self.settle(Awaited::Writers(shards, Version(0))).await?;
         }
         stream.extend(&self.node).await
@@ -193,7 +196,7 @@ impl Term {
     async fn delete_rows(&self, version: Version, shards: ShardSet) -> Result<bool, Error> {
         self.doing("deleting rows");
         // A source that has missed the target's last answer has not failed.
-        self.progress.send_modify(|it| it.failure = None);
+        self.progress.send_modify(|progress| progress.failure = None);
         let (mut has_found, mut transactions) = (false, 0);
         for table in Tables::of_cell(&self.node, shards).await?.0.values() {
             let pages = table.pages(&self.node).await?;
@@ -238,25 +241,25 @@ impl Host for Term {
 
     async fn await_inherited_parts(&self) -> Result<(), MoveError> {
         if self.tenure.until_open().now_or_never().is_none() {
-            let parts = self.here(
+            let open = self.here(
                 self.node
-                    .read(OPEN_PARTS, &[(&None::<Vec<i64>>, Type::INT8_ARRAY)])
+                    .read(OPEN_BRANCHES, &[(&None::<Vec<i64>>, Type::INT8_ARRAY)])
                     .await,
             )?;
-            note_wait_for(parts.len());
+            note_wait_for(open.len());
         }
         let opened = timeout(INHERITED_MAX, self.tenure.until_open()).await;
-        self.here(opened.map_err(|_| Error::InheritedPart))
+        self.here(opened.map_err(|_| Error::InheritedBranch))
     }
 
     async fn await_open_parts(&self) -> Result<(), MoveError> {
         let ended = async {
             let mut open = None::<Vec<i64>>;
-            while open.as_ref().is_none_or(|it| !it.is_empty()) {
+            while open.as_ref().is_none_or(|ids| !ids.is_empty()) {
                 if open.is_some() {
-                    sleep(PART_EVERY).await;
+                    sleep(BRANCH_EVERY).await;
                 }
-                let rows = self.node.read(OPEN_PARTS, &[(&open, Type::INT8_ARRAY)]).await?;
+                let rows = self.node.read(OPEN_BRANCHES, &[(&open, Type::INT8_ARRAY)]).await?;
                 if open.is_none() {
                     note_wait_for(rows.len());
                 }
@@ -264,7 +267,7 @@ impl Host for Term {
             }
             Ok(())
         };
-        self.here(timeout(INHERITED_MAX, ended).await.unwrap_or(Err(Error::OpenPart)))
+        self.here(timeout(INHERITED_MAX, ended).await.unwrap_or(Err(Error::BranchOpen)))
     }
 
     async fn await_readers(&self) -> Result<(), MoveError> {
@@ -275,8 +278,9 @@ impl Host for Term {
     async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, MoveError> {
         self.doing("switching");
         let what = self.here(settle(&self.node, Awaited::Writers(shards, version), DRAIN_MAX).await)?;
-        what.iter()
-            .for_each(|what| tracing::info!("shards take writes again, because the move has to wait for {what}"));
+        if let Some(what) = &what {
+            tracing::info!("shards take writes again, because the move has to wait for {what}");
+        }
         Ok(what.is_none())
     }
 
@@ -292,7 +296,7 @@ impl Host for Term {
     async fn read(&self, stream: &mut Stream) -> Result<Option<Rows>, MoveError> {
         let rows = self.here(stream.read().await)?;
         let bytes = rows.as_ref().map_or(0, |rows| rows.bytes as u64);
-        self.progress.send_modify(|it| it.bytes += bytes);
+        self.progress.send_modify(|progress| progress.bytes += bytes);
         Ok(rows)
     }
 

@@ -30,10 +30,10 @@ impl Moves {
             Cell {
                 name,
                 added: None,
-                nodes: agreed.members(name).origins().map(|it| it.node).collect(),
-                writer: placement.and(writer.ok()).map(|it| it.node),
+                nodes: agreed.members(name).origins().map(|member| member.node).collect(),
+                writer: placement.and(writer.ok()).map(|writer| writer.node),
                 error: status.as_ref().err().map(ToString::to_string),
-                shards: placement.map(|it| it.serves.to_string()),
+                shards: placement.map(|placement| placement.serves.to_string()),
                 moving: placement.as_ref().and_then(Moving::of),
                 progress: status.map(|(_, progress)| progress).unwrap_or_default(),
             }
@@ -42,7 +42,7 @@ impl Moves {
             name: CellName::MAIN,
             added: Some(true),
             nodes: self.writers.node.shared.nodes().into_iter().collect(),
-            writer: self.writers.node.writer.status().and_then(|it| it.node),
+            writer: self.writers.node.writer.status().and_then(|status| status.node),
             error: None,
             shards: Some(ShardSet::ALL.to_string()),
             moving: None,
@@ -56,8 +56,8 @@ impl Moves {
                 join_all(self.writers.names().into_iter().map(cell)),
                 self.writers.added()
             );
-            for it in &mut cells {
-                it.added = added.as_ref().ok().map(|added| added.contains(&it.name));
+            for cell in &mut cells {
+                cell.added = added.as_ref().ok().map(|added| added.contains(&cell.name));
             }
             cells
         })
@@ -73,15 +73,16 @@ impl Moves {
                 .writers
                 .names()
                 .into_iter()
-                .filter(|it| *it != self.writers.node.shared.cell())
+                .filter(|cell| *cell != self.writers.node.shared.cell())
             {
-                if sizes.shards.iter().any(|it| it.cell.is_none()) {
+                if sizes.shards.iter().any(|size| size.cell.is_none()) {
                     let theirs: Sizes = in_cell(cell, self.writers.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
                     sizes.sampled |= theirs.sampled;
-                    let pairs = sizes.shards.iter_mut().zip(theirs.shards);
-                    pairs
-                        .filter(|(_, it)| it.cell.is_some())
-                        .for_each(|(ours, it)| *ours = it);
+                    for (ours, theirs) in sizes.shards.iter_mut().zip(theirs.shards) {
+                        if theirs.cell.is_some() {
+                            *ours = theirs;
+                        }
+                    }
                 }
             }
             Ok(())
@@ -135,7 +136,7 @@ impl Moves {
                 .membership
                 .state()
                 .filter(|_| self.writers.has_cells());
-            match agreed.is_some_and(|it| it.cells().any(|(name, _)| name == cell)) {
+            match agreed.is_some_and(|agreed| agreed.cells().any(|(name, _)| name == cell)) {
                 true => self
                     .writers
                     .ask(CellName::MAIN, OfWriter::Remove(cell, confirm), SCAN_PATIENCE)

@@ -51,23 +51,23 @@ pub struct Deadlock {
 }
 
 fn shown(waits: Vec<Wait>) -> Vec<LockWait> {
-    let name = |it: Process| it.of.map(|name| format!("{:08x}", name.number >> 32));
-    let shown = |it: Wait| LockWait {
-        cell: it.cell,
-        waiter: it.waiter.backend.pid,
-        waiter_of: name(it.waiter),
-        blocker: it.blocker.backend.pid,
-        blocker_of: name(it.blocker),
+    let name = |process: Process| process.of.map(|name| format!("{:08x}", name.number >> 32));
+    let shown = |wait: Wait| LockWait {
+        cell: wait.cell,
+        waiter: wait.waiter.backend.pid,
+        waiter_of: name(wait.waiter),
+        blocker: wait.blocker.backend.pid,
+        blocker_of: name(wait.blocker),
     };
     waits.into_iter().map(shown).collect()
 }
 
 impl Moves {
-    /// The parts that have not ended, in the cells whose writers answer.
+    /// The prepared branches that have not ended, in the cells whose writers answer.
     pub fn open_parts(&self) -> BoxFuture<'_, Vec<OpenPart>> {
         let of = async |cell| {
             self.writers
-                .ask::<Vec<OpenPart>>(cell, OfWriter::OpenParts, PATIENCE)
+                .ask::<Vec<OpenPart>>(cell, OfWriter::OpenBranches, PATIENCE)
                 .await
         };
         Box::pin(async move {
@@ -76,14 +76,14 @@ impl Moves {
         })
     }
 
-    /// Ends all parts of a commit in the place of their decider. Returns them.
+    /// Ends all branches of a commit in the place of their deciding cell. Returns them.
     ///
     /// # Errors
-    /// When the decider answers, because it then decides itself.
+    /// When the deciding cell answers, because it then decides itself.
     pub fn settle(&self, id: Id, decision: Decision) -> BoxFuture<'_, Result<Vec<OpenPart>, Error>> {
         Box::pin(async move {
             let mut parts = self.open_parts().await;
-            parts.retain(|it| it.id == id.0.to_string());
+            parts.retain(|part| part.id == id.0.to_string());
             for part in &parts {
                 if let Ok(decider) = part.decider.parse()
                     && self.writers.status(decider).await.is_ok()
@@ -128,7 +128,7 @@ impl Moves {
                     cycle: shown(cycle),
                 }));
             }
-            all.deadlocks.sort_by_key(|it| it.seconds_ago);
+            all.deadlocks.sort_by_key(|deadlock| deadlock.seconds_ago);
             all
         })
     }

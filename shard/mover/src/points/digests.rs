@@ -1,6 +1,6 @@
 //! Makes digests equal that differ for good, so that reads of several cells go on.
 //!
-//! That happens when an operator ends a part otherwise than its decider, or a role notes a commit of its own. While all cells are
+//! That happens when an operator ends a branch otherwise than its deciding cell, or a role notes a commit of its own. While all cells are
 //! held as for a restore point, no commit and no move is half done. So a difference that is seen then has no such cause.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ impl PointMaker<'_> {
             number: rand::random(),
         };
         let (all, mut has_evened) = (mark_all(&look, &cells).await?, false);
-        let digest = |of: usize, other: usize| all[of].get(&cells[other]).map_or(0, |it| it.0);
+        let digest = |of: usize, other: usize| all[of].get(&cells[other]).map_or(0, |id| id.0);
         for (one, other) in (0..cells.len()).flat_map(|one| (0..one).map(move |other| (one, other))) {
             let difference = digest(one, other) ^ digest(other, one);
             if difference != 0 {
@@ -56,7 +56,9 @@ impl Point for Look<'_> {
     }
 
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
-        let served = placements.iter().fold(ShardSet::EMPTY, |all, it| all | it.serves);
+        let served = placements
+            .iter()
+            .fold(ShardSet::EMPTY, |all, placement| all | placement.serves);
         (served == ShardSet::ALL).then_some(()).ok_or(Error::InTransit)
     }
 

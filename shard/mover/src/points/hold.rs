@@ -12,7 +12,7 @@ use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use super::HOLD_MAX;
-use crate::commits::Parts;
+use crate::commits::Branches;
 use crate::error::Error;
 use crate::messages::Response;
 use crate::node::Node;
@@ -23,7 +23,7 @@ const UNFINISHED: &str = "SELECT FROM synapse.distributed_transactions WHERE id 
 /// What the writer of each cell does. Each names the type of its answer.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum WriterStep {
-    /// `(VersionVector, Vec<Origin>)`: its position and its members, once the parts of these commits have ended. With a
+    /// `(VersionVector, Vec<Origin>)`: its position and its members, once the branches of these commits have ended. With a
     /// time, only the writer answers that holds for it.
     Position(Option<i64>, Vec<Id>),
     /// `(Placement, Vec<Id>)`: its placement and its decisions, which stay as they are for the point of this time.
@@ -40,16 +40,16 @@ pub(crate) enum WriterStep {
 #[derive(Debug)]
 pub(crate) struct Hold {
     node: Arc<Node>,
-    parts: Arc<Parts>,
+    branches: Arc<Branches>,
     /// The time of the point, and the session whose transaction holds for it.
     held: Mutex<Option<(i64, Client)>>,
 }
 
 impl Hold {
-    pub(crate) fn new(node: Arc<Node>, parts: Arc<Parts>) -> Self {
+    pub(crate) fn new(node: Arc<Node>, branches: Arc<Branches>) -> Self {
         Hold {
             node,
-            parts,
+            branches,
             held: Mutex::default(),
         }
     }
@@ -58,19 +58,19 @@ impl Hold {
         let node = &self.node;
         match step {
             WriterStep::Position(time, decided) => {
-                let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(it, _)| *it);
+                let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(held, _)| *held);
                 if time.is_some() && time != held {
                     return Err(Error::WriterChanged);
                 }
                 let (session, began) = (node.session().await?, Instant::now());
-                let ids = Vec::from_iter(decided.iter().map(|it| it.0));
+                let ids = Vec::from_iter(decided.iter().map(|id| id.0));
                 while !session
                     .query_typed(UNFINISHED, &[(&ids, Type::INT8_ARRAY)])
                     .await?
                     .is_empty()
                 {
                     if began.elapsed() > HOLD_MAX {
-                        return Err(Error::PartOpen);
+                        return Err(Error::BranchUncommitted);
                     }
                     sleep(Duration::from_millis(2)).await;
                 }
@@ -87,18 +87,20 @@ impl Hold {
                 let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", HOLD_MAX.as_millis());
                 session.batch_execute(&hold).await?;
                 *self.held.lock().expect(UNPOISONED) = Some((time, session));
-                let decided = Vec::from_iter(self.parts.decisions().await?.into_iter().map(|(_, id)| id));
+                let decided = Vec::from_iter(self.branches.decisions().await?.into_iter().map(|(_, id)| id));
                 Ok(Response::of(&(placement::read(node).await?, decided)))
             }
-            WriterStep::Digests => self.parts.digests().await.map(|it| Response::of(&it)),
-            WriterStep::Even(other, difference) => self.parts.even(other, difference).await.map(|()| Response::of(&())),
+            WriterStep::Digests => self.branches.digests().await.map(|digests| Response::of(&digests)),
+            WriterStep::Even(other, difference) => {
+                self.branches.even(other, difference).await.map(|()| Response::of(&()))
+            }
             WriterStep::Release(time) => {
-                let held = self.held.lock().expect(UNPOISONED).take_if(|(it, _)| *it == time);
+                let held = self.held.lock().expect(UNPOISONED).take_if(|(held, _)| *held == time);
                 let (_, session) = held.ok_or(Error::WriterChanged)?;
                 let late = |_| Error::HeldTooLong(HOLD_MAX);
                 session.batch_execute("COMMIT").await.map_err(late)?;
                 node.keep(session);
-                self.parts.confirm().await.map(|()| Response::of(&()))
+                self.branches.confirm().await.map(|()| Response::of(&()))
             }
         }
     }

@@ -89,7 +89,7 @@ impl Balance {
         self.when = change.when.unwrap_or(self.when);
         self.overload_seconds = change.overload_seconds.unwrap_or(self.overload_seconds);
         self.capacities.extend(&change.capacities);
-        self.capacities.retain(|_, it| *it != CAPACITY);
+        self.capacities.retain(|_, capacity| *capacity != CAPACITY);
         for (shard, cell) in &change.pins {
             match cell {
                 Some(cell) => self.pins.insert(*shard, *cell),
@@ -100,7 +100,7 @@ impl Balance {
 
     pub(crate) fn forget(&mut self, cell: CellName) {
         self.capacities.remove(&cell);
-        self.pins.retain(|_, it| *it != cell);
+        self.pins.retain(|_, pinned| *pinned != cell);
     }
 }
 

@@ -26,7 +26,7 @@ impl Survey {
             let sizes: Sizes = in_cell(cell, writers.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
             let own = ShardSet::ALL.iter().zip(sizes.shards);
             served.extend(
-                own.filter(|(it, _)| placement.serves.contains(*it))
+                own.filter(|(shard, _)| placement.serves.contains(*shard))
                     .map(|(shard, size)| (shard, (cell, size))),
             );
             placements.push(placement);
@@ -55,7 +55,7 @@ impl Survey {
             capacities: self
                 .placements
                 .iter()
-                .map(|it| (it.cell, settings.capacity(it.cell)))
+                .map(|placement| (placement.cell, settings.capacity(placement.cell)))
                 .collect(),
             pins: settings
                 .pins
@@ -70,8 +70,8 @@ impl Survey {
             source,
             target,
             shards: shards.to_string(),
-            rows: shards.iter().map(|it| self.served[&it].1.rows).sum(),
-            bytes: shards.iter().map(|it| self.served[&it].1.bytes).sum(),
+            rows: shards.iter().map(|shard| self.served[&shard].1.rows).sum(),
+            bytes: shards.iter().map(|shard| self.served[&shard].1.bytes).sum(),
         }
     }
 }

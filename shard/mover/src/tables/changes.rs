@@ -200,7 +200,9 @@ impl Changes {
         let (mut keys, mut text) = (Vec::new(), BytesMut::new());
         for (key, net) in self.open.remove(table).unwrap_or_default() {
             keys.extend(net.may_have_existed.then_some(key));
-            net.row.inspect(|row| write_line(row, &mut text));
+            if let Some(row) = net.row {
+                write_line(&row, &mut text);
+            }
         }
         let delete = (!keys.is_empty()).then_some(Step::Delete(keys));
         let insert = (!text.is_empty()).then(|| Step::Insert(text.freeze()));
@@ -225,13 +227,17 @@ fn write_line(row: &[Option<Bytes>], text: &mut BytesMut) {
     for (at, value) in row.iter().enumerate() {
         match value {
             None => text.put_slice(br"\N"),
-            Some(value) => value.iter().for_each(|byte| match byte {
-                b'\\' => text.put_slice(br"\\"),
-                b'\t' => text.put_slice(br"\t"),
-                b'\n' => text.put_slice(br"\n"),
-                b'\r' => text.put_slice(br"\r"),
-                plain => text.put_u8(*plain),
-            }),
+            Some(value) => {
+                for byte in value {
+                    match byte {
+                        b'\\' => text.put_slice(br"\\"),
+                        b'\t' => text.put_slice(br"\t"),
+                        b'\n' => text.put_slice(br"\n"),
+                        b'\r' => text.put_slice(br"\r"),
+                        plain => text.put_u8(*plain),
+                    }
+                }
+            }
         }
         text.put_u8(if at + 1 == row.len() { b'\n' } else { b'\t' });
     }

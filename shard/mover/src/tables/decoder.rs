@@ -29,13 +29,13 @@ impl Decoder {
     pub(crate) fn take(&mut self, tables: &Tables, message: &Message) -> Result<bool, ChangeError> {
         match message {
             Message::Relation(relation) => self.describe(tables, relation).map(|()| true),
-            Message::Insert(it) => self.change(it.relation.0, None, Some(&it.new)),
-            Message::Delete(it) => self.change(it.relation.0, Some(it.old.tuple()), None),
-            Message::Update(it) => {
-                let old = it.old.as_ref().map_or(&it.new, |old| old.tuple());
-                self.change(it.relation.0, Some(old), Some(&it.new))
+            Message::Insert(insert) => self.change(insert.relation.0, None, Some(&insert.new)),
+            Message::Delete(delete) => self.change(delete.relation.0, Some(delete.old.tuple()), None),
+            Message::Update(update) => {
+                let old = update.old.as_ref().map_or(&update.new, |old| old.tuple());
+                self.change(update.relation.0, Some(old), Some(&update.new))
             }
-            Message::Truncate(it) if it.relations.iter().any(|oid| self.columns.contains_key(&oid.0)) => {
+            Message::Truncate(truncate) if truncate.relations.iter().any(|oid| self.columns.contains_key(&oid.0)) => {
                 Err(ChangeError::TableChanged)
             }
             _ => Ok(true),

@@ -8,8 +8,8 @@ use synapse_shard_gate::{Answer, Gate, GateState, PartRequest};
 
 use crate::error::Error;
 
-/// Stores and settles the parts of this node's cell.
-pub trait PartKeeper: Send + Sync {
+/// Stores and settles the prepared branches of this node's cell.
+pub trait BranchKeeper: Send + Sync {
     /// Answers an endpoint.
     fn answer(
         self: Arc<Self>,
@@ -19,15 +19,15 @@ pub trait PartKeeper: Send + Sync {
 
 /// Passes the requests of endpoints on to the keeper, and knows whether that has settled what this term has inherited.
 #[derive(Debug, Default)]
-pub struct Parts {
-    keeper: Mutex<Option<Weak<dyn PartKeeper>>>,
-    /// The gate whose term has ended the parts that it has inherited.
+pub struct Branches {
+    keeper: Mutex<Option<Weak<dyn BranchKeeper>>>,
+    /// The gate whose term has ended the branches that it has inherited.
     settled: Mutex<Option<u64>>,
 }
 
-impl Parts {
-    /// Registers what answers about parts.
-    pub fn kept_by(&self, keeper: Weak<dyn PartKeeper>) {
+impl Branches {
+    /// Registers what answers about branches.
+    pub fn kept_by(&self, keeper: Weak<dyn BranchKeeper>) {
         *self.keeper.lock().expect(UNPOISONED) = Some(keeper);
     }
 
@@ -44,7 +44,7 @@ impl Parts {
         *self.settled.lock().expect(UNPOISONED) = gate.state().map(|state| state.id);
     }
 
-    /// Whether a client behind this gate could miss a part that has committed.
+    /// Whether a client behind this gate could miss a branch that has committed.
     pub(crate) fn are_unsettled(&self, gate: GateState) -> bool {
         *self.settled.lock().expect(UNPOISONED) != Some(gate.id)
     }
