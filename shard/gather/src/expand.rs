@@ -5,7 +5,7 @@ use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt, SelectStmt};
 use synapse_shard_cut::{Obstacle, Tables, quoted};
 
 use crate::facts::{Facts, Kind, function_name};
-use crate::model::{ItemId, QueryId, Source, Use};
+use crate::model::{ItemId, STATEMENT, Source, Use};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
 use crate::sql::{Bit, Edits, Sql};
@@ -170,7 +170,7 @@ fn open_views(query: Node<'_>, text: &Text<'_>, edits: &mut Edits, facts: &Facts
         last.reverse();
         edits.replace(text.expression(name)?, last.join("."));
     }
-    let target = model[QueryId(0)]
+    let target = model[STATEMENT]
         .items
         .first()
         .filter(|_| !matches!(query, Node::SelectStmt(_)));

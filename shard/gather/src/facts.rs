@@ -8,7 +8,7 @@ use serde::Deserialize;
 use synapse_shard_cut::{KeyType, Obstacle, quoted};
 
 use crate::expand::is_constant;
-use crate::plan::explained;
+use crate::options::explained;
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::literal;
 use crate::text::{inner, nodes, parse};

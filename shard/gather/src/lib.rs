@@ -6,7 +6,7 @@
 //! *The picture.* Floor 1. It is pure.
 //!
 //! ```text
-//! text -> Wanted -> (server) -> Facts -> expand views -> resolve columns -> place -> cut -> Plan -> (server) -> Forms
+//! text -> Wanted -> (server) -> Facts -> expand views -> resolve columns -> place -> rules -> Plan -> (server) -> Forms
 //! ```
 //!
 //! *The laws.*
@@ -19,23 +19,27 @@
 //!
 //! *What it is not.* It computes no value, and knows no cell.
 //!
-//! *Where to start.* [`Plan::of`].
+//! *Where to start.* [`Plan::of`], then the table in `rules`. `tests/plans` shows what each rule makes.
 #![expect(
     clippy::wildcard_enum_match_arm,
     reason = "PostgreSQL has hundreds of kinds of nodes"
 )]
 
-mod cut;
+mod admission;
 mod expand;
 mod explain;
 mod facts;
 mod model;
+mod options;
 mod place;
 mod plan;
+mod planner;
+mod planning;
 mod print;
 mod refusal;
 mod resolve;
 mod rows;
+mod rules;
 mod sql;
 mod text;
 mod views;

@@ -10,6 +10,8 @@ use synapse_shard_cut::quoted;
 use crate::facts::Relation;
 use crate::text::{own_nodes, shape};
 
+/// The statement itself is the first query.
+pub(crate) const STATEMENT: QueryId = QueryId(0);
 /// Its place among the system columns.
 const TABLEOID: usize = 5;
 
@@ -325,6 +327,11 @@ impl<'a> Model<'a> {
     /// The query over whose rows this call aggregates.
     pub(crate) fn aggregate(&self, node: Node<'_>) -> Option<QueryId> {
         self.aggregates.get(&call_location(node)?).copied()
+    }
+
+    /// Whether the relation that is used belongs to this query, and not to one around it.
+    pub(crate) fn is_own(&self, query: QueryId, used: Use) -> bool {
+        self[used.item()].level == query
     }
 
     /// All that an expression uses of the relations around it.

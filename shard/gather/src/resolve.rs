@@ -15,7 +15,7 @@ use pg_raw_parse::raw::{CoercionForm, SubLinkType};
 use synapse_shard_cut::{Obstacle, Place, Shards, Tables};
 
 use crate::facts::{Aggregates, Facts, Kind, function_name};
-use crate::model::{Model, Query, QueryId, Role, Seat, Source, Trait, call_location, subquery_location};
+use crate::model::{Model, Query, QueryId, Role, STATEMENT, Seat, Source, Trait, call_location, subquery_location};
 use crate::refusal::{Refusal, Result};
 use crate::text::own_nodes;
 use from::Joined;
@@ -83,7 +83,7 @@ impl<'a> Resolver<'a> {
         let node = self.model[id].node;
         let with = match node {
             Node::SelectStmt(it) => it.with_clause(),
-            _ if id != QueryId(0) => {
+            _ if id != STATEMENT => {
                 let refusal = Refusal::new("the statement needs several cells, and writes in a WITH query");
                 return Err(refusal.hint("Send each write as a statement of its own. They can share a transaction."));
             }
@@ -132,7 +132,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn select(&mut self, id: QueryId, select: &'a SelectStmt, outer: &Scope<'_, 'a>) -> Result<()> {
-        if id != QueryId(0) && !select.locking_clause().is_empty() {
+        if id != STATEMENT && !select.locking_clause().is_empty() {
             let refusal = Refusal::new("the statement needs several cells, and locks rows in a subquery");
             return Err(refusal.hint("Lock the rows with a SELECT of their own, in the same transaction."));
         }

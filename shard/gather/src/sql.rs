@@ -99,10 +99,10 @@ pub(crate) fn literal(text: &str) -> String {
 }
 
 /// Changes of a text. They nest as the nodes do that they are for. Of two with one span the later is the outer one.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Edits(pub(crate) Vec<Edit>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Edit {
     span: Span,
     before: Sql,

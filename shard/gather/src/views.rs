@@ -3,7 +3,7 @@
 use synapse_shard_cut::Tables;
 
 use crate::facts::{Facts, Kind, Relation};
-use crate::model::{Model, QueryId, Source};
+use crate::model::{Model, STATEMENT, Source};
 use crate::place::{Needs, Placed, Placer, Site};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
@@ -37,7 +37,7 @@ pub(crate) fn is_beyond_main(relation: &Relation, facts: &Facts, tables: &Tables
 pub(crate) fn place(view: &Relation, text: &str, facts: &Facts, tables: &Tables) -> Result<Placed> {
     let is_beyond_main = is_beyond_main(view, facts, tables, 0)?;
     with_model(text, facts, tables, |model| {
-        let placed = Placer::new(model, facts, tables).query(QueryId(0)).and_then(|it| {
+        let placed = Placer::new(model, facts, tables).query(STATEMENT).and_then(|it| {
             require(it.needs.fed.is_empty(), "a subquery reads other cells")?;
             let needs = Needs::default();
             Ok(Placed { needs, ..it })

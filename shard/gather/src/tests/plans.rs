@@ -9,6 +9,7 @@ use serde_json::json;
 use synapse_shard_cut::Route;
 
 use super::database::{Database, RELATIONS};
+use crate::rules::RULES;
 use crate::sql::{Bit, Sql};
 use crate::{Depth, Form, Plan, Reading, Refusal, Spreads, Strays, Way};
 
@@ -106,6 +107,7 @@ pub(super) fn lines(database: &Database, sql: &str, options: Options) -> Vec<Str
     let flags = String::from_iter(flags.iter().filter(|flag| flag.0).map(|flag| flag.1));
     let strategy = plan.way().map_or("one cell", Way::name);
     let mut lines = vec![format!("{strategy}, ending {:?}{flags}", plan.ending)];
+    lines.push(format!("rules: {}", plan.rules.join(", ")));
     lines.extend(plan.explain.iter().map(|explain| format!("{explain:?}")));
     lines.extend(plan.reasons.iter().map(|reason| format!("not pushed: {reason}")));
     for (number, fragment) in (1..).zip(&plan.parts) {
@@ -186,5 +188,16 @@ fn each_statement_has_the_plan_that_its_file_shows() {
                 path.display()
             );
         }
+    }
+}
+
+#[test]
+fn the_files_reach_each_rule() {
+    let files = files();
+    let lines = files.iter().flat_map(|(_, text)| text.lines());
+    let lists = lines.filter_map(|line| line.trim().strip_prefix("rules: "));
+    let reached = Vec::from_iter(lists.flat_map(|list| list.split(", ")));
+    for (name, _) in RULES {
+        assert!(reached.contains(&name), "{name}");
     }
 }

@@ -1,0 +1,64 @@
+//! Statements that no plan could answer as one server does.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::SelectStmt;
+use pg_raw_parse::raw::ObjectType;
+
+use crate::facts::Kind;
+use crate::model::{ItemId, Model, STATEMENT, Source};
+use crate::refusal::{Refusal, Result, require};
+use crate::text::nodes;
+
+/// Each node repeats the text of any other new table, and would lack the rows.
+pub(crate) fn require_temporary(statement: Node<'_>) -> Result<()> {
+    let mut leftmost = std::iter::successors(<&SelectStmt>::try_from(statement).ok(), |it| it.larg());
+    let into = match statement {
+        Node::CreateTableAsStmt(it) if it.objtype == ObjectType::OBJECT_TABLE => it.into(),
+        Node::CreateTableAsStmt(_) => {
+            return Err(Refusal::new("a materialised view would read several cells")
+                .hint("Fill a table with INSERT ... SELECT."));
+        }
+        _ => leftmost.find_map(SelectStmt::into_clause),
+    };
+    let lasts = into
+        .and_then(|it| it.rel())
+        .is_some_and(|it| it.relpersistence.to_ne_bytes() != *b"t" && it.schemaname() != Some("pg_temp"));
+    require(!lasts, "a new table would get rows of several cells")
+        .map_err(|it| it.hint("Create the table, and fill it with INSERT ... SELECT."))
+}
+
+/// Each cell has its own number for a table, and its own locks on the rows of a reference table.
+pub(crate) fn require_equal_copies(model: &Model<'_>) -> Result<()> {
+    let top = &model[STATEMENT];
+    let count = |is: &dyn Fn(Node<'_>) -> bool| nodes(top.node, |_| true).filter(|it| is(*it)).count();
+    require(
+        count(&|it| model.is_table_number(it)) == count(&|it| model.is_table_name(it)),
+        "the statement needs several cells, and each has its own tableoid",
+    )
+    .map_err(|it| it.hint("Write tableoid::regclass."))?;
+    for clause in top.select().into_iter().flat_map(SelectStmt::locking_clause) {
+        let named = clause.locked_rels();
+        let is_locked = |it: &&ItemId| {
+            named.is_empty()
+                || named
+                    .iter()
+                    .any(|of| matches!(of, Node::RangeVar(of) if of.relname() == model[**it].name))
+        };
+        require(
+            !top.items.iter().filter(is_locked).any(|it| may_have_copies(model, *it)),
+            "the statement locks rows of a reference table, and needs other cells than main",
+        )
+        .map_err(|it| {
+            it.hint("Name the sharded tables after FOR UPDATE OF, and lock the others by a statement of their own.")
+        })?;
+    }
+    Ok(())
+}
+
+fn may_have_copies(model: &Model<'_>, item: ItemId) -> bool {
+    match model[item].source {
+        Source::Table(it) => matches!(it.kind, Kind::Reference | Kind::View { .. }),
+        Source::Query(it) => model[it].items.iter().any(|it| may_have_copies(model, *it)),
+        Source::Cte(_) | Source::Function => false,
+    }
+}

@@ -1,0 +1,67 @@
+//! The order of the fragments. One that is likely to have few rows comes first, and narrows those that it is joined with.
+
+use std::collections::BTreeSet;
+
+use pg_raw_parse::Node;
+
+use super::sets::{Set, has_primary_key};
+use crate::model::{Column, Conjunct, QueryId, Seat, Use, equal_sides};
+use crate::place::Site;
+use crate::plan::Depth;
+use crate::planner::Planner;
+
+/// How few rows a part is likely to have. One with a higher rank narrows those that it is joined with.
+pub(crate) type Rank = u8;
+
+const FILTERED: Rank = 10;
+const EQUAL: Rank = 20;
+const BY_KEY: Rank = 30;
+
+/// Its rank, and the columns that those of earlier parts narrow.
+pub(super) fn rank_of<'a>(
+    planner: &Planner<'_, 'a>,
+    id: QueryId,
+    set: &Set<'a>,
+) -> (Rank, Vec<(Column, usize, usize)>) {
+    let (model, conjuncts) = (planner.model, &planner.model[id].conjuncts);
+    let of_conjunct = |node: Node<'a>| {
+        let valued = equal_sides(node).and_then(|[left, right]| {
+            let column = |own, other| model.column(own).filter(|_| model.uses(other).is_empty());
+            column(left, right).or_else(|| column(right, left))
+        });
+        let is_key = |it: Column| set.meeting.tied.key(it).is_some() || has_primary_key(planner, it.item, &[it]);
+        let items = BTreeSet::from_iter(model.uses(node).into_iter().map(Use::item));
+        match valued {
+            Some(it) if is_key(it) => BY_KEY,
+            Some(_) => EQUAL,
+            None if items.len() == 1 => FILTERED,
+            None => 0,
+        }
+    };
+    let filtered = set
+        .conjuncts
+        .iter()
+        .filter_map(|at| conjuncts[*at].node())
+        .map(of_conjunct)
+        .max();
+    let own = filtered
+        .max((!set.implied.is_empty()).then_some(FILTERED))
+        .filter(|it| *it > 0)
+        .map_or(0, |it| it + 5 * Rank::from(set.meeting.site != Site::Split));
+    let (mut rank, mut narrowed) = (own, Vec::new());
+    for &member in set
+        .members
+        .iter()
+        .filter(|_| planner.settings.depth == Depth::Best && !planner.placer.tables.has_own_equality)
+    {
+        let is_whole =
+            |it: &&Conjunct<'_>| it.restricts.contains(&member) && (set.members.len() == 1 || it.seat == Seat::Trunk);
+        for [column, other] in planner.placer.pairs(member, conjuncts.iter().filter(is_whole)) {
+            if let Some(&(part, at, other)) = planner.done.gathered.get(&other).filter(|(.., it)| *it > own) {
+                narrowed.push((column, part, at));
+                rank = rank.max(other - 1);
+            }
+        }
+    }
+    (rank, narrowed)
+}

@@ -1,0 +1,137 @@
+//! `INSERT … SELECT` into a sharded table. If the rows keep their shard key, each cell inserts its own. Otherwise a fragment reads
+//! them, and each cell picks those of its shards.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::InsertStmt;
+use pg_raw_parse::raw::OverridingKind;
+use synapse_shard_cut::{KeyType, Obstacle, quoted};
+
+use crate::facts::{Kind, Relation};
+use crate::model::{QueryId, STATEMENT, Trait};
+use crate::place::{Freedom, Key, Needs, Site, is_sorted};
+use crate::plan::{Ending, Part, Way};
+use crate::planner::Planner;
+use crate::planner::strays::{is_served, type_name};
+use crate::planner::writes::{Target, in_each_cell};
+use crate::refusal::{Refusal, Result, require};
+use crate::sql::{Bit, column, literal, sql};
+
+pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
+    let target = Target::of(planner)?;
+    let (Node::InsertStmt(insert), Kind::Sharded { key, key_type }) =
+        (planner.model[STATEMENT].node, &target.table.kind)
+    else {
+        return Ok(None);
+    };
+    let meeting = target.meeting(planner)?;
+    plan_rows(planner, insert, target.table, (key, *key_type))?;
+    in_each_cell(planner, meeting)?;
+    Ok(Some(Ending::Write))
+}
+
+fn plan_rows(
+    planner: &mut Planner<'_, '_>,
+    insert: &InsertStmt,
+    table: &Relation,
+    (key, key_type): (&str, KeyType),
+) -> Result<()> {
+    let rows = *planner.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
+    let (query, computed) = (&planner.model[rows], || {
+        Obstacle::Computed(table.name.clone(), key.to_owned())
+    });
+    let position = match insert.cols().is_empty() {
+        true => Some(
+            table
+                .columns
+                .iter()
+                .position(|it| it.name == key)
+                .filter(|at| *at < query.outputs.len())
+                .ok_or_else(computed)?,
+        ),
+        false => insert
+            .cols()
+            .iter()
+            .position(|it| matches!(it, Node::ResTarget(it) if it.name() == Some(key))),
+    };
+    require(
+        insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
+        "the INSERT needs several cells, and overrides its values",
+    )?;
+    let together = planner.attempt(|it| keep_key(it, rows, position, key_type));
+    let Err(why) = together else { return Ok(()) };
+    planner.reasons.push(why.what);
+    require(
+        !query.is(Trait::Open),
+        "only the server knows the columns of the INSERT's query",
+    )
+    .map_err(|it| it.hint("Name them in the place of the *."))?;
+    let (mut part, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
+    let at = position.unwrap_or(query.outputs.len());
+    if position.is_none() {
+        let draw = format!(
+            "SELECT *, CAST(synapse.next_key({}) AS {}) FROM ",
+            literal(&table.sql()),
+            type_name(key_type)
+        );
+        let drawn = Part::new(
+            sql![draw, Bit::Rows(part, None), " AS synapse_rows"],
+            Site::Rest,
+            at + 1,
+            Way::Pushed,
+        );
+        part = planner.add_part(drawn, &Needs::default())?;
+        outputs.push(format!(", synapse_rows.{}", column(at)));
+        name_key(planner, insert, key)?;
+    }
+    planner.divides_rows = true;
+    let is_own = is_served(&format!("synapse_rows.{}", column(at)), key_type);
+    planner.edits.replace(
+        span,
+        sql![
+            "SELECT ",
+            outputs,
+            " FROM ",
+            Bit::Rows(part, None),
+            " AS synapse_rows WHERE ",
+            is_own
+        ],
+    );
+    Ok(())
+}
+
+/// Each cell inserts its own rows, if their shard key is the column at this position.
+fn keep_key(planner: &mut Planner<'_, '_>, rows: QueryId, position: Option<usize>, key_type: KeyType) -> Result<()> {
+    let placed = planner.placer.unsorted(rows, Freedom::Write)?;
+    require(!planner.gathers(), "the rows have to be read before any is written")?;
+    let is_key = |(at, it): &(usize, Key)| Some(*at) == position && !it.is_weak && it.key_type == key_type;
+    require(
+        placed.site == Site::Split && placed.keys.iter().any(is_key),
+        "the rows do not keep their shard key",
+    )?;
+    require(
+        !planner.model[rows].select().is_some_and(is_sorted) && placed.needs.ctes.is_empty(),
+        "the rows are sorted or limited",
+    )?;
+    planner.placer.keeps_distinct(rows, &placed)?;
+    planner.provide(&placed.needs)
+}
+
+/// Adds the shard key to the list of columns.
+fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Result<()> {
+    let Some(Node::ResTarget(first)) = insert.cols().first() else {
+        return Err(Refusal::spelling());
+    };
+    let bracket = planner
+        .text
+        .before(usize::try_from(first.location).unwrap_or_default(), 1);
+    let end = bracket
+        .and_then(|it| planner.text.pieces_at(it.start).next())
+        .ok_or_else(Refusal::spelling)?
+        .end;
+    let overrides = insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE;
+    let clause = if overrides { "" } else { " OVERRIDING SYSTEM VALUE" };
+    planner
+        .edits
+        .replace(end - 1..end, format!(", {}){clause}", quoted(key)));
+    Ok(())
+}

@@ -1,0 +1,47 @@
+//! The transaction has begun at another time in each cell. So `now()` and its like become functions that give one time in all.
+//!
+//! These functions have the names of PostgreSQL's own, so the columns of a result keep theirs.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::raw::SQLValueFunctionOp as Op;
+use synapse_shard_cut::quoted;
+
+use crate::facts::function_name;
+use crate::model::STATEMENT;
+use crate::planner::Planner;
+use crate::refusal::Result;
+use crate::resolve::output_name;
+use crate::text::nodes;
+
+pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
+    let mut has_clock = false;
+    for node in nodes(planner.model[STATEMENT].node, |_| true) {
+        let precision = match node {
+            Node::FuncCall(it)
+                if matches!(function_name(it), "now" | "transaction_timestamp")
+                    && planner.placer.facts.function(function_name(it)).is_standard =>
+            {
+                None
+            }
+            Node::SQLValueFunction(it) => match it.op {
+                Op::SVFOP_CURRENT_TIME_N => Some(("timetz", it.typmod)),
+                Op::SVFOP_CURRENT_TIMESTAMP_N => Some(("timestamptz", it.typmod)),
+                Op::SVFOP_LOCALTIME_N => Some(("time", it.typmod)),
+                Op::SVFOP_LOCALTIMESTAMP_N => Some(("timestamp", it.typmod)),
+                ..Op::SVFOP_CURRENT_ROLE => None,
+                _ => continue,
+            },
+            _ => continue,
+        };
+        let call = format!(
+            "synapse.{}()",
+            quoted(&output_name(planner.model, node).unwrap_or_default())
+        );
+        let cast = precision.map(|(name, digits)| format!("CAST({call} AS pg_catalog.{name}({digits}))"));
+        planner
+            .edits
+            .replace(planner.text.expression(node)?, cast.unwrap_or(call));
+        has_clock = true;
+    }
+    Ok(has_clock)
+}
