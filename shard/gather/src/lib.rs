@@ -40,6 +40,7 @@ mod refusal;
 mod resolve;
 mod rows;
 mod rules;
+mod shape;
 mod sql;
 mod text;
 mod views;

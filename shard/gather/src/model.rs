@@ -8,7 +8,8 @@ use pg_raw_parse::{ConstValue, Node};
 use synapse_shard_cut::quoted;
 
 use crate::facts::Relation;
-use crate::text::{own_nodes, shape};
+use crate::shape::Shape;
+use crate::text::own_nodes;
 
 /// The statement itself is the first query.
 pub(crate) const STATEMENT: QueryId = QueryId(0);
@@ -385,7 +386,7 @@ impl<'a> Model<'a> {
         let is_outer =
             |it: &&Meaning| first_inner.is_none_or(|first| it.uses.iter().all(|it| self[it.item()].level < first));
         Term {
-            id: id.unwrap_or_else(|| shape(node, |at| self.names.get(&at).filter(is_outer)?.id()).0),
+            id: id.unwrap_or_else(|| Shape::with_meanings(node, |at| self.names.get(&at).filter(is_outer)?.id()).text),
             node: Some(node),
             meaning,
         }

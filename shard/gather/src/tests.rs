@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use proptest::prelude::*;
 
-use crate::text::{Text, inner, nodes, parse, shape};
+use crate::text::{Text, inner, nodes, parse};
 use crate::{Depth, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Strays};
 use database::{Database, RELATIONS};
 
@@ -100,13 +100,6 @@ fn a_piece_is_the_clients_own_text() {
         let span = text.expression(select.target_list().get(1).unwrap().val());
         assert_eq!(span.map(|it| &sql[it]), Ok(expression));
     }
-}
-
-#[test]
-fn a_literal_that_looks_like_a_location_counts() {
-    let of = |sql| shape(parse(sql).unwrap().stmts().next().unwrap(), |_| None).0;
-    assert_eq!(of("SELECT 'location: 1,'"), of("SELECT   'location: 1,'"));
-    assert_ne!(of("SELECT '\" location: 1,'"), of("SELECT '\" location: 2,'"));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use pg_raw_parse::{Node, ParseResult};
 use synapse_shard_cut::{Obstacle, children, tokens};
 
 use crate::refusal::{Refusal, Result};
+use crate::shape::Shape;
 
 /// All walks recurse, and so does the comparison of two nodes.
 const DEPTH_MAX: usize = 300;
@@ -103,32 +104,6 @@ pub(crate) fn nodes<'a>(root: Node<'a>, enters: impl Fn(Node<'a>) -> bool) -> im
 /// The nodes of an expression, without those of its subqueries.
 pub(crate) fn own_nodes(root: Node<'_>) -> impl Iterator<Item = Node<'_>> {
     nodes(root, |it| !matches!(it, Node::SelectStmt(_)))
-}
-
-/// All that a node says but for its locations, and these. `name` can say what a column's name means, by its location.
-pub(crate) fn shape(node: Node<'_>, name: impl Fn(i32) -> Option<String>) -> (String, Vec<usize>) {
-    let (whole, mut shape, mut locations) = (format!("{node:?}"), String::new(), Vec::new());
-    let (mut is_quoted, mut is_escaped, mut column) = (false, false, None);
-    let mut rest = &*whole;
-    while let Some(next) = rest.chars().next() {
-        rest = &rest[next.len_utf8()..];
-        is_quoted ^= next == '"' && !is_escaped;
-        is_escaped = is_quoted && next == '\\' && !is_escaped;
-        let is_field = |field: &str| next == ':' && !is_quoted && shape.ends_with(field);
-        if is_field("ColumnRef { fields") {
-            column = Some(shape.len());
-        } else if is_field("location") || is_field("list_start") || is_field("list_end") {
-            let (number, after) = rest.split_once(',').unwrap_or((rest, ""));
-            let number = number.trim().parse().unwrap_or(-1);
-            locations.extend(usize::try_from(number).ok().filter(|_| is_field(" location")));
-            rest = after;
-            if let Some((start, meaning)) = column.take().and_then(|start| Some((start, name(number)?))) {
-                shape.replace_range(start.., &meaning);
-            }
-        }
-        shape.push(next);
-    }
-    (shape, locations)
 }
 
 /// A text, and its words and brackets.
@@ -251,12 +226,12 @@ impl<'a> Text<'a> {
 
     /// The statement with which the text ends.
     pub(crate) fn tail(&self, node: Node<'_>) -> Result<Span> {
-        let (wanted, _) = shape(node, |_| None);
+        let wanted = Shape::of(node);
         let mut spans = self
             .pieces(0)
             .take(SLACK_MAX)
             .map(|at| self.tokens[at].start..self.whole().end);
-        let found = spans.find(|it| is_same(&wanted, &self.sql[it.clone()], |it| Some(it)));
+        let found = spans.find(|it| wanted.is_parsed_from(&self.sql[it.clone()], |it| Some(it)));
         found.ok_or_else(Refusal::spelling)
     }
 
@@ -268,8 +243,8 @@ impl<'a> Text<'a> {
         may_end: impl Fn(usize) -> bool,
         pick: fn(Node<'_>) -> Option<Node<'_>>,
     ) -> Result<Span> {
-        let (wanted, locations) = shape(node, |_| None);
-        let (Some(first), Some(last)) = (locations.iter().min(), locations.iter().max()) else {
+        let wanted = Shape::of(node);
+        let (Some(first), Some(last)) = (wanted.locations.iter().min(), wanted.locations.iter().max()) else {
             return Err(Refusal::spelling());
         };
         let (first, last) = (self.token_at(*first), self.token_at(*last));
@@ -280,7 +255,7 @@ impl<'a> Text<'a> {
             let ends = self.pieces(start).map(|at| self.behind[at]).filter(|end| *end > last);
             for end in ends.take(SLACK_MAX).filter(|end| may_end(*end)) {
                 let span = self.tokens[start].start..self.tokens[end - 1].end;
-                if is_same(&wanted, &[before, &self.sql[span.clone()]].concat(), pick) {
+                if wanted.is_parsed_from(&[before, &self.sql[span.clone()]].concat(), pick) {
                     return Ok(span);
                 }
             }
@@ -320,10 +295,4 @@ impl<'a> Text<'a> {
         }
         Clauses(all)
     }
-}
-
-fn is_same(wanted: &str, sql: &str, pick: fn(Node<'_>) -> Option<Node<'_>>) -> bool {
-    let tree = pg_raw_parse::parse(sql).ok().filter(|it| it.len() == 1);
-    let node = tree.as_ref().and_then(|it| pick(it.stmts().next()?));
-    node.is_some_and(|it| shape(it, |_| None).0 == wanted)
 }
