@@ -1,44 +1,41 @@
 //! A statement without its values, for the audit log.
 
+use synapse_shard_cut::{Token, TokenKind};
+
 const CHARS_MAX: usize = 1000;
 
 /// Strings and numbers become `?`, and comments a space. The text ends where a value could hide: at a dollar quote or a backslash.
 pub(crate) fn masked(sql: &str) -> String {
     let (mut out, mut rest) = (String::new(), sql.trim());
-    while let Some(first) = rest.chars().next() {
-        let word = rest.find(|it: char| !it.is_alphanumeric() && it != '_');
-        let word = word.unwrap_or(rest.len());
-        let quoted = || rest[1..].find(first).map(|at| at + 2);
-        let (length, shown) = match first {
-            _ if out.len() > CHARS_MAX => (None, None),
-            _ if rest.starts_with("--") => (Some(rest.find(['\n', '\r']).unwrap_or(rest.len())), Some(" ")),
-            _ if rest.starts_with("/*") => (block_comment(rest), Some(" ")),
-            '\'' => (quoted().filter(|end| !rest[..*end].contains('\\')), Some("?")),
-            '"' => (quoted(), None),
-            '$' => (rest[1..].starts_with(|it: char| it.is_ascii_digit()).then_some(2), None),
-            _ if first.is_ascii_digit() => (Some(word), Some("?")),
-            _ => (Some(word.max(first.len_utf8())), None),
-        };
-        let Some(length) = length else {
+    while let Some(token) = Token::first(rest.as_bytes()) {
+        let Some((length, mask)) = mask_of(token, &rest[..token.length]).filter(|_| out.len() <= CHARS_MAX) else {
             return out + "...";
         };
-        out += shown.unwrap_or(&rest[..length]);
+        out += mask.unwrap_or(&rest[..length]);
         rest = &rest[length..];
     }
     out.trim().to_owned()
 }
 
-/// The length of the comment with which a text begins. Such comments nest (scan.l).
-fn block_comment(text: &str) -> Option<usize> {
-    let (mut depth, mut at) = (1_usize, 2);
-    while depth > 0 {
-        (depth, at) = match text.as_bytes().get(at..at + 2)? {
-            b"/*" => (depth + 1, at + 2),
-            b"*/" => (depth - 1, at + 2),
-            _ => (depth, at + 1),
-        };
-    }
-    Some(at)
+/// How many bytes of a token to take, and what stands for them if they are hidden. `None` if a value could hide there.
+fn mask_of(token: Token, text: &str) -> Option<(usize, Option<&'static str>)> {
+    Some(match token.kind {
+        // What follows the letters is read anew, so that no `$` or quote shows as a part of a name.
+        TokenKind::Word | TokenKind::EscapeString => {
+            let first = text.chars().next()?;
+            let letters = text.find(|letter: char| !letter.is_alphanumeric() && letter != '_');
+            let length = letters.unwrap_or(text.len()).max(first.len_utf8());
+            (length, first.is_ascii_digit().then_some("?"))
+        }
+        _ if !token.is_closed => return None,
+        TokenKind::DollarString => return None,
+        TokenKind::String if text.contains('\\') => return None,
+        TokenKind::String => (text.len(), Some("?")),
+        TokenKind::Comment => (text.len(), Some(" ")),
+        // Further digits are hidden as a number.
+        TokenKind::Parameter => (2, None),
+        TokenKind::Space | TokenKind::QuotedName | TokenKind::Sign => (text.len(), None),
+    })
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use memchr::memmem;
+use synapse_shard_cut::{Token, TokenKind};
 
 use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
 use crate::reach::{NAME_BYTES_MAX, key};
@@ -304,19 +305,18 @@ fn spaced(source: &str) -> String {
     spaced
 }
 
+/// A dollar quote may hold dynamic SQL, so the comments within it go too.
 fn without_comments(mut source: &str) -> String {
     let mut kept = String::with_capacity(source.len());
-    while let Some(at) = source.find(['\'', '"', '-', '/']) {
-        let (before, rest) = source.split_at(at);
-        let through = |from: usize, end: &str| rest[from..].find(end).map_or(rest.len(), |at| from + at + end.len());
-        let (length, is_comment) = match rest.as_bytes() {
-            [b'-', b'-', ..] => (rest.find(['\n', '\r']).unwrap_or(rest.len()), true),
-            [b'/', b'*', ..] => (through(2, "*/"), true),
-            [b'\'' | b'"', ..] => (through(1, &rest[..1]), false),
-            _ => (1, false),
-        };
-        kept.extend([before, if is_comment { " " } else { &rest[..length] }]);
-        source = &rest[length..];
+    while let Some(at) = source.find(['\'', '"', '-', '/'])
+        && let Some(token) = Token::first(&source.as_bytes()[at..])
+    {
+        let (through_token, unread) = source.split_at(at + token.length);
+        match token.kind == TokenKind::Comment {
+            true => kept.extend([&source[..at], " "]),
+            false => kept.push_str(through_token),
+        }
+        source = unread;
     }
     kept + source
 }

@@ -3,6 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::ConstraintsSetStmt;
 use pg_raw_parse::raw::{TransactionStmtKind as Kind, VariableSetKind};
+use synapse_shard_cut::quoted;
 
 use crate::Control;
 
@@ -44,10 +45,4 @@ fn constraints(statement: &ConstraintsSetStmt) -> String {
         "SET CONSTRAINTS {} {when}",
         if names.is_empty() { "ALL" } else { &names }
     )
-}
-
-/// An identifier for use in SQL.
-#[must_use]
-pub fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }

@@ -1,4 +1,6 @@
 //! Takes literals and comments out of a text, so that texts which differ only in them are parsed once.
+//!
+//! Each query passes here, so this file skips whole blocks where the lexer would look at each token. Its test holds it against the lexer.
 
 use std::ops::Range;
 
@@ -127,3 +129,6 @@ fn literal(lists: Lists, key: &mut Vec<u8>) {
         _ => key.push(LITERAL),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -30,11 +30,11 @@ mod verdict;
 pub use cache::{Cache, Lexing, LongText, Statement};
 pub use catalog::{Catalog, Freshness, Function};
 pub use code::Code;
-pub use control::quoted;
 pub use fold::literals;
 pub use leaves::Leaves;
 pub use places::Sources;
 pub use reach::{Reach, Use};
+pub use synapse_shard_cut::quoted;
 pub use verdict::{Control, Effect, SessionEffect, Suspicion, Verdict};
 
 #[cfg(test)]

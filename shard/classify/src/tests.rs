@@ -234,6 +234,7 @@ fn a_source_shows_its_state_behind_comments_and_in_dynamic_sql() {
     for (source, sets, pins) in [
         ("-- update the role\nSET ROLE a", true, false),
         ("x := $$--$$; SET SCHEMA 'a'", true, false),
+        ("/* /* */ it's */ x := '--'; SET ROLE a", true, false),
         ("IF tg_op = 'UPDATE' THEN RESET ALL; END IF", true, false),
         ("/* set a */ UPDATE t SET a = '--'", false, false),
         ("EXECUTE format('SET app.%I = %L', k, v)", true, true),

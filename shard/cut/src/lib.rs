@@ -18,7 +18,9 @@
 )]
 
 mod broadcast;
+mod clock;
 mod keys;
+mod lexer;
 mod names;
 mod obstacle;
 mod pieces;
@@ -30,10 +32,12 @@ mod ties;
 mod upsert;
 
 pub use broadcast::Broadcast;
+pub use clock::with_one_clock;
 pub use keys::{Key, Origin, Text, Value};
+pub use lexer::{Token, TokenKind, tokens};
 pub use names::children;
 pub use obstacle::Obstacle;
-pub use pieces::{tokens, with_one_clock};
+pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use route::{Crossing, Route, Tenants};
-pub use split::{Rows, Source, Split, quoted};
+pub use split::{Rows, Source, Split};
 pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables, UniqueKey};

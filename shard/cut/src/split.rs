@@ -11,7 +11,7 @@ use crate::pieces::{Piece, pieces};
 use crate::route::Router;
 use crate::tables::Meaning;
 use crate::ties::{bare_column, key_position, listed, unnested};
-use crate::{Key, KeyType, Obstacle, Origin, Sharded};
+use crate::{Key, KeyType, Obstacle, Origin, Sharded, literal, quoted};
 
 /// A statement that only adds rows to one sharded table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,12 +53,6 @@ pub struct Rows<'a> {
     clause: Range<usize>,
     /// The items of each row.
     rows: Vec<Vec<Range<usize>>>,
-}
-
-/// A name as SQL.
-#[must_use]
-pub fn quoted(name: &str) -> String {
-    format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 impl Router<'_> {
@@ -286,7 +280,8 @@ impl Rows<'_> {
     /// `synapse.last_draw` of the table.
     #[must_use]
     pub fn keys_of(&self, rows: &[usize]) -> Vec<u8> {
-        let default = format!("synapse.next_key($synapse${}$synapse$)", self.split.table);
+        let table = literal(&self.split.table);
+        let default = format!("synapse.next_key({table})");
         let key = |row: &usize| {
             [
                 b"(",
@@ -297,7 +292,6 @@ impl Rows<'_> {
             .concat()
         };
         let keys = Vec::from_iter(rows.iter().map(key)).join(&b',');
-        let table = format!("$synapse${}$synapse$", self.split.table);
         let stored = match self.split.key_type {
             KeyType::Text => format!("pg_catalog.left(it, (SELECT synapse.key_length({table})))"),
             KeyType::Integer | KeyType::Uuid => "it".to_owned(),

@@ -5,12 +5,11 @@ use std::collections::{BTreeSet, HashMap};
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{FuncCall, RangeVar};
 use serde::Deserialize;
-use synapse_shard_cut::{KeyType, Obstacle, quoted};
+use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 
 use crate::expand::is_constant;
 use crate::options::explained;
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::literal;
 use crate::text::{inner, nodes, parse};
 
 /// Beginnings of the names of PostgreSQL's stable functions that each server answers in its own way.

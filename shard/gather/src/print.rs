@@ -5,13 +5,13 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use synapse_shard_cut::{Route, Tables, Text};
+use synapse_shard_cut::{Route, Tables, Text, literal};
 
 use crate::place::Site;
 use crate::plan::{Demand, Part, Plan};
 use crate::refusal::{Refusal, Result, require};
 use crate::rows::PartColumn;
-use crate::sql::{Bit, Sql, column, literal};
+use crate::sql::{Bit, Sql, column};
 
 /// The OIDs of `bool`, the integers, the floats, `date`, the timestamps and `uuid`.
 const SHORT_TYPES: [u32; 10] = [16, 20, 21, 23, 700, 701, 1082, 1114, 1184, 2950];

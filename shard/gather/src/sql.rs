@@ -90,14 +90,6 @@ pub(crate) fn column(at: usize) -> String {
     format!("synapse_{at}")
 }
 
-/// It means the same with any `standard_conforming_strings`.
-pub(crate) fn literal(text: &str) -> String {
-    match text.contains('\\') {
-        true => format!("E'{}'", text.replace('\\', "\\\\").replace('\'', "''")),
-        false => format!("'{}'", text.replace('\'', "''")),
-    }
-}
-
 /// Changes of a text. They nest as the nodes do that they are for. Of two with one span the later is the outer one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Edits(pub(crate) Vec<Edit>);

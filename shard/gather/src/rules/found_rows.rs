@@ -6,7 +6,7 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::raw::{BoolExprType, MergeMatchKind};
-use synapse_shard_cut::quoted;
+use synapse_shard_cut::{literal, quoted};
 
 use crate::facts::{Kind, Relation};
 use crate::model::{Column, ItemId, STATEMENT};
@@ -15,7 +15,7 @@ use crate::plan::{Part, Way};
 use crate::planner::writes::{Target, add_condition, condition, without_strays};
 use crate::planner::{Planner, has_node, operands};
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::{Bit, Sql, literal, sql};
+use crate::sql::{Bit, Sql, sql};
 use crate::text::Span;
 
 const ISOLATE: &str = "Run it under REPEATABLE READ.";

@@ -4,7 +4,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 use pg_raw_parse::raw::OverridingKind;
-use synapse_shard_cut::{KeyType, Obstacle, quoted};
+use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 
 use crate::facts::{Kind, Relation};
 use crate::model::{QueryId, STATEMENT, Trait};
@@ -14,7 +14,7 @@ use crate::planner::Planner;
 use crate::planner::strays::{is_served, type_name};
 use crate::planner::writes::{Target, in_each_cell};
 use crate::refusal::{Refusal, Result, require};
-use crate::sql::{Bit, column, literal, sql};
+use crate::sql::{Bit, column, sql};
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let target = Target::of(planner)?;
