@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::ConstraintsSetStmt;
 use pg_raw_parse::raw::{TransactionStmtKind as Kind, VariableSetKind};
-use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::relation_sql;
 
 use crate::Control;
 
@@ -37,7 +37,7 @@ pub(crate) fn of(statement: Node<'_>) -> Option<Control> {
 fn constraints(statement: &ConstraintsSetStmt) -> String {
     let name = |node: Node<'_>| {
         let Node::RangeVar(it) = node else { return None };
-        Some(Vec::from_iter(it.schemaname().into_iter().chain(it.relname()).map(quoted)).join("."))
+        Some(relation_sql(it))
     };
     let names = Vec::from_iter(statement.constraints().iter().filter_map(name)).join(", ");
     let when = if statement.deferred { "DEFERRED" } else { "IMMEDIATE" };

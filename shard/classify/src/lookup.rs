@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{A_Expr, RangeVar};
+use synapse_shard_cut::tree::{function_name, type_name};
 
 use crate::SessionEffect;
 
@@ -40,16 +41,13 @@ impl<'a> Lookup<'a> {
         match node {
             Node::RangeVar(relation) => self.relations.push(relation),
             Node::A_Expr(comparison) => self.compares(comparison),
-            Node::TypeCast(cast) => {
-                let name = cast.type_name().and_then(|it| it.names().iter().next_back()?.sval());
-                if name == Some("regtype") {
-                    self.takes_a_type(cast.arg());
-                }
+            Node::TypeCast(cast) if cast.type_name().and_then(type_name) == Some("regtype") => {
+                self.takes_a_type(cast.arg())
             }
             Node::FuncCall(call) => {
-                let name = call.funcname().iter().next_back().and_then(Node::as_str);
-                self.names_a_type |= matches!(name, Some("to_regtype" | "pg_typeof"));
-                if name == Some("format_type") {
+                let name = function_name(call);
+                self.names_a_type |= matches!(name, "to_regtype" | "pg_typeof");
+                if name == "format_type" {
                     self.takes_a_type(call.args().get(0).unwrap_or(Node::None));
                 }
             }

@@ -19,6 +19,8 @@
 
 mod broadcast;
 mod clock;
+mod colocation;
+mod inserted;
 mod keys;
 mod lexer;
 mod names;
@@ -29,15 +31,17 @@ mod scope;
 mod split;
 mod tables;
 mod ties;
+pub mod tree;
 mod upsert;
 
 pub use broadcast::Broadcast;
 pub use clock::with_one_clock;
+pub use colocation::{JoinOperand, JoinSide, are_colocated};
 pub use keys::{Key, Origin, Text, Value};
 pub use lexer::{Token, TokenKind, tokens};
-pub use names::children;
-pub use obstacle::Obstacle;
+pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use route::{Crossing, Route, Tenants};
+pub use scope::{Candidates, Lookup, Scope};
 pub use split::{Rows, Source, Split};
 pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables, UniqueKey};

@@ -4,38 +4,14 @@ use std::collections::HashMap;
 use std::ptr;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{FuncCall, LockingClause, RangeVar};
+use pg_raw_parse::nodes::{Alias, FuncCall, RangeVar};
 use pg_raw_parse::raw::LockClauseStrength;
-use pg_raw_parse::walk::{Recurse, walk_manual};
 
 use crate::route::Router;
-use crate::split::name_of;
 use crate::tables::Meaning;
 use crate::ties::Ties;
+use crate::tree::{children, covers, function_name, relation_sql, type_name};
 use crate::{Broadcast, Key, KeyType, Obstacle, Origin, Place, Shards, Value};
-
-/// The nodes directly below one.
-#[must_use]
-pub fn children(node: Node<'_>) -> Vec<Node<'_>> {
-    let mut children = Vec::new();
-    match node {
-        // The relations of `FOR UPDATE OF` are aliases.
-        Node::None | Node::ReturningOption(_) | Node::LockingClause(_) => {}
-        // All targets of `SET (a, b) = …` share one source.
-        Node::MultiAssignRef(target) if target.colno > 1 => {}
-        _ => drop(walk_manual::<()>(node, |child| {
-            children.push(child);
-            Recurse::no()
-        })),
-    }
-    children
-}
-
-fn covers(clause: &LockingClause, relation: &RangeVar) -> bool {
-    let name = relation.alias().and_then(|it| it.aliasname()).or(relation.relname());
-    let is_it = |node: Node<'_>| matches!(node, Node::RangeVar(it) if it.relname() == name);
-    clause.locked_rels().is_empty() || clause.locked_rels().iter().any(is_it)
-}
 
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
@@ -68,14 +44,15 @@ impl Router<'_> {
         };
         locks.retain(|it| it.strength >= weakest);
         for relation in named {
+            let name = relation.alias().and_then(Alias::aliasname).or(relation.relname());
             // Two sessions must not both lock their own copy of a row.
             let is_copy = matches!(self.tables.meaning(relation), Meaning::Reference | Meaning::NoRows);
-            if is_copy && locks.iter().any(|it| covers(it, relation)) {
+            if is_copy && locks.iter().any(|it| covers(it, name)) {
                 self.needs_main(relation.relname().unwrap_or_default());
             }
             if locks
                 .iter()
-                .any(|it| it.strength == LockClauseStrength::LCS_FORUPDATE && covers(it, relation))
+                .any(|it| it.strength == LockClauseStrength::LCS_FORUPDATE && covers(it, name))
             {
                 self.locks_in_all_cells(relation);
             }
@@ -105,10 +82,7 @@ impl Router<'_> {
             // `t.f` and `(value).f` can mean `f(t)`.
             Node::ColumnRef(it) => it.fields().iter().skip(1).for_each(|it| self.may_call(it)),
             Node::A_Indirection(it) => it.indirection().iter().for_each(|it| self.may_call(it)),
-            Node::TypeName(it) => {
-                let name = it.names().iter().next_back().and_then(|it| it.sval());
-                self.runs_code_of(&self.tables.reads, name);
-            }
+            Node::TypeName(name) => self.runs_code_of(&self.tables.reads, type_name(name)),
             Node::JsonFuncExpr(_) => self.may_be_own(&["json_value", "json_query", "json_exists"]),
             Node::JsonScalarExpr(_) => self.may_be_own(&["json_scalar"]),
             Node::JsonSerializeExpr(_) => self.may_be_own(&["json_serialize"]),
@@ -138,7 +112,7 @@ impl Router<'_> {
 
     fn uses_tenant(&mut self, relation: &RangeVar) {
         self.has_tenant = true;
-        self.route.tenants.names.insert(name_of(relation));
+        self.route.tenants.names.insert(relation_sql(relation));
         self.route.tenants.follows_path |= relation.schemaname().is_none();
         self.route.keys.extend(relation.schemaname().map(|schema| Key {
             key_type: KeyType::Text,
@@ -176,8 +150,7 @@ impl Router<'_> {
     }
 
     fn call(&mut self, call: &FuncCall) {
-        let name = call.funcname().iter().next_back().and_then(Node::as_str);
-        let (name, tables) = (name.unwrap_or_default(), self.tables);
+        let (name, tables) = (function_name(call), self.tables);
         let mut place = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
         self.route.tenants.has_others |= tables.arguments.contains_key(name);

@@ -1,7 +1,7 @@
 //! Why a text needs all shards, in words for its client.
 
 /// The name of code that a statement runs without naming it.
-pub(crate) const IMPLICIT: &str = "an operator or a cast";
+pub const IMPLICIT: &str = "an operator or a cast";
 
 /// Why a text needs all shards.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use pg_raw_parse::{Node, StmtList};
 use crate::broadcast::{body, is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
 use crate::tables::Meaning;
+use crate::tree::is_temporary;
 use crate::{Broadcast, Key, Obstacle, Split, Tables, Text, Value};
 
 /// `AccessShareLock` of `lockdefs.h`.
@@ -425,8 +426,7 @@ impl Router<'_> {
 
     /// Returns whether the table is temporary.
     pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) -> bool {
-        let is_temporary =
-            relation.is_some_and(|it| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp"));
+        let is_temporary = relation.is_some_and(is_temporary);
         match is_temporary {
             true => self.needs_main("a temporary table"),
             false => self.broadcasts(Broadcast::Schema, "a schema change"),

@@ -1,111 +1,130 @@
-//! Which relation a column's name surely means. Where the server could choose otherwise, it means none.
+//! What a name means, by the rules of PostgreSQL's `parse_relation.c`: the innermost query that has it wins.
+//!
+//! The caller says what it knows of each relation. A route has the cached catalogue, which lists no columns but keys. A plan has
+//! the server's answer, which lacks only the columns of some functions. So both may have to say [`Lookup::Unknown`].
 
-use std::cell::Cell;
-use std::ptr;
+use pg_raw_parse::nodes::{RangeVar, WithClause};
 
-use pg_raw_parse::Node;
-use pg_raw_parse::nodes::RangeVar;
-
-use crate::Sharded;
-
-/// One relation of a `FROM`.
-pub(crate) struct Item<'a> {
-    pub(crate) name: Name<'a>,
-    /// `None` unless it is a sharded table whose columns have their own names.
-    pub(crate) table: Option<Table<'a>>,
-    /// Its columns that `USING` has replaced by those of the other side.
-    pub(crate) merged: Vec<&'a str>,
-    /// Whether `NATURAL` may have done that with any.
-    pub(crate) is_natural: bool,
-    pub(crate) is_tied: Cell<bool>,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) struct Table<'a> {
-    pub(crate) relation: &'a RangeVar,
-    pub(crate) sharded: &'a Sharded,
-    pub(crate) schema: Option<&'a str>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Name<'a> {
-    Is(&'a str),
-    /// It may hide any name of an outer query.
+/// Whether one relation has a name.
+pub enum Lookup<T> {
+    /// It has, with this meaning.
+    Found(T),
+    /// It has not.
+    Missing,
+    /// Only the server knows.
     Unknown,
 }
 
-/// What an expression can name.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Scope<'s, 'a> {
-    pub(crate) items: &'s [Item<'a>],
-    /// The names of `WITH` queries.
-    pub(crate) queries: &'s [&'a str],
-    pub(crate) outer: Option<&'s Scope<'s, 'a>>,
+/// All that a name may mean.
+pub struct Candidates<'s, R, T> {
+    /// Its meanings in the innermost query that is known to have it.
+    pub found: Vec<T>,
+    /// The relations of the queries within that one which may have the name too, and would then hide those meanings.
+    pub unknown: Vec<&'s R>,
+    is_ambiguous: bool,
 }
 
-impl<'a> Item<'a> {
-    pub(crate) fn new(name: Name<'a>, table: Option<Table<'a>>) -> Self {
-        Item {
-            name,
-            table,
-            merged: Vec::new(),
-            is_natural: false,
-            is_tied: Cell::new(false),
+impl<R, T> Candidates<'_, R, T> {
+    /// The meaning, if the server can choose no other. If a relation beside it had the name too, the server would refuse the text.
+    #[must_use]
+    pub fn certain(&self) -> Option<&T> {
+        match &self.found[..] {
+            [only] if self.unknown.is_empty() && !self.is_ambiguous => Some(only),
+            _ => None,
         }
     }
-
-    /// Whether one of its columns can be named without the table.
-    pub(crate) fn shows(&self, column: &str) -> bool {
-        !self.is_natural && !self.merged.contains(&column)
-    }
 }
 
-impl<'s, 'a> Scope<'s, 'a> {
-    pub(crate) fn inner(&'s self, items: &'s [Item<'a>]) -> Self {
+/// What an expression can name. `R` is what the caller knows of a relation, and `Q` of a `WITH` query.
+pub struct Scope<'s, R, Q> {
+    /// Those of the innermost query.
+    pub relations: &'s [R],
+    ctes: &'s [(&'s str, Q)],
+    is_ambiguous: bool,
+    outer: Option<&'s Scope<'s, R, Q>>,
+}
+
+impl<R, Q> Default for Scope<'_, R, Q> {
+    fn default() -> Self {
         Scope {
-            items,
-            queries: &[],
+            relations: &[],
+            ctes: &[],
+            is_ambiguous: false,
+            outer: None,
+        }
+    }
+}
+
+impl<'s, R, Q> Scope<'s, R, Q> {
+    /// The scope of a query within this one, which has these relations.
+    #[must_use]
+    pub fn inner(&'s self, relations: &'s [R]) -> Self {
+        Scope {
+            relations,
             outer: Some(self),
+            ..Scope::default()
         }
     }
 
-    /// This one, and those around it.
-    pub(crate) fn levels(&self) -> impl Iterator<Item = &Self> {
+    /// The scope behind a `WITH` that has these queries.
+    #[must_use]
+    pub fn with(&'s self, ctes: &'s [(&'s str, Q)]) -> Self {
+        Scope {
+            ctes,
+            ..self.inner(&[])
+        }
+    }
+
+    /// The scope of one query of a `WITH`. Without `RECURSIVE` it sees only those before it.
+    #[must_use]
+    pub fn within(&'s self, clause: &WithClause, ctes: &'s [(&'s str, Q)], at: usize) -> Self {
+        self.with(if clause.recursive { ctes } else { &ctes[..at] })
+    }
+
+    /// For the clauses of `MERGE`. There the server may see only one of the relations, so that no bare name is certain.
+    #[must_use]
+    pub fn ambiguous(self) -> Self {
+        Scope {
+            is_ambiguous: true,
+            ..self
+        }
+    }
+
+    /// This scope, and those around it.
+    pub fn levels(&self) -> impl Iterator<Item = &Self> {
         std::iter::successors(Some(self), |scope| scope.outer)
     }
 
-    pub(crate) fn is_query(&self, relation: &RangeVar) -> bool {
-        let name = relation.relname().filter(|_| relation.schemaname().is_none());
-        name.is_some_and(|name| self.levels().any(|scope| scope.queries.contains(&name)))
+    /// The `WITH` query that a name in `FROM` means. `None` if it means a relation of the catalogue.
+    #[must_use]
+    pub fn cte(&self, relation: &RangeVar) -> Option<&'s Q> {
+        let name = relation.relname().filter(|_| relation.schemaname().is_none())?;
+        let mut all = self.levels().flat_map(|scope| scope.ctes);
+        all.find(|(own, _)| *own == name).map(|(_, query)| query)
     }
 
-    /// Whether a node is this column, which the item is known to have. If another item had it too, the server would refuse.
-    pub(crate) fn means(&self, node: Node<'_>, item: &Item<'a>, column: &str) -> bool {
-        let Node::ColumnRef(reference) = node else {
-            return false;
+    /// Looks for the name of a column or of a relation. `ask` says whether one relation has it.
+    pub fn lookup<T>(&self, ask: impl Fn(&'s R) -> Lookup<T>) -> Candidates<'s, R, T> {
+        let mut candidates = Candidates {
+            found: Vec::new(),
+            unknown: Vec::new(),
+            is_ambiguous: false,
         };
-        let (count, mut parts) = (reference.fields().len(), reference.fields().iter().rev());
-        let mut next = || parts.next().and_then(Node::as_str);
-        let is_named = |name| self.find(name).is_some_and(|found| ptr::eq(found, item));
-        let table = item.table.filter(|it| it.relation.alias().is_none());
-        next() == Some(column)
-            && match (count, next(), next()) {
-                (1, ..) => item.shows(column) && self.items.iter().any(|it| ptr::eq(it, item)),
-                (2, Some(name), _) => is_named(name),
-                (3, Some(name), schema @ Some(_)) => is_named(name) && table.and_then(|it| it.schema) == schema,
-                _ => false,
+        for level in self.levels() {
+            let within = candidates.unknown.len();
+            for relation in level.relations {
+                match ask(relation) {
+                    Lookup::Found(meaning) => candidates.found.push(meaning),
+                    Lookup::Missing => {}
+                    Lookup::Unknown => candidates.unknown.push(relation),
+                }
             }
-    }
-
-    fn find(&self, name: &str) -> Option<&Item<'a>> {
-        for scope in self.levels() {
-            let mut named = scope.items.iter().filter(|it| it.name == Name::Is(name));
-            match (named.next(), named.next()) {
-                (Some(item), None) => return Some(item),
-                (None, _) if scope.items.iter().all(|it| it.name != Name::Unknown) => {}
-                _ => return None,
+            if !candidates.found.is_empty() {
+                candidates.unknown.truncate(within);
+                candidates.is_ambiguous = level.is_ambiguous;
+                break;
             }
         }
-        None
+        candidates
     }
 }

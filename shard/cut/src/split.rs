@@ -3,14 +3,14 @@
 use std::ops::Range;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{InsertStmt, RangeVar, SelectStmt};
+use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
 use pg_raw_parse::raw::OverridingKind;
 
-use crate::names::children;
+use crate::inserted::{bare_column, key_position, listed, unnested};
 use crate::pieces::{Piece, pieces};
 use crate::route::Router;
 use crate::tables::Meaning;
-use crate::ties::{bare_column, key_position, listed, unnested};
+use crate::tree::{children, function_name, is_star, relation_sql};
 use crate::{Key, KeyType, Obstacle, Origin, Sharded, literal, quoted};
 
 /// A statement that only adds rows to one sharded table.
@@ -80,7 +80,7 @@ impl Router<'_> {
             (None, _) => return None,
         };
         self.reads_nothing(statement).then(|| Split {
-            table: name_of(relation),
+            table: relation_sql(relation),
             key: quoted(&table.key),
             key_type: table.key_type,
             overrides: insert.is_some_and(|it| it.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
@@ -108,11 +108,6 @@ impl Router<'_> {
             let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
             return unnested(select, position?).filter(|_| has_keys).map(|_| Source::Arrays);
         }
-        let is_star = |node: Node<'_>| match node {
-            Node::ColumnRef(it) => it.fields().iter().any(|it| matches!(it, Node::A_Star(_))),
-            Node::A_Indirection(it) => it.indirection().iter().any(|it| matches!(it, Node::A_Star(_))),
-            _ => false,
-        };
         let key = |row: Node<'_>| {
             let items = row.as_node_list().filter(|it| !it.iter().any(is_star))?;
             let item = position.and_then(|at| items.get(at));
@@ -132,9 +127,8 @@ impl Router<'_> {
             match node {
                 Node::SubLink(_) => return false,
                 Node::FuncCall(call) => {
-                    let name = call.funcname().iter().next_back().and_then(Node::as_str);
-                    let is_placed = |it| self.tables.arguments.contains_key(it) || self.tables.calls.contains_key(it);
-                    if name.is_some_and(is_placed) {
+                    let name = function_name(call);
+                    if self.tables.arguments.contains_key(name) || self.tables.calls.contains_key(name) {
                         return false;
                     }
                 }
@@ -180,19 +174,7 @@ fn ends_select(sql: &[u8], rest: &[Piece]) -> bool {
         .is_none_or(|it| it.is_word(sql, "on") || it.is_word(sql, "returning"))
 }
 
-pub(crate) fn name_of(relation: &RangeVar) -> String {
-    Vec::from_iter(relation.schemaname().into_iter().chain(relation.relname()).map(quoted)).join(".")
-}
-
 impl Split {
-    fn cast(&self) -> &'static str {
-        match self.key_type {
-            KeyType::Integer => "::pg_catalog.int8",
-            KeyType::Text => "::pg_catalog.text",
-            KeyType::Uuid => "::pg_catalog.uuid",
-        }
-    }
-
     /// Finds the rows of `VALUES`. `None` unless they are as many as the grammar has seen.
     #[must_use]
     pub fn rows<'a>(&'a self, sql: &'a [u8]) -> Option<Rows<'a>> {
@@ -237,8 +219,8 @@ impl Split {
         let (all, not) = (pieces(sql, 0..sql.len())?, if are_left_out { "NOT " } else { "" });
         let is_taken = |key: &str| {
             format!(
-                "pg_catalog.get_bit(B'{bits}', synapse.shard_of({key}{}))::pg_catalog.bool IS {not}TRUE",
-                self.cast()
+                "pg_catalog.get_bit(B'{bits}', synapse.shard_of({key}::{}))::pg_catalog.bool IS {not}TRUE",
+                self.key_type.sql()
             )
         };
         if self.source == Source::Copy {
@@ -286,8 +268,8 @@ impl Rows<'_> {
             [
                 b"(",
                 self.written(*row).unwrap_or(default.as_bytes()),
-                b")",
-                self.split.cast().as_bytes(),
+                b")::",
+                self.split.key_type.sql().as_bytes(),
             ]
             .concat()
         };

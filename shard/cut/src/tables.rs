@@ -124,6 +124,18 @@ pub enum KeyType {
     Uuid,
 }
 
+impl KeyType {
+    /// The type that holds all keys which are hashed in this way.
+    #[must_use]
+    pub const fn sql(self) -> &'static str {
+        match self {
+            KeyType::Integer => "pg_catalog.int8",
+            KeyType::Text => "pg_catalog.text",
+            KeyType::Uuid => "pg_catalog.uuid",
+        }
+    }
+}
+
 /// The argument of a function that is its shard key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Argument {

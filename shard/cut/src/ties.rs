@@ -1,25 +1,26 @@
 //! Finds the sharded tables whose other keys cannot change a statement's result.
 //!
-//! `key = value` is never true for a row with another key, nor for the NULLs that an outer join puts in its place. So it ties a
-//! table wherever it removes that table's rows: in `WHERE`, in an inner join, and on the nullable side of an outer join. After
-//! that the table's key is such a value too. What this file does not reach stays untied.
+//! `key = value` ties a table wherever it removes that table's rows. So does a join that is co-located with a tied table. What
+//! this file does not reach stays untied.
 
 mod conditions;
+mod items;
 
 use std::collections::HashSet;
 use std::ops::Range;
 use std::ptr;
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, SelectStmt, WithClause};
-use pg_raw_parse::raw::{JoinType, MergeMatchKind};
+use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, WithClause};
+use pg_raw_parse::raw::MergeMatchKind;
 
+use crate::inserted::{column, key_position, listed, unnested};
 use crate::keys::Values;
-use crate::names::children;
-use crate::scope::{Item, Name, Scope, Table};
 use crate::tables::Meaning;
-use crate::{Key, Origin, Sharded, Tables};
+use crate::tree::{children, with_clause};
+use crate::{JoinSide, Key, Origin, Tables};
 use conditions::{Condition, Side};
+use items::{Item, Scope, Table};
 
 /// Queries, joins and `OR` that nest deeper are not looked at.
 const DEPTH_MAX: usize = 64;
@@ -78,39 +79,25 @@ impl<'a> Ties<'a> {
     }
 
     fn query(&mut self, query: Node<'a>, outer: &Scope<'_, 'a>) {
-        let with = match query {
-            Node::SelectStmt(it) => it.with_clause(),
-            Node::InsertStmt(it) => it.with_clause(),
-            Node::UpdateStmt(it) => it.with_clause(),
-            Node::DeleteStmt(it) => it.with_clause(),
-            Node::MergeStmt(it) => it.with_clause(),
-            _ => return,
-        };
+        let Some(with) = with_clause(query) else { return };
         self.deeper(|this| {
             let queries = with.map(|with| this.with(with, outer)).unwrap_or_default();
-            let outer = Scope {
-                queries: &queries,
-                ..outer.inner(&[])
-            };
+            let outer = outer.with(&queries);
             let level = this.level(query, &outer);
             this.solve(&level, &outer);
             for (subquery, seen) in &level.subqueries {
                 this.query(*subquery, &outer.inner(&level.items[..*seen]));
             }
-            let unknown = [Item::new(Name::Unknown, None)];
+            let unknown = [Item::new(None, None)];
             this.sublinks(level.expressions.clone(), &outer.inner(&unknown));
             this.sublinks(children(query), &outer.inner(&level.items));
         });
     }
 
-    fn with(&mut self, with: &'a WithClause, outer: &Scope<'_, 'a>) -> Vec<&'a str> {
-        let names = Vec::from_iter(with.ctes().iter().map(|it| it.ctename().unwrap_or_default()));
-        for (at, query) in with.ctes().iter().enumerate() {
-            let scope = Scope {
-                queries: if with.recursive { &names } else { &names[..at] },
-                ..outer.inner(&[])
-            };
-            self.query(query.ctequery(), &scope);
+    fn with(&mut self, with: &'a WithClause, outer: &Scope<'_, 'a>) -> Vec<(&'a str, ())> {
+        let names = Vec::from_iter(with.ctes().iter().map(|cte| (cte.ctename().unwrap_or_default(), ())));
+        for (at, cte) in with.ctes().iter().enumerate() {
+            self.query(cte.ctequery(), &outer.within(with, &names, at));
         }
         names
     }
@@ -173,15 +160,13 @@ impl<'a> Ties<'a> {
             | Meaning::Tenant
             | Meaning::Several => None,
         };
-        Item::new(name.map_or(Name::Unknown, Name::Is), table)
+        Item::new(name, table)
     }
 
     fn from(&mut self, node: Node<'a>, level: &mut Level<'a>, outer: &Scope<'_, 'a>) {
-        let other = |alias: Option<&'a Alias>| {
-            Item::new(alias.and_then(Alias::aliasname).map_or(Name::Unknown, Name::Is), None)
-        };
+        let other = |alias: Option<&'a Alias>| Item::new(alias.and_then(Alias::aliasname), None);
         let item = match node {
-            Node::RangeVar(relation) if outer.is_query(relation) => {
+            Node::RangeVar(relation) if outer.cte(relation).is_some() => {
                 self.queries.insert(relation);
                 Item::new(self.item(relation).name, None)
             }
@@ -210,12 +195,12 @@ impl<'a> Ties<'a> {
         let middle = level.items.len();
         self.from(join.rarg(), level, outer);
         let (left, right, both) = (start..middle, middle..level.items.len(), start..level.items.len());
-        let (restricted, replaced) = match join.jointype {
-            JoinType::JOIN_INNER => (both.clone(), 0..0),
-            JoinType::JOIN_LEFT => (right.clone(), right.clone()),
-            JoinType::JOIN_RIGHT => (left.clone(), left.clone()),
-            _ => (0..0, both.clone()),
+        let items_of = |[has_left, has_right]: [bool; 2]| {
+            let first = if has_left { start } else { middle };
+            first..if has_right { both.end } else { middle }
         };
+        let restricted = items_of(JoinSide::both(join).map(|side| side.is_restricted));
+        let replaced = items_of(JoinSide::both(join).map(|side| side.is_nullable));
         let mut condition = Condition::of(join.quals(), both.clone(), restricted);
         for column in join.using_clause().iter().filter_map(|it| it.sval()) {
             let side = |items: &Range<usize>| {
@@ -233,7 +218,7 @@ impl<'a> Ties<'a> {
         level.conditions.push(condition);
         level.expressions.push(join.quals());
         let alias = join.join_using_alias().and_then(Alias::aliasname);
-        level.items.extend(alias.map(|name| Item::new(Name::Is(name), None)));
+        level.items.extend(alias.map(|name| Item::new(Some(name), None)));
     }
 
     /// It joins its target as the nullable side, unless it wants the rows without a source.
@@ -279,81 +264,4 @@ impl<'a> Ties<'a> {
         }
         level
     }
-}
-
-/// The place of the shard key among the columns of an `INSERT`.
-pub(crate) fn key_position(insert: &InsertStmt, table: &Sharded) -> Option<usize> {
-    let is_key = |it| matches!(it, Node::ResTarget(column) if column.name() == Some(&table.key));
-    match insert.cols().is_empty() {
-        true => Some(table.position),
-        false => insert.cols().iter().position(is_key),
-    }
-}
-
-/// The expression of one column in each row. `None` where a `*` or a set operation hides it.
-pub(crate) fn column(rows: &SelectStmt, position: usize) -> Vec<Option<Node<'_>>> {
-    fn nth<'a>(row: impl Iterator<Item = Node<'a>>, position: usize) -> Option<Node<'a>> {
-        let is_star = |node: &Node<'_>| match node {
-            Node::ColumnRef(it) => matches!(it.fields().iter().next_back(), Some(Node::A_Star(_))),
-            _ => matches!(node, Node::A_Indirection(_)),
-        };
-        row.take_while(|it| !is_star(it)).nth(position)
-    }
-    match rows.values_lists().is_empty() {
-        true => vec![nth(rows.target_list().iter().map(|it| it.val()), position)],
-        false => Vec::from_iter(
-            rows.values_lists()
-                .iter()
-                .map(|row| nth(row.as_node_list()?.iter(), position)),
-        ),
-    }
-}
-
-/// The array behind one column of `SELECT * FROM unnest(…)`. Django inserts many rows in that way.
-pub(crate) fn unnested(rows: &SelectStmt, position: usize) -> Option<Node<'_>> {
-    let (Node::ColumnRef(all), Node::RangeFunction(from)) =
-        (rows.target_list().first()?.val(), rows.from_clause().first()?)
-    else {
-        return None;
-    };
-    let Node::FuncCall(call) = from.functions().first()?.as_node_list()?.first()? else {
-        return None;
-    };
-    let is_unnest = call.funcname().iter().map(Node::as_str).eq([Some("unnest")]);
-    let is_all = matches!(all.fields().first(), Some(Node::A_Star(_))) && rows.from_clause().len() == 1;
-    call.args().get(position).filter(|_| is_unnest && is_all)
-}
-
-/// A column of a `VALUES` in `FROM`.
-pub(crate) struct Listed<'a> {
-    pub(crate) rows: &'a SelectStmt,
-    pub(crate) name: &'a str,
-    position: usize,
-}
-
-/// The name of a column that stands alone, or in a cast.
-pub(crate) fn bare_column(target: Node<'_>) -> Option<&str> {
-    match target {
-        Node::TypeCast(it) if !matches!(it.arg(), Node::TypeCast(_)) => bare_column(it.arg()),
-        Node::ColumnRef(it) if it.fields().len() == 1 => it.fields().first()?.as_str(),
-        _ => None,
-    }
-}
-
-/// What is behind one column of `SELECT a::int, … FROM (VALUES …) AS v (a, …)`. SQLAlchemy inserts many rows in that way. If a cast
-/// changes a key, the guard of the cell refuses its row.
-pub(crate) fn listed(select: &SelectStmt, position: usize) -> Option<Listed<'_>> {
-    let (Node::RangeSubselect(from), 1) = (select.from_clause().first()?, select.from_clause().len()) else {
-        return None;
-    };
-    let Node::SelectStmt(rows) = from.subquery() else {
-        return None;
-    };
-    let name = bare_column(column(select, position).pop()??).filter(|_| !rows.values_lists().is_empty())?;
-    let position = from
-        .alias()?
-        .colnames()
-        .iter()
-        .position(|it| it.as_str() == Some(name))?;
-    Some(Listed { rows, name, position })
 }

@@ -5,9 +5,10 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 
+use crate::inserted::column;
 use crate::route::Router;
 use crate::tables::Meaning;
-use crate::ties::column;
+use crate::tree::inserted_position;
 use crate::{Obstacle, UniqueKey};
 
 impl Router<'_> {
@@ -39,11 +40,7 @@ impl Router<'_> {
 
 /// Whether some row may have a value for this column, which is the table's `at`th.
 fn gives(insert: &InsertStmt, name: &str, at: usize) -> bool {
-    let is_it = |it| matches!(it, Node::ResTarget(column) if column.name() == Some(name));
-    let at = match insert.cols().is_empty() {
-        true => Some(at),
-        false => insert.cols().iter().position(is_it),
-    };
+    let at = inserted_position(insert, name, Some(at));
     let (Some(at), Node::SelectStmt(rows)) = (at, insert.select_stmt()) else {
         return false;
     };

@@ -3,11 +3,11 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::SelectStmt;
 use pg_raw_parse::raw::ObjectType;
+use synapse_shard_cut::tree::{covers, is_temporary, nodes};
 
 use crate::facts::Kind;
 use crate::model::{ItemId, Model, STATEMENT, Source};
 use crate::refusal::{Refusal, Result, require};
-use crate::text::nodes;
 
 /// Each node repeats the text of any other new table, and would lack the rows.
 pub(crate) fn require_temporary(statement: Node<'_>) -> Result<()> {
@@ -20,9 +20,7 @@ pub(crate) fn require_temporary(statement: Node<'_>) -> Result<()> {
         }
         _ => leftmost.find_map(SelectStmt::into_clause),
     };
-    let lasts = into
-        .and_then(|it| it.rel())
-        .is_some_and(|it| it.relpersistence.to_ne_bytes() != *b"t" && it.schemaname() != Some("pg_temp"));
+    let lasts = into.and_then(|it| it.rel()).is_some_and(|it| !is_temporary(it));
     require(!lasts, "a new table would get rows of several cells")
         .map_err(|it| it.hint("Create the table, and fill it with INSERT ... SELECT."))
 }
@@ -37,13 +35,7 @@ pub(crate) fn require_equal_copies(model: &Model<'_>) -> Result<()> {
     )
     .map_err(|it| it.hint("Write tableoid::regclass."))?;
     for clause in top.select().into_iter().flat_map(SelectStmt::locking_clause) {
-        let named = clause.locked_rels();
-        let is_locked = |it: &&ItemId| {
-            named.is_empty()
-                || named
-                    .iter()
-                    .any(|of| matches!(of, Node::RangeVar(of) if of.relname() == model[**it].name))
-        };
+        let is_locked = |item: &&ItemId| covers(clause, model[**item].name);
         require(
             !top.items.iter().filter(is_locked).any(|it| may_have_copies(model, *it)),
             "the statement locks rows of a reference table, and needs other cells than main",

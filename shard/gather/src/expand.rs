@@ -2,14 +2,15 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt, SelectStmt};
+use synapse_shard_cut::tree::{function_name, nodes, own_nodes, relation_sql};
 use synapse_shard_cut::{Obstacle, Tables, quoted};
 
-use crate::facts::{Facts, Kind, function_name};
+use crate::facts::{Facts, Kind};
 use crate::model::{ItemId, STATEMENT, Source, Use};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
 use crate::sql::{Bit, Edits, Sql};
-use crate::text::{Span, Text, inner, nodes, own_nodes, parse};
+use crate::text::{Span, Text, inner, parse};
 use crate::views::{NESTING_MAX, is_beyond_main};
 
 /// Views that name each other twice double the text at each level.
@@ -133,7 +134,7 @@ fn copied(copy: &CopyStmt, text: &Text<'_>, facts: &Facts, edits: &mut Edits) ->
         .ok_or_else(Refusal::spelling)?
         .end;
     let only = if table.is_partitioned { "" } else { "ONLY " };
-    let name = Vec::from_iter(relation.schemaname().into_iter().chain(relation.relname()).map(quoted)).join(".");
+    let name = relation_sql(relation);
     edits.replace(start..end, format!("(SELECT {} FROM {only}{name})", columns.join(", ")));
     Ok(())
 }

@@ -3,14 +3,15 @@
 use std::collections::{BTreeSet, HashMap};
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::{FuncCall, RangeVar};
+use pg_raw_parse::nodes::RangeVar;
 use serde::Deserialize;
+use synapse_shard_cut::tree::{function_name, nodes};
 use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 
 use crate::expand::is_constant;
 use crate::options::explained;
 use crate::refusal::{Refusal, Result, require};
-use crate::text::{inner, nodes, parse};
+use crate::text::{inner, parse};
 
 /// Beginnings of the names of PostgreSQL's stable functions that each server answers in its own way.
 const OF_ONE_SERVER: [&str; 14] = [
@@ -132,14 +133,6 @@ pub(crate) enum Aggregates {
 fn name_of(relation: &RangeVar) -> Name {
     let name = relation.relname().unwrap_or_default();
     (relation.schemaname().map(String::from), name.to_owned())
-}
-
-pub(crate) fn function_name(call: &FuncCall) -> &str {
-    call.funcname()
-        .iter()
-        .next_back()
-        .and_then(Node::as_str)
-        .unwrap_or_default()
 }
 
 impl Wanted {

@@ -6,10 +6,10 @@ use std::ops::{Index, IndexMut};
 use pg_raw_parse::nodes::{CommonTableExpr, SelectStmt};
 use pg_raw_parse::{ConstValue, Node};
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::{equal_sides, is_star, own_nodes, type_name};
 
 use crate::facts::Relation;
 use crate::shape::Shape;
-use crate::text::own_nodes;
 
 /// The statement itself is the first query.
 pub(crate) const STATEMENT: QueryId = QueryId(0);
@@ -260,15 +260,6 @@ impl<'a> Conjunct<'a> {
     }
 }
 
-pub(crate) fn is_star(node: Node<'_>) -> bool {
-    let last = match node {
-        Node::ColumnRef(it) => it.fields().iter().next_back(),
-        Node::A_Indirection(it) => it.indirection().iter().next_back(),
-        _ => None,
-    };
-    matches!(last, Some(Node::A_Star(_)))
-}
-
 /// The number of a constant.
 pub(crate) fn integer(node: Node<'_>) -> Option<i32> {
     match node {
@@ -317,7 +308,7 @@ impl<'a> Model<'a> {
     /// Whether it is `tableoid::regclass` of such a table.
     pub(crate) fn is_table_name(&self, node: Node<'_>) -> bool {
         let Node::TypeCast(cast) = node else { return false };
-        let name = cast.type_name().and_then(|it| it.names().iter().next_back()?.sval());
+        let name = cast.type_name().and_then(type_name);
         name == Some("regclass") && self.is_table_number(cast.arg())
     }
 
@@ -424,16 +415,4 @@ impl<'a> Model<'a> {
             _ => None,
         }
     }
-}
-
-/// Both sides of PostgreSQL's `=`.
-pub(crate) fn equal_sides(node: Node<'_>) -> Option<[Node<'_>; 2]> {
-    let Node::A_Expr(it) = node else { return None };
-    let is_operator = it.kind == pg_raw_parse::raw::A_Expr_Kind::AEXPR_OP;
-    (is_operator && is_equal_sign(it.name())).then(|| [it.lexpr(), it.rexpr()])
-}
-
-pub(crate) fn is_equal_sign(name: &pg_raw_parse::list::NodeList) -> bool {
-    let name = Vec::from_iter(name.iter().filter_map(Node::as_str));
-    matches!(name[..], ["="] | ["pg_catalog", "="])
 }

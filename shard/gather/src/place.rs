@@ -12,12 +12,12 @@ use std::collections::{BTreeSet, HashMap};
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{SelectStmt, WindowDef};
 use pg_raw_parse::raw::SetOperation;
+use synapse_shard_cut::tree::own_nodes;
 use synapse_shard_cut::{KeyType, Tables};
 
 use crate::facts::{Facts, Kind};
 use crate::model::{Column, ItemId, Model, QueryId, Role, Seat, Source, Trait};
 use crate::refusal::{Refusal, Result, require};
-use crate::text::own_nodes;
 use crate::views;
 pub(crate) use expressions::{Freedom, require_no_clock, require_no_last_value};
 pub(crate) use ties::Tied;

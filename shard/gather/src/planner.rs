@@ -10,16 +10,15 @@ use std::collections::{BTreeSet, HashMap};
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
-use pg_raw_parse::raw::BoolExprType;
+use synapse_shard_cut::tree::{function_name, nodes, own_nodes};
 
-use crate::facts::function_name;
 use crate::model::{Column, ItemId, Model, QueryId, STATEMENT};
 use crate::place::{Needs, Placer, Site};
 use crate::plan::{Depth, Ending, Part, Reading, Spreads};
 use crate::refusal::{Refusal, Result};
 use crate::rules::gather_relations::Rank;
 use crate::sql::{Bit, Edits, Sql, sql};
-use crate::text::{Text, inner, nodes, own_nodes, parse};
+use crate::text::{Text, inner, parse};
 
 pub(crate) struct Planner<'m, 'a> {
     /// With the `COPY`, `DECLARE` or `CREATE TABLE` around its query.
@@ -163,14 +162,6 @@ pub(crate) fn is_among(value: Sql, part: usize, at: usize) -> Sql {
 
 pub(crate) fn has(root: Node<'_>, is_it: impl Fn(Node<'_>) -> bool) -> bool {
     own_nodes(root).any(is_it)
-}
-
-/// What `AND` or `OR` joins.
-pub(crate) fn operands(root: Node<'_>, operator: BoolExprType::Type) -> Vec<Node<'_>> {
-    match root {
-        Node::BoolExpr(it) if it.boolop == operator => it.args().iter().flat_map(|it| operands(it, operator)).collect(),
-        _ => vec![root],
-    }
 }
 
 pub(crate) fn has_collation(root: Node<'_>) -> bool {

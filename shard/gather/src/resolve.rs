@@ -12,14 +12,14 @@ use std::collections::BTreeSet;
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{FuncCall, InsertStmt, MergeStmt, RangeVar, ReturningClause, SelectStmt, WithClause};
 use pg_raw_parse::raw::{CoercionForm, SubLinkType};
-use synapse_shard_cut::{Obstacle, Place, Shards, Tables};
+use synapse_shard_cut::tree::{function_name, own_nodes, type_name, with_clause};
+use synapse_shard_cut::{IMPLICIT, Obstacle, Place, Shards, Tables};
 
-use crate::facts::{Aggregates, Facts, Kind, function_name};
+use crate::facts::{Aggregates, Facts, Kind};
 use crate::model::{Model, Query, QueryId, Role, STATEMENT, Seat, Source, Trait, call_location, subquery_location};
 use crate::refusal::{Refusal, Result};
-use crate::text::own_nodes;
 use from::Joined;
-use names::{Entry, Scope};
+use names::{Entry, Scope, has_column};
 pub(crate) use outputs::output_name;
 
 /// Their result does not depend on the order of the rows, and follows from that of any division of them.
@@ -37,7 +37,7 @@ struct Resolver<'a> {
 pub(crate) fn resolve<'a>(statement: Node<'a>, facts: &'a Facts, tables: &'a Tables) -> Result<Model<'a>> {
     let model = Model::default();
     let mut resolver = Resolver { facts, tables, model };
-    sees_no_shard("an operator or a cast", Some(&tables.implicit))?;
+    sees_no_shard(IMPLICIT, Some(&tables.implicit))?;
     let id = resolver.add_query(statement, Role::Other);
     resolver.query(id, &Scope::default())?;
     Ok(resolver.model)
@@ -81,20 +81,13 @@ impl<'a> Resolver<'a> {
 
     fn query(&mut self, id: QueryId, outer: &Scope<'_, 'a>) -> Result<()> {
         let node = self.model[id].node;
-        let with = match node {
-            Node::SelectStmt(it) => it.with_clause(),
-            _ if id != STATEMENT => {
-                let refusal = Refusal::new("the statement needs several cells, and writes in a WITH query");
-                return Err(refusal.hint("Send each write as a statement of its own. They can share a transaction."));
-            }
-            Node::InsertStmt(it) => it.with_clause(),
-            Node::UpdateStmt(it) => it.with_clause(),
-            Node::DeleteStmt(it) => it.with_clause(),
-            Node::MergeStmt(it) => it.with_clause(),
-            _ => return Err(Obstacle::Utility.into()),
-        };
+        if id != STATEMENT && !matches!(node, Node::SelectStmt(_)) {
+            let refusal = Refusal::new("the statement needs several cells, and writes in a WITH query");
+            return Err(refusal.hint("Send each write as a statement of its own. They can share a transaction."));
+        }
+        let with = with_clause(node).ok_or(Obstacle::Utility)?;
         let ctes = with.map_or(Ok(Vec::new()), |it| self.with(it, outer))?;
-        self.model[id].ctes.clone_from(&ctes);
+        self.model[id].ctes = ctes.iter().map(|(_, cte)| *cte).collect();
         let outer = &outer.with(&ctes);
         match node {
             Node::SelectStmt(it) => self.select(id, it, outer)?,
@@ -117,16 +110,14 @@ impl<'a> Resolver<'a> {
         Ok(())
     }
 
-    fn with(&mut self, with: &'a WithClause, outer: &Scope<'_, 'a>) -> Result<Vec<QueryId>> {
-        let add = |it| {
-            self.add_query(
-                pg_raw_parse::nodes::CommonTableExpr::ctequery(it),
-                Role::Cte(it, with.recursive),
-            )
-        };
-        let all = Vec::from_iter(with.ctes().iter().map(add));
-        for (at, id) in all.iter().enumerate() {
-            self.query(*id, &outer.with(if with.recursive { &all } else { &all[..at] }))?;
+    fn with(&mut self, with: &'a WithClause, outer: &Scope<'_, 'a>) -> Result<Vec<(&'a str, QueryId)>> {
+        let mut all = Vec::new();
+        for cte in with.ctes() {
+            let id = self.add_query(cte.ctequery(), Role::Cte(cte, with.recursive));
+            all.push((cte.ctename().unwrap_or_default(), id));
+        }
+        for (at, (_, id)) in all.iter().enumerate() {
+            self.query(*id, &outer.within(with, &all, at))?;
         }
         Ok(all)
     }
@@ -179,7 +170,7 @@ impl<'a> Resolver<'a> {
                 _ => {
                     self.model[id].group.push(node);
                     // Here a column of the input comes before one of the result.
-                    match scope.has_column(node) {
+                    match has_column(scope, node) {
                         Some(true) => self.own(id, node, scope)?,
                         Some(false) => self.entry(id, node, scope)?,
                         None => self.own(id, node, scope).map(|()| self.note(id, Trait::Odd))?,
@@ -316,12 +307,7 @@ impl<'a> Resolver<'a> {
             Node::FuncCall(call) => return self.call(id, call),
             Node::ColumnRef(name) => self.name(id, name, scope)?,
             Node::TypeName(it) => {
-                let name = it
-                    .names()
-                    .iter()
-                    .next_back()
-                    .and_then(|it| it.sval())
-                    .unwrap_or_default();
+                let name = type_name(it).unwrap_or_default();
                 // A table's row is a type of the same name.
                 let place = self
                     .tables

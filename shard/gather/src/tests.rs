@@ -6,8 +6,9 @@ mod plans;
 use std::sync::LazyLock;
 
 use proptest::prelude::*;
+use synapse_shard_cut::tree::nodes;
 
-use crate::text::{Text, inner, nodes, parse};
+use crate::text::{Text, inner, parse};
 use crate::{Depth, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Strays};
 use database::{Database, RELATIONS};
 

@@ -5,7 +5,8 @@
 use std::ops::Range;
 
 use pg_raw_parse::{Node, ParseResult};
-use synapse_shard_cut::{Obstacle, children, tokens};
+use synapse_shard_cut::tree::subnodes;
+use synapse_shard_cut::{Obstacle, tokens};
 
 use crate::refusal::{Refusal, Result};
 use crate::shape::Shape;
@@ -61,7 +62,7 @@ pub(crate) fn parse(sql: &str) -> Result<ParseResult> {
                 "the statement needs several cells, and nests deeper than {DEPTH_MAX} levels"
             )));
         }
-        open.extend(below(node).into_iter().map(|it| (it, depth + 1)));
+        open.extend(subnodes(node).into_iter().map(|it| (it, depth + 1)));
     }
     Ok(tree)
 }
@@ -80,30 +81,6 @@ pub(crate) fn inner(node: Node<'_>) -> Node<'_> {
         }
         _ => Node::None,
     }
-}
-
-fn below(node: Node<'_>) -> Vec<Node<'_>> {
-    match node {
-        Node::NodeList(list) => list.iter().collect(),
-        _ => children(node),
-    }
-}
-
-/// A node and all below it. `enters` says of each whether to go on there.
-pub(crate) fn nodes<'a>(root: Node<'a>, enters: impl Fn(Node<'a>) -> bool) -> impl Iterator<Item = Node<'a>> {
-    let mut open = vec![root];
-    std::iter::from_fn(move || {
-        let node = open.pop()?;
-        if enters(node) {
-            open.extend(below(node).into_iter().rev());
-        }
-        Some(node)
-    })
-}
-
-/// The nodes of an expression, without those of its subqueries.
-pub(crate) fn own_nodes(root: Node<'_>) -> impl Iterator<Item = Node<'_>> {
-    nodes(root, |it| !matches!(it, Node::SelectStmt(_)))
 }
 
 /// A text, and its words and brackets.

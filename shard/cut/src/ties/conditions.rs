@@ -7,9 +7,10 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::A_Expr;
 use pg_raw_parse::raw::{A_Expr_Kind as Kind, BoolExprType};
 
+use super::items::{Item, Scope};
 use super::{Level, STEPS_MAX, Ties};
-use crate::scope::{Item, Scope, Table};
-use crate::{Key, Origin};
+use crate::tree::{conjuncts, equal_sides, is_equal_sign};
+use crate::{Key, Origin, are_colocated};
 
 /// A `WHERE`, or the condition of a join.
 pub(super) struct Condition<'a> {
@@ -31,37 +32,15 @@ pub(super) enum Side<'a> {
 impl<'a> Condition<'a> {
     pub(super) fn of(condition: Node<'a>, seen: Range<usize>, restricted: Range<usize>) -> Self {
         let conjuncts = conjuncts(condition);
-        let equality = |node: &Node<'a>| match node {
-            Node::A_Expr(it) if it.kind == Kind::AEXPR_OP && is_equality(it) => {
-                let sides = [it.lexpr(), it.rexpr()];
-                let are_columns = sides.iter().all(|it| matches!(it, Node::ColumnRef(_)));
-                are_columns.then(|| sides.map(Side::Column))
-            }
-            _ => None,
-        };
+        let equalities = conjuncts.iter().filter_map(|conjunct| equal_sides(*conjunct));
+        let of_columns = equalities.filter(|sides| sides.iter().all(|side| matches!(side, Node::ColumnRef(_))));
         Condition {
-            equalities: conjuncts.iter().filter_map(equality).collect(),
+            equalities: of_columns.map(|sides| sides.map(Side::Column)).collect(),
             conjuncts,
             seen,
             restricted,
         }
     }
-}
-
-fn conjuncts(condition: Node<'_>) -> Vec<Node<'_>> {
-    let (mut open, mut all) = (vec![condition], Vec::new());
-    while let Some(node) = open.pop() {
-        match node {
-            Node::BoolExpr(it) if it.boolop == BoolExprType::AND_EXPR => open.extend(it.args().iter().rev()),
-            _ => all.push(node),
-        }
-    }
-    all
-}
-
-fn is_equality(comparison: &A_Expr) -> bool {
-    let name = Vec::from_iter(comparison.name().iter().filter_map(Node::as_str));
-    matches!(name[..], ["="] | ["pg_catalog", "="])
 }
 
 impl<'a> Ties<'a> {
@@ -102,7 +81,7 @@ impl<'a> Ties<'a> {
     fn keys_of(&mut self, item: &Item<'a>, all: &[Node<'a>], scope: &Scope<'_, 'a>) -> Option<Vec<Key>> {
         all.iter().find_map(|conjunct| match conjunct {
             _ if !self.may_go_on() => None,
-            Node::A_Expr(it) if is_equality(it) => self.compared(item, it, scope),
+            Node::A_Expr(it) if is_equal_sign(it.name()) => self.compared(item, it, scope),
             Node::BoolExpr(it) if it.boolop == BoolExprType::OR_EXPR => {
                 let of_arm = |arm| self.deeper(|this| this.keys_of(item, &conjuncts(arm), scope));
                 Some(it.args().iter().map(of_arm).collect::<Option<Vec<_>>>()?.concat())
@@ -113,7 +92,7 @@ impl<'a> Ties<'a> {
 
     fn compared(&self, item: &Item<'a>, comparison: &A_Expr, scope: &Scope<'_, 'a>) -> Option<Vec<Key>> {
         let (table, left, right) = (item.table?.sharded, comparison.lexpr(), comparison.rexpr());
-        let is_key = |node| scope.means(node, item, &table.key);
+        let is_key = |node| item.is_meant(&table.key, node, scope);
         let key = |node| self.values.key(node, table.key_type, Origin::Compared);
         match comparison.kind {
             Kind::AEXPR_OP if is_key(left) => Some(vec![key(right)?]),
@@ -141,36 +120,19 @@ impl<'a> Ties<'a> {
         scope: &Scope<'_, 'a>,
     ) -> bool {
         let is_column = |side: &Side<'a>, item: &Item<'a>, column: &str| match side {
-            Side::Column(node) => scope.means(*node, item, column),
+            Side::Column(node) => item.is_meant(column, *node, scope),
             Side::Using(items, name) => *name == column && items.iter().any(|at| ptr::eq(&level.items[*at], item)),
         };
-        let others = scope.levels().flat_map(|it| it.items).filter(|it| it.is_tied.get());
-        for (other, (own, its)) in others.filter_map(|it| Some((it, item.table.zip(it.table)?))) {
-            let mut are_equal = |(own, its): &(&str, &str)| {
+        let (tables, others) = (self.tables, scope.levels().flat_map(|level| level.relations));
+        others.filter(|other| other.is_tied.get()).any(|other| {
+            let are_equal = |own: &str, its: &str| {
                 condition.equalities.iter().any(|[left, right]| {
                     let joins = |one, another| is_column(one, item, own) && is_column(another, other, its);
                     self.may_go_on() && (joins(left, right) || joins(right, left))
                 })
             };
-            if joining_columns(own, its)
-                .iter()
-                .any(|all| all.iter().all(&mut are_equal))
-            {
-                return true;
-            }
-        }
-        false
+            let both = item.table.zip(other.table);
+            both.is_some_and(|(own, its)| are_colocated(tables, [&own, &its], are_equal))
+        })
     }
-}
-
-/// Each set of pairs of columns that are equal only in rows with equal shard keys.
-fn joining_columns<'a>(own: Table<'a>, other: Table<'a>) -> Vec<Vec<(&'a str, &'a str)>> {
-    let referring = |from: Table<'a>, to: Table<'a>| {
-        let known = from.sharded.foreign_keys.iter().filter(move |_| from.schema.is_some());
-        known.filter(move |it| (Some(&*it.table.0), Some(&*it.table.1)) == (to.schema, to.relation.relname()))
-    };
-    let forward = referring(own, other).map(|it| it.columns.iter().map(|(own, its)| (&**own, &**its)).collect());
-    let backward = referring(other, own).map(|it| it.columns.iter().map(|(its, own)| (&**own, &**its)).collect());
-    let keys = (own.sharded.key_type == other.sharded.key_type).then(|| vec![(&*own.sharded.key, &*other.sharded.key)]);
-    keys.into_iter().chain(forward).chain(backward).collect()
 }

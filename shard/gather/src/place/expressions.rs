@@ -4,12 +4,11 @@ use pg_raw_parse::nodes::FuncCall;
 use pg_raw_parse::raw::SubLinkType;
 use pg_raw_parse::{ConstValue, Node};
 use synapse_shard_cut::Place;
+use synapse_shard_cut::tree::{function_name, is_equal_sign, own_nodes};
 
 use super::{Meeting, Placer, Site};
-use crate::facts::function_name;
-use crate::model::{Conjunct, QueryId, Role, Trait, is_equal_sign};
+use crate::model::{Conjunct, QueryId, Role, Trait};
 use crate::refusal::{Refusal, Result, require};
-use crate::text::own_nodes;
 
 /// Each call of these has a value of its own, on one server too.
 const RANDOM: [&str; 5] = ["random", "gen_random_uuid", "uuidv4", "uuidv7", "clock_timestamp"];

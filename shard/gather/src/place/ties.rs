@@ -1,7 +1,6 @@
-//! Which split relations a cell needs only its own rows of.
-//!
-//! `key = tied key` is never true for a row of another cell, nor for the NULLs that an outer join puts in its place. So it ties a
-//! relation wherever it removes that relation's rows.
+//! Which split relations a cell needs only its own rows of: those that are co-located with the anchor, or with one that is.
+
+use synapse_shard_cut::{JoinOperand, KeyType, are_colocated};
 
 use super::{Freedom, Key, Meeting, Placed, Placer, Site};
 use crate::facts::Relation;
@@ -18,6 +17,30 @@ pub(crate) struct Tied {
 impl Tied {
     pub(crate) fn key(&self, column: Column) -> Option<Key> {
         self.keys.iter().find(|(it, _)| *it == column).map(|(_, it)| *it)
+    }
+}
+
+/// A relation of a join, as the server has described it.
+struct Operand<'a> {
+    item: ItemId,
+    table: Option<&'a Relation>,
+    keys: Vec<(Column, KeyType)>,
+}
+
+impl<'a> JoinOperand<'a> for Operand<'a> {
+    type Column = Column;
+
+    fn shard_keys(&self) -> impl Iterator<Item = (Column, KeyType)> {
+        self.keys.iter().copied()
+    }
+
+    fn table(&self) -> Option<(&'a str, &'a str)> {
+        self.table.map(|table| (table.schema.as_str(), table.name.as_str()))
+    }
+
+    fn column(&self, name: &'a str) -> Option<Column> {
+        let at = self.table?.columns.iter().position(|column| column.name == name)?;
+        Some(Column { item: self.item, at })
     }
 }
 
@@ -89,19 +112,24 @@ impl<'a> Placer<'_, 'a> {
         'a: 'c,
     {
         let pairs = self.pairs(item, conjuncts);
-        let are_keys = |[own, other]: &[Column; 2]| {
-            let own = placed.keys.iter().find(|(at, _)| *at == own.at);
-            own.zip(tied.key(*other))
-                .is_some_and(|((_, own), other)| own.key_type == other.key_type)
+        let own = self.operand(item, placed.keys.iter().map(|&(at, key)| (Column { item, at }, key)));
+        let is_colocated = |&other: &ItemId| {
+            let other = self.operand(
+                other,
+                tied.keys.iter().copied().filter(|(column, _)| column.item == other),
+            );
+            are_colocated(self.tables, [&own, &other], |own, its| pairs.contains(&[own, its]))
         };
-        let refers = |other: &ItemId| {
-            let forward = Vec::from_iter(pairs.iter().copied().filter(|[_, it]| it.item == *other));
-            let backward = Vec::from_iter(forward.iter().map(|[own, other]| [*other, *own]));
-            self.have_foreign_key(&forward) || self.have_foreign_key(&backward)
+        placed.site == Site::Split && tied.items.iter().any(is_colocated)
+    }
+
+    fn operand(&self, item: ItemId, keys: impl Iterator<Item = (Column, Key)>) -> Operand<'a> {
+        let table = match self.model[item].source {
+            Source::Table(table) => Some(table),
+            Source::Query(_) | Source::Cte(_) | Source::Function => None,
         };
-        placed.site == Site::Split
-            && !self.tables.has_own_equality
-            && (pairs.iter().any(are_keys) || tied.items.iter().any(refers))
+        let keys = keys.map(|(column, key)| (column, key.key_type)).collect();
+        Operand { item, table, keys }
     }
 
     /// The columns of an item that these conjuncts say are equal to one of another item.
@@ -114,29 +142,6 @@ impl<'a> Placer<'_, 'a> {
         both_ways
             .filter(|[own, other]| own.item == item && other.item != item)
             .collect()
-    }
-
-    /// Whether these pairs of two tables' columns have all those of a foreign key.
-    fn have_foreign_key(&self, pairs: &[[Column; 2]]) -> bool {
-        let table = |column: &Column| match self.model[column.item].source {
-            Source::Table(table) => Some(table),
-            Source::Query(_) | Source::Cte(_) | Source::Function => None,
-        };
-        let Some((from, to)) = pairs.first().and_then(|[from, to]| table(from).zip(table(to))) else {
-            return false;
-        };
-        let is = |table: &Relation, column: &Column, name: &String| table.columns[column.at].name == *name;
-        let has = |(own, its): &(String, String)| {
-            pairs
-                .iter()
-                .any(|[one, other]| is(from, one, own) && is(to, other, its))
-        };
-        let known = self.tables.relations.get(&from.name).into_iter().flatten();
-        let sharded = known
-            .filter(|it| it.schema == from.schema)
-            .filter_map(|it| it.kind.sharded());
-        let mut keys = sharded.flat_map(|it| &it.foreign_keys);
-        keys.any(|it| (&it.table.0, &it.table.1) == (&to.schema, &to.name) && it.columns.iter().all(has))
     }
 
     /// A subquery that the cell of an outer row can answer for that row, whatever it does with what it finds.

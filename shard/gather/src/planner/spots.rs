@@ -2,10 +2,11 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::ResTarget;
-use synapse_shard_cut::{children, quoted};
+use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::{is_star, subnodes};
 
 use super::Planner;
-use crate::model::{Meaning, QueryId, Term, Use, is_star};
+use crate::model::{Meaning, QueryId, Term, Use};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::output_name;
 use crate::sql::{Sql, sql};
@@ -78,10 +79,7 @@ fn find_spots<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, spots:
         spots.all.push(Spot::Loose(node, meaning.clone()));
     } else {
         let before = spots.all.len();
-        let below = node
-            .as_node_list()
-            .map_or_else(|| children(node), |it| it.iter().collect());
-        below
+        subnodes(node)
             .into_iter()
             .try_for_each(|it| find_spots(planner, id, it, spots))?;
         if let Node::ResTarget(target) = node

@@ -12,16 +12,8 @@ use crate::sql::Bit;
 pub(crate) fn is_served(key: &str, key_type: KeyType) -> String {
     format!(
         "pg_catalog.get_bit((SELECT synapse.served()), COALESCE(synapse.shard_of(CAST({key} AS {})), 0)) OPERATOR(pg_catalog.=) 1",
-        type_name(key_type)
+        key_type.sql()
     )
-}
-
-pub(crate) fn type_name(key_type: KeyType) -> &'static str {
-    match key_type {
-        KeyType::Integer => "pg_catalog.int8",
-        KeyType::Text => "pg_catalog.text",
-        KeyType::Uuid => "pg_catalog.uuid",
-    }
 }
 
 impl Planner<'_, '_> {

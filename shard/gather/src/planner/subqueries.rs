@@ -3,6 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::{nodes, own_nodes};
 
 use super::Planner;
 use crate::model::{ItemId, QueryId, Role, Source, Trait, subquery_location};
@@ -12,7 +13,6 @@ use crate::refusal::{Result, require};
 use crate::rules::plan_query;
 use crate::rules::stable_functions::site_on_rows;
 use crate::sql::{Bit, Sql, sql};
-use crate::text::{nodes, own_nodes};
 
 impl Planner<'_, '_> {
     /// Cuts the subqueries that the rest of a query still has, and these items.

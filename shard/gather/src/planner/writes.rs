@@ -4,6 +4,7 @@
 //! With [`Reading::Gathered`](crate::Reading) the final query reads no table but its target.
 
 use pg_raw_parse::Node;
+use synapse_shard_cut::tree::own_nodes;
 
 use super::Planner;
 use crate::facts::{Kind, Relation};
@@ -13,7 +14,6 @@ use crate::refusal::{Refusal, Result, require};
 use crate::rules::gather_relations::gather_items;
 use crate::rules::plan_query;
 use crate::sql::{Bit, Sql, sql};
-use crate::text::own_nodes;
 
 /// The table that a statement writes.
 pub(crate) struct Target<'m, 'a> {

@@ -2,12 +2,12 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, FuncCall, JoinExpr, RangeVar};
-use pg_raw_parse::raw::{BoolExprType, JoinType};
-use synapse_shard_cut::{Obstacle, Shards};
+use synapse_shard_cut::tree::{conjuncts, function_name};
+use synapse_shard_cut::{JoinSide, Obstacle, Shards};
 
 use super::names::{Entry, Scope, uses};
 use super::{Resolver, sees_no_shard};
-use crate::facts::{Kind, function_name};
+use crate::facts::Kind;
 use crate::model::{Column, Conjunct, Item, ItemId, Meaning, QueryId, Role, Seat, Source, Test, Trait};
 use crate::refusal::{Refusal, Result, require};
 
@@ -67,8 +67,8 @@ impl<'a> Resolver<'a> {
     ) -> Result<Joined> {
         let (item, alias) = match node {
             Node::JoinExpr(join) => return self.join(id, join, seat, entries, outer),
-            Node::RangeVar(it) => match self.cte(it, outer) {
-                Some(cte) => (self.result(id, Source::Cte(cte), cte, it.relname()), it.alias()),
+            Node::RangeVar(it) => match outer.cte(it) {
+                Some(&cte) => (self.result(id, Source::Cte(cte), cte, it.relname()), it.alias()),
                 None => (self.table(id, it)?, it.alias()),
             },
             Node::RangeTableSample(it) => {
@@ -136,12 +136,6 @@ impl<'a> Resolver<'a> {
             _ => None,
         };
         (item, alias)
-    }
-
-    fn cte(&self, relation: &RangeVar, scope: &Scope<'_, 'a>) -> Option<QueryId> {
-        let name = relation.relname().filter(|_| relation.schemaname().is_none());
-        let is_it = |id: &QueryId| matches!(self.model[*id].role, Role::Cte(it, _) if it.ctename() == name);
-        scope.levels().flat_map(|it| it.ctes).copied().find(is_it)
     }
 
     fn table(&mut self, id: QueryId, relation: &'a RangeVar) -> Result<Item<'a>> {
@@ -228,29 +222,28 @@ impl<'a> Resolver<'a> {
         outer: &Scope<'_, 'a>,
     ) -> Result<Joined> {
         let is_leaf = seat == Seat::Trunk && !matches!(join.rarg(), Node::JoinExpr(_));
-        let seats = match join.jointype {
-            JoinType::JOIN_INNER => [seat, seat],
-            JoinType::JOIN_LEFT => [seat, if is_leaf { Seat::Left } else { Seat::Nullable }],
-            JoinType::JOIN_RIGHT => [Seat::Nullable, seat],
-            _ => [Seat::Nullable; 2],
+        let [left_side, right_side] = JoinSide::both(join);
+        let left_seat = if left_side.is_nullable { Seat::Nullable } else { seat };
+        let right_seat = match (right_side.is_nullable, right_side.is_restricted && is_leaf) {
+            (false, _) => seat,
+            (true, true) => Seat::Left,
+            (true, false) => Seat::Nullable,
         };
         let start = entries.len();
-        let left = self.from(id, join.larg(), seats[0], entries, outer)?;
+        let left = self.from(id, join.larg(), left_seat, entries, outer)?;
         let middle = entries.len();
-        let right = self.from(id, join.rarg(), seats[1], entries, outer)?;
-        let both = |mut left: Joined, right| {
-            left.add(right);
-            left
-        };
-        let (restricted, seat, all) = match join.jointype {
-            JoinType::JOIN_INNER => (both(left.clone(), right.clone()), seat, both(left, right)),
-            JoinType::JOIN_LEFT => (right.clone(), seats[1], both(left, right.nullable())),
-            JoinType::JOIN_RIGHT => (left.clone(), Seat::Nullable, both(left.nullable(), right)),
-            _ => (
-                Joined::default(),
-                Seat::Nullable,
-                both(left.nullable(), right.nullable()),
-            ),
+        let right = self.from(id, join.rarg(), right_seat, entries, outer)?;
+        let (mut restricted, mut all) = (Joined::default(), Joined::default());
+        for (side, items) in [(left_side, left), (right_side, right)] {
+            if side.is_restricted {
+                restricted.add(items.clone());
+            }
+            all.add(if side.is_nullable { items.nullable() } else { items });
+        }
+        let seat = if right_side.is_restricted {
+            right_seat
+        } else {
+            left_seat
         };
         self.conjuncts(id, join.quals(), &restricted, seat, &outer.inner(&entries[start..]))?;
         let (mut entry, pairs) = self.merged(join, [&entries[middle - 1], &entries[entries.len() - 1]])?;
@@ -310,10 +303,10 @@ impl<'a> Resolver<'a> {
             let are_alike = one
                 .zip(other)
                 .is_some_and(|(one, other)| one == other || INTEGERS.contains(&one) && INTEGERS.contains(&other));
-            let exact = match join.jointype {
-                JoinType::JOIN_INNER | JoinType::JOIN_LEFT => left.exact,
-                JoinType::JOIN_RIGHT => right.exact,
-                _ => None,
+            let exact = match JoinSide::both(join).map(|side| side.is_nullable) {
+                [false, _] => left.exact,
+                [true, false] => right.exact,
+                [true, true] => None,
             };
             let (uses, exact) = ([&left.uses[..], &right.uses].concat(), exact.filter(|_| are_alike));
             ((*name).to_owned(), Meaning { uses, exact })
@@ -341,17 +334,11 @@ impl<'a> Resolver<'a> {
         seat: Seat,
         scope: &Scope<'_, 'a>,
     ) -> Result<()> {
-        match condition {
-            Node::None => Ok(()),
-            Node::BoolExpr(it) if it.boolop == BoolExprType::AND_EXPR => it
-                .args()
-                .iter()
-                .try_for_each(|it| self.conjuncts(id, it, restricted, seat, scope)),
-            _ => {
-                self.conjunct(id, Test::Node(condition), restricted, seat);
-                self.expression(id, condition, scope)
-            }
+        for conjunct in conjuncts(condition) {
+            self.conjunct(id, Test::Node(conjunct), restricted, seat);
+            self.expression(id, conjunct, scope)?;
         }
+        Ok(())
     }
 
     fn conjunct(&mut self, id: QueryId, test: Test<'a>, restricted: &Joined, seat: Seat) {

@@ -2,6 +2,8 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::ColumnRef;
+use synapse_shard_cut::Lookup;
+use synapse_shard_cut::tree::bare_name;
 
 use super::Resolver;
 use crate::model::{ItemId, Meaning, QueryId, Source, Use};
@@ -25,14 +27,7 @@ pub(super) struct Entry<'a> {
     pub(super) shows_columns: bool,
 }
 
-#[derive(Clone, Copy, Default)]
-pub(super) struct Scope<'s, 'a> {
-    pub(super) entries: &'s [Entry<'a>],
-    pub(super) ctes: &'s [QueryId],
-    /// Whether a column that two entries have can be named, because the server sees only one of them.
-    is_ambiguous: bool,
-    outer: Option<&'s Scope<'s, 'a>>,
-}
+pub(super) type Scope<'s, 'a> = synapse_shard_cut::Scope<'s, Entry<'a>, QueryId>;
 
 impl<'a> Entry<'a> {
     /// `excluded`, `old` or `new`.
@@ -51,6 +46,15 @@ impl<'a> Entry<'a> {
             let system = Use::System(self.table?, SYSTEM_COLUMNS.iter().position(|it| *it == name)?);
             Some(uses([system]))
         })
+    }
+
+    /// Whether a column's name without a relation can mean one of this entry.
+    fn lookup(&self, name: &str) -> Lookup<Meaning> {
+        match self.shows_columns.then(|| self.column(name)) {
+            Some(Some(meaning)) => Lookup::Found(meaning),
+            Some(None) if !self.open.is_empty() => Lookup::Unknown,
+            Some(None) | None => Lookup::Missing,
+        }
     }
 
     pub(super) fn unknown(&self) -> impl Iterator<Item = Use> {
@@ -72,76 +76,43 @@ pub(super) fn uses(all: impl IntoIterator<Item = Use>) -> Meaning {
     }
 }
 
-impl<'s, 'a> Scope<'s, 'a> {
-    pub(super) fn inner(&'s self, entries: &'s [Entry<'a>]) -> Self {
-        Scope {
-            entries,
-            outer: Some(self),
-            ..Scope::default()
-        }
-    }
+/// The entries whose columns a `*` shows.
+pub(super) fn showing<'s, 'a>(scope: &Scope<'s, 'a>) -> Vec<&'s Entry<'a>> {
+    scope.relations.iter().filter(|entry| entry.shows_columns).collect()
+}
 
-    pub(super) fn with(&'s self, ctes: &'s [QueryId]) -> Self {
-        Scope {
-            ctes,
-            ..self.inner(&[])
-        }
-    }
-
-    pub(super) fn ambiguous(self) -> Self {
-        Scope {
-            is_ambiguous: true,
-            ..self
-        }
-    }
-
-    pub(super) fn levels(&self) -> impl Iterator<Item = &Self> {
-        std::iter::successors(Some(self), |it| it.outer)
-    }
-
-    pub(super) fn showing(&self) -> impl Iterator<Item = &Entry<'a>> {
-        self.entries.iter().filter(|it| it.shows_columns)
-    }
-
-    /// Whether a node is more than a name that only the result of this level can have. `None` if only the server knows.
-    pub(super) fn has_column(&self, node: Node<'_>) -> Option<bool> {
-        match bare_name(node) {
-            Some(name) if self.showing().any(|it| it.column(name).is_some()) => Some(true),
-            Some(_) if self.showing().any(|it| !it.open.is_empty()) => None,
-            _ => Some(false),
-        }
-    }
-
-    pub(super) fn entry(&self, schema: Option<&str>, name: &str) -> Option<&Entry<'a>> {
-        let mut all = self.levels().flat_map(|it| it.entries);
-        let is_in = |it: &Entry<'_>| schema.is_none() || it.schema == schema;
-        all.find(|it| it.name == Some(name) && is_in(it))
-    }
-
-    fn bare(&self, name: &str) -> Meaning {
-        let mut maybe = Vec::new();
-        for level in self.levels() {
-            let found = Vec::from_iter(level.showing().filter_map(|it| it.column(name)));
-            match &found[..] {
-                [] => maybe.extend(level.showing().flat_map(Entry::unknown)),
-                [only] if maybe.is_empty() && !level.is_ambiguous => return only.clone(),
-                _ => return uses(found.into_iter().flat_map(|it| it.uses).chain(maybe)),
-            }
-        }
-        uses(
-            self.entry(None, name)
-                .into_iter()
-                .flat_map(|it| it.row().uses)
-                .chain(maybe),
-        )
+/// Whether a node is more than a name that only the result of this level can have. `None` if only the server knows.
+pub(super) fn has_column(scope: &Scope<'_, '_>, node: Node<'_>) -> Option<bool> {
+    let entries = showing(scope);
+    match bare_name(node) {
+        Some(name) if entries.iter().any(|entry| entry.column(name).is_some()) => Some(true),
+        Some(_) if entries.iter().any(|entry| !entry.open.is_empty()) => None,
+        _ => Some(false),
     }
 }
 
-pub(super) fn bare_name(node: Node<'_>) -> Option<&str> {
-    match node {
-        Node::ColumnRef(it) if it.fields().len() == 1 => it.fields().first()?.as_str(),
-        _ => None,
+/// An alias comes before `old`, `new` and `excluded`, so the first entry with the name wins.
+fn entry_named<'s, 'a>(scope: &Scope<'s, 'a>, schema: Option<&str>, name: &str) -> Option<&'s Entry<'a>> {
+    let candidates =
+        scope.lookup(
+            |entry| match entry.name == Some(name) && (schema.is_none() || entry.schema == schema) {
+                true => Lookup::Found(entry),
+                false => Lookup::Missing,
+            },
+        );
+    candidates.found.first().copied()
+}
+
+/// A name without a dot is a column, or else the whole row of a relation.
+fn bare_meaning(scope: &Scope<'_, '_>, name: &str) -> Meaning {
+    let candidates = scope.lookup(|entry| entry.lookup(name));
+    if let Some(meaning) = candidates.certain() {
+        return meaning.clone();
     }
+    let row = entry_named(scope, None, name).filter(|_| candidates.found.is_empty());
+    let known = candidates.found.into_iter().chain(row.map(Entry::row));
+    let unknown = candidates.unknown.into_iter().flat_map(Entry::unknown);
+    uses(known.flat_map(|meaning| meaning.uses).chain(unknown))
 }
 
 impl<'a> Resolver<'a> {
@@ -155,12 +126,12 @@ impl<'a> Resolver<'a> {
         let (Some(Some(table)), schema) = (before.next(), before.next().flatten()) else {
             return Ok(None);
         };
-        let found = scope.entry(schema, table).ok_or_else(Refusal::spelling)?;
+        let found = entry_named(scope, schema, table).ok_or_else(Refusal::spelling)?;
         if schema.is_some() {
             // The rest has no such schema, and the name must mean the same without it.
             let alike = scope
                 .levels()
-                .flat_map(|it| it.entries)
+                .flat_map(|it| it.relations)
                 .filter(|it| it.name == Some(table));
             if alike.count() > 1 {
                 let refusal = Refusal::new(format!(
@@ -176,8 +147,8 @@ impl<'a> Resolver<'a> {
     pub(super) fn name(&mut self, id: QueryId, name: &'a ColumnRef, scope: &Scope<'_, 'a>) -> Result<()> {
         let last = name.fields().iter().next_back().and_then(Node::as_str);
         let meaning = match (self.qualifier(name, scope)?, last) {
-            (None, Some(last)) => scope.bare(last),
-            (None, None) => uses(scope.showing().flat_map(|it| it.row().uses)),
+            (None, Some(last)) => bare_meaning(scope, last),
+            (None, None) => uses(showing(scope).into_iter().flat_map(|it| it.row().uses)),
             (Some(entry), None) => entry.row(),
             (Some(entry), Some(last)) => match entry.column(last) {
                 Some(meaning) => meaning,

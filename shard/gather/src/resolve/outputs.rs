@@ -3,11 +3,11 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{ColumnRef, SelectStmt};
 use pg_raw_parse::raw::{A_Expr_Kind, MinMaxOp, SQLValueFunctionOp as Op, SubLinkType};
+use synapse_shard_cut::tree::{bare_name, function_name, is_star, type_name};
 
 use super::Resolver;
-use super::names::{Entry, Scope, bare_name, uses};
-use crate::facts::function_name;
-use crate::model::{Model, Output, QueryId, Role, Trait, integer, is_star};
+use super::names::{Entry, Scope, showing, uses};
+use crate::model::{Model, Output, QueryId, Role, Trait, integer};
 use crate::refusal::Result;
 
 /// How well a node names its column. A cast replaces all but a strong name.
@@ -35,7 +35,7 @@ fn figure<'n>(model: &'n Model<'_>, node: Node<'n>) -> Option<Name<'n>> {
             None => return figure(model, it.arg()),
         },
         Node::FuncCall(it) => function_name(it),
-        Node::TypeCast(it) => return or(it.arg(), it.type_name()?.names().iter().next_back()?.sval()?),
+        Node::TypeCast(it) => return or(it.arg(), type_name(it.type_name()?)?),
         Node::CaseExpr(it) => return or(it.defresult(), "case"),
         Node::CollateClause(it) => return figure(model, it.arg()),
         Node::A_Expr(it) if it.kind == A_Expr_Kind::AEXPR_NULLIF => "nullif",
@@ -131,7 +131,7 @@ impl<'a> Resolver<'a> {
     ) -> Result<bool> {
         let entries = self
             .qualifier(star, scope)?
-            .map_or_else(|| scope.showing().collect(), |it| vec![it]);
+            .map_or_else(|| showing(scope), |it| vec![it]);
         let (node, columns) = (Node::ColumnRef(star), entries.iter().flat_map(|it| &it.columns));
         outputs.extend(columns.clone().map(|(name, meaning)| Output {
             name: name.clone(),

@@ -5,7 +5,8 @@
 //! That fragment locks its rows, so it has the key of each row's latest version.
 
 use pg_raw_parse::Node;
-use pg_raw_parse::raw::{BoolExprType, MergeMatchKind};
+use pg_raw_parse::raw::MergeMatchKind;
+use synapse_shard_cut::tree::conjuncts;
 use synapse_shard_cut::{literal, quoted};
 
 use crate::facts::{Kind, Relation};
@@ -13,7 +14,7 @@ use crate::model::{Column, ItemId, STATEMENT};
 use crate::place::{Needs, Site};
 use crate::plan::{Part, Way};
 use crate::planner::writes::{Target, add_condition, condition, without_strays};
-use crate::planner::{Planner, has_node, operands};
+use crate::planner::{Planner, has_node};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, Sql, sql};
 use crate::text::Span;
@@ -131,8 +132,7 @@ fn row_finder(planner: &Planner<'_, '_>, target: ItemId, keys: &str, condition: 
         None => Sql::default(),
     };
     let (mut own, mut joined) = (Sql::default(), Sql::default());
-    let conjuncts = operands(condition, BoolExprType::AND_EXPR).into_iter();
-    for node in conjuncts.filter(|it| !matches!(it, Node::None)) {
+    for node in conjuncts(condition) {
         let conjunct = sql![" AND ", planner.expression(node)?];
         let is_own = planner.model.uses(node).iter().all(|it| it.item() == target);
         if is_steady(planner, &sql!["SELECT true", conjunct.clone()])? {

@@ -9,9 +9,10 @@ mod texts;
 use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
+use synapse_shard_cut::tree::is_star;
 
 use crate::facts::Kind;
-use crate::model::{Conjunct, ItemId, Meaning, QueryId, Source, Trait, Use, is_star};
+use crate::model::{Conjunct, ItemId, Meaning, QueryId, Source, Trait, Use};
 use crate::place::Site;
 use crate::planner::spots::{Spot, keep_names, spell_star, spots_of};
 use crate::planner::{Planner, has};

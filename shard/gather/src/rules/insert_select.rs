@@ -4,6 +4,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 use pg_raw_parse::raw::OverridingKind;
+use synapse_shard_cut::tree::inserted_position;
 use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 
 use crate::facts::{Kind, Relation};
@@ -11,7 +12,7 @@ use crate::model::{QueryId, STATEMENT, Trait};
 use crate::place::{Freedom, Key, Needs, Site, is_sorted};
 use crate::plan::{Ending, Part, Way};
 use crate::planner::Planner;
-use crate::planner::strays::{is_served, type_name};
+use crate::planner::strays::is_served;
 use crate::planner::writes::{Target, in_each_cell};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, column, sql};
@@ -36,23 +37,12 @@ fn plan_rows(
     (key, key_type): (&str, KeyType),
 ) -> Result<()> {
     let rows = *planner.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
-    let (query, computed) = (&planner.model[rows], || {
-        Obstacle::Computed(table.name.clone(), key.to_owned())
-    });
-    let position = match insert.cols().is_empty() {
-        true => Some(
-            table
-                .columns
-                .iter()
-                .position(|it| it.name == key)
-                .filter(|at| *at < query.outputs.len())
-                .ok_or_else(computed)?,
-        ),
-        false => insert
-            .cols()
-            .iter()
-            .position(|it| matches!(it, Node::ResTarget(it) if it.name() == Some(key))),
-    };
+    let query = &planner.model[rows];
+    let in_table = table.columns.iter().position(|column| column.name == key);
+    let position = inserted_position(insert, key, in_table.filter(|at| *at < query.outputs.len()));
+    if position.is_none() && insert.cols().is_empty() {
+        return Err(Obstacle::Computed(table.name.clone(), key.to_owned()).into());
+    }
     require(
         insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
         "the INSERT needs several cells, and overrides its values",
@@ -71,7 +61,7 @@ fn plan_rows(
         let draw = format!(
             "SELECT *, CAST(synapse.next_key({}) AS {}) FROM ",
             literal(&table.sql()),
-            type_name(key_type)
+            key_type.sql()
         );
         let drawn = Part::new(
             sql![draw, Bit::Rows(part, None), " AS synapse_rows"],

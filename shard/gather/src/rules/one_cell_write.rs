@@ -2,6 +2,7 @@
 //! its cell as any statement does.
 
 use pg_raw_parse::Node;
+use synapse_shard_cut::tree::own_nodes;
 
 use super::gather_relations::gather_items;
 use crate::model::{ItemId, QueryId, STATEMENT, Source, Trait};
@@ -9,7 +10,6 @@ use crate::plan::Ending;
 use crate::planner::Planner;
 use crate::planner::writes::Target;
 use crate::refusal::Result;
-use crate::text::own_nodes;
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let (model, target) = (planner.model, Target::of(planner)?);

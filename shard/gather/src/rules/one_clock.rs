@@ -5,13 +5,12 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::raw::SQLValueFunctionOp as Op;
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::{function_name, nodes};
 
-use crate::facts::function_name;
 use crate::model::STATEMENT;
 use crate::planner::Planner;
 use crate::refusal::Result;
 use crate::resolve::output_name;
-use crate::text::nodes;
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let mut has_clock = false;

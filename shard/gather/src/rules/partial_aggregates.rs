@@ -4,9 +4,10 @@ mod combine;
 mod proof;
 
 use pg_raw_parse::Node;
+use synapse_shard_cut::tree::is_star;
 
 use super::Pushed;
-use crate::model::{Conjunct, Meaning, QueryId, Term, Trait, is_star};
+use crate::model::{Conjunct, Meaning, QueryId, Term, Trait};
 use crate::place::Meeting;
 use crate::plan::{Demand, Part, Way};
 use crate::planner::spots::{Spot, Spots, keep_names, spell_star, spots_of};

@@ -3,15 +3,14 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
+use synapse_shard_cut::tree::{function_name, nodes};
 
-use crate::facts::function_name;
 use crate::model::{STATEMENT, Trait};
 use crate::place::{Needs, Site};
 use crate::plan::{Ending, Part, Reading, Way};
 use crate::planner::{Planner, has_node};
 use crate::refusal::{Refusal, Result};
 use crate::sql::{Bit, Sql, sql};
-use crate::text::nodes;
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let Some(name) = reader_in(planner, &planner.piece(planner.text.whole()))? else {

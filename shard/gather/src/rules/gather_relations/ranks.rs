@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
+use synapse_shard_cut::tree::equal_sides;
 
 use super::sets::{Set, has_primary_key};
-use crate::model::{Column, Conjunct, QueryId, Seat, Use, equal_sides};
+use crate::model::{Column, Conjunct, QueryId, Seat, Use};
 use crate::place::Site;
 use crate::plan::Depth;
 use crate::planner::Planner;

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::raw::BoolExprType;
+use synapse_shard_cut::tree::{conjuncts, is_star, operands, own_nodes};
 
 use super::used_by;
-use crate::model::{Column, Conjunct, ItemId, Meaning, QueryId, Seat, Source, Test, Trait, Use, is_star};
+use crate::model::{Column, Conjunct, ItemId, Meaning, QueryId, Seat, Source, Test, Trait, Use};
 use crate::place::{Freedom, Meeting, Site};
 use crate::plan::Depth;
-use crate::planner::{Planner, operands};
+use crate::planner::Planner;
 use crate::refusal::Result;
-use crate::text::own_nodes;
 
 /// Relations that become one part.
 pub(super) struct Set<'a> {
@@ -84,12 +84,7 @@ fn implied_by<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, set: &Set<
             && pushes(planner, &alone, &set.members, &mut meeting)
             && meeting.site == set.meeting.site
     };
-    let of_arm = |arm| {
-        Some(Vec::from_iter(
-            operands(arm, BoolExprType::AND_EXPR).into_iter().filter(is_its),
-        ))
-        .filter(|it| !it.is_empty())
-    };
+    let of_arm = |arm| Some(Vec::from_iter(conjuncts(arm).into_iter().filter(is_its))).filter(|it| !it.is_empty());
     operands(conjunct.node()?, BoolExprType::OR_EXPR)
         .into_iter()
         .map(of_arm)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::own_nodes;
 
 use super::ranks::rank_of;
 use super::sets::Set;
@@ -12,7 +13,6 @@ use crate::plan::{Part, Way};
 use crate::planner::{Planner, is_among};
 use crate::refusal::{Refusal, Result};
 use crate::sql::{Bit, Sql, column, sql};
-use crate::text::own_nodes;
 
 pub(super) fn gather_set<'a>(
     planner: &mut Planner<'_, 'a>,

@@ -3,8 +3,8 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::function_name;
 
-use crate::facts::function_name;
 use crate::place::Meeting;
 use crate::plan::Demand;
 use crate::planner::Planner;

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::SelectStmt;
-use pg_raw_parse::raw::BoolExprType;
+use synapse_shard_cut::tree::{conjuncts, equal_sides};
 
-use crate::model::{Conjunct, QueryId, Trait, equal_sides};
+use crate::model::{Conjunct, QueryId, Trait};
 use crate::place::{Freedom, Meeting, Site};
 use crate::planner::spots::{Spot, Spots};
-use crate::planner::{Planner, has, has_collation, operands};
+use crate::planner::{Planner, has, has_collation};
 use crate::refusal::{Refusal, Result, require};
 
 /// Where the part runs, and the columns that the rest compares, each with its value of an outer query.
@@ -28,7 +28,7 @@ pub(super) fn grouped_meeting<'a>(
     let has_aggregate = |root| has(root, |it| model.aggregate(it) == Some(id));
     let is_of_groups = |it: Node<'a>| has_aggregate(it) || model.uses(it).is_empty();
     require(
-        operands(having, BoolExprType::AND_EXPR).into_iter().all(is_of_groups),
+        conjuncts(having).into_iter().all(is_of_groups),
         "HAVING has a condition without an aggregate",
     )?;
     let (mut meeting, mut correlated) = (placer.from(id, None)?, Vec::new());
