@@ -24,7 +24,7 @@ pub struct Code {
     pub(crate) uses: BTreeSet<(Use, String)>,
     /// The custom settings that it sets or reads, like `app.tenant`. The server cannot list these.
     pub settings: BTreeSet<String>,
-    /// Those that it sets for its transaction.
+    /// The custom settings that the code sets for its transaction.
     pub(crate) local_settings: BTreeSet<String>,
     /// The settings that [`Leaves::MAY_RESET`] is about. `None` for one whose name is computed.
     pub(crate) resettable: BTreeSet<Option<String>>,
@@ -41,12 +41,12 @@ impl Code {
             .split('"')
             .skip(1)
             .step_by(2)
-            .filter(|it| it.len() > NAME_BYTES_MAX)
+            .filter(|name| name.len() > NAME_BYTES_MAX)
         {
             let name = &quoted[..quoted.floor_char_boundary(NAME_BYTES_MAX)];
             code.uses.extend([Use::Write, Use::Call].map(|how| (how, key(name))));
         }
-        // Its escapes hide a name.
+        // Unicode escapes hide a name.
         if source.contains("u&\"") {
             code.own |= Leaves::OPAQUE;
         }
@@ -95,7 +95,7 @@ impl Code {
         self
     }
 
-    /// Whether it leaves state that the server cannot list.
+    /// Whether the code leaves state that the server cannot list.
     #[must_use]
     pub fn pins(&self) -> bool {
         self.own.has(Leaves::PINS)
@@ -246,7 +246,7 @@ pub(crate) fn unreplicated(text: &[u8]) -> Leaves {
     let has = |word: &str| {
         [word, &word.to_uppercase()]
             .iter()
-            .any(|it| memmem::find(text, it.as_bytes()).is_some())
+            .any(|spelling| memmem::find(text, spelling.as_bytes()).is_some())
     };
     let mut found = Leaves::NOTHING;
     if has("lo_") && LARGE_OBJECT_WRITERS.iter().any(|(name, _)| has(&format!("{name}("))) || has("lowrite(") {

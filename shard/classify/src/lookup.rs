@@ -10,7 +10,7 @@ use crate::SessionEffect;
 
 /// The catalogues that drivers read.
 const CATALOGS: [&str; 4] = ["pg_type", "pg_enum", "pg_range", "pg_attribute"];
-/// Their columns that name a type, besides `oid`.
+/// The columns of these catalogues that name a type, besides `oid`.
 const COLUMNS: [&str; 7] = [
     "enumtypid",
     "rngtypid",
@@ -76,14 +76,17 @@ impl<'a> Lookup<'a> {
     }
 
     pub(crate) fn session_effects(&self) -> Vec<SessionEffect> {
-        let reads = |name: &str| self.relations.iter().any(|it| it.relname() == Some(name));
+        let reads = |name: &str| self.relations.iter().any(|relation| relation.relname() == Some(name));
         if !self.names_a_type && !CATALOGS.into_iter().any(reads) {
             return Vec::new();
         }
         // The name of a subquery is that of no relation.
-        let others = self.relations.iter().filter(|it| it.relname() != Some("pg_type"));
+        let others = self
+            .relations
+            .iter()
+            .filter(|relation| relation.relname() != Some("pg_type"));
         let others: HashSet<&str> = others
-            .filter_map(|it| it.alias().map_or(it.relname(), |it| it.aliasname()))
+            .filter_map(|relation| relation.alias().map_or(relation.relname(), |alias| alias.aliasname()))
             .collect();
         let reads_types = reads("pg_type");
         let holds_a_type = |name: &[&str]| match name {

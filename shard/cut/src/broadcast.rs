@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use pg_raw_parse::raw::{AlterTableType, TransactionStmtKind as Kind};
+use pg_raw_parse::raw::{AlterTableType, TransactionStmtKind};
 use pg_raw_parse::{Node, StmtList};
 use serde::{Deserialize, Serialize};
 
@@ -12,29 +12,29 @@ pub enum Broadcast {
     /// Nothing.
     #[default]
     None,
-    /// Its code has the words for it.
+    /// The text runs code whose source has the words for such a change.
     Code,
-    /// It writes a reference table.
+    /// The text writes a reference table.
     Rows,
-    /// It may do anything: only the server sees what it reads.
+    /// A `DO` block or its like: only the server sees what it reads.
     Block,
-    /// It changes the schema or the roles.
+    /// The text changes the schema or the roles.
     Schema,
 }
 
 /// Whether a statement cannot be a part of a commit in several cells.
 pub(crate) fn runs_in_each_cell(node: Node<'_>) -> bool {
     let detaches = |command: Node<'_>| match command {
-        Node::AlterTableCmd(it) => {
-            it.subtype == AlterTableType::AT_DetachPartitionFinalize
-                || matches!(it.def(), Node::PartitionCmd(partition) if partition.concurrent)
+        Node::AlterTableCmd(change) => {
+            change.subtype == AlterTableType::AT_DetachPartitionFinalize
+                || matches!(change.def(), Node::PartitionCmd(partition) if partition.concurrent)
         }
         _ => false,
     };
     match node {
-        Node::IndexStmt(it) => it.concurrent,
-        Node::DropStmt(it) => it.concurrent,
-        Node::AlterTableStmt(it) => it.cmds().iter().any(detaches),
+        Node::IndexStmt(index) => index.concurrent,
+        Node::DropStmt(drop) => drop.concurrent,
+        Node::AlterTableStmt(alter) => alter.cmds().iter().any(detaches),
         Node::VacuumStmt(_) | Node::ClusterStmt(_) | Node::ReindexStmt(_) => true,
         _ => false,
     }
@@ -59,24 +59,26 @@ pub(crate) fn is_of_one_server(node: Node<'_>) -> bool {
 /// What stands between a first `BEGIN` and a last `COMMIT`, if a text has one of them.
 pub(crate) fn body(tree: &StmtList, length: usize) -> Option<Range<usize>> {
     let kind = |node: Node<'_>| match node {
-        Node::TransactionStmt(it) if !it.chain => Some(it.kind),
+        Node::TransactionStmt(transaction) if !transaction.chain => Some(transaction.kind),
         _ => None,
     };
-    let all = Vec::from_iter(
-        tree.into_iter()
-            .map(|it| (usize::try_from(it.stmt_location).unwrap_or_default(), kind(it.stmt()))),
-    );
+    let all = Vec::from_iter(tree.into_iter().map(|statement| {
+        (
+            usize::try_from(statement.stmt_location).unwrap_or_default(),
+            kind(statement.stmt()),
+        )
+    }));
     let start = match all[..] {
         [
-            (_, Some(Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START)),
+            (_, Some(TransactionStmtKind::TRANS_STMT_BEGIN | TransactionStmtKind::TRANS_STMT_START)),
             (second, _),
             ..,
         ] => second,
         _ => 0,
     };
     let end = match all[..] {
-        [_, .., (last, Some(Kind::TRANS_STMT_COMMIT))] => last,
+        [_, .., (last, Some(TransactionStmtKind::TRANS_STMT_COMMIT))] => last,
         _ => length,
     };
-    Some(start..end).filter(|it| it.len() < length)
+    Some(start..end).filter(|body| body.len() < length)
 }

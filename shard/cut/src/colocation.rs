@@ -38,7 +38,7 @@ pub trait JoinOperand<'a> {
     /// The columns whose value says which cell has a row.
     fn shard_keys(&self) -> impl Iterator<Item = (Self::Column, KeyType)>;
 
-    /// Its schema and name. `None` if it is no table, or the search path decides which.
+    /// The table's schema and name. `None` for any other relation, or if the search path decides.
     fn table(&self) -> Option<(&'a str, &'a str)>;
 
     /// The column that has this name in the table.

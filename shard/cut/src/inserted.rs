@@ -18,7 +18,7 @@ pub(crate) fn column(rows: &SelectStmt, position: usize) -> Vec<Option<Node<'_>>
             .nth(position)
     }
     match rows.values_lists().is_empty() {
-        true => vec![nth(rows.target_list().iter().map(|it| it.val()), position)],
+        true => vec![nth(rows.target_list().iter().map(|target| target.val()), position)],
         false => Vec::from_iter(
             rows.values_lists()
                 .iter()
@@ -52,7 +52,7 @@ pub(crate) struct Listed<'a> {
 /// The name of a column that stands alone, or in a cast.
 pub(crate) fn bare_column(target: Node<'_>) -> Option<&str> {
     match target {
-        Node::TypeCast(it) if !matches!(it.arg(), Node::TypeCast(_)) => bare_column(it.arg()),
+        Node::TypeCast(cast) if !matches!(cast.arg(), Node::TypeCast(_)) => bare_column(cast.arg()),
         _ => bare_name(target),
     }
 }
@@ -71,6 +71,6 @@ pub(crate) fn listed(select: &SelectStmt, position: usize) -> Option<Listed<'_>>
         .alias()?
         .colnames()
         .iter()
-        .position(|it| it.as_str() == Some(name))?;
+        .position(|column| column.as_str() == Some(name))?;
     Some(Listed { rows, name, position })
 }

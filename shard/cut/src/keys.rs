@@ -11,11 +11,11 @@ use crate::KeyType;
 /// A value of a shard key, or an array of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
-    /// How it is hashed.
+    /// How the value is hashed.
     pub key_type: KeyType,
-    /// Where it stands.
+    /// Where the value stands.
     pub value: Value,
-    /// What the statement does with it.
+    /// What the statement does with the value.
     pub origin: Origin,
 }
 
@@ -26,18 +26,18 @@ pub enum Value {
     Parameter(usize),
     /// In this literal of the text, counted from 0. So texts that differ only in their literals share a route.
     Literal(usize),
-    /// The grammar has read it.
+    /// A constant that only the grammar could read.
     Constant(String),
 }
 
 /// What a statement does with the value of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// It compares a column with it.
+    /// A column is compared with the value.
     Compared,
-    /// The same, with each of its elements.
+    /// A column is compared with each element of the value.
     Array,
-    /// It stores it. The table's guard notices a wrong route.
+    /// An `INSERT` stores the value. The table's guard notices a wrong route.
     Inserted,
 }
 
@@ -108,7 +108,7 @@ impl Values<'_> {
     /// The literal that is the whole of a constant. `0_0` and a string that goes on in the next line have several.
     fn literal(&self, location: i32, spelling: &str) -> Option<usize> {
         let (Text { sql, literals }, start) = (self.text, usize::try_from(location).ok()?);
-        let at = literals.binary_search_by_key(&start, |it| it.start).ok()?;
+        let at = literals.binary_search_by_key(&start, |literal| literal.start).ok()?;
         let spelt = |at: usize| sql.get(literals.get(at)?.clone());
         let goes_on = |next: char| next.is_alphanumeric() || matches!(next, '_' | '.');
         let is_whole = !sql.get(literals[at].end..)?.starts_with(goes_on) && spelt(at + 1) != Some("''");
@@ -118,7 +118,7 @@ impl Values<'_> {
 
 /// Whether a cast leaves a key as it is, or fails.
 fn keeps(cast: &TypeName, key_type: KeyType, origin: Origin) -> bool {
-    let names = Vec::from_iter(cast.names().iter().filter_map(|it| it.sval()));
+    let names = Vec::from_iter(cast.names().iter().filter_map(|name| name.sval()));
     let (["pg_catalog", name] | [name]) = names[..] else {
         return false;
     };

@@ -31,9 +31,9 @@ pub enum TokenKind {
 /// The beginning of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token {
-    /// What it is.
+    /// The kind of the token.
     pub kind: TokenKind,
-    /// In bytes. It ends at a character's boundary, if the text is UTF-8.
+    /// In bytes. A token ends at a character's boundary, if the text is UTF-8.
     pub length: usize,
     /// False for a quote or a comment without an end. Such a token has all of the text.
     pub is_closed: bool,

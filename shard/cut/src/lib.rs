@@ -1,15 +1,16 @@
-//! Which shards a text of SQL needs.
+//! Reads a text of SQL: its tokens, what its names mean, which of its tables are co-located, and which shards it needs.
 //!
 //! *What it is.* A [`Route`] names the shard keys of a text, or says why it needs all shards. PostgreSQL's own grammar reads the
-//! text, and [`Tables`] says what its names can mean.
+//! text, and [`Tables`] says what its names can mean. The planner resolves names by the same [`Scope`], and proves joins by the
+//! same [`are_colocated`].
 //!
-//! *The picture.* `tree -> ties (which tables a condition restricts) -> route (all other names)`. Floor 0.
+//! *The picture.* `tree -> restrictions (tables with a shard key) -> names (all other names) -> route`. Floor 0.
 //!
-//! *The laws.* **Only what is proven**: a sharded table needs all shards unless a condition *ties* it, which means that no row
-//! with another key can change the result. A name that can have several meanings is not resolved. **No unseen reader**: code that
-//! may use a sharded table needs all shards, unless it says otherwise.
+//! *The laws.* **Only what is proven**: a sharded table needs all shards unless a condition *restricts it to a shard key*, so that
+//! no row with another key can change the result. A name that can have several meanings is not resolved. **No unseen reader**:
+//! code that may use a sharded table needs all shards, unless it says otherwise.
 //!
-//! *What it is not.* It hashes no key, and knows no cell. It prints no tree: a [`Split`] cuts the client's own text.
+//! *What it is not.* It hashes no key, and knows no cell. It prints no tree: a [`Split`] divides the client's own text.
 //!
 //! *Where to start.* [`Route::of`].
 #![expect(
@@ -26,11 +27,11 @@ mod lexer;
 mod names;
 mod obstacle;
 mod pieces;
+mod restrictions;
 mod route;
 mod scope;
 mod split;
 mod tables;
-mod ties;
 pub mod tree;
 mod upsert;
 

@@ -1,4 +1,4 @@
-//! The walk over all names of a query. What the ties have not proven needs all shards.
+//! The walk over all names of a query. A sharded table that is not restricted to a shard key needs all shards.
 
 use std::collections::HashMap;
 use std::ptr;
@@ -7,9 +7,9 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, FuncCall, RangeVar};
 use pg_raw_parse::raw::LockClauseStrength;
 
+use crate::restrictions::KeyRestrictions;
 use crate::route::Router;
-use crate::tables::Meaning;
-use crate::ties::Ties;
+use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
 use crate::{Broadcast, Key, KeyType, Obstacle, Origin, Place, Shards, Value};
 
@@ -17,13 +17,15 @@ impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
     pub(crate) fn query(&mut self, root: Node<'_>) {
         let values = self.values;
-        let ties = Ties::of(root, self.tables, values);
+        let restrictions = KeyRestrictions::of(root, self.tables, values);
         let (mut open, mut named, mut locks) = (vec![root], Vec::new(), Vec::new());
-        self.route.keys.extend_from_slice(&ties.keys);
+        self.route.keys.extend_from_slice(&restrictions.keys);
         self.runs(crate::obstacle::IMPLICIT, self.tables.implicit);
         while let Some(node) = open.pop() {
             match node {
-                Node::RangeVar(relation) if !ties.queries.contains(&ptr::from_ref(relation)) => named.push(relation),
+                Node::RangeVar(relation) if !restrictions.queries.contains(&ptr::from_ref(relation)) => {
+                    named.push(relation)
+                }
                 Node::IntoClause(into) => {
                     self.creates(into.rel());
                     continue;
@@ -37,31 +39,31 @@ impl Router<'_> {
         // Beside sharded rows, a copy that is locked for share keeps the writers of its row out.
         let weakest = match named
             .iter()
-            .all(|it| matches!(self.tables.meaning(it), Meaning::Reference))
+            .all(|relation| matches!(self.tables.meaning(relation), Resolved::Reference))
         {
             true => LockClauseStrength::LCS_FORSHARE,
             false => LockClauseStrength::LCS_FORNOKEYUPDATE,
         };
-        locks.retain(|it| it.strength >= weakest);
+        locks.retain(|clause| clause.strength >= weakest);
         for relation in named {
             let name = relation.alias().and_then(Alias::aliasname).or(relation.relname());
             // Two sessions must not both lock their own copy of a row.
-            let is_copy = matches!(self.tables.meaning(relation), Meaning::Reference | Meaning::NoRows);
-            if is_copy && locks.iter().any(|it| covers(it, name)) {
+            let is_copy = matches!(self.tables.meaning(relation), Resolved::Reference | Resolved::NoRows);
+            if is_copy && locks.iter().any(|clause| covers(clause, name)) {
                 self.needs_main(relation.relname().unwrap_or_default());
             }
             if locks
                 .iter()
-                .any(|it| it.strength == LockClauseStrength::LCS_FORUPDATE && covers(it, name))
+                .any(|clause| clause.strength == LockClauseStrength::LCS_FORUPDATE && covers(clause, name))
             {
                 self.locks_in_all_cells(relation);
             }
             let at = ptr::from_ref(relation);
-            let inserted = ties.inserted.iter().find(|(target, _)| *target == at);
+            let inserted = restrictions.inserted.iter().find(|(target, _)| *target == at);
             match inserted {
-                _ if ties.tied.contains(&at) => self.uses(relation, |_, _| None),
-                // Its rows most likely have the keys that it reads.
-                Some((_, true)) if !ties.keys.is_empty() => self.uses(relation, |_, _| None),
+                _ if restrictions.key_restricted.contains(&at) => self.uses(relation, |_, _| None),
+                // The inserted rows most likely have the keys that the statement reads.
+                Some((_, true)) if !restrictions.keys.is_empty() => self.uses(relation, |_, _| None),
                 Some(_) => self.uses(relation, |table, key| Some(Obstacle::Computed(table, key))),
                 None if self.tables.has_own_equality => self.uses(relation, |_, _| Some(Obstacle::OwnEquality)),
                 None => self.uses(relation, |table, key| Some(Obstacle::Untied(table, key))),
@@ -71,22 +73,22 @@ impl Router<'_> {
 
     fn node(&mut self, node: Node<'_>) {
         match node {
-            Node::InsertStmt(it) => {
-                self.writes(it.relation());
-                self.upserts(it);
+            Node::InsertStmt(insert) => {
+                self.writes(insert.relation());
+                self.upserts(insert);
             }
-            Node::UpdateStmt(it) => self.writes(it.relation()),
-            Node::DeleteStmt(it) => self.writes(it.relation()),
-            Node::MergeStmt(it) => self.writes(it.relation()),
+            Node::UpdateStmt(update) => self.writes(update.relation()),
+            Node::DeleteStmt(delete) => self.writes(delete.relation()),
+            Node::MergeStmt(merge) => self.writes(merge.relation()),
             Node::FuncCall(call) => self.call(call),
             // `t.f` and `(value).f` can mean `f(t)`.
-            Node::ColumnRef(it) => it.fields().iter().skip(1).for_each(|it| self.may_call(it)),
-            Node::A_Indirection(it) => it.indirection().iter().for_each(|it| self.may_call(it)),
+            Node::ColumnRef(column) => self.may_call(column.fields().iter().skip(1)),
+            Node::A_Indirection(value) => self.may_call(value.indirection().iter()),
             Node::TypeName(name) => self.runs_code_of(&self.tables.reads, type_name(name)),
             Node::JsonFuncExpr(_) => self.may_be_own(&["json_value", "json_query", "json_exists"]),
             Node::JsonScalarExpr(_) => self.may_be_own(&["json_scalar"]),
             Node::JsonSerializeExpr(_) => self.may_be_own(&["json_serialize"]),
-            Node::ParamRef(it) => self.route.parameters.extend(usize::try_from(it.number - 1)),
+            Node::ParamRef(parameter) => self.route.parameters.extend(usize::try_from(parameter.number - 1)),
             _ => {}
         }
     }
@@ -96,13 +98,13 @@ impl Router<'_> {
         let name = relation.relname().unwrap_or_default();
         self.has_names = true;
         let meaning = self.tables.meaning(relation);
-        self.route.tenants.has_others |= !matches!(meaning, Meaning::Tenant);
+        self.route.tenants.has_others |= !matches!(meaning, Resolved::Tenant);
         match meaning {
-            Meaning::Tenant => self.uses_tenant(relation),
-            Meaning::NoRows | Meaning::Reference => {}
-            Meaning::Main => self.needs_main(name),
-            Meaning::Sharded(table, _) => self.needs_all(obstacle(name.to_owned(), table.key.clone())),
-            Meaning::Several => {
+            Resolved::Tenant => self.uses_tenant(relation),
+            Resolved::NoRows | Resolved::Reference => {}
+            Resolved::Main => self.needs_main(name),
+            Resolved::Sharded(table, _) => self.needs_all(obstacle(name.to_owned(), table.key.clone())),
+            Resolved::Several => {
                 self.needs_main(name);
                 self.needs_all(Some(Obstacle::Ambiguous(name.to_owned())));
             }
@@ -122,8 +124,8 @@ impl Router<'_> {
     }
 
     pub(crate) fn writes(&mut self, relation: Option<&RangeVar>) {
-        if let Some(it) = relation.filter(|it| matches!(self.tables.meaning(it), Meaning::Reference)) {
-            self.broadcasts(Broadcast::Rows, it.relname().unwrap_or_default());
+        if let Some(table) = relation.filter(|table| matches!(self.tables.meaning(table), Resolved::Reference)) {
+            self.broadcasts(Broadcast::Rows, table.relname().unwrap_or_default());
         }
         self.runs_writes(relation);
     }
@@ -132,26 +134,28 @@ impl Router<'_> {
         self.runs_code_of(&self.tables.writes, relation.and_then(RangeVar::relname));
     }
 
-    /// The grammar has key words that are names of functions for an older server. No cut would see these calls.
+    /// The grammar has key words that are names of functions for an older server. No plan would see these calls.
     fn may_be_own(&mut self, names: &[&str]) {
         let tables = self.tables;
         self.has_names = true;
-        for (name, place) in names.iter().filter_map(|it| tables.calls.get_key_value(*it)) {
-            self.runs(name, *place);
+        for (name, footprint) in names.iter().filter_map(|name| tables.calls.get_key_value(*name)) {
+            self.runs(name, *footprint);
             self.route
                 .indivisible
                 .get_or_insert_with(|| Obstacle::Code(name.clone()));
         }
     }
 
-    fn may_call(&mut self, field: Node<'_>) {
-        let name = field.as_str().filter(|name| self.tables.row_functions.contains(*name));
-        self.runs_code_of(&self.tables.calls, name);
+    fn may_call<'n>(&mut self, fields: impl Iterator<Item = Node<'n>>) {
+        for field in fields {
+            let name = field.as_str().filter(|name| self.tables.row_functions.contains(*name));
+            self.runs_code_of(&self.tables.calls, name);
+        }
     }
 
     fn call(&mut self, call: &FuncCall) {
         let (name, tables) = (function_name(call), self.tables);
-        let mut place = tables.calls.get(name).copied().unwrap_or_default();
+        let mut footprint = tables.calls.get(name).copied().unwrap_or_default();
         self.has_names = true;
         self.route.tenants.has_others |= tables.arguments.contains_key(name);
         if let Some(argument) = tables.arguments.get(name) {
@@ -159,33 +163,35 @@ impl Router<'_> {
                 Node::NamedArgExpr(named) => (named.name() == Some(&argument.name)).then(|| named.arg()),
                 _ => (at == argument.position).then_some(value),
             });
-            if let Some(key) = value.and_then(|it| self.values.key(it, argument.key_type, Origin::Compared)) {
+            if let Some(key) =
+                value.and_then(|argument_value| self.values.key(argument_value, argument.key_type, Origin::Compared))
+            {
                 self.route.keys.push(key);
-                place.shards = Shards::None;
+                footprint.shards = Shards::None;
             }
         }
         match name {
             "setval" => self.sets_sequence = true,
-            _ => place = place.and(Place::of_built_in(name)),
+            _ => footprint = footprint.and(Place::of_built_in(name)),
         }
-        self.runs(name, place);
+        self.runs(name, footprint);
     }
 
-    fn runs_code_of(&mut self, places: &HashMap<String, Place>, name: Option<&str>) {
-        if let Some((name, place)) = name.and_then(|name| places.get_key_value(name)) {
-            self.runs(name, *place);
+    fn runs_code_of(&mut self, footprints: &HashMap<String, Place>, name: Option<&str>) {
+        if let Some((name, footprint)) = name.and_then(|name| footprints.get_key_value(name)) {
+            self.runs(name, *footprint);
         }
     }
 
-    fn runs(&mut self, name: &str, place: Place) {
-        if place.main {
+    fn runs(&mut self, name: &str, footprint: Place) {
+        if footprint.main {
             self.needs_main(name);
         }
-        self.route.broadcast = self.route.broadcast.max(place.broadcast);
-        if place.has_transition_table && self.route.indivisible.is_none() {
+        self.route.broadcast = self.route.broadcast.max(footprint.broadcast);
+        if footprint.has_transition_table && self.route.indivisible.is_none() {
             self.route.indivisible = Some(Obstacle::TransitionTable(name.to_owned()));
         }
-        match place.shards {
+        match footprint.shards {
             Shards::None => {}
             Shards::Own => self.needs_a_key = Some(name.to_owned()),
             // Dynamic SQL may use unsharded tables too.

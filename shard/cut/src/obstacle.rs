@@ -6,7 +6,7 @@ pub const IMPLICIT: &str = "an operator or a cast";
 /// Why a text needs all shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
-    /// No condition ties this table by this key.
+    /// No condition restricts this table to values of this key.
     Untied(String, String),
     /// An `INSERT` into this table has no plain value for this key.
     Computed(String, String),
@@ -18,15 +18,15 @@ pub enum Obstacle {
     Ambiguous(String),
     /// The code behind this name may use any shard.
     Code(String),
-    /// It copies this table.
+    /// The text copies this table.
     Copy(String),
-    /// Its `ON CONFLICT` is about this unique key, which lacks this shard key.
+    /// An `ON CONFLICT` is about this unique key, which lacks this shard key.
     Upsert(String, String),
     /// A write of this table fires a trigger that is to see all changed rows at once.
     TransitionTable(String),
-    /// It locks a sharded table, or runs a statement that `PREPARE` has made.
+    /// The text locks a sharded table, or runs a statement that `PREPARE` has made.
     Utility,
-    /// It changes all cells, and has a shard key.
+    /// The text changes all cells, and has a shard key.
     KeyedBroadcast,
     /// The grammar has not read it.
     Unparsed,

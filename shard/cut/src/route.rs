@@ -5,12 +5,12 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 
 use pg_raw_parse::nodes::{CopyStmt, CreateStmt, DropStmt, RangeVar, TruncateStmt, VacuumRelation, VacuumStmt};
-use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind as Kind};
+use pg_raw_parse::raw::{DropBehavior, ObjectType, TransactionStmtKind};
 use pg_raw_parse::{Node, StmtList};
 
 use crate::broadcast::{body, is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
-use crate::tables::Meaning;
+use crate::tables::Resolved;
 use crate::tree::is_temporary;
 use crate::{Broadcast, Key, Obstacle, Split, Tables, Text, Value};
 
@@ -22,49 +22,49 @@ const WITH_HOLD: i32 = 0x20;
 /// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// The values of its shard keys.
+    /// The values of the text's shard keys.
     pub keys: Vec<Key>,
-    /// Its names of tenants' tables.
+    /// The tenants' tables that the text names.
     pub tenants: Tenants,
-    /// Why it needs all shards.
+    /// Why the text needs all shards.
     pub obstacle: Option<Obstacle>,
-    /// Why it is refused if it needs several cells.
+    /// Why the text is refused if it needs several cells.
     pub indivisible: Option<Obstacle>,
-    /// A name because of which it needs the cell `main`.
+    /// A name because of which the text needs the cell `main`.
     pub main: Option<String>,
-    /// How its rows can be divided among the cells.
+    /// How the text's rows can be divided among the cells.
     pub split: Option<Split>,
-    /// Whether `shard/gather` may cut it, if it needs several cells.
+    /// Whether `shard/gather` may plan the text, if it needs several cells.
     pub crossing: Option<Crossing>,
-    /// What it may change in all cells.
+    /// What the text may change in all cells.
     pub broadcast: Broadcast,
-    /// If it does: its statements between a first `BEGIN` and a last `COMMIT`, where it has one of these.
+    /// Of a text that changes all cells: the statements between a first `BEGIN` and a last `COMMIT`, where it has one of these.
     pub body: Option<Range<usize>>,
-    /// Whether it has a statement that each cell has to run by itself, outside of a transaction.
+    /// Whether the text has a statement that each cell has to run by itself, outside of a transaction.
     pub each_cell: bool,
-    /// Whether that is `REINDEX`.
+    /// Whether such a statement is `REINDEX`.
     pub reindexes: bool,
-    /// Whether it has one statement.
+    /// Whether the text has one statement.
     pub is_lone: bool,
-    /// Whether that is `EXPLAIN`.
+    /// Whether the text is a lone `EXPLAIN`.
     pub is_explain: bool,
-    /// Whether that declares a cursor which ends with its transaction.
+    /// Whether the text only declares a cursor which ends with its transaction.
     pub needs_block: bool,
-    /// Whether it locks a sharded table for reading, as `pg_dump` does long before it reads any.
+    /// Whether the text locks a sharded table for reading, as `pg_dump` does long before it reads any.
     pub announces_reads: bool,
-    /// Whether it locks rows. No guard sees that.
+    /// Whether the text locks rows. No guard sees that.
     pub locks_rows: bool,
     /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
     pub locked_references: BTreeSet<String>,
     /// The places in the text before which the cell has to check the route. None for a statement that must come first.
     pub checks: Vec<usize>,
-    /// Whether it ends a transaction or a part of one, and with that what a check has locked.
+    /// Whether the text ends a transaction or a part of one, and with that what a check has locked.
     pub releases: bool,
     /// Each use of a parameter, counted from 0.
     pub parameters: Vec<usize>,
     /// Whether a parameter is a key, and is used otherwise too.
     pub shares_keys: bool,
-    /// Whether it has names that an outdated catalogue could not explain. It then needs all shards.
+    /// Whether the text needs all shards because it has names, and the catalogue is outdated.
     pub is_outdated: bool,
     /// Whether a text with other literals or comments might have another route.
     pub literals_matter: bool,
@@ -73,16 +73,16 @@ pub struct Route {
 /// A lone statement that has a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Crossing {
-    /// Its cells take their snapshots when it is bound.
+    /// The cells take their snapshots when the statement is bound.
     Statement,
-    /// `COPY TO`. They take them only when it runs, unless its transaction has one.
+    /// `COPY TO`. The cells take their snapshots only when it runs, unless its transaction has one.
     Copy,
 }
 
 impl Crossing {
     fn of(statement: Node<'_>) -> Option<Self> {
         match statement {
-            Node::CopyStmt(it) => (!it.is_from).then_some(Crossing::Copy),
+            Node::CopyStmt(copy) => (!copy.is_from).then_some(Crossing::Copy),
             Node::SelectStmt(_)
             | Node::InsertStmt(_)
             | Node::UpdateStmt(_)
@@ -114,11 +114,11 @@ pub(crate) struct Router<'a> {
     pub(crate) route: Route,
     /// Whether the present statement names a relation or a function.
     pub(crate) has_names: bool,
-    /// Whether it names a table of a tenant.
+    /// Whether the present statement names a table of a tenant.
     pub(crate) has_tenant: bool,
-    /// Whether it calls `setval`. Only a tenant's sequences are used in one cell.
+    /// Whether the present statement calls `setval`. Only a tenant's sequences are used in one cell.
     pub(crate) sets_sequence: bool,
-    /// Its code that uses the rows of the statement's own keys.
+    /// Code that the present statement runs, and that uses the rows of that statement's keys.
     pub(crate) needs_a_key: Option<String>,
 }
 
@@ -179,10 +179,10 @@ impl Route {
         router.place_broadcast();
         let only = tree.stmts().next().filter(|_| tree.len() == 1);
         Route {
-            split: only.and_then(|it| router.split(it)),
+            split: only.and_then(|statement| router.split(statement)),
             crossing: only.and_then(Crossing::of),
             is_explain: matches!(only, Some(Node::ExplainStmt(_))),
-            needs_block: matches!(only, Some(Node::DeclareCursorStmt(it)) if it.options & WITH_HOLD == 0),
+            needs_block: matches!(only, Some(Node::DeclareCursorStmt(declare)) if declare.options & WITH_HOLD == 0),
             body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),
             is_lone: only.is_some(),
             shares_keys: shares_keys(&router.route),
@@ -272,21 +272,21 @@ impl Router<'_> {
             | Node::UpdateStmt(_)
             | Node::DeleteStmt(_)
             | Node::MergeStmt(_) => self.query(node),
-            Node::DeclareCursorStmt(it) => self.query(it.query()),
-            Node::ExplainStmt(it) => return self.statement(it.query()),
-            Node::CallStmt(it) => self.query(it.funccall().map_or(Node::None, Node::FuncCall)),
-            Node::CopyStmt(it) => self.copy(it),
-            Node::CreateTableAsStmt(it) => {
-                self.creates(it.into().and_then(|into| into.rel()));
-                return self.statement(it.query());
+            Node::DeclareCursorStmt(declare) => self.query(declare.query()),
+            Node::ExplainStmt(explain) => return self.statement(explain.query()),
+            Node::CallStmt(call) => self.query(call.funccall().map_or(Node::None, Node::FuncCall)),
+            Node::CopyStmt(copy) => self.copy(copy),
+            Node::CreateTableAsStmt(create) => {
+                self.creates(create.into().and_then(|into| into.rel()));
+                return self.statement(create.query());
             }
-            Node::TruncateStmt(it) => self.truncate(it),
+            Node::TruncateStmt(truncate) => self.truncate(truncate),
             Node::DoStmt(_) | Node::RefreshMatViewStmt(_) => self.broadcasts(Broadcast::Block, "this statement"),
             Node::ExecuteStmt(_) => {
                 self.has_names = true;
                 self.utility();
             }
-            Node::TransactionStmt(it) => return self.transaction(it.kind),
+            Node::TransactionStmt(transaction) => return self.transaction(transaction.kind),
             _ => {
                 self.other(node);
                 return Does::Other;
@@ -295,10 +295,10 @@ impl Router<'_> {
         Does::UsesRows
     }
 
-    /// These enter no shard: a check would take a snapshot before the lock, or open a transaction block.
+    /// These statements enter no shard: a check would take a snapshot before the lock, or open a transaction block.
     fn other(&mut self, node: Node<'_>) {
         match node {
-            Node::VacuumStmt(it) if self.vacuums_only_main(it) => self.needs_main("this statement"),
+            Node::VacuumStmt(vacuum) if self.vacuums_only_main(vacuum) => self.needs_main("this statement"),
             _ if runs_in_each_cell(node) => {
                 self.needs_main("this statement");
                 self.route.each_cell = true;
@@ -317,10 +317,18 @@ impl Router<'_> {
             Node::NotifyStmt(_) => self.needs_main("NOTIFY"),
             Node::PrepareStmt(_) => self.needs_main("PREPARE"),
             Node::LoadStmt(_) => self.needs_main("LOAD"),
-            Node::LockStmt(it) if it.mode == ACCESS_SHARE => it.relations().iter().for_each(|it| self.share(it)),
-            Node::LockStmt(it) => it.relations().iter().for_each(|it| self.lock(it)),
-            Node::CreateStmt(it) => self.create_table(it),
-            Node::DropStmt(it) if self.drops_temporary_tables(it) => {
+            Node::LockStmt(lock) if lock.mode == ACCESS_SHARE => {
+                for relation in lock.relations() {
+                    self.share(relation);
+                }
+            }
+            Node::LockStmt(lock) => {
+                for relation in lock.relations() {
+                    self.lock(relation);
+                }
+            }
+            Node::CreateStmt(create) => self.create_table(create),
+            Node::DropStmt(drop) if self.drops_temporary_tables(drop) => {
                 self.has_names = true;
                 self.needs_main("a temporary table");
             }
@@ -330,21 +338,29 @@ impl Router<'_> {
 
     /// A name that the catalogue lacks may be that of a new table with rows in any cell.
     fn vacuums_only_main(&self, vacuum: &VacuumStmt) -> bool {
-        let is_of_main = |it: &VacuumRelation| {
-            let named = it
-                .relation()
-                .map(|it| self.tables.named(it.schemaname(), it.relname().unwrap_or_default()));
-            named.is_some_and(|all| !all.is_empty() && all.iter().all(|it| it.kind == crate::tables::Kind::Main))
+        let is_of_main = |vacuumed: &VacuumRelation| {
+            let named = vacuumed.relation().map(|relation| {
+                self.tables
+                    .named(relation.schemaname(), relation.relname().unwrap_or_default())
+            });
+            named.is_some_and(|all| {
+                !all.is_empty() && all.iter().all(|relation| relation.kind == crate::tables::Kind::Main)
+            })
         };
         !vacuum.rels().is_empty() && vacuum.rels().iter().all(is_of_main)
     }
 
-    fn transaction(&mut self, kind: Kind::Type) -> Does {
+    fn transaction(&mut self, kind: TransactionStmtKind::Type) -> Does {
         match kind {
-            Kind::TRANS_STMT_BEGIN | Kind::TRANS_STMT_START | Kind::TRANS_STMT_SAVEPOINT | Kind::TRANS_STMT_RELEASE => {
+            TransactionStmtKind::TRANS_STMT_BEGIN
+            | TransactionStmtKind::TRANS_STMT_START
+            | TransactionStmtKind::TRANS_STMT_SAVEPOINT
+            | TransactionStmtKind::TRANS_STMT_RELEASE => {
                 return Does::Other;
             }
-            Kind::TRANS_STMT_COMMIT | Kind::TRANS_STMT_ROLLBACK | Kind::TRANS_STMT_ROLLBACK_TO => {}
+            TransactionStmtKind::TRANS_STMT_COMMIT
+            | TransactionStmtKind::TRANS_STMT_ROLLBACK
+            | TransactionStmtKind::TRANS_STMT_ROLLBACK_TO => {}
             _ => self.needs_main("a prepared transaction"),
         }
         Does::Releases
@@ -367,7 +383,7 @@ impl Router<'_> {
         self.needs_main("LOCK");
         if let Node::RangeVar(relation) = node {
             let meaning = self.tables.meaning(relation);
-            self.route.announces_reads |= !matches!(meaning, Meaning::NoRows | Meaning::Main | Meaning::Reference);
+            self.route.announces_reads |= !matches!(meaning, Resolved::NoRows | Resolved::Main | Resolved::Reference);
         }
     }
 
@@ -381,7 +397,7 @@ impl Router<'_> {
     }
 
     pub(crate) fn locks_in_all_cells(&mut self, relation: &RangeVar) {
-        if let (Meaning::Reference, Some(name)) = (self.tables.meaning(relation), relation.relname()) {
+        if let (Resolved::Reference, Some(name)) = (self.tables.meaning(relation), relation.relname()) {
             self.route.locked_references.insert(name.to_owned());
         }
     }
@@ -390,7 +406,7 @@ impl Router<'_> {
         self.has_names = true;
         for node in truncate.relations().iter() {
             let Node::RangeVar(relation) = node else { continue };
-            let is_in_main = matches!(self.tables.meaning(relation), Meaning::Main)
+            let is_in_main = matches!(self.tables.meaning(relation), Resolved::Main)
                 && truncate.behavior == DropBehavior::DROP_RESTRICT;
             let what = if is_in_main { Broadcast::None } else { Broadcast::Schema };
             self.broadcasts(what, relation.relname().unwrap_or_default());
@@ -407,15 +423,16 @@ impl Router<'_> {
         let mut open = Vec::from_iter(table.table_elts().iter().chain(table.inh_relations().iter()));
         while let Some(part) = open.pop() {
             match part {
-                Node::ColumnDef(it) => {
-                    self.query(it.type_name().map_or(Node::None, Node::TypeName));
-                    open.extend(it.constraints().iter());
+                Node::ColumnDef(column) => {
+                    self.query(column.type_name().map_or(Node::None, Node::TypeName));
+                    open.extend(column.constraints().iter());
                 }
-                Node::Constraint(it) => [it.raw_expr(), it.where_clause()]
-                    .into_iter()
-                    .for_each(|it| self.query(it)),
-                Node::TableLikeClause(it) if it.options != 0 => self.runs_writes(it.relation()),
-                Node::RangeVar(it) => self.runs_writes(Some(it)),
+                Node::Constraint(constraint) => {
+                    self.query(constraint.raw_expr());
+                    self.query(constraint.where_clause());
+                }
+                Node::TableLikeClause(like) if like.options != 0 => self.runs_writes(like.relation()),
+                Node::RangeVar(relation) => self.runs_writes(Some(relation)),
                 _ => {}
             }
         }

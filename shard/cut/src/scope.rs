@@ -7,9 +7,9 @@ use pg_raw_parse::nodes::{RangeVar, WithClause};
 
 /// Whether one relation has a name.
 pub enum Lookup<T> {
-    /// It has, with this meaning.
+    /// The relation has the name, with this meaning.
     Found(T),
-    /// It has not.
+    /// The relation lacks the name.
     Missing,
     /// Only the server knows.
     Unknown,
@@ -17,7 +17,7 @@ pub enum Lookup<T> {
 
 /// All that a name may mean.
 pub struct Candidates<'s, R, T> {
-    /// Its meanings in the innermost query that is known to have it.
+    /// The name's meanings in the innermost query that is known to have it.
     pub found: Vec<T>,
     /// The relations of the queries within that one which may have the name too, and would then hide those meanings.
     pub unknown: Vec<&'s R>,
@@ -37,7 +37,7 @@ impl<R, T> Candidates<'_, R, T> {
 
 /// What an expression can name. `R` is what the caller knows of a relation, and `Q` of a `WITH` query.
 pub struct Scope<'s, R, Q> {
-    /// Those of the innermost query.
+    /// The relations of the innermost query.
     pub relations: &'s [R],
     ctes: &'s [(&'s str, Q)],
     is_ambiguous: bool,

@@ -9,7 +9,7 @@ use pg_raw_parse::raw::OverridingKind;
 use crate::inserted::{bare_column, key_position, listed, unnested};
 use crate::pieces::{Piece, pieces};
 use crate::route::Router;
-use crate::tables::Meaning;
+use crate::tables::Resolved;
 use crate::tree::{children, function_name, is_star, relation_sql};
 use crate::{Key, KeyType, Obstacle, Origin, Sharded, literal, quoted};
 
@@ -18,14 +18,14 @@ use crate::{Key, KeyType, Obstacle, Origin, Sharded, literal, quoted};
 pub struct Split {
     /// The table, as SQL.
     table: String,
-    /// Its shard key, as SQL.
+    /// The table's shard key, as SQL.
     key: String,
     key_type: KeyType,
     /// The place of the key among the columns that it names, or among all.
     position: Option<usize>,
-    /// Whether it says `OVERRIDING SYSTEM VALUE`.
+    /// Whether the statement says `OVERRIDING SYSTEM VALUE`.
     overrides: bool,
-    /// Where its rows come from.
+    /// Where the statement's rows come from.
     pub source: Source,
 }
 
@@ -58,24 +58,24 @@ pub struct Rows<'a> {
 impl Router<'_> {
     /// For a text of this one statement, once that has its route.
     pub(crate) fn split(&self, statement: Node<'_>) -> Option<Split> {
-        let is_in_the_way = |it: &Obstacle| !matches!(it, Obstacle::Computed(..) | Obstacle::Copy(_));
+        let is_in_the_way = |obstacle: &Obstacle| !matches!(obstacle, Obstacle::Computed(..) | Obstacle::Copy(_));
         if self.route.main.is_some() || self.route.obstacle.as_ref().is_some_and(is_in_the_way) {
             return None;
         }
         let (relation, insert) = match statement {
-            Node::InsertStmt(it) if it.with_clause().is_none() => (it.relation()?, Some(it)),
-            Node::CopyStmt(it) if it.is_from => (it.relation()?, None),
+            Node::InsertStmt(insert) if insert.with_clause().is_none() => (insert.relation()?, Some(insert)),
+            Node::CopyStmt(copy) if copy.is_from => (copy.relation()?, None),
             _ => return None,
         };
-        let Meaning::Sharded(table, _) = self.tables.meaning(relation) else {
+        let Resolved::Sharded(table, _) = self.tables.meaning(relation) else {
             return None;
         };
         let (position, source) = match (insert, statement) {
             (Some(insert), _) => (key_position(insert, table), self.source(insert, table)?),
             // Each cell would draw another key for a row.
-            (None, Node::CopyStmt(it)) if it.options().iter().all(|it| it.defname() != Some("default")) => {
-                let names_key = it.attlist().iter().any(|it| it.as_str() == Some(&table.key));
-                (it.attlist().is_empty() || names_key).then_some((None, Source::Copy))?
+            (None, Node::CopyStmt(copy)) if copy.options().iter().all(|option| option.defname() != Some("default")) => {
+                let names_key = copy.attlist().iter().any(|column| column.as_str() == Some(&table.key));
+                (copy.attlist().is_empty() || names_key).then_some((None, Source::Copy))?
             }
             (None, _) => return None,
         };
@@ -83,7 +83,7 @@ impl Router<'_> {
             table: relation_sql(relation),
             key: quoted(&table.key),
             key_type: table.key_type,
-            overrides: insert.is_some_and(|it| it.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
+            overrides: insert.is_some_and(|insert| insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
             position,
             source,
         })
@@ -100,18 +100,21 @@ impl Router<'_> {
         let rows = select.values_lists();
         if rows.is_empty() && !keeps_rows(select) {
             return None;
-        } else if let Some(it) = position.and_then(|at| listed(select, at)) {
-            let are_bare = select.target_list().iter().all(|it| bare_column(it.val()).is_some());
-            let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(it.rows);
-            return is_plain.then(|| Source::Listed(quoted(it.name)));
+        } else if let Some(list) = position.and_then(|at| listed(select, at)) {
+            let are_bare = select
+                .target_list()
+                .iter()
+                .all(|target| bare_column(target.val()).is_some());
+            let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(list.rows);
+            return is_plain.then(|| Source::Listed(quoted(list.name)));
         } else if rows.is_empty() {
             let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
             return unnested(select, position?).filter(|_| has_keys).map(|_| Source::Arrays);
         }
         let key = |row: Node<'_>| {
-            let items = row.as_node_list().filter(|it| !it.iter().any(is_star))?;
+            let items = row.as_node_list().filter(|items| !items.iter().any(is_star))?;
             let item = position.and_then(|at| items.get(at));
-            Some(item.and_then(|it| self.values.key(it, table.key_type, Origin::Inserted)))
+            Some(item.and_then(|value| self.values.key(value, table.key_type, Origin::Inserted)))
         };
         let keys = rows.iter().map(key).collect::<Option<_>>();
         keys.filter(|_| has_only_rows(select)).map(Source::Values)
@@ -120,7 +123,7 @@ impl Router<'_> {
     /// Whether no value comes from a query, or from a function that needs a certain shard.
     fn reads_nothing(&self, statement: Node<'_>) -> bool {
         let mut open = vec![match statement {
-            Node::CopyStmt(it) => it.where_clause(),
+            Node::CopyStmt(copy) => copy.where_clause(),
             _ => statement,
         }];
         while let Some(node) = open.pop() {
@@ -140,38 +143,39 @@ impl Router<'_> {
     }
 }
 
-/// Whether it gives the rows of its `FROM`, in their order.
+/// Whether a query gives the rows of its `FROM`, in their order.
 fn keeps_rows(select: &SelectStmt) -> bool {
     let clauses = [select.where_clause(), select.limit_count(), select.limit_offset()];
     let mut sorted = select.sort_clause().iter();
-    clauses.iter().all(|it| matches!(it, Node::None))
+    clauses.iter().all(|clause| matches!(clause, Node::None))
         && select.group_clause().is_empty()
         && select.distinct_clause().is_empty()
-        && sorted.all(|it| bare_column(it.node()) == Some("sen_counter"))
+        && sorted.all(|by| bare_column(by.node()) == Some("sen_counter"))
 }
 
 fn has_only_rows(values: &SelectStmt) -> bool {
     let limits = [values.limit_count(), values.limit_offset()];
     values.sort_clause().is_empty()
         && values.with_clause().is_none()
-        && limits.iter().all(|it| matches!(it, Node::None))
+        && limits.iter().all(|limit| matches!(limit, Node::None))
 }
 
 /// Where the `WHERE` of a `SELECT … FROM (VALUES …)` belongs, if nothing follows that joins or drops rows, or gives them another
 /// order. SQLAlchemy's counter keeps it.
 fn end_of_list(sql: &[u8], all: &[Piece]) -> Option<usize> {
-    let from = all.iter().position(|it| it.is_word(sql, "from"))?;
+    let from = all.iter().position(|piece| piece.is_word(sql, "from"))?;
     let names = (from + 2..all.len()).find(|at| all[*at].is(b'('))?;
     let rest = match &all[names + 1..] {
         [order, _, counter, rest @ ..] if order.is_word(sql, "order") && counter.is_word(sql, "sen_counter") => rest,
         rest => rest,
     };
-    (ends_select(sql, rest) && !all[..from].iter().any(|it| it.is_word(sql, "distinct"))).then_some(all[names].at.end)
+    (ends_select(sql, rest) && !all[..from].iter().any(|piece| piece.is_word(sql, "distinct")))
+        .then_some(all[names].at.end)
 }
 
 fn ends_select(sql: &[u8], rest: &[Piece]) -> bool {
     rest.first()
-        .is_none_or(|it| it.is_word(sql, "on") || it.is_word(sql, "returning"))
+        .is_none_or(|piece| piece.is_word(sql, "on") || piece.is_word(sql, "returning"))
 }
 
 impl Split {
@@ -183,7 +187,7 @@ impl Split {
         };
         // A table can be called `values`. Then that word comes twice.
         let begins_rows = |at: &usize| {
-            let has_rows = all.get(at + 1).is_some_and(|it| it.is(b'(')) || all[at - 1].is_word(sql, "default");
+            let has_rows = all.get(at + 1).is_some_and(|piece| piece.is(b'(')) || all[at - 1].is_word(sql, "default");
             all[*at].is_word(sql, "values") && has_rows && !all[at - 1].is_word(sql, "into") && !all[at - 1].is(b'.')
         };
         let word = (1..all.len()).find(|at| begins_rows(at) && !all[at - 1].is_word(sql, "as"))?;
@@ -192,20 +196,25 @@ impl Split {
             .chunks(2)
             .enumerate()
             .take_while(|(at, _)| !is_default && (*at == 0 || all[word + 2 * at].is(b',')));
-        let groups = Vec::from_iter(listed.map(|(_, it)| &it[0]));
+        let groups = Vec::from_iter(listed.map(|(_, pair)| &pair[0]));
         let items = |group: &&Piece| {
             let inside = pieces(sql, group.is(b'(').then(|| group.inside())?)?;
-            let items = inside.split(|it| it.is(b','));
-            items.map(|it| Some(it.first()?.at.start..it.last()?.at.end)).collect()
+            let items = inside.split(|piece| piece.is(b','));
+            items
+                .map(|item| Some(item.first()?.at.start..item.last()?.at.end))
+                .collect()
         };
         let rows = match is_default {
             true => vec![Vec::new()],
             false => groups.iter().map(items).collect::<Option<_>>()?,
         };
         (rows.len() == keys.len()).then(|| Rows {
-            columns_end: all[..word].iter().find(|it| it.is(b'(')).map(|it| it.at.end - 1),
+            columns_end: all[..word]
+                .iter()
+                .find(|piece| piece.is(b'('))
+                .map(|piece| piece.at.end - 1),
             clause: all[word - usize::from(is_default)].at.start
-                ..groups.last().map_or(all[word].at.end, |it| it.at.end),
+                ..groups.last().map_or(all[word].at.end, |group| group.at.end),
             split: self,
             sql,
             rows,
@@ -226,7 +235,11 @@ impl Split {
         if self.source == Source::Copy {
             let (end, is_taken) = (all.last()?.at.end, is_taken(&self.key));
             return Some(
-                match all.iter().find(|it| it.is_word(sql, "where")).map(|it| it.at.end) {
+                match all
+                    .iter()
+                    .find(|piece| piece.is_word(sql, "where"))
+                    .map(|piece| piece.at.end)
+                {
                     Some(own) => [&sql[..own], b" (", &sql[own..end], b") AND ", is_taken.as_bytes()].concat(),
                     None => [&sql[..end], b" WHERE ", is_taken.as_bytes()].concat(),
                 },
@@ -236,7 +249,7 @@ impl Split {
             let (end, filter) = (end_of_list(sql, &all)?, format!(" WHERE {} ", is_taken(column)));
             return Some([&sql[..end], filter.as_bytes(), &sql[end..]].concat());
         }
-        let from = all.iter().position(|it| it.is_word(sql, "from"))?;
+        let from = all.iter().position(|piece| piece.is_word(sql, "from"))?;
         let ([.., select, _], [_, _, arrays, rest @ ..]) = all.split_at(from) else {
             return None;
         };
@@ -255,7 +268,7 @@ impl Rows<'_> {
     /// The key of a row as the client has written it, unless it is to be the column's default.
     fn written(&self, row: usize) -> Option<&[u8]> {
         let item = &self.sql[self.rows[row].get(self.split.position?)?.clone()];
-        Some(item).filter(|it| !it.eq_ignore_ascii_case(b"default"))
+        Some(item).filter(|item| !item.eq_ignore_ascii_case(b"default"))
     }
 
     /// A query that computes the keys of these rows, in this order. It gives each as SQL, its shard, and
@@ -300,7 +313,7 @@ impl Rows<'_> {
             text.extend(b"OVERRIDING SYSTEM VALUE ");
         }
         let row = |(row, key): &(usize, Option<&[u8]>)| {
-            let mut items = Vec::from_iter(self.rows[*row].iter().map(|it| &sql[it.clone()]));
+            let mut items = Vec::from_iter(self.rows[*row].iter().map(|item| &sql[item.clone()]));
             if let Some(key) = key {
                 let at = split.position.filter(|_| !is_default).unwrap_or(items.len());
                 items.resize(items.len().max(at + 1), b"DEFAULT");

@@ -18,7 +18,7 @@ const OF_ALL_CELLS: [&str; 8] = [
     "crosstab",
     "connectby",
 ];
-/// Those that change the schema.
+/// SynapseDB's functions that change the schema.
 const OF_SCHEMA: [&str; 5] = [
     "shard_table",
     "unshard_table",
@@ -26,7 +26,7 @@ const OF_SCHEMA: [&str; 5] = [
     "shard_schema",
     "unshard_schema",
 ];
-/// Those whose state is in one server.
+/// PostgreSQL's functions whose state is in one server.
 const OF_MAIN: [&str; 7] = [
     "setval",
     "pg_advisory_",
@@ -42,35 +42,35 @@ const OF_MAIN: [&str; 7] = [
 pub struct Tables {
     /// All but PostgreSQL's own, and temporary tables.
     pub relations: HashMap<String, Vec<Relation>>,
-    /// Where the code runs that a read of a relation, or a value of a type, runs. That includes the query of a view.
+    /// The footprint of the code that a read of a relation, or a value of a type, runs. That includes the query of a view.
     pub reads: HashMap<String, Place>,
-    /// The same for a write.
+    /// The footprint of the code that a write of a relation runs.
     pub writes: HashMap<String, Place>,
-    /// The same for a function. Each that may read a table is here.
+    /// The footprints of functions. Each that may read a table is here.
     pub calls: HashMap<String, Place>,
-    /// The same for operators and casts, which any query may have.
+    /// The footprint of all operators and casts, which any query may have.
     pub implicit: Place,
     /// The functions that can be written as a column of a row.
     pub row_functions: HashSet<String>,
     /// The functions that have declared an argument as their shard key.
     pub arguments: HashMap<String, Argument>,
-    /// Whether the application has its own `=` for a type of shard keys. It would prove nothing.
+    /// Whether the application has its own `=` for a type of shard keys. No equality proves anything then.
     pub has_own_equality: bool,
 }
 
 /// One meaning of a name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relation {
-    /// Its schema.
+    /// The relation's schema.
     pub schema: String,
-    /// Where its rows are.
+    /// Where the relation's rows are.
     pub kind: Kind,
 }
 
-/// Where the rows of a relation are.
+/// The distribution of a relation: where its rows are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
-    /// It has none of its own.
+    /// A view has no rows of its own.
     View,
     /// In the cell `main`.
     Main,
@@ -85,13 +85,13 @@ pub enum Kind {
 /// A sharded table.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sharded {
-    /// The column.
+    /// The column that is the shard key.
     pub key: String,
-    /// How it is hashed.
+    /// How the key is hashed.
     pub key_type: KeyType,
-    /// Its place in an `INSERT` that names no columns, from 0.
+    /// The key's place in an `INSERT` that names no columns, from 0.
     pub position: usize,
-    /// Those to other sharded tables. The rows that one joins have equal shard keys.
+    /// The foreign keys to other sharded tables. The rows that one joins have equal shard keys.
     pub foreign_keys: Vec<ForeignKey>,
     /// The unique keys whose equal values can lie in two cells, unless the table's owner has accepted that.
     pub keys_of_cells: Vec<UniqueKey>,
@@ -100,9 +100,9 @@ pub struct Sharded {
 /// A unique index.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UniqueKey {
-    /// Also that of its constraint.
+    /// The name of the index, and of its constraint.
     pub name: String,
-    /// Each with its place in an `INSERT` that names no columns, from 0.
+    /// Each column, with its place in an `INSERT` that names no columns, from 0.
     pub columns: Vec<(String, usize)>,
 }
 
@@ -139,24 +139,24 @@ impl KeyType {
 /// The argument of a function that is its shard key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Argument {
-    /// Its name.
+    /// The argument's name.
     pub name: String,
-    /// Its place, from 0.
+    /// The argument's place, from 0.
     pub position: usize,
-    /// How it is hashed.
+    /// How the key is hashed.
     pub key_type: KeyType,
 }
 
-/// Where code can run.
+/// What code uses and changes, and so where it can run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// Whether it needs what only the cell `main` has.
+    /// Whether the code needs what only the cell `main` has.
     pub main: bool,
-    /// Which rows of sharded tables it uses.
+    /// Which rows of sharded tables the code uses.
     pub shards: Shards,
-    /// What it may change in all cells.
+    /// What the code may change in all cells.
     pub broadcast: Broadcast,
-    /// Whether it is a trigger that gets all rows of its statement at once.
+    /// Whether the code is a trigger that gets all rows of its statement at once.
     pub has_transition_table: bool,
 }
 
@@ -166,7 +166,7 @@ pub enum Shards {
     /// None.
     #[default]
     None,
-    /// Those with the keys of the statement that runs it.
+    /// The rows with the keys of the statement that runs the code.
     Own,
     /// Any.
     All,
@@ -195,7 +195,7 @@ impl Place {
         has_transition_table: false,
     };
 
-    /// What needs both.
+    /// The footprint of code that runs both.
     #[must_use]
     pub fn and(self, other: Place) -> Place {
         Place {
@@ -206,7 +206,7 @@ impl Place {
         }
     }
 
-    /// That of a function of PostgreSQL, of its `contrib` or of SynapseDB.
+    /// The footprint of a function of PostgreSQL, of its `contrib` or of SynapseDB.
     #[must_use]
     pub fn of_built_in(name: &str) -> Place {
         let is_among = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
@@ -224,7 +224,7 @@ impl Place {
 
 /// What a name in a statement means, with any `search_path`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Meaning<'a> {
+pub(crate) enum Resolved<'a> {
     /// A view, or a catalogue of the server.
     NoRows,
     /// Also a name that the catalogue lacks: a temporary table.
@@ -241,36 +241,36 @@ pub(crate) enum Meaning<'a> {
 impl Tables {
     pub(crate) fn named(&self, schema: Option<&str>, name: &str) -> Vec<&Relation> {
         let all = self.relations.get(name).into_iter().flatten();
-        all.filter(|it| schema.is_none_or(|schema| schema == it.schema))
+        all.filter(|relation| schema.is_none_or(|schema| schema == relation.schema))
             .collect()
     }
 
-    pub(crate) fn meaning(&self, relation: &RangeVar) -> Meaning<'_> {
+    pub(crate) fn meaning(&self, relation: &RangeVar) -> Resolved<'_> {
         let (schema, name) = (relation.schemaname(), relation.relname().unwrap_or_default());
         let all = self.named(schema, name);
-        let sharded = Vec::from_iter(all.iter().filter_map(|it| it.kind.sharded()));
+        let sharded = Vec::from_iter(all.iter().filter_map(|relation| relation.kind.sharded()));
         // Only `main` has the clients' prepared transactions and large objects.
         let is_of_main = name == "pg_prepared_xacts" || name.starts_with("pg_largeobject");
         let is_of_server =
             name.starts_with("pg_") && !is_of_main || matches!(schema, Some("information_schema" | "synapse"));
-        let form = |it: &Sharded| (it.key.clone(), it.key_type, it.position);
+        let form = |table: &Sharded| (table.key.clone(), table.key_type, table.position);
         match sharded[..] {
-            [] if all.iter().any(|it| it.kind == Kind::Tenant) => Meaning::Tenant,
-            [] if all.is_empty() && is_of_server => Meaning::NoRows,
-            [] if all.is_empty() || all.iter().any(|it| it.kind == Kind::Main) => Meaning::Main,
-            [] if all.iter().any(|it| it.kind == Kind::Reference) => Meaning::Reference,
-            [] => Meaning::NoRows,
-            [one] if all.len() == 1 => Meaning::Sharded(one, Some(&all[0].schema)),
-            [one, ..] if sharded.len() == all.len() && sharded.iter().all(|it| form(it) == form(one)) => {
-                Meaning::Sharded(one, None)
+            [] if all.iter().any(|relation| relation.kind == Kind::Tenant) => Resolved::Tenant,
+            [] if all.is_empty() && is_of_server => Resolved::NoRows,
+            [] if all.is_empty() || all.iter().any(|relation| relation.kind == Kind::Main) => Resolved::Main,
+            [] if all.iter().any(|relation| relation.kind == Kind::Reference) => Resolved::Reference,
+            [] => Resolved::NoRows,
+            [one] if all.len() == 1 => Resolved::Sharded(one, Some(&all[0].schema)),
+            [one, ..] if sharded.len() == all.len() && sharded.iter().all(|table| form(table) == form(one)) => {
+                Resolved::Sharded(one, None)
             }
-            _ => Meaning::Several,
+            _ => Resolved::Several,
         }
     }
 }
 
 impl Kind {
-    /// If it is sharded by a column.
+    /// The keys of a table that is sharded by a column.
     #[must_use]
     pub fn sharded(&self) -> Option<&Sharded> {
         match self {

@@ -5,12 +5,12 @@ use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt, SelectStmt};
 use synapse_shard_cut::tree::{function_name, nodes, own_nodes, relation_sql};
 use synapse_shard_cut::{Obstacle, Tables, quoted};
 
-use crate::facts::{Facts, Kind};
+use crate::facts::{Facts, Storage};
 use crate::model::{ItemId, STATEMENT, Source, Use};
 use crate::refusal::{Refusal, Result, require};
 use crate::resolve::resolve;
 use crate::sql::{Bit, Edits, Sql};
-use crate::text::{Span, Text, inner, parse};
+use crate::text::{Lexed, TextRange, inner, parse};
 use crate::views::{NESTING_MAX, is_beyond_main};
 
 /// Views that name each other twice double the text at each level.
@@ -25,25 +25,25 @@ fn plain(sql: Sql) -> String {
 }
 
 /// Runs `edit` on a text of one statement. `None` if it has changed nothing.
-fn edited(sql: &str, edit: impl FnOnce(Node<'_>, &Text<'_>, &mut Edits) -> Result<()>) -> Result<Option<String>> {
-    let (tree, text, mut edits) = (parse(sql)?, Text::new(sql)?, Edits::default());
+fn edited(sql: &str, edit: impl FnOnce(Node<'_>, &Lexed<'_>, &mut Edits) -> Result<()>) -> Result<Option<String>> {
+    let (tree, text, mut edits) = (parse(sql)?, Lexed::new(sql)?, Edits::default());
     edit(tree.stmts().next().ok_or(Obstacle::Unparsed)?, &text, &mut edits)?;
     Ok((!edits.0.is_empty()).then(|| plain(edits.apply(sql, text.whole()))))
 }
 
-/// The same statement, with a query of its own.
+/// The statement with a query in the place of `EXECUTE`, `TABLE` or the table of a `COPY`.
 pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
     let own = edited(sql, |statement, text, edits| match statement {
-        Node::ExecuteStmt(it) => prepared(it, text, facts).map(|it| edits.replace(text.whole(), it)),
-        Node::CopyStmt(it) => copied(it, text, facts, edits),
+        Node::ExecuteStmt(execute) => prepared(execute, text, facts).map(|query| edits.replace(text.whole(), query)),
+        Node::CopyStmt(copy) => copied(copy, text, facts, edits),
         _ => Ok(()),
     })?;
     let sql = own.as_deref().unwrap_or(sql);
     let tables = edited(sql, |statement, text, edits| {
-        for select in nodes(inner(statement), |_| true).filter_map(|it| <&SelectStmt>::try_from(it).ok()) {
+        for select in nodes(inner(statement), |_| true).filter_map(|node| <&SelectStmt>::try_from(node).ok()) {
             // The grammar has made up its `*`.
             if let (Some(..0), Some(table)) = (
-                select.target_list().first().map(|it| it.location),
+                select.target_list().first().map(|target| target.location),
                 select.from_clause().first(),
             ) {
                 let word = text.before(text.item(table)?.start, 1).ok_or_else(Refusal::spelling)?;
@@ -52,7 +52,7 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
         }
         // A subquery of a write is answered once for all cells.
         for node in nodes(inner(statement), |_| true).filter(|_| !matches!(inner(statement), Node::SelectStmt(_))) {
-            if matches!(node, Node::FuncCall(it) if function_name(it) == "statement_timestamp") {
+            if matches!(node, Node::FuncCall(call) if function_name(call) == "statement_timestamp") {
                 edits.wrap(text.expression(node)?, "(SELECT ", ")");
             }
         }
@@ -63,21 +63,20 @@ pub(crate) fn spelled_out(sql: &str, facts: &Facts) -> Result<String> {
 
 /// Whether an argument of `EXECUTE` may be computed several times.
 pub(crate) fn is_constant(argument: Node<'_>) -> bool {
-    !own_nodes(argument).any(|it| matches!(it, Node::FuncCall(_) | Node::ParamRef(_)))
+    !own_nodes(argument).any(|node| matches!(node, Node::FuncCall(_) | Node::ParamRef(_)))
 }
 
 /// The prepared statement, with the arguments in the place of its parameters.
-fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<String> {
+fn prepared(execute: &ExecuteStmt, text: &Lexed<'_>, facts: &Facts) -> Result<String> {
     let (source, types) = facts.prepared.as_ref().ok_or(Obstacle::Utility)?;
     let tree = parse(source)?;
-    let is_it =
-        |it: &&pg_raw_parse::nodes::RawStmt| matches!(it.stmt(), Node::PrepareStmt(it) if it.name() == execute.name());
-    let found = Vec::from_iter(tree.iter().filter(is_it));
+    let is_wanted = |statement: &&pg_raw_parse::nodes::RawStmt| matches!(statement.stmt(), Node::PrepareStmt(prepare) if prepare.name() == execute.name());
+    let found = Vec::from_iter(tree.iter().filter(is_wanted));
     let ([statement], true) = (&found[..], types.len() == execute.params().len()) else {
         return Err(Obstacle::Utility.into());
     };
     let [start, length] =
-        [statement.stmt_location, statement.stmt_len].map(|it| usize::try_from(it).unwrap_or_default());
+        [statement.stmt_location, statement.stmt_len].map(|number| usize::try_from(number).unwrap_or_default());
     let source = &source[start..if length == 0 { source.len() } else { start + length }];
     let mut arguments = Vec::new();
     for (argument, of_type) in execute.params().iter().zip(types) {
@@ -90,11 +89,13 @@ fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<Str
             &text.sql[text.expression(argument)?]
         ));
     }
-    let (tree, text, mut edits) = (parse(source)?, Text::new(source)?, Edits::default());
+    let (tree, text, mut edits) = (parse(source)?, Lexed::new(source)?, Edits::default());
     let query = inner(tree.stmts().next().ok_or(Obstacle::Utility)?);
     for node in nodes(query, |_| true) {
-        if let Node::ParamRef(it) = node {
-            let argument = usize::try_from(it.number - 1).ok().and_then(|at| arguments.get(at));
+        if let Node::ParamRef(parameter) = node {
+            let argument = usize::try_from(parameter.number - 1)
+                .ok()
+                .and_then(|at| arguments.get(at));
             edits.replace(text.expression(node)?, &**argument.ok_or(Obstacle::Utility)?);
         }
     }
@@ -103,8 +104,8 @@ fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<Str
         .into_iter()
         .flat_map(SelectStmt::target_list)
     {
-        if let (Node::ParamRef(it), None) = (target.val(), target.name())
-            && it.location == target.location
+        if let (Node::ParamRef(parameter), None) = (target.val(), target.name())
+            && parameter.location == target.location
         {
             edits.wrap(text.expression(target.val())?, "", " AS \"?column?\"");
         }
@@ -113,20 +114,20 @@ fn prepared(execute: &ExecuteStmt, text: &Text<'_>, facts: &Facts) -> Result<Str
 }
 
 /// `COPY` reads neither the children of a table nor its generated columns.
-fn copied(copy: &CopyStmt, text: &Text<'_>, facts: &Facts, edits: &mut Edits) -> Result<()> {
+fn copied(copy: &CopyStmt, text: &Lexed<'_>, facts: &Facts, edits: &mut Edits) -> Result<()> {
     let Some(relation) = copy.relation() else { return Ok(()) };
     let table = facts.relation(relation)?;
-    let stored = table.columns.iter().filter(|it| !it.is_generated);
-    let stored = Vec::from_iter(stored.map(|it| quoted(&it.name)));
+    let stored = table.columns.iter().filter(|column| !column.is_generated);
+    let stored = Vec::from_iter(stored.map(|column| quoted(&column.name)));
     let named = Vec::from_iter(copy.attlist().iter().filter_map(Node::as_str).map(quoted));
     require(
-        stored.iter().filter(|it| named.contains(it)).count() == named.len(),
+        stored.iter().filter(|name| named.contains(name)).count() == named.len(),
         "COPY names a column twice, or one that is generated or does not exist",
     )
-    .map_err(|it| it.hint("Correct the list, or use COPY (SELECT ...) TO."))?;
+    .map_err(|refusal| refusal.hint("Correct the list, or use COPY (SELECT ...) TO."))?;
     let columns = if named.is_empty() { stored } else { named };
     let start = usize::try_from(relation.location).unwrap_or_default();
-    let is_name = |it: &Span| !text.sql[it.clone()].eq_ignore_ascii_case("to");
+    let is_name = |piece: &TextRange| !text.sql[piece.clone()].eq_ignore_ascii_case("to");
     let end = text
         .pieces_at(start)
         .take_while(is_name)
@@ -139,7 +140,7 @@ fn copied(copy: &CopyStmt, text: &Text<'_>, facts: &Facts, edits: &mut Edits) ->
     Ok(())
 }
 
-/// The same statement with the texts of its transparent views of sharded rows. Any other view stays by its name.
+/// The statement with the texts of its transparent views of sharded rows. Any other view stays by its name.
 pub(crate) fn without_views(mut sql: String, facts: &Facts, tables: &Tables) -> Result<String> {
     for _ in 0..NESTING_MAX {
         require(
@@ -157,16 +158,17 @@ pub(crate) fn without_views(mut sql: String, facts: &Facts, tables: &Tables) -> 
     Err(Refusal::new("views nest deeper than 32 levels"))
 }
 
-fn open_views(query: Node<'_>, text: &Text<'_>, edits: &mut Edits, facts: &Facts, tables: &Tables) -> Result<()> {
+fn open_views(query: Node<'_>, text: &Lexed<'_>, edits: &mut Edits, facts: &Facts, tables: &Tables) -> Result<()> {
     let model = resolve(query, facts, tables)?;
     for &name in &model.long_names {
-        let Node::ColumnRef(it) = name else { continue };
+        let Node::ColumnRef(column) = name else { continue };
         let mut last = Vec::from_iter(
-            it.fields()
+            column
+                .fields()
                 .iter()
                 .rev()
                 .take(2)
-                .map(|it| it.as_str().map_or("*".to_owned(), quoted)),
+                .map(|field| field.as_str().map_or("*".to_owned(), quoted)),
         );
         last.reverse();
         edits.replace(text.expression(name)?, last.join("."));
@@ -177,10 +179,10 @@ fn open_views(query: Node<'_>, text: &Text<'_>, edits: &mut Edits, facts: &Facts
         .filter(|_| !matches!(query, Node::SelectStmt(_)));
     for (at, item) in model.items.iter().enumerate() {
         let Source::Table(view) = item.source else { continue };
-        let Kind::View {
+        let Storage::View {
             text: definition,
             is_transparent,
-        } = &view.kind
+        } = &view.storage
         else {
             continue;
         };
@@ -198,7 +200,11 @@ fn open_views(query: Node<'_>, text: &Text<'_>, edits: &mut Edits, facts: &Facts
             let list = if columns.is_empty() { "" } else { &list };
             let mut rows = format!("({})", definition.trim_end_matches(';'));
             // A subquery's row has no type of its own.
-            if model.names.values().any(|it| it.uses.contains(&Use::Row(ItemId(at)))) {
+            if model
+                .names
+                .values()
+                .any(|meaning| meaning.uses.contains(&Use::Row(ItemId(at))))
+            {
                 rows = format!(
                     "pg_catalog.unnest(ARRAY(SELECT CAST(ROW(it.*) AS {}) FROM {rows} AS it))",
                     view.sql()

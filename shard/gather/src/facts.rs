@@ -38,34 +38,34 @@ type Name = (Option<String>, String);
 pub struct Wanted {
     relations: BTreeSet<Name>,
     functions: BTreeSet<String>,
-    /// The statement that it executes.
+    /// The prepared statement that an `EXECUTE` names.
     prepared: Option<String>,
     trial: Option<String>,
 }
 
-/// What they mean.
+/// What the [`Wanted`] names mean.
 #[derive(Debug, Default)]
 pub struct Facts {
-    relations: HashMap<Name, Relation>,
+    relations: HashMap<Name, RelationFacts>,
     functions: HashMap<String, Function>,
-    /// The text that has prepared it, and the types of its parameters.
+    /// The text that has prepared that statement, and the types of its parameters.
     pub(crate) prepared: Option<(String, Vec<String>)>,
 }
 
 #[derive(Deserialize)]
 struct Answer {
-    relations: Vec<Option<Relation>>,
+    relations: Vec<Option<RelationFacts>>,
     functions: HashMap<String, Function>,
     prepared: Option<(String, Vec<String>)>,
     array_nulls: bool,
 }
 
 #[derive(Debug, Deserialize)]
-pub(crate) struct Relation {
+pub(crate) struct RelationFacts {
     pub(crate) schema: String,
     pub(crate) name: String,
     #[serde(flatten)]
-    pub(crate) kind: Kind,
+    pub(crate) storage: Storage,
     pub(crate) columns: Vec<Attribute>,
     pub(crate) is_partitioned: bool,
     #[serde(default)]
@@ -75,10 +75,11 @@ pub(crate) struct Relation {
     pub(crate) may_update: bool,
 }
 
+/// The distribution of a relation in the client's session, or the text of a view.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
-pub(crate) enum Kind {
-    /// PostgreSQL's own. The rest reads it where it runs.
+pub(crate) enum Storage {
+    /// PostgreSQL's own. The final query reads it where it runs.
     Catalog,
     Main,
     Reference,
@@ -89,7 +90,7 @@ pub(crate) enum Kind {
     Tenant {
         shard: u8,
     },
-    /// It is transparent if its text shows this role the same rows.
+    /// A view is transparent if its text shows this role the same rows.
     View {
         text: String,
         is_transparent: bool,
@@ -136,10 +137,10 @@ fn name_of(relation: &RangeVar) -> Name {
 }
 
 impl Wanted {
-    /// Those of a statement.
+    /// The names of a statement.
     ///
     /// # Errors
-    /// If it is too deep, or the grammar does not read it.
+    /// If the statement is too deep, or the grammar does not read it.
     pub fn of(sql: &str) -> Result<Self> {
         let mut wanted = Wanted::default();
         wanted.add(sql)?;
@@ -149,11 +150,11 @@ impl Wanted {
     /// Adds the names within views and prepared statements. Returns whether the server has to be asked again.
     ///
     /// # Errors
-    /// The same as [`Wanted::of`].
+    /// If such a text is too deep, or the grammar does not read it.
     pub fn grow(&mut self, facts: &Facts) -> Result<bool> {
         let before = (self.relations.len(), self.functions.len());
         for relation in facts.relations.values() {
-            if let Kind::View { text, .. } = &relation.kind {
+            if let Storage::View { text, .. } = &relation.storage {
                 self.add(text)?;
             }
         }
@@ -163,22 +164,22 @@ impl Wanted {
 
     fn add(&mut self, sql: &str) -> Result<()> {
         for mut statement in parse(sql)?.stmts() {
-            if let Node::ExplainStmt(it) = statement {
-                statement = it.query();
+            if let Node::ExplainStmt(explain) = statement {
+                statement = explain.query();
             }
-            if let (Node::ExecuteStmt(it), None) = (statement, &self.prepared) {
-                self.prepared = it.name().map(String::from);
-                if it.params().iter().all(is_constant) {
+            if let (Node::ExecuteStmt(execute), None) = (statement, &self.prepared) {
+                self.prepared = execute.name().map(String::from);
+                if execute.params().iter().all(is_constant) {
                     self.trial = Some(format!("EXPLAIN {}", explained(sql)?.1));
                 }
             }
             for node in nodes(inner(statement), |_| true) {
                 match node {
-                    Node::RangeVar(it) => drop(self.relations.insert(name_of(it))),
-                    Node::FuncCall(it) => drop(self.functions.insert(function_name(it).to_owned())),
+                    Node::RangeVar(relation) => drop(self.relations.insert(name_of(relation))),
+                    Node::FuncCall(call) => drop(self.functions.insert(function_name(call).to_owned())),
                     // `(value).f` can mean `f(value)`.
-                    Node::A_Indirection(it) => {
-                        let fields = it.indirection().iter().filter_map(Node::as_str);
+                    Node::A_Indirection(value) => {
+                        let fields = value.indirection().iter().filter_map(Node::as_str);
                         self.functions.extend(fields.map(String::from));
                     }
                     _ => {}
@@ -194,7 +195,7 @@ impl Wanted {
         self.trial.as_deref()
     }
 
-    /// Its one value goes to [`Wanted::hear`]. A view's owner may use a schema that this role may not.
+    /// The query whose one value goes to [`Wanted::hear`]. A view's owner may use a schema that this role may not.
     #[must_use]
     pub fn query(&self) -> String {
         let find = |(schema, name): &Name| match schema.as_deref() {
@@ -208,7 +209,7 @@ impl Wanted {
         format!(
             "SELECT synapse.meanings(ARRAY[{}]::pg_catalog.regclass[], ARRAY[{}]::pg_catalog.name[], {}, current_user)",
             Vec::from_iter(self.relations.iter().map(find)).join(", "),
-            Vec::from_iter(self.functions.iter().map(|it| literal(it))).join(", "),
+            Vec::from_iter(self.functions.iter().map(|name| literal(name))).join(", "),
             self.prepared.as_deref().map_or("NULL".to_owned(), literal)
         )
     }
@@ -216,19 +217,21 @@ impl Wanted {
     /// Reads the answer.
     ///
     /// # Errors
-    /// If it is no such answer, or the session has a setting under which rows cannot travel.
+    /// If the bytes are no such answer, or the session has a setting under which rows cannot travel.
     pub fn hear(&self, answer: &[u8]) -> Result<Facts> {
         let unread = |_| Refusal::new("the statement needs several cells, and has names outside of ASCII");
         let answer: Answer =
-            serde_json::from_slice(answer).map_err(|it| unread(it).hint("Use the client encoding UTF8."))?;
+            serde_json::from_slice(answer).map_err(|error| unread(error).hint("Use the client encoding UTF8."))?;
         require(
             answer.array_nulls,
             "the statement needs several cells, and array_nulls is off",
         )
-        .map_err(|it| it.hint("SET array_nulls = on."))?;
+        .map_err(|refusal| refusal.hint("SET array_nulls = on."))?;
         let relations = self.relations.iter().cloned().zip(answer.relations);
         Ok(Facts {
-            relations: relations.filter_map(|(name, it)| Some((name, it?))).collect(),
+            relations: relations
+                .filter_map(|(name, relation)| Some((name, relation?)))
+                .collect(),
             functions: answer.functions,
             prepared: answer.prepared,
         })
@@ -236,7 +239,7 @@ impl Wanted {
 }
 
 impl Facts {
-    pub(crate) fn relation(&self, relation: &RangeVar) -> Result<&Relation> {
+    pub(crate) fn relation(&self, relation: &RangeVar) -> Result<&RelationFacts> {
         let name = name_of(relation);
         let missing = || Obstacle::Ambiguous(name.1.clone()).into();
         self.relations.get(&name).ok_or_else(missing)
@@ -252,10 +255,10 @@ impl Facts {
     }
 }
 
-impl Relation {
+impl RelationFacts {
     /// Whether several cells have rows of it.
     pub(crate) fn is_divided(&self) -> bool {
-        matches!(self.kind, Kind::Sharded { .. } | Kind::Reference)
+        matches!(self.storage, Storage::Sharded { .. } | Storage::Reference)
     }
 
     /// Whether only this session has it.
@@ -265,8 +268,9 @@ impl Relation {
 
     /// The places of the columns that identify a row among those of all cells. None if it has no key.
     pub(crate) fn key_columns(&self) -> Vec<usize> {
-        let is_in_key = |it: &Attribute| it.is_in_primary_key || it.is_in_unique_key;
-        let is_shard_key = |it: &Attribute| matches!(&self.kind, Kind::Sharded { key, .. } if *key == it.name);
+        let is_in_key = |column: &Attribute| column.is_in_primary_key || column.is_in_unique_key;
+        let is_shard_key =
+            |column: &Attribute| matches!(&self.storage, Storage::Sharded { key, .. } if *key == column.name);
         let has_key = self.columns.iter().any(is_in_key);
         let counts = |at: &usize| has_key && (is_in_key(&self.columns[*at]) || is_shard_key(&self.columns[*at]));
         (0..self.columns.len()).filter(counts).collect()

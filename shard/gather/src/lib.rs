@@ -1,7 +1,7 @@
-//! Cuts a statement that needs several cells into what PostgreSQL can run in each, and in one.
+//! Plans a statement that needs several cells: what PostgreSQL can run in each, and in one.
 //!
-//! *What it is.* A [`Plan`] has *parts*, which the cells answer, and a *rest*, which gets their rows. Both are pieces of the
-//! client's own text.
+//! *What it is.* A [`Plan`] has *fragments*, which the cells answer, and a *final query*, which gets their rows. Both are
+//! pieces of the client's own text.
 //!
 //! *The picture.* Floor 1. It is pure.
 //!
@@ -11,10 +11,13 @@
 //!
 //! *The laws.*
 //! - **The server resolves relations and functions**, in the client's session, each time that a statement runs.
-//! - **Cut only what is proven.** `place` lists what a cell may answer alone. All else stays in the rest, which is slower and right.
+//! - **Push down only what is proven.** `place` lists what a cell may answer alone. All else stays in the final query, which is
+//!   slower and right.
 //! - **Pieces, not prints.** No tree is printed. A piece of the text is used only if it parses to the node that it stands for.
-//! - **One snapshot for each cell.** A cell answers all its parts in one statement, and the rest of a read has no table.
-//! - **One moment.** A write reads either all in its cells, or all by parts. No function reads tables later than the parts.
+//! - **One snapshot for each cell.** A cell answers all its fragments in one statement, and the final query of a read has no
+//!   table.
+//! - **One moment.** A write reads either all in its cells, or all by fragments. No function reads tables later than the
+//!   fragments.
 //! - **No unseen reader.** Code that may use a sharded table is refused.
 //!
 //! *What it is not.* It computes no value, and knows no cell.

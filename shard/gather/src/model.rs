@@ -8,12 +8,12 @@ use pg_raw_parse::{ConstValue, Node};
 use synapse_shard_cut::quoted;
 use synapse_shard_cut::tree::{equal_sides, is_star, own_nodes, type_name};
 
-use crate::facts::Relation;
+use crate::facts::RelationFacts;
 use crate::shape::Shape;
 
 /// The statement itself is the first query.
 pub(crate) const STATEMENT: QueryId = QueryId(0);
-/// Its place among the system columns.
+/// The place of `tableoid` among the system columns.
 const TABLEOID: usize = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -77,7 +77,7 @@ pub(crate) struct Query<'a> {
     /// The expressions of `GROUP BY`, also within grouping sets.
     pub(crate) group: Vec<Node<'a>>,
     pub(crate) traits: BTreeSet<Trait>,
-    /// What it uses of the queries around it.
+    /// What the query uses of the queries around it.
     pub(crate) outer: BTreeSet<Use>,
     pub(crate) outer_ctes: BTreeSet<QueryId>,
 }
@@ -88,7 +88,7 @@ pub(crate) enum Role<'a> {
     Other,
     Arm,
     Exists,
-    /// With whether its `WITH` is recursive.
+    /// A `WITH` query, and whether its `WITH` is recursive.
     Cte(&'a CommonTableExpr, bool),
 }
 
@@ -98,9 +98,9 @@ pub(crate) enum Trait {
     Open,
     Grouped,
     GroupingSets,
-    /// It has a name whose meaning is in doubt, so nothing is proven of it.
+    /// The query has a name whose meaning is in doubt, so nothing is proven of it.
     Odd,
-    /// It reads a table, also in a subquery.
+    /// The query reads a table, also in a subquery.
     Reads,
     /// Two servers with the same rows may answer it differently.
     Unsteady,
@@ -111,7 +111,7 @@ pub(crate) struct Output<'a> {
     pub(crate) name: String,
     /// The target. Several share a `*`.
     pub(crate) node: Node<'a>,
-    /// If it is a bare column.
+    /// The meaning of a target that is a bare column.
     pub(crate) meaning: Option<Meaning>,
 }
 
@@ -131,7 +131,7 @@ pub(crate) struct Item<'a> {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Source<'a> {
-    Table(&'a Relation),
+    Table(&'a RelationFacts),
     Query(QueryId),
     Cte(QueryId),
     Function,
@@ -142,7 +142,7 @@ pub(crate) enum Source<'a> {
 pub(crate) enum Seat {
     /// Each row of its query has one of its rows.
     Trunk,
-    /// It is the whole right side of a `LEFT JOIN` on the trunk.
+    /// The item is the whole right side of a `LEFT JOIN` on the trunk.
     Left,
     Nullable,
 }
@@ -150,11 +150,11 @@ pub(crate) enum Seat {
 /// One of the conditions that `AND` joins in a `WHERE` or an `ON`.
 pub(crate) struct Conjunct<'a> {
     pub(crate) test: Test<'a>,
-    /// The items whose rows it removes.
+    /// The items whose rows the conjunct removes.
     pub(crate) restricts: Vec<ItemId>,
-    /// Those of them that no outer join below it makes nullable. It may as well be asked of their own rows.
+    /// The restricted items that no outer join below makes nullable. The conjunct may as well be asked of their own rows.
     pub(crate) filters: Vec<ItemId>,
-    /// That of the items which it restricts, where the clause is.
+    /// The seat of the restricted items, where the clause is.
     pub(crate) seat: Seat,
 }
 
@@ -191,7 +191,7 @@ impl Meaning {
     }
 
     fn id(&self) -> Option<String> {
-        let is_known = !self.uses.iter().any(|it| matches!(it, Use::Unknown(_)));
+        let is_known = !self.uses.iter().any(|used| matches!(used, Use::Unknown(_)));
         is_known.then(|| format!("{:?}", self.uses))
     }
 }
@@ -227,7 +227,7 @@ impl<'a> Query<'a> {
         self.node.try_into().ok()
     }
 
-    /// Its conditions and other expressions.
+    /// The query's conditions and other expressions.
     pub(crate) fn all_expressions(&self) -> impl Iterator<Item = Node<'a>> {
         let tests = self.conjuncts.iter().filter_map(Conjunct::node);
         tests.chain(self.expressions.iter().copied())
@@ -239,7 +239,7 @@ impl<'a> Item<'a> {
     pub(crate) fn expression(&self) -> Node<'a> {
         match (self.source, self.node) {
             (Source::Function, node) => node,
-            (_, Node::RangeTableSample(it)) => Node::NodeList(it.args()),
+            (_, Node::RangeTableSample(sample)) => Node::NodeList(sample.args()),
             _ => Node::None,
         }
     }
@@ -263,7 +263,7 @@ impl<'a> Conjunct<'a> {
 /// The number of a constant.
 pub(crate) fn integer(node: Node<'_>) -> Option<i32> {
     match node {
-        Node::A_Const(it) if let Some(ConstValue::Integer(number)) = it.val() => Some(number),
+        Node::A_Const(constant) if let Some(ConstValue::Integer(number)) = constant.val() => Some(number),
         _ => None,
     }
 }
@@ -271,8 +271,8 @@ pub(crate) fn integer(node: Node<'_>) -> Option<i32> {
 /// Where a subquery of an expression stands.
 pub(crate) fn subquery_location(node: Node<'_>) -> Option<i32> {
     match node {
-        Node::SubLink(it) => Some(it.location),
-        Node::JsonArrayQueryConstructor(it) => Some(it.location),
+        Node::SubLink(link) => Some(link.location),
+        Node::JsonArrayQueryConstructor(constructor) => Some(constructor.location),
         _ => None,
     }
 }
@@ -280,9 +280,9 @@ pub(crate) fn subquery_location(node: Node<'_>) -> Option<i32> {
 /// Where a call stands that may aggregate.
 pub(crate) fn call_location(node: Node<'_>) -> Option<i32> {
     match node {
-        Node::FuncCall(it) => Some(it.location),
-        Node::JsonArrayAgg(it) => Some(it.constructor()?.location),
-        Node::JsonObjectAgg(it) => Some(it.constructor()?.location),
+        Node::FuncCall(call) => Some(call.location),
+        Node::JsonArrayAgg(aggregate) => Some(aggregate.constructor()?.location),
+        Node::JsonObjectAgg(aggregate) => Some(aggregate.constructor()?.location),
         _ => None,
     }
 }
@@ -290,7 +290,7 @@ pub(crate) fn call_location(node: Node<'_>) -> Option<i32> {
 impl<'a> Model<'a> {
     pub(crate) fn meaning(&self, node: Node<'_>) -> Option<&Meaning> {
         match node {
-            Node::ColumnRef(it) => self.names.get(&it.location),
+            Node::ColumnRef(column) => self.names.get(&column.location),
             _ => None,
         }
     }
@@ -299,13 +299,13 @@ impl<'a> Model<'a> {
         self.meaning(node)?.exact
     }
 
-    /// Whether it is `tableoid` of a table that several cells have.
+    /// Whether a node is `tableoid` of a table that several cells have.
     pub(crate) fn is_table_number(&self, node: Node<'_>) -> bool {
-        let is_divided = |item: ItemId| matches!(self[item].source, Source::Table(it) if it.is_divided());
-        matches!(self.meaning(node).map(|it| &it.uses[..]), Some(&[Use::System(item, TABLEOID)]) if is_divided(item))
+        let is_divided = |item: ItemId| matches!(self[item].source, Source::Table(table) if table.is_divided());
+        matches!(self.meaning(node).map(|meaning| &meaning.uses[..]), Some(&[Use::System(item, TABLEOID)]) if is_divided(item))
     }
 
-    /// Whether it is `tableoid::regclass` of such a table.
+    /// Whether a node is `tableoid::regclass` of a table that several cells have.
     pub(crate) fn is_table_name(&self, node: Node<'_>) -> bool {
         let Node::TypeCast(cast) = node else { return false };
         let name = cast.type_name().and_then(type_name);
@@ -330,8 +330,8 @@ impl<'a> Model<'a> {
     pub(crate) fn uses(&self, root: Node<'_>) -> BTreeSet<Use> {
         let mut uses = BTreeSet::new();
         for node in own_nodes(root) {
-            uses.extend(self.meaning(node).iter().flat_map(|it| &it.uses));
-            uses.extend(self.subquery(node).iter().flat_map(|it| &self[*it].outer));
+            uses.extend(self.meaning(node).iter().flat_map(|meaning| &meaning.uses));
+            uses.extend(self.subquery(node).iter().flat_map(|query| &self[*query].outer));
         }
         uses
     }
@@ -339,7 +339,7 @@ impl<'a> Model<'a> {
     pub(crate) fn uses_of_test(&self, test: &Test<'_>) -> BTreeSet<Use> {
         match test {
             Test::Node(node) => self.uses(*node),
-            Test::Using(sides) => sides.iter().flat_map(|it| it.uses.iter().copied()).collect(),
+            Test::Using(sides) => sides.iter().flat_map(|side| side.uses.iter().copied()).collect(),
         }
     }
 
@@ -364,7 +364,7 @@ impl<'a> Model<'a> {
     /// The column of the result that an entry of `GROUP BY`, `ORDER BY` or `DISTINCT ON` names.
     pub(crate) fn output(&self, node: Node<'_>) -> Option<usize> {
         match node {
-            Node::ColumnRef(it) => self.output_names.get(&it.location).copied(),
+            Node::ColumnRef(column) => self.output_names.get(&column.location).copied(),
             _ => usize::try_from(integer(node)?).ok()?.checked_sub(1),
         }
     }
@@ -373,9 +373,10 @@ impl<'a> Model<'a> {
         let meaning = self.meaning(node).cloned();
         let id = meaning.as_ref().and_then(Meaning::id);
         // Two equal subqueries have relations of their own. Their names go by their spelling.
-        let first_inner = own_nodes(node).filter_map(|it| self.subquery(it)).min();
-        let is_outer =
-            |it: &&Meaning| first_inner.is_none_or(|first| it.uses.iter().all(|it| self[it.item()].level < first));
+        let first_inner = own_nodes(node).filter_map(|inner| self.subquery(inner)).min();
+        let is_outer = |meaning: &&Meaning| {
+            first_inner.is_none_or(|first| meaning.uses.iter().all(|used| self[used.item()].level < first))
+        };
         Term {
             id: id.unwrap_or_else(|| Shape::with_meanings(node, |at| self.names.get(&at).filter(is_outer)?.id()).text),
             node: Some(node),
@@ -397,19 +398,19 @@ impl<'a> Model<'a> {
     /// What an entry of `GROUP BY`, `ORDER BY` or `DISTINCT ON` stands for.
     pub(crate) fn entry(&self, query: QueryId, node: Node<'a>) -> Term<'a> {
         let output = self.output(node).and_then(|at| self[query].outputs.get(at));
-        output.map_or_else(|| self.term(node), |it| self.term_of_output(it))
+        output.map_or_else(|| self.term(node), |output| self.term_of_output(output))
     }
 
     /// A column with its table. Within its query no other column has that name.
     pub(crate) fn name_of(&self, Column { item, at }: Column) -> Option<String> {
-        let item = Some(&self[item]).filter(|it| it.has_plain_names())?;
+        let item = Some(&self[item]).filter(|item| item.has_plain_names())?;
         Some(format!("{}.{}", quoted(item.name?), quoted(&item.columns[at].0)))
     }
 
     /// A name for a column of a `*`.
     pub(crate) fn name_of_meaning(&self, meaning: &Meaning) -> Option<String> {
         match meaning.uses[..] {
-            _ if meaning.uses.iter().any(|it| self[it.item()].is_hidden) => None,
+            _ if meaning.uses.iter().any(|used| self[used.item()].is_hidden) => None,
             [Use::Column(column)] => self.name_of(column),
             [Use::Column(Column { item, at }), ..] => Some(quoted(&self[item].columns[at].0)),
             _ => None,

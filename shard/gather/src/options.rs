@@ -5,7 +5,7 @@ use pg_raw_parse::{ConstValue, Node};
 
 use crate::plan::{Explain, Header};
 use crate::refusal::{Result, require};
-use crate::text::{Text, parse};
+use crate::text::{Lexed, parse};
 
 pub(crate) fn header(copy: &CopyStmt) -> Header {
     match option(copy.options(), "format").as_deref() {
@@ -20,12 +20,12 @@ pub(crate) fn explained(sql: &str) -> Result<(Option<Explain>, &str)> {
     let Some(Node::ExplainStmt(explain)) = tree.stmts().next() else {
         return Ok((None, sql));
     };
-    let (text, format) = (Text::new(sql)?, option(explain.options(), "format"));
+    let (text, format) = (Lexed::new(sql)?, option(explain.options(), "format"));
     require(
         matches!(format.as_deref(), None | Some("text" | "json")),
         "EXPLAIN needs several cells, and has neither the format TEXT nor JSON",
     )
-    .map_err(|it| it.hint("Use one of these."))?;
+    .map_err(|refusal| refusal.hint("Use one of these."))?;
     let own = text.tail(explain.query())?;
     let explain = Explain {
         words: sql[text.whole().start..own.start].to_owned(),
@@ -37,16 +37,21 @@ pub(crate) fn explained(sql: &str) -> Result<(Option<Explain>, &str)> {
 
 /// The value of the last option with this name. One without a value is on.
 fn option<'a>(all: impl IntoIterator<Item = &'a DefElem>, name: &str) -> Option<String> {
-    let value = match all.into_iter().filter(|it| it.defname() == Some(name)).last()?.arg() {
+    let value = match all
+        .into_iter()
+        .filter(|option| option.defname() == Some(name))
+        .last()?
+        .arg()
+    {
         Node::None => "on".to_owned(),
-        Node::Boolean(it) => it.boolval.to_string(),
-        Node::Integer(it) => it.ival.to_string(),
-        Node::A_Const(it) if let Some(ConstValue::String(text)) = it.val() => text.to_owned(),
+        Node::Boolean(flag) => flag.boolval.to_string(),
+        Node::Integer(number) => number.ival.to_string(),
+        Node::A_Const(constant) if let Some(ConstValue::String(text)) = constant.val() => text.to_owned(),
         other => other.as_str()?.to_owned(),
     };
     Some(value.to_lowercase())
 }
 
 fn is_on(value: Option<String>) -> bool {
-    value.is_some_and(|it| !matches!(&*it, "off" | "false" | "0"))
+    value.is_some_and(|value| !matches!(&*value, "off" | "false" | "0"))
 }

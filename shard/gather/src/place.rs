@@ -1,10 +1,10 @@
-//! Where a query can be answered: the law **cut only what is proven**.
+//! Where a query can be answered: the law **push down only what is proven**.
 //!
 //! A query is *split* if its result is the `UNION ALL` of the cells' results. That holds if one split relation, its *anchor*, has a
-//! row in each of its rows, all other split relations are tied to the anchor's shard key, and no group or window mixes keys.
+//! row in each of its rows, all other split relations are co-located with the anchor, and no group or window mixes keys.
 
+mod colocated;
 mod expressions;
-mod ties;
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
@@ -15,17 +15,17 @@ use pg_raw_parse::raw::SetOperation;
 use synapse_shard_cut::tree::own_nodes;
 use synapse_shard_cut::{KeyType, Tables};
 
-use crate::facts::{Facts, Kind};
-use crate::model::{Column, ItemId, Model, QueryId, Role, Seat, Source, Trait};
+use crate::facts::{Facts, Storage};
+use crate::model::{Column, Item, ItemId, Model, Output, QueryId, Role, Seat, Source, Trait};
 use crate::refusal::{Refusal, Result, require};
 use crate::views;
+pub(crate) use colocated::Colocated;
 pub(crate) use expressions::{Freedom, require_no_clock, require_no_last_value};
-pub(crate) use ties::Tied;
 
 /// A proof that needs more steps is given up.
 const STEPS_MAX: usize = 100_000;
 
-/// Which cells answer a part.
+/// Which cells answer a fragment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Site {
     /// Any, and all give the same answer.
@@ -35,11 +35,11 @@ pub enum Site {
     One,
     /// The cell `main`.
     Main,
-    /// That of a tenant's shard.
+    /// The cell of a tenant's shard.
     Shard(u8),
     /// Each for the shards that it serves.
     Split,
-    /// The server of the session. The part reads only other parts.
+    /// The server of the session. The fragment reads only other fragments.
     Rest,
 }
 
@@ -47,9 +47,9 @@ impl Site {
     /// Where two things meet that are not split, or one that is and one that lies anywhere.
     pub(crate) fn and(self, other: Site) -> Option<Site> {
         match (self, other) {
-            (Site::Anywhere, it) | (it, Site::Anywhere) => Some(it),
+            (Site::Anywhere, site) | (site, Site::Anywhere) => Some(site),
             (Site::Split, _) | (_, Site::Split) => None,
-            (Site::One, it) | (it, Site::One) => Some(it),
+            (Site::One, site) | (site, Site::One) => Some(site),
             _ => (self == other).then_some(self),
         }
     }
@@ -57,9 +57,9 @@ impl Site {
 
 /// A column whose value says which cell has its row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Key {
+pub(crate) struct ShardKey {
     pub(crate) key_type: KeyType,
-    /// An outer join can make it NULL, and NULLs lie in all cells. It may join, but not group.
+    /// An outer join can make the key NULL, and NULLs lie in all cells. Such a key may join, but not group.
     pub(crate) is_weak: bool,
 }
 
@@ -68,7 +68,7 @@ pub(crate) struct Key {
 pub(crate) struct Needs {
     /// These subqueries are answered first, and the cell gets their rows.
     pub(crate) fed: BTreeSet<QueryId>,
-    /// It names these `WITH` queries, which stand outside of it.
+    /// The piece names these `WITH` queries, which stand outside of it.
     pub(crate) ctes: BTreeSet<QueryId>,
     /// These tables must hide their strays.
     pub(crate) anchors: BTreeSet<ItemId>,
@@ -90,7 +90,7 @@ impl Needs {
 pub(crate) struct Placed {
     pub(crate) site: Site,
     /// By the place of their column.
-    pub(crate) keys: Vec<(usize, Key)>,
+    pub(crate) keys: Vec<(usize, ShardKey)>,
     pub(crate) needs: Needs,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct Placed {
 pub(crate) struct Meeting {
     pub(crate) site: Site,
     pub(crate) anchor: Option<ItemId>,
-    pub(crate) tied: Tied,
+    pub(crate) colocated: Colocated,
     pub(crate) needs: Needs,
 }
 
@@ -146,17 +146,17 @@ impl<'m, 'a> Placer<'m, 'a> {
             site,
             ..Placed::default()
         };
-        let mut placed = match &table.kind {
-            Kind::Catalog => return Err(Refusal::new(format!("each cell has its own {}", table.name))),
-            Kind::Main => at(Site::Main),
-            Kind::Reference if matches!(item.node, Node::RangeTableSample(_)) => at(Site::One),
-            Kind::Reference => at(Site::Anywhere),
-            Kind::Tenant { shard } => at(Site::Shard(*shard)),
-            Kind::View { text, .. } => views::place(table, text, self.facts, self.tables)?,
-            &Kind::Sharded { ref key, key_type } => {
-                let (place, is_weak) = (table.columns.iter().position(|it| it.name == *key), false);
+        let mut placed = match &table.storage {
+            Storage::Catalog => return Err(Refusal::new(format!("each cell has its own {}", table.name))),
+            Storage::Main => at(Site::Main),
+            Storage::Reference if matches!(item.node, Node::RangeTableSample(_)) => at(Site::One),
+            Storage::Reference => at(Site::Anywhere),
+            Storage::Tenant { shard } => at(Site::Shard(*shard)),
+            Storage::View { text, .. } => views::place(table, text, self.facts, self.tables)?,
+            &Storage::Sharded { ref key, key_type } => {
+                let (place, is_weak) = (table.columns.iter().position(|column| column.name == *key), false);
                 Placed {
-                    keys: Vec::from_iter(place.map(|at| (at, Key { key_type, is_weak }))),
+                    keys: Vec::from_iter(place.map(|at| (at, ShardKey { key_type, is_weak }))),
                     ..at(Site::Split)
                 }
             }
@@ -170,8 +170,8 @@ impl<'m, 'a> Placer<'m, 'a> {
             matches!(self.model[cte].role, Role::Cte(_, false)),
             "a WITH query is recursive",
         )?;
-        let names_it = |it: &&crate::model::Item<'_>| matches!(it.source, Source::Cte(it) if it == cte);
-        let is_shared = self.model.items.iter().filter(names_it).count() > 1;
+        let names_cte = |item: &&Item<'_>| matches!(item.source, Source::Cte(named) if named == cte);
+        let is_shared = self.model.items.iter().filter(names_cte).count() > 1;
         require(
             !(is_shared && self.model[cte].is(Trait::Unsteady)),
             "a WITH query has to run once",
@@ -181,7 +181,7 @@ impl<'m, 'a> Placer<'m, 'a> {
         Ok(placed)
     }
 
-    /// What it uses of the queries around it counts as constants.
+    /// Where a query can be answered. What it uses of the queries around it counts as constants.
     pub(crate) fn query(&self, id: QueryId) -> Result<Placed> {
         if let Some(known) = self.known.borrow().get(&id) {
             return known.clone();
@@ -200,7 +200,7 @@ impl<'m, 'a> Placer<'m, 'a> {
         placed
     }
 
-    /// The same without its own `DISTINCT`, `ORDER BY` and `LIMIT`.
+    /// Where a query can be answered without its own `DISTINCT`, `ORDER BY` and `LIMIT`.
     pub(crate) fn unsorted(&self, id: QueryId, freedom: Freedom) -> Result<Placed> {
         let query = &self.model[id];
         require(
@@ -215,19 +215,18 @@ impl<'m, 'a> Placer<'m, 'a> {
                 self.of_meeting(id, meeting)?
             }
         };
-        placed.needs.ctes.retain(|it| !query.ctes.contains(it));
+        placed.needs.ctes.retain(|cte| !query.ctes.contains(cte));
         Ok(placed)
     }
 
     fn of_meeting(&self, id: QueryId, mut meeting: Meeting) -> Result<Placed> {
         let query = &self.model[id];
-        let key = |(at, output): (usize, &crate::model::Output<'_>)| {
-            Some((at, meeting.tied.key(output.meaning.as_ref()?.exact?)?))
-        };
+        let key =
+            |(at, output): (usize, &Output<'_>)| Some((at, meeting.colocated.key(output.meaning.as_ref()?.exact?)?));
         let outputs = query.outputs.iter().filter(|_| !query.is(Trait::Open));
         let keys = outputs.enumerate().filter_map(key).collect();
         if meeting.site == Site::Split {
-            self.keeps_groups(id, &meeting.tied)?;
+            self.keeps_groups(id, &meeting.colocated)?;
         }
         meeting.needs.anchors.extend(meeting.anchor);
         let (site, needs) = (meeting.site, meeting.needs);
@@ -242,24 +241,24 @@ impl<'m, 'a> Placer<'m, 'a> {
         left.needs.add(tail.needs);
         let apart = || Refusal::new("the sides of a set operation lie in different cells");
         if [left.site, right.site] != [Site::Split; 2] {
-            let site = left.site.and(right.site).and_then(|it| it.and(tail.site));
-            left.site = site.filter(|it| *it != Site::Split).ok_or_else(apart)?;
+            let site = left.site.and(right.site).and_then(|site| site.and(tail.site));
+            left.site = site.filter(|site| *site != Site::Split).ok_or_else(apart)?;
             return Ok(left);
         }
         Site::Split.and(tail.site).ok_or_else(apart)?;
-        let in_both = |(at, mut key): (usize, Key)| {
+        let in_both = |(at, mut key): (usize, ShardKey)| {
             let (_, other) = right
                 .keys
                 .iter()
-                .find(|it| it.0 == at && it.1.key_type == key.key_type)?;
+                .find(|other| other.0 == at && other.1.key_type == key.key_type)?;
             key.is_weak |= other.is_weak;
             Some((at, key))
         };
         left.keys = left.keys.into_iter().filter_map(in_both).collect();
         let only_appends = self.model[id]
             .select()
-            .is_some_and(|it| it.all && it.op == SetOperation::SETOP_UNION);
-        let has_key = left.keys.iter().any(|(_, it)| !it.is_weak);
+            .is_some_and(|select| select.all && select.op == SetOperation::SETOP_UNION);
+        let has_key = left.keys.iter().any(|(_, key)| !key.is_weak);
         require(
             only_appends || has_key,
             "a set operation compares rows without a shard key",
@@ -268,20 +267,20 @@ impl<'m, 'a> Placer<'m, 'a> {
     }
 
     /// Where the relations of a query meet. With `outer` that is the cell of a row of the queries around it.
-    pub(crate) fn from(&self, id: QueryId, outer: Option<&Tied>) -> Result<Meeting> {
+    pub(crate) fn from(&self, id: QueryId, outer: Option<&Colocated>) -> Result<Meeting> {
         let (mut meeting, mut open) = (Meeting::default(), Vec::new());
         for &item in &self.model[id].items {
             self.step()?;
             match self.item(item) {
-                Ok(it) if it.site != Site::Split && !(it.site == Site::One && self.is_lateral(item)) => {
-                    meeting.site = meeting.site.and(it.site).ok_or_else(|| self.apart(item))?;
-                    meeting.needs.add(it.needs);
+                Ok(placed) if placed.site != Site::Split && !(placed.site == Site::One && self.is_lateral(item)) => {
+                    meeting.site = meeting.site.and(placed.site).ok_or_else(|| self.apart(item))?;
+                    meeting.needs.add(placed.needs);
                 }
                 placed => open.push((item, placed)),
             }
         }
-        let is_split = |placed: &Result<Placed>| placed.as_ref().is_ok_and(|it| it.site == Site::Split);
-        if outer.is_none() && !open.iter().any(|(_, it)| is_split(it)) {
+        let is_split = |placed: &Result<Placed>| placed.as_ref().is_ok_and(|placed| placed.site == Site::Split);
+        if outer.is_none() && !open.iter().any(|(_, placed)| is_split(placed)) {
             for (item, placed) in open {
                 let placed = placed?;
                 meeting.site = meeting.site.and(placed.site).ok_or_else(|| self.apart(item))?;
@@ -289,23 +288,23 @@ impl<'m, 'a> Placer<'m, 'a> {
             }
             return Ok(meeting);
         }
-        if let Some(other) = self.model[id].items.iter().find(|it| self.is_of_one_cell(**it)) {
+        if let Some(other) = self.model[id].items.iter().find(|item| self.is_of_one_cell(**item)) {
             return Err(self.apart(*other));
         }
-        (meeting.site, meeting.tied) = (Site::Split, outer.cloned().unwrap_or_default());
-        let items = Vec::from_iter(open.iter().map(|(it, _)| *it));
+        (meeting.site, meeting.colocated) = (Site::Split, outer.cloned().unwrap_or_default());
+        let items = Vec::from_iter(open.iter().map(|(item, _)| *item));
         if outer.is_some() {
-            return self.tie_all(id, &items, meeting);
+            return self.colocate_all(id, &items, meeting);
         }
         let mut outcome = Err(Refusal::new("an outer join keeps rows that no sharded row has"));
         for (anchor, placed) in open
             .into_iter()
-            .filter(|(item, it)| is_split(it) && self.model[*item].seat == Seat::Trunk)
+            .filter(|(item, placed)| is_split(placed) && self.model[*item].seat == Seat::Trunk)
         {
             let mut meeting = meeting.clone();
             meeting.anchor = Some(anchor);
-            self.add_tied(anchor, placed?, &mut meeting);
-            outcome = self.tie_all(id, &items, meeting);
+            self.add_colocated(anchor, placed?, &mut meeting);
+            outcome = self.colocate_all(id, &items, meeting);
             if outcome.is_ok() {
                 break;
             }
@@ -314,11 +313,11 @@ impl<'m, 'a> Placer<'m, 'a> {
     }
 
     fn is_lateral(&self, item: ItemId) -> bool {
-        matches!(self.model[item].source, Source::Query(it) if !self.model[it].outer.is_empty())
+        matches!(self.model[item].source, Source::Query(query) if !self.model[query].outer.is_empty())
     }
 
     fn is_of_one_cell(&self, item: ItemId) -> bool {
-        self.item(item).is_ok_and(|it| match it.site {
+        self.item(item).is_ok_and(|placed| match placed.site {
             Site::Anywhere | Site::Split => false,
             Site::One => !self.is_lateral(item),
             Site::Main | Site::Shard(_) | Site::Rest => true,
@@ -338,26 +337,28 @@ impl<'m, 'a> Placer<'m, 'a> {
     }
 
     /// Each group and each partition of a window has one key.
-    fn keeps_groups(&self, id: QueryId, tied: &Tied) -> Result<()> {
-        let (query, is_key) = (&self.model[id], |it| tied.key(it).is_some_and(|it| !it.is_weak));
+    fn keeps_groups(&self, id: QueryId, colocated: &Colocated) -> Result<()> {
+        let (query, is_key) = (&self.model[id], |column| {
+            colocated.key(column).is_some_and(|key| !key.is_weak)
+        });
         let is_kept = !query.is(Trait::GroupingSets) && self.has_key(id, query.group.iter().copied(), is_key);
         require(
             !query.is(Trait::Grouped) || is_kept,
             "a group has rows of several shard keys",
         )?;
         let Some(select) = query.select() else { return Ok(()) };
-        let nodes = query.expressions.iter().flat_map(|it| own_nodes(*it));
-        for window in nodes.filter_map(|it| <&WindowDef>::try_from(it).ok()) {
+        let nodes = query.expressions.iter().flat_map(|root| own_nodes(*root));
+        for window in nodes.filter_map(|node| <&WindowDef>::try_from(node).ok()) {
             // One that builds on another has that one's partitions, and all are looked at.
             let is_named = select
                 .window_clause()
                 .iter()
-                .any(|it| matches!(it, Node::WindowDef(it) if std::ptr::eq(it, window)));
+                .any(|named| matches!(named, Node::WindowDef(definition) if std::ptr::eq(definition, window)));
             let builds = window.refname().is_some() || window.name().is_some() && !is_named;
             let has_key = window
                 .partition_clause()
                 .iter()
-                .filter_map(|it| self.model.column(it))
+                .filter_map(|node| self.model.column(node))
                 .any(is_key);
             require(builds || has_key, "a window has rows of several shard keys")?;
         }
@@ -366,14 +367,14 @@ impl<'m, 'a> Placer<'m, 'a> {
 
     /// Equal rows of a split query lie in one cell.
     pub(crate) fn keeps_distinct(&self, id: QueryId, placed: &Placed) -> Result<()> {
-        let (query, mut strong) = (&self.model[id], placed.keys.iter().filter(|(_, it)| !it.is_weak));
+        let (query, mut strong) = (&self.model[id], placed.keys.iter().filter(|(_, key)| !key.is_weak));
         let list = query.select().map(SelectStmt::distinct_clause);
-        let is_kept = match list.and_then(|it| it.first()) {
+        let is_kept = match list.and_then(|list| list.first()) {
             None => true,
             Some(Node::None) => strong.next().is_some(),
             Some(_) => {
                 let keys = Vec::from_iter(strong.filter_map(|(at, _)| query.outputs[*at].meaning.as_ref()?.exact));
-                self.has_key(id, list.into_iter().flatten(), |it| keys.contains(&it))
+                self.has_key(id, list.into_iter().flatten(), |column| keys.contains(&column))
             }
         };
         require(is_kept, "DISTINCT compares rows of several shard keys")

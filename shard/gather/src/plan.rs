@@ -8,19 +8,19 @@ use crate::place::Site;
 use crate::print::Form;
 use crate::sql::Sql;
 
-/// How much a cut tries. If the server does not take one, it gets the next.
+/// How much a plan tries. If the server does not take one, it gets the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Depth {
     /// All that is proven.
     Best,
-    /// Each table is a part, with its own conjuncts.
+    /// Each table is a fragment, with its own conjuncts.
     Tables,
 }
 
 /// The reads that each cell may run by itself, in the place of the client's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Spreads {
-    /// Their code may change the session, which only one server has.
+    /// The statement's code may change the session, which only one server has.
     Nothing,
     /// `COPY` has no portal that would keep a snapshot.
     Queries,
@@ -31,33 +31,33 @@ pub enum Spreads {
 /// How a statement comes to read all at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reading {
-    /// Its transaction has one snapshot in each cell.
+    /// The transaction has one snapshot in each cell.
     Isolated,
     /// A write that needs no rows of other cells reads in its own, and is [`Plan::is_unproven`]. Any other is `Gathered`.
     InCells,
-    /// Parts read all that a write reads, and find the rows that it changes.
+    /// Fragments read all that a write reads, and find the rows that it changes.
     Gathered,
 }
 
-/// The routes over several cells. Each costs more than the one before.
+/// How a statement runs over several cells. Each costs more than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Way {
     /// Each cell runs the statement.
     Spread,
-    /// Each part is a whole query, or has partial aggregates.
+    /// Each fragment is a whole query, or has partial aggregates.
     Pushed,
     /// Rows of tables travel.
     Gathered,
 }
 
-/// What runs when the parts are answered.
+/// What runs when the fragments are answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// One statement on one server, in the place of the client's.
     Statement,
     /// A query in each cell. Their rows are passed on.
     Rows(Limit),
-    /// The same for `COPY TO`.
+    /// A `COPY TO` in each cell. Their rows are passed on.
     Copy(Header),
     /// A write in each cell.
     Write,
@@ -81,7 +81,7 @@ pub enum Header {
     None,
     /// The names of the columns.
     Line,
-    /// That of the binary format, which has a trailer too.
+    /// The header of the binary format, which has a trailer too.
     Binary,
 }
 
@@ -92,40 +92,40 @@ pub struct Explain {
     pub words: String,
     /// Whether the statement runs.
     pub analyzes: bool,
-    /// Or else its format is text.
+    /// Whether the format is JSON, and not text.
     pub is_json: bool,
 }
 
-/// What a column of a part has to be, or else the cut does not hold.
+/// What a column of a fragment has to be, or else the plan does not hold.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Demand {
     /// A sum that `avg` would divide.
     Number,
-    /// Its equal values compare alike with anything.
+    /// A type whose equal values compare alike with anything.
     PlainEquality,
 }
 
-/// A query whose rows the rest gets, or a later part.
+/// A query whose rows the final query gets, or a later fragment.
 #[derive(Clone, Debug)]
 pub struct Part {
-    /// Who answers it.
+    /// Who answers the fragment.
     pub site: Site,
-    /// It reads only parts of earlier stages.
+    /// A fragment reads only fragments of earlier stages.
     pub stage: usize,
     /// The names of its tables, for people.
     pub tables: String,
-    /// Its shard keys, once all forms are known.
+    /// The fragment's shard keys, once all forms are known.
     pub route: Arc<Route>,
-    /// How many columns it has.
+    /// How many columns the fragment has.
     pub columns: usize,
     pub(crate) sql: Sql,
-    pub(crate) way: Way,
+    pub(crate) strategy: Way,
     pub(crate) demands: Vec<(usize, Demand)>,
     pub(crate) forms: Vec<Form>,
 }
 
 impl Part {
-    pub(crate) fn new(sql: Sql, site: Site, columns: usize, way: Way) -> Self {
+    pub(crate) fn new(sql: Sql, site: Site, columns: usize, strategy: Way) -> Self {
         Part {
             site,
             stage: 0,
@@ -133,14 +133,15 @@ impl Part {
             route: Arc::default(),
             columns,
             sql,
-            way,
+            strategy,
             demands: Vec::new(),
             forms: Vec::new(),
         }
     }
 }
 
-/// A statement that has been cut. It is complete after [`Plan::question`] has none left, and [`Plan::finish`].
+/// The fragments and the final query of a statement. A plan is complete after [`Plan::question`] has none left, and
+/// [`Plan::finish`].
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Plan {
@@ -148,39 +149,39 @@ pub struct Plan {
     pub parts: Vec<Part>,
     /// What runs after them.
     pub ending: Ending,
-    /// The shard keys of the rest.
+    /// The shard keys of the final query.
     pub route: Arc<Route>,
-    /// Whether it locks or writes rows of sharded tables.
+    /// Whether the statement locks or writes rows of sharded tables.
     pub locks: bool,
-    /// Whether it is an `INSERT`, `UPDATE`, `DELETE` or `MERGE`.
+    /// Whether the statement is an `INSERT`, `UPDATE`, `DELETE` or `MERGE`.
     pub is_write: bool,
     /// Whether each cell takes its snapshot only when it writes. The caller has to prove that these agree.
     pub is_unproven: bool,
-    /// Whether it is an `EXECUTE`, whose own text says nothing of what it does.
+    /// Whether the statement is an `EXECUTE`, whose own text says nothing of what it does.
     pub is_prepared: bool,
     /// If the client has asked for that.
     pub explain: Option<Explain>,
-    /// What has prevented a better route.
+    /// What has prevented a better strategy.
     pub reasons: Vec<String>,
     /// The names of the rules that the planner has chosen.
     pub rules: Vec<&'static str>,
-    /// The statement's own query. The server has to describe that of the rest alike.
+    /// The statement's own query. The server has to describe it like the query within the final one.
     pub query: String,
-    pub(crate) rest: Sql,
-    pub(crate) query_of_rest: Sql,
-    /// The rest of a write that is unproven, if its text has a place for the call that notes its snapshot.
-    pub(crate) noting_rest: Option<Sql>,
+    pub(crate) final_query: Sql,
+    pub(crate) inner_final_query: Sql,
+    /// The final query of a write that is unproven, if its text has a place for the call that notes its snapshot.
+    pub(crate) noting_final_query: Option<Sql>,
     /// `COPY` takes no parameters.
     pub(crate) is_copy: bool,
     pub(crate) divides_rows: bool,
 }
 
 impl Plan {
-    /// Its route. `None` if it has turned out to need one cell.
+    /// The costliest strategy of the plan. `None` if the statement has turned out to need one cell.
     #[must_use]
     pub fn way(&self) -> Option<Way> {
         let spread = (self.ending != Ending::Statement).then_some(Way::Spread);
-        self.parts.iter().map(|it| it.way).max().or(spread)
+        self.parts.iter().map(|fragment| fragment.strategy).max().or(spread)
     }
 }
 

@@ -18,26 +18,26 @@ use crate::plan::{Depth, Ending, Part, Reading, Spreads};
 use crate::refusal::{Refusal, Result};
 use crate::rules::gather_relations::Rank;
 use crate::sql::{Bit, Edits, Sql, sql};
-use crate::text::{Text, inner, parse};
+use crate::text::{Lexed, inner, parse};
 
 pub(crate) struct Planner<'m, 'a> {
     /// With the `COPY`, `DECLARE` or `CREATE TABLE` around its query.
     pub(crate) statement: Node<'a>,
     pub(crate) model: &'m Model<'a>,
     pub(crate) placer: Placer<'m, 'a>,
-    pub(crate) text: &'m Text<'a>,
+    pub(crate) text: &'m Lexed<'a>,
     pub(crate) settings: Settings,
     pub(crate) edits: Edits,
-    pub(crate) parts: Vec<Part>,
+    pub(crate) fragments: Vec<Part>,
     pub(crate) done: Done,
     /// `None` until a rule has taken the statement.
     pub(crate) ending: Option<Ending>,
-    /// What has prevented a better way.
+    /// What has prevented a better strategy.
     pub(crate) reasons: Vec<String>,
     /// Whether each cell picks its own of the rows that a write gets. Then all have to run it.
     pub(crate) divides_rows: bool,
     /// The write with a call that notes its snapshot, if it needs one.
-    pub(crate) noting_rest: Option<Sql>,
+    pub(crate) noting_final_query: Option<Sql>,
 }
 
 /// What the caller allows a plan.
@@ -52,19 +52,19 @@ pub(crate) struct Settings {
 #[derive(Clone, Default)]
 pub(crate) struct Done {
     pub(crate) fed: HashMap<QueryId, usize>,
-    /// The `WITH` queries that the rest of a write reads in each cell.
+    /// The `WITH` queries that the final query of a write reads in each cell.
     pub(crate) kept: BTreeSet<QueryId>,
     pub(crate) anchors: BTreeSet<ItemId>,
-    /// The `WITH` queries that the rest still names.
+    /// The `WITH` queries that the final query still names.
     pub(crate) ctes: BTreeSet<QueryId>,
-    /// The part and its column that have a relation's column, and how few rows that part is likely to have.
+    /// The fragment and its column that have a relation's column, and how few rows that fragment is likely to have.
     pub(crate) gathered: HashMap<Column, (usize, usize, Rank)>,
     /// The names of the rules that have applied.
     pub(crate) rules: BTreeSet<&'static str>,
 }
 
 impl<'m, 'a> Planner<'m, 'a> {
-    pub(crate) fn new(statement: Node<'a>, placer: Placer<'m, 'a>, text: &'m Text<'a>, settings: Settings) -> Self {
+    pub(crate) fn new(statement: Node<'a>, placer: Placer<'m, 'a>, text: &'m Lexed<'a>, settings: Settings) -> Self {
         Planner {
             statement,
             model: placer.model,
@@ -72,12 +72,12 @@ impl<'m, 'a> Planner<'m, 'a> {
             text,
             settings,
             edits: Edits::default(),
-            parts: Vec::new(),
+            fragments: Vec::new(),
             done: Done::default(),
             ending: None,
             reasons: Vec::new(),
             divides_rows: false,
-            noting_rest: None,
+            noting_final_query: None,
         }
     }
 
@@ -97,80 +97,89 @@ impl<'m, 'a> Planner<'m, 'a> {
     pub(crate) fn returns_set(&self, root: Node<'_>) -> bool {
         has(
             root,
-            |it| matches!(it, Node::FuncCall(it) if self.placer.facts.function(function_name(it)).returns_set),
+            |node| matches!(node, Node::FuncCall(call) if self.placer.facts.function(function_name(call)).returns_set),
         )
     }
 
-    /// Takes a way, or leaves all as it was.
-    pub(crate) fn attempt<T>(&mut self, way: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
-        let (edits, parts, done) = (self.edits.0.len(), self.parts.len(), self.done.clone());
-        way(self).inspect_err(|_| {
+    /// Tries a strategy. If that fails, it leaves all as it was.
+    pub(crate) fn attempt<T>(&mut self, strategy: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        let (edits, fragments, done) = (self.edits.0.len(), self.fragments.len(), self.done.clone());
+        let outcome = strategy(self);
+        if outcome.is_err() {
             self.edits.0.truncate(edits);
-            self.parts.truncate(parts);
+            self.fragments.truncate(fragments);
             self.done = done;
-        })
+        }
+        outcome
     }
 
-    /// Returns its number. Equal pieces become one part, so that `GROUP BY` still matches them.
-    pub(crate) fn add_part(&mut self, mut part: Part, needs: &Needs) -> Result<usize> {
+    /// Returns its number. Equal pieces become one fragment, so that `GROUP BY` still matches them.
+    pub(crate) fn add_fragment(&mut self, mut fragment: Part, needs: &Needs) -> Result<usize> {
         let mut ctes = Vec::new();
         for &cte in &needs.ctes {
             ctes.push(self.definition(cte)?);
         }
-        ctes.sort_by_key(|it| it.start);
+        ctes.sort_by_key(|span| span.start);
         if !ctes.is_empty() {
-            let ctes = Sql::join(ctes.into_iter().map(|it| self.piece(it)), ", ");
-            part.sql = sql!["WITH ", ctes, " SELECT * FROM (", part.sql, ") AS synapse_part"];
+            let ctes = Sql::join(ctes.into_iter().map(|span| self.piece(span)), ", ");
+            fragment.sql = sql!["WITH ", ctes, " SELECT * FROM (", fragment.sql, ") AS synapse_part"];
         }
-        part.stage = part.sql.parts().map(|it| self.parts[it].stage + 1).max().unwrap_or(0);
-        part.tables = Vec::from_iter(needs.tables.iter().map(String::as_str)).join(", ");
-        let is_same = |it: &Part| {
-            it.sql == part.sql && it.site == part.site && (it.site != Site::Rest || !self.has_volatile_call())
+        fragment.stage = fragment
+            .sql
+            .fragments()
+            .map(|read| self.fragments[read].stage + 1)
+            .max()
+            .unwrap_or(0);
+        fragment.tables = Vec::from_iter(needs.tables.iter().map(String::as_str)).join(", ");
+        let is_same = |other: &Part| {
+            other.sql == fragment.sql
+                && other.site == fragment.site
+                && (other.site != Site::Rest || !self.has_volatile_call())
         };
         let is_sampled = self
             .model
             .items
             .iter()
-            .any(|it| matches!(it.node, Node::RangeTableSample(_)));
+            .any(|item| matches!(item.node, Node::RangeTableSample(_)));
         Ok(self
-            .parts
+            .fragments
             .iter()
             .position(is_same)
             .filter(|_| !is_sampled)
             .unwrap_or_else(|| {
-                self.parts.push(part);
-                self.parts.len() - 1
+                self.fragments.push(fragment);
+                self.fragments.len() - 1
             }))
     }
 
     fn has_volatile_call(&self) -> bool {
-        let is_volatile = |it| matches!(it, Node::FuncCall(it) if self.is_volatile(it));
+        let is_volatile = |node| matches!(node, Node::FuncCall(call) if self.is_volatile(call));
         nodes(self.model[STATEMENT].node, |_| true).any(is_volatile)
     }
 }
 
-/// A further conjunct, which narrows a part to the values of another one's column.
-pub(crate) fn is_among(value: Sql, part: usize, at: usize) -> Sql {
+/// A further conjunct, which narrows a fragment to the values of another one's column.
+pub(crate) fn is_among(value: Sql, fragment: usize, at: usize) -> Sql {
     sql![
         " AND ",
         value,
         " IN (SELECT * FROM ",
-        Bit::Rows(part, Some(at)),
+        Bit::Rows(fragment, Some(at)),
         " AS synapse_rows)"
     ]
 }
 
-pub(crate) fn has(root: Node<'_>, is_it: impl Fn(Node<'_>) -> bool) -> bool {
-    own_nodes(root).any(is_it)
+pub(crate) fn has(root: Node<'_>, is_wanted: impl Fn(Node<'_>) -> bool) -> bool {
+    own_nodes(root).any(is_wanted)
 }
 
 pub(crate) fn has_collation(root: Node<'_>) -> bool {
-    has(root, |it| matches!(it, Node::CollateClause(_)))
+    has(root, |node| matches!(node, Node::CollateClause(_)))
 }
 
 /// Whether a statement has such a node.
-pub(crate) fn has_node(statement: &Sql, is_it: impl Fn(Node<'_>) -> bool) -> Result<bool> {
+pub(crate) fn has_node(statement: &Sql, is_wanted: impl Fn(Node<'_>) -> bool) -> Result<bool> {
     let tree = parse(&statement.outline())?;
     let root = inner(tree.stmts().next().ok_or_else(Refusal::spelling)?);
-    Ok(nodes(root, |_| true).any(is_it))
+    Ok(nodes(root, |_| true).any(is_wanted))
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use pg_raw_parse::Node;
-use synapse_shard_cut::{Obstacle, Route, Tables};
+use synapse_shard_cut::{Obstacle, Route, Tables, Text};
 
 use crate::admission::{require_equal_copies, require_temporary};
 use crate::expand::{spelled_out, without_views};
@@ -16,13 +16,13 @@ use crate::planner::{Planner, Settings};
 use crate::refusal::Result;
 use crate::resolve::resolve;
 use crate::rules::{RULES, plan_statement};
-use crate::text::{Text, inner, parse};
+use crate::text::{Lexed, inner, parse};
 
 impl Plan {
-    /// Cuts a text of one statement, which the server has accepted.
+    /// Plans a text of one statement, which the server has accepted.
     ///
     /// # Errors
-    /// If no cut at this depth is proven to give the answer of one server.
+    /// If no plan at this depth is proven to give the answer of one server.
     pub fn of(
         sql: &str,
         facts: &Facts,
@@ -37,9 +37,9 @@ impl Plan {
             reading,
         };
         let first = plan_once(sql, facts, tables, settings)?;
-        let has_read = first.parts.iter().any(|it| it.site != Site::Rest);
+        let has_read = first.parts.iter().any(|fragment| fragment.site != Site::Rest);
         // `EXPLAIN ANALYZE` is not run a second time.
-        let analyzes = first.explain.as_ref().is_some_and(|it| it.analyzes);
+        let analyzes = first.explain.as_ref().is_some_and(|explain| explain.analyzes);
         if reading != Reading::InCells || !first.is_write || !(has_read || analyzes) {
             return Ok(first);
         }
@@ -58,7 +58,7 @@ fn plan_once(sql: &str, facts: &Facts, tables: &Tables, settings: Settings) -> R
     let (sql, is_prepared) = (spelled_out(sql, facts)?, facts.prepared.is_some());
     let query = own_query(&sql)?;
     let sql = without_views(sql, facts, tables)?;
-    let (tree, text) = (parse(&sql)?, Text::new(&sql)?);
+    let (tree, text) = (parse(&sql)?, Lexed::new(&sql)?);
     let statement = tree.stmts().next().ok_or(Obstacle::Unparsed)?;
     require_temporary(statement)?;
     let model = resolve(inner(statement), facts, tables)?;
@@ -67,7 +67,7 @@ fn plan_once(sql: &str, facts: &Facts, tables: &Tables, settings: Settings) -> R
     let ending = plan_statement(&mut planner)?;
     // The relay has not seen the text behind an `EXECUTE`.
     if is_prepared && ending == Ending::Write {
-        let text = synapse_shard_cut::Text {
+        let text = Text {
             sql: &sql,
             literals: &[],
         };
@@ -77,16 +77,16 @@ fn plan_once(sql: &str, facts: &Facts, tables: &Tables, settings: Settings) -> R
     let select = model[STATEMENT].select();
     let names = RULES.iter().map(|(name, _)| *name);
     Ok(Plan {
-        rest: planner.piece(text.whole()),
-        query_of_rest: planner.piece(planner.span(STATEMENT).unwrap_or_else(|_| text.whole())),
+        final_query: planner.piece(text.whole()),
+        inner_final_query: planner.piece(planner.span(STATEMENT).unwrap_or_else(|_| text.whole())),
         locks: ending == Ending::Write || select.is_some_and(|select| !select.locking_clause().is_empty()),
         is_copy: matches!(statement, Node::CopyStmt(_)),
         is_write: select.is_none(),
         is_unproven: planner.is_unproven(),
         rules: names.filter(|name| planner.done.rules.contains(name)).collect(),
-        noting_rest: planner.noting_rest,
+        noting_final_query: planner.noting_final_query,
         divides_rows: planner.divides_rows,
-        parts: planner.parts,
+        parts: planner.fragments,
         reasons: planner.reasons,
         route: Arc::default(),
         is_prepared,
@@ -98,7 +98,7 @@ fn plan_once(sql: &str, facts: &Facts, tables: &Tables, settings: Settings) -> R
 
 /// The query within a statement, or else the whole statement.
 fn own_query(sql: &str) -> Result<String> {
-    let (tree, text) = (parse(sql)?, Text::new(sql)?);
+    let (tree, text) = (parse(sql)?, Lexed::new(sql)?);
     let query = inner(tree.stmts().next().ok_or(Obstacle::Unparsed)?);
     Ok(sql[text.query(query).unwrap_or_else(|_| text.whole())].to_owned())
 }

@@ -1,6 +1,6 @@
 //! The texts that servers get for a plan. `engine/setup/sql/shard/queries.sql` has their functions.
 //!
-//! Each column of a part travels as the text of one array. So it has no number of a type, and fits servers of any version.
+//! Each column of a fragment travels as the text of one array. So it has no number of a type, and fits servers of any version.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ const PARAMETERS_MAX: usize = 65_535;
 pub struct Form {
     /// The number of its type on that server.
     pub number: u32,
-    /// Its type with the modifier, once that is known.
+    /// The column's type with the modifier, once that is known.
     pub modified: Option<String>,
     /// Whether its type is a domain, which has no modifier of its own.
     pub is_domain: bool,
@@ -45,20 +45,20 @@ pub enum Strays {
     Some,
 }
 
-/// A text, and the columns of parts that it reads.
+/// A text, and the columns of fragments that it reads.
 #[derive(Clone, Debug, Default)]
 pub struct Printed {
     /// The text.
     pub sql: String,
-    /// It takes these as parameters, behind the client's.
+    /// The text takes these columns as parameters, behind the client's.
     pub parameters: Vec<PartColumn>,
-    /// It takes these from local settings, by [`PartColumn::setting`].
+    /// The text takes these columns from local settings, by [`PartColumn::setting`].
     pub settings: Vec<PartColumn>,
 }
 
-/// How a text gets the rows of parts.
+/// How a text gets the rows of fragments.
 #[derive(Clone, Copy)]
-enum Source {
+enum Channel {
     /// The client has so many.
     Parameters(usize),
     Settings,
@@ -67,7 +67,7 @@ enum Source {
 }
 
 impl Form {
-    /// Reads those of a part. `None` if the text is no such answer.
+    /// Reads those of a fragment. `None` if the text is no such answer.
     #[must_use]
     pub fn all(json: &[u8]) -> Option<Vec<Self>> {
         serde_json::from_slice(json).ok()
@@ -83,7 +83,7 @@ impl Form {
         };
         self.collation
             .iter()
-            .fold(value, |value, it| format!("{value} COLLATE {it}"))
+            .fold(value, |value, collation| format!("{value} COLLATE {collation}"))
     }
 }
 
@@ -92,31 +92,32 @@ fn names(count: usize) -> String {
 }
 
 impl Plan {
-    /// Whether the columns of its parts fit behind so many parameters of the client.
+    /// Whether the columns of its fragments fit behind so many parameters of the client.
     ///
     /// # Errors
     /// If they do not.
     pub fn fits_behind(&self, parameters: usize) -> Result<()> {
-        let more = self.parts.iter().map(|it| it.columns).sum::<usize>();
+        let more = self.parts.iter().map(|fragment| fragment.columns).sum::<usize>();
         let what = format!(
             "the statement has {parameters} parameters, the rows of its cells need {more} more, and a server takes {PARAMETERS_MAX}"
         );
         require(parameters + more <= PARAMETERS_MAX, &what)
-            .map_err(|it| it.hint("Send a list as one array, as in id = ANY ($1)."))
+            .map_err(|refusal| refusal.hint("Send a list as one array, as in id = ANY ($1)."))
     }
 
-    /// The query for the forms of the next part that lacks them. Its row has [`Form::all`], and then each column.
+    /// The query for the forms of the next fragment that lacks them. Its row has [`Form::all`], and then each column.
     #[must_use]
     pub fn question(&self, parameters: usize) -> Option<Printed> {
-        let part = self.parts.iter().find(|it| it.forms.is_empty())?;
-        let mut printed = self.print(&part.sql, Source::Parameters(parameters), Strays::None);
-        let forms = Vec::from_iter((0..part.columns).map(|at| format!("synapse.form_of(synapse_part.{})", column(at))));
+        let fragment = self.parts.iter().find(|fragment| fragment.forms.is_empty())?;
+        let mut printed = self.print(&fragment.sql, Channel::Parameters(parameters), Strays::None);
+        let forms =
+            Vec::from_iter((0..fragment.columns).map(|at| format!("synapse.form_of(synapse_part.{})", column(at))));
         printed.sql = format!(
             "SELECT pg_catalog.array_to_json(ARRAY[{}]), synapse_part.* \
              FROM (SELECT) AS synapse_row LEFT JOIN ({}) AS synapse_part ({}) ON false",
             forms.join(", "),
             printed.sql,
-            names(part.columns)
+            names(fragment.columns)
         );
         Some(printed)
     }
@@ -124,28 +125,28 @@ impl Plan {
     /// Takes the answer.
     ///
     /// # Errors
-    /// If the cut does not hold for these types.
+    /// If the plan does not hold for these types.
     pub fn hear(&mut self, forms: Vec<Form>) -> Result<()> {
-        let part = self
+        let fragment = self
             .parts
             .iter_mut()
-            .find(|it| it.forms.is_empty())
+            .find(|fragment| fragment.forms.is_empty())
             .ok_or_else(Refusal::spelling)?;
         require(
-            forms.len() == part.columns,
+            forms.len() == fragment.columns,
             "a part has other columns than the endpoint has counted",
         )?;
         require(
-            !forms.iter().any(|it| it.is_pseudo),
+            !forms.iter().any(|form| form.is_pseudo),
             "a value of the type record cannot leave its cell",
         )?;
         // A cell would compare it with its own numbers.
         require(
-            part.site != Site::Rest || !forms.iter().any(|it| matches!(&*it.name, "oid" | "oid[]")),
+            fragment.site != Site::Rest || !forms.iter().any(|form| matches!(&*form.name, "oid" | "oid[]")),
             "an OID of the catalogue would go to other cells, which have their own",
         )
-        .map_err(|it| it.hint("Cast it to regclass or the like, which travels by its name."))?;
-        for (at, demand) in &part.demands {
+        .map_err(|refusal| refusal.hint("Cast it to regclass or the like, which travels by its name."))?;
+        for (at, demand) in &fragment.demands {
             let is_met = match demand {
                 Demand::Number => matches!(&*forms[*at].name, "bigint" | "numeric" | "double precision"),
                 Demand::PlainEquality => forms[*at].is_plain,
@@ -155,22 +156,22 @@ impl Plan {
                 &format!("values of the type {} cannot be combined", forms[*at].name),
             )?;
         }
-        part.forms = forms;
+        fragment.forms = forms;
         Ok(())
     }
 
-    /// Finds the shard keys of the parts and of the rest.
+    /// Finds the shard keys of the fragments and of the final query.
     pub fn finish(&mut self, tables: &Tables) {
         let route = |plan: &Plan, sql: &Sql| {
             let sql = &plan.plain(sql, Strays::None);
             let tree = pg_raw_parse::parse(sql).ok();
-            Arc::new(tree.map_or_else(Route::unparsed, |it| {
-                Route::of(&it, Text { sql, literals: &[] }, Some(tables))
+            Arc::new(tree.map_or_else(Route::unparsed, |tree| {
+                Route::of(&tree, Text { sql, literals: &[] }, Some(tables))
             }))
         };
         self.route = match self.divides_rows {
             true => Arc::new(Route::unparsed()),
-            false => route(self, &self.rest),
+            false => route(self, &self.final_query),
         };
         for at in 0..self.parts.len() {
             self.parts[at].route = route(self, &self.parts[at].sql);
@@ -180,53 +181,57 @@ impl Plan {
     /// What runs in the place of the client's statement, which has so many parameters.
     #[must_use]
     pub fn rest(&self, parameters: usize, strays: Strays) -> Printed {
-        let source = if self.is_copy {
-            Source::Settings
+        let channel = if self.is_copy {
+            Channel::Settings
         } else {
-            Source::Parameters(parameters)
+            Channel::Parameters(parameters)
         };
-        self.print(&self.rest, source, strays)
+        self.print(&self.final_query, channel, strays)
     }
 
-    /// The same, but a write that is unproven notes its snapshot for `synapse.noted_snapshot`.
+    /// The final query, in which a write that is unproven notes its snapshot for `synapse.noted_snapshot`.
     #[must_use]
     pub fn noting_rest(&self, parameters: usize, strays: Strays) -> Printed {
-        let sql = self.noting_rest.as_ref().unwrap_or(&self.rest);
-        self.print(sql, Source::Parameters(parameters), strays)
+        let sql = self.noting_final_query.as_ref().unwrap_or(&self.final_query);
+        self.print(sql, Channel::Parameters(parameters), strays)
     }
 
-    /// The query within it.
+    /// The query within the final one, without a `DECLARE`, `COPY` or `CREATE TABLE` around it.
     #[must_use]
     pub fn query_of_rest(&self, parameters: usize) -> Printed {
-        self.print(&self.query_of_rest, Source::Parameters(parameters), Strays::None)
+        self.print(&self.inner_final_query, Channel::Parameters(parameters), Strays::None)
     }
 
-    /// A part as a query of its own.
+    /// A fragment as a query of its own.
     #[must_use]
-    pub fn part(&self, part: usize, parameters: usize, strays: Strays) -> Printed {
-        self.print(&self.parts[part].sql, Source::Parameters(parameters), strays)
+    pub fn part(&self, fragment: usize, parameters: usize, strays: Strays) -> Printed {
+        self.print(&self.parts[fragment].sql, Channel::Parameters(parameters), strays)
     }
 
-    /// The statement that answers these parts on one server, so with one snapshot. It has a row for each of their stages, with the
-    /// arrays of that stage's parts. No row is computed before it is asked for, and a part above `limit` bytes fails at once.
+    /// The statement that answers these fragments on one server, so with one snapshot. It has a row for each of their stages,
+    /// with the arrays of that stage's fragments. No row is computed before it is asked for, and a fragment above `limit` bytes
+    /// fails at once.
     #[must_use]
-    pub fn answers(&self, parts: &[usize], parameters: usize, strays: Strays, limit: usize) -> Printed {
-        let mut parts = Vec::from_iter(parts.iter().map(|at| &self.parts[*at]));
-        parts.sort_by_key(|it| it.stage);
-        let stages = Vec::from_iter(parts.chunk_by(|one, other| one.stage == other.stage));
-        let width = |stage: &[&Part]| stage.iter().map(|it| it.columns).sum::<usize>();
-        let (widest, mut printed) = (stages.iter().map(|it| width(it)).max().unwrap_or(0), Printed::default());
+    pub fn answers(&self, fragments: &[usize], parameters: usize, strays: Strays, limit: usize) -> Printed {
+        let mut fragments = Vec::from_iter(fragments.iter().map(|at| &self.parts[*at]));
+        fragments.sort_by_key(|fragment| fragment.stage);
+        let stages = Vec::from_iter(fragments.chunk_by(|one, other| one.stage == other.stage));
+        let width = |stage: &[&Part]| stage.iter().map(|fragment| fragment.columns).sum::<usize>();
+        let (widest, mut printed) = (
+            stages.iter().map(|stage| width(stage)).max().unwrap_or(0),
+            Printed::default(),
+        );
         let mut selects = Vec::new();
         for stage in stages {
             let mut from = Vec::new();
-            for (at, part) in stage.iter().enumerate() {
-                let source = if part.site == Site::Rest {
-                    Source::Parameters(parameters)
+            for (at, fragment) in stage.iter().enumerate() {
+                let channel = if fragment.site == Site::Rest {
+                    Channel::Parameters(parameters)
                 } else {
-                    Source::LaterSettings
+                    Channel::LaterSettings
                 };
-                let own = self.print_into(&part.sql, source, strays, &mut printed);
-                from.push(format!("({}) AS synapse_part_{at}", arrays(part, &own, limit)));
+                let own = self.print_into(&fragment.sql, channel, strays, &mut printed);
+                from.push(format!("({}) AS synapse_part_{at}", arrays(fragment, &own, limit)));
             }
             selects.push(format!(
                 "SELECT *{} FROM {}",
@@ -239,41 +244,41 @@ impl Plan {
     }
 
     pub(crate) fn plain(&self, sql: &Sql, strays: Strays) -> String {
-        self.print(sql, Source::Settings, strays).sql
+        self.print(sql, Channel::Settings, strays).sql
     }
 
-    fn print(&self, sql: &Sql, source: Source, strays: Strays) -> Printed {
+    fn print(&self, sql: &Sql, channel: Channel, strays: Strays) -> Printed {
         let mut printed = Printed::default();
-        printed.sql = self.print_into(sql, source, strays, &mut printed);
+        printed.sql = self.print_into(sql, channel, strays, &mut printed);
         printed
     }
 
-    fn print_into(&self, sql: &Sql, source: Source, strays: Strays, printed: &mut Printed) -> String {
+    fn print_into(&self, sql: &Sql, channel: Channel, strays: Strays, printed: &mut Printed) -> String {
         let mut text = String::new();
         for bit in &sql.0 {
             match bit {
-                Bit::Text(it) => text.push_str(it),
-                Bit::Strays(it) => text.extend((strays == Strays::Some).then_some(&**it)),
-                Bit::Type(part, at) => text.push_str(&self.parts[*part].forms[*at].name),
-                Bit::Rows(part, only) => text.push_str(&self.rows(*part, *only, source, printed)),
+                Bit::Text(piece) => text.push_str(piece),
+                Bit::Strays(piece) => text.extend((strays == Strays::Some).then_some(&**piece)),
+                Bit::Type(fragment, at) => text.push_str(&self.parts[*fragment].forms[*at].name),
+                Bit::Rows(fragment, only) => text.push_str(&self.rows(*fragment, *only, channel, printed)),
             }
         }
         text
     }
 
     /// `unnest` stands in the list, because in `FROM` it would open a row into columns.
-    fn rows(&self, part: usize, only: Option<usize>, source: Source, printed: &mut Printed) -> String {
+    fn rows(&self, fragment: usize, only: Option<usize>, channel: Channel, printed: &mut Printed) -> String {
         let (mut values, mut arrays) = (Vec::new(), Vec::new());
-        for (at, form) in self.parts[part]
+        for (at, form) in self.parts[fragment]
             .forms
             .iter()
             .enumerate()
-            .filter(|(at, _)| only.is_none_or(|it| it == *at))
+            .filter(|(at, _)| only.is_none_or(|wanted| wanted == *at))
         {
-            let (own, name) = (PartColumn { part, at }, column(at));
-            let list = match source {
-                Source::Parameters(_) => &mut printed.parameters,
-                Source::Settings | Source::LaterSettings => &mut printed.settings,
+            let (own, name) = (PartColumn { part: fragment, at }, column(at));
+            let list = match channel {
+                Channel::Parameters(_) => &mut printed.parameters,
+                Channel::Settings | Channel::LaterSettings => &mut printed.settings,
             };
             list.extend((!list.contains(&own)).then_some(own));
             let cast = |text: String| {
@@ -283,13 +288,13 @@ impl Plan {
                 )
             };
             let setting = || cast(format!("synapse.rows_of({})", literal(&own.setting())));
-            let array = match source {
-                Source::Parameters(before) => cast(format!(
+            let array = match channel {
+                Channel::Parameters(before) => cast(format!(
                     "${}",
-                    before + 1 + list.iter().take_while(|it| **it != own).count()
+                    before + 1 + list.iter().take_while(|listed| **listed != own).count()
                 )),
-                Source::Settings => setting(),
-                Source::LaterSettings => format!("(SELECT {})", setting()),
+                Channel::Settings => setting(),
+                Channel::LaterSettings => format!("(SELECT {})", setting()),
             };
             values.push(format!("{} AS {name}", form.value(&name)));
             arrays.push(format!("pg_catalog.unnest({array}) AS {name}"));
@@ -329,7 +334,7 @@ fn sum(terms: &[String]) -> String {
 }
 
 /// A row's header has 24 bytes.
-fn arrays(part: &Part, sql: &str, limit: usize) -> String {
+fn arrays(fragment: &Part, sql: &str, limit: usize) -> String {
     let array = |(at, form): (usize, &Form)| match form.element {
         Some(_) => format!("synapse.exact_text(pg_catalog.array_agg({}))", column(at)),
         None => format!(
@@ -337,13 +342,13 @@ fn arrays(part: &Part, sql: &str, limit: usize) -> String {
             column(at)
         ),
     };
-    let inflated = sum(&Vec::from_iter(part.forms.iter().enumerate().filter_map(inflated)));
+    let inflated = sum(&Vec::from_iter(fragment.forms.iter().enumerate().filter_map(inflated)));
     format!(
         "SELECT {} FROM (SELECT *, pg_catalog.sum(GREATEST(pg_catalog.pg_column_size(ROW(synapse_part.*)) OPERATOR(pg_catalog.-) 24, {inflated}, 2)) \
          OVER (ROWS UNBOUNDED PRECEDING) AS synapse_bytes FROM ({sql}) AS synapse_part ({})) AS synapse_part \
          WHERE CASE WHEN synapse_bytes OPERATOR(pg_catalog.>) {limit} THEN synapse.refuse_rows({}, {limit}) ELSE true END",
-        Vec::from_iter(part.forms.iter().enumerate().map(array)).join(", "),
-        names(part.columns),
-        literal(&part.tables),
+        Vec::from_iter(fragment.forms.iter().enumerate().map(array)).join(", "),
+        names(fragment.columns),
+        literal(&fragment.tables),
     )
 }

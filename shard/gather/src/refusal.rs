@@ -1,8 +1,8 @@
-//! Why a statement, or a piece of it, cannot be cut.
+//! Why a statement has no plan, or a piece of it is not pushed down.
 
 use synapse_shard_cut::Obstacle;
 
-/// What is in the way. Within a cut it is also why a piece stays in the rest.
+/// What is in the way. Within a plan it is also why a piece stays in the final query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// What is in the way.

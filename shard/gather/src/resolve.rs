@@ -15,14 +15,14 @@ use pg_raw_parse::raw::{CoercionForm, SubLinkType};
 use synapse_shard_cut::tree::{function_name, own_nodes, type_name, with_clause};
 use synapse_shard_cut::{IMPLICIT, Obstacle, Place, Shards, Tables};
 
-use crate::facts::{Aggregates, Facts, Kind};
+use crate::facts::{Aggregates, Facts, Storage};
 use crate::model::{Model, Query, QueryId, Role, STATEMENT, Seat, Source, Trait, call_location, subquery_location};
 use crate::refusal::{Refusal, Result};
 use from::Joined;
 use names::{Entry, Scope, has_column};
 pub(crate) use outputs::output_name;
 
-/// Their result does not depend on the order of the rows, and follows from that of any division of them.
+/// The aggregates whose result does not depend on the order of the rows, and follows from that of any division of them.
 pub(crate) const COMBINED: [&str; 11] = [
     "count", "sum", "avg", "min", "max", "bool_and", "bool_or", "every", "bit_and", "bit_or", "bit_xor",
 ];
@@ -44,8 +44,8 @@ pub(crate) fn resolve<'a>(statement: Node<'a>, facts: &'a Facts, tables: &'a Tab
 }
 
 /// The law **no unseen reader**.
-fn sees_no_shard(name: &str, place: Option<&Place>) -> Result<()> {
-    match place.map_or(Shards::None, |it| it.shards) {
+fn sees_no_shard(name: &str, footprint: Option<&Place>) -> Result<()> {
+    match footprint.map_or(Shards::None, |footprint| footprint.shards) {
         Shards::None => Ok(()),
         Shards::Own | Shards::All => Err(Obstacle::Code(name.to_owned()).into()),
     }
@@ -86,23 +86,36 @@ impl<'a> Resolver<'a> {
             return Err(refusal.hint("Send each write as a statement of its own. They can share a transaction."));
         }
         let with = with_clause(node).ok_or(Obstacle::Utility)?;
-        let ctes = with.map_or(Ok(Vec::new()), |it| self.with(it, outer))?;
+        let ctes = with.map_or(Ok(Vec::new()), |with| self.with(with, outer))?;
         self.model[id].ctes = ctes.iter().map(|(_, cte)| *cte).collect();
         let outer = &outer.with(&ctes);
         match node {
-            Node::SelectStmt(it) => self.select(id, it, outer)?,
-            Node::InsertStmt(it) => self.insert(id, it, outer)?,
-            Node::MergeStmt(it) => self.merge(id, it, outer)?,
-            Node::UpdateStmt(it) => {
-                let mut entries = self.change(id, it.relation(), it.from_clause().iter(), it.where_clause(), outer)?;
-                it.target_list()
+            Node::SelectStmt(select) => self.select(id, select, outer)?,
+            Node::InsertStmt(insert) => self.insert(id, insert, outer)?,
+            Node::MergeStmt(merge) => self.merge(id, merge, outer)?,
+            Node::UpdateStmt(update) => {
+                let mut entries = self.change(
+                    id,
+                    update.relation(),
+                    update.from_clause().iter(),
+                    update.where_clause(),
+                    outer,
+                )?;
+                update
+                    .target_list()
                     .iter()
-                    .try_for_each(|it| self.own(id, Node::ResTarget(it), &outer.inner(&entries)))?;
-                self.returning(id, it.returning_clause(), &mut entries, outer)?;
+                    .try_for_each(|target| self.own(id, Node::ResTarget(target), &outer.inner(&entries)))?;
+                self.returning(id, update.returning_clause(), &mut entries, outer)?;
             }
-            Node::DeleteStmt(it) => {
-                let mut entries = self.change(id, it.relation(), it.using_clause().iter(), it.where_clause(), outer)?;
-                self.returning(id, it.returning_clause(), &mut entries, outer)?;
+            Node::DeleteStmt(delete) => {
+                let mut entries = self.change(
+                    id,
+                    delete.relation(),
+                    delete.using_clause().iter(),
+                    delete.where_clause(),
+                    outer,
+                )?;
+                self.returning(id, delete.returning_clause(), &mut entries, outer)?;
             }
             _ => {}
         }
@@ -139,12 +152,15 @@ impl<'a> Resolver<'a> {
             self.own(id, node, scope)?;
         }
         self.group_by(id, select, scope)?;
-        let distinct = select.distinct_clause().iter().filter(|it| !matches!(it, Node::None));
+        let distinct = select
+            .distinct_clause()
+            .iter()
+            .filter(|node| !matches!(node, Node::None));
         let has_limit = !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None]);
         if has_limit || distinct.clone().next().is_some() {
             self.note(id, Trait::Unsteady);
         }
-        for node in select.sort_clause().iter().map(|it| it.node()).chain(distinct) {
+        for node in select.sort_clause().iter().map(|by| by.node()).chain(distinct) {
             self.entry(id, node, scope)?;
         }
         if select.into_clause().is_some() {
@@ -160,12 +176,12 @@ impl<'a> Resolver<'a> {
         }
         while let Some(node) = open.pop() {
             match node {
-                Node::GroupingSet(it) => {
+                Node::GroupingSet(set) => {
                     self.note(id, Trait::GroupingSets);
-                    open.extend(it.content().iter().rev());
+                    open.extend(set.content().iter().rev());
                 }
-                Node::RowExpr(it) if it.row_format == CoercionForm::COERCE_IMPLICIT_CAST => {
-                    open.extend(it.args().iter().rev());
+                Node::RowExpr(row) if row.row_format == CoercionForm::COERCE_IMPLICIT_CAST => {
+                    open.extend(row.args().iter().rev());
                 }
                 _ => {
                     self.model[id].group.push(node);
@@ -219,7 +235,7 @@ impl<'a> Resolver<'a> {
         self.returning(id, insert.returning_clause(), &mut entries, outer)
     }
 
-    /// Its condition counts as one that restricts the target. What follows from that is for the cut to say.
+    /// The condition of a `MERGE` counts as one that restricts the target. What follows from that is for the rules to say.
     fn merge(&mut self, id: QueryId, merge: &'a MergeStmt, outer: &Scope<'_, 'a>) -> Result<()> {
         let mut entries = Vec::new();
         let target = merge.relation().ok_or_else(Refusal::spelling)?;
@@ -246,18 +262,18 @@ impl<'a> Resolver<'a> {
         outer: &Scope<'_, 'a>,
     ) -> Result<()> {
         let Some(clause) = clause else { return Ok(()) };
-        let renamed = clause.options().iter().filter_map(|it| it.value());
+        let renamed = clause.options().iter().filter_map(|option| option.value());
         let target = self.model[id].items[0];
         entries.extend(
             ["old", "new"]
                 .into_iter()
                 .chain(renamed)
-                .map(|it| Entry::other_name(it, target)),
+                .map(|name| Entry::other_name(name, target)),
         );
         clause
             .exprs()
             .iter()
-            .try_for_each(|it| self.own(id, it, &outer.inner(entries)))
+            .try_for_each(|expression| self.own(id, expression, &outer.inner(entries)))
     }
 
     /// An expression of the query itself.
@@ -270,9 +286,11 @@ impl<'a> Resolver<'a> {
         let mut aggregates = Vec::new();
         for node in own_nodes(root) {
             let (subquery, role) = match node {
-                Node::SubLink(it) if it.sub_link_type == SubLinkType::EXISTS_SUBLINK => (it.subselect(), Role::Exists),
-                Node::SubLink(it) => (it.subselect(), Role::Other),
-                Node::JsonArrayQueryConstructor(it) => (it.query(), Role::Other),
+                Node::SubLink(link) if link.sub_link_type == SubLinkType::EXISTS_SUBLINK => {
+                    (link.subselect(), Role::Exists)
+                }
+                Node::SubLink(link) => (link.subselect(), Role::Other),
+                Node::JsonArrayQueryConstructor(constructor) => (constructor.query(), Role::Other),
                 _ => (Node::None, Role::Other),
             };
             if let Some(location) = subquery_location(node) {
@@ -285,12 +303,17 @@ impl<'a> Resolver<'a> {
         }
         for node in aggregates {
             // Queries have their numbers from the outside in.
-            let levels = self.model.uses(node).into_iter().map(|it| self.model[it.item()].level);
+            let levels = self
+                .model
+                .uses(node)
+                .into_iter()
+                .map(|used| self.model[used.item()].level);
             let level = levels.max().unwrap_or(id);
             self.model.aggregates.extend(call_location(node).map(|at| (at, level)));
             self.note(level, Trait::Grouped);
             if level != id {
-                [level, id].into_iter().for_each(|it| self.note(it, Trait::Odd));
+                self.note(level, Trait::Odd);
+                self.note(id, Trait::Odd);
             }
         }
         Ok(())
@@ -299,25 +322,25 @@ impl<'a> Resolver<'a> {
     /// Returns whether it calls an aggregate.
     fn node(&mut self, id: QueryId, node: Node<'a>, scope: &Scope<'_, 'a>) -> Result<bool> {
         let constructor = match node {
-            Node::JsonArrayAgg(it) => it.constructor(),
-            Node::JsonObjectAgg(it) => it.constructor(),
+            Node::JsonArrayAgg(aggregate) => aggregate.constructor(),
+            Node::JsonObjectAgg(aggregate) => aggregate.constructor(),
             _ => None,
         };
         match node {
             Node::FuncCall(call) => return self.call(id, call),
             Node::ColumnRef(name) => self.name(id, name, scope)?,
-            Node::TypeName(it) => {
-                let name = type_name(it).unwrap_or_default();
+            Node::TypeName(written) => {
+                let name = type_name(written).unwrap_or_default();
                 // A table's row is a type of the same name.
-                let place = self
+                let footprint = self
                     .tables
                     .reads
                     .get(name)
                     .filter(|_| !self.tables.relations.contains_key(name));
-                sees_no_shard(name, place)?;
+                sees_no_shard(name, footprint)?;
             }
-            Node::A_Indirection(it) => {
-                for name in it.indirection().iter().filter_map(Node::as_str) {
+            Node::A_Indirection(value) => {
+                for name in value.indirection().iter().filter_map(Node::as_str) {
                     if self.tables.row_functions.contains(name)
                         || self.facts.function(name).aggregates != Aggregates::None
                     {
@@ -328,14 +351,13 @@ impl<'a> Resolver<'a> {
             _ if constructor.is_some() => self.note(id, Trait::Unsteady),
             _ => {}
         }
-        Ok(constructor.is_some_and(|it| it.over().is_none()))
+        Ok(constructor.is_some_and(|constructor| constructor.over().is_none()))
     }
 
     /// `row.name` may be a call.
     fn may_call(&mut self, id: QueryId, name: &str) -> Result<()> {
-        [Trait::Odd, Trait::Unsteady]
-            .into_iter()
-            .for_each(|it| self.note(id, it));
+        self.note(id, Trait::Odd);
+        self.note(id, Trait::Unsteady);
         sees_no_shard(name, self.tables.calls.get(name))
     }
 
@@ -363,29 +385,35 @@ impl<'a> Resolver<'a> {
         let mut below = [&query.arms[..], &query.ctes].concat();
         for &item in &query.items {
             match model[item].source {
-                Source::Table(it) => traits.extend((!matches!(it.kind, Kind::Catalog)).then_some(Trait::Reads)),
-                Source::Query(it) => below.push(it),
-                Source::Cte(it) => {
-                    below.push(it);
-                    ctes.insert(it);
+                Source::Table(table) => {
+                    traits.extend((!matches!(table.storage, Storage::Catalog)).then_some(Trait::Reads))
+                }
+                Source::Query(query) => below.push(query),
+                Source::Cte(cte) => {
+                    below.push(cte);
+                    ctes.insert(cte);
                 }
                 Source::Function => {}
             }
         }
         for root in query
             .all_expressions()
-            .chain(query.items.iter().map(|it| model[*it].expression()))
+            .chain(query.items.iter().map(|item| model[*item].expression()))
         {
             outer.extend(model.uses(root));
-            below.extend(own_nodes(root).filter_map(|it| model.subquery(it)));
+            below.extend(own_nodes(root).filter_map(|node| model.subquery(node)));
         }
-        for it in below.into_iter().map(|it| &model[it]) {
-            outer.extend(&it.outer);
-            ctes.extend(&it.outer_ctes);
-            traits.extend([Trait::Reads, Trait::Unsteady].into_iter().filter(|what| it.is(*what)));
+        for subquery in below.into_iter().map(|subquery| &model[subquery]) {
+            outer.extend(&subquery.outer);
+            ctes.extend(&subquery.outer_ctes);
+            traits.extend(
+                [Trait::Reads, Trait::Unsteady]
+                    .into_iter()
+                    .filter(|what| subquery.is(*what)),
+            );
         }
-        outer.retain(|it| model[it.item()].level < id);
-        ctes.retain(|it| !query.ctes.contains(it));
+        outer.retain(|used| model[used.item()].level < id);
+        ctes.retain(|cte| !query.ctes.contains(cte));
         let query = &mut self.model[id];
         (query.outer, query.outer_ctes) = (outer, ctes);
         query.traits.extend(traits);

@@ -1,16 +1,16 @@
-//! The rows of the parts, as the cells have sent them. No value is read.
+//! The rows of the fragments, as the cells have sent them. No value is read.
 
 use std::collections::HashMap;
 
 /// About a thousand small values.
 const FEW_BYTES_MAX: usize = 4 << 10;
 
-/// A column of a part.
+/// A column of a fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PartColumn {
-    /// The number of the part.
+    /// The number of the fragment.
     pub part: usize,
-    /// Its place there.
+    /// The column's place in that fragment.
     pub at: usize,
 }
 
@@ -27,21 +27,20 @@ impl PartColumn {
 pub struct Gathered(HashMap<PartColumn, Vec<u8>>);
 
 impl Gathered {
-    /// Adds a cell's array, which is NULL without rows. All columns of a part must get the cells in one order.
+    /// Adds a cell's array, which is NULL without rows. All columns of a fragment must get the cells in one order.
     pub fn add(&mut self, column: PartColumn, array: Option<&[u8]>) {
         let Some([b'{', elements @ ..]) = array else { return };
         let all = self.0.entry(column).or_insert_with(|| b"{".to_vec());
-        all.last_mut()
-            .into_iter()
-            .filter(|it| **it == b'}')
-            .for_each(|it| *it = b',');
+        if let Some(last @ b'}') = all.last_mut() {
+            *last = b',';
+        }
         all.extend_from_slice(elements);
     }
 
     /// Whether a nested loop over them could take long.
     #[must_use]
     pub fn are_many(&self) -> bool {
-        self.0.values().any(|it| it.len() > FEW_BYTES_MAX)
+        self.0.values().any(|array| array.len() > FEW_BYTES_MAX)
     }
 
     /// The array of a column.

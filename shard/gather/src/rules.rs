@@ -61,7 +61,7 @@ pub(crate) enum Rule {
 pub(crate) enum Pushed {
     /// The rule is for other queries.
     Nothing,
-    /// Its `FROM`. Its other clauses may still have subqueries.
+    /// The query's `FROM`. The other clauses may still have subqueries.
     Relations,
     All,
 }

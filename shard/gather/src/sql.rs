@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use crate::text::Span;
+use crate::text::TextRange;
 
 /// A text with holes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -11,9 +11,9 @@ pub(crate) struct Sql(pub(crate) Vec<Bit>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Bit {
     Text(String),
-    /// A subquery in brackets with the rows of this part: all columns, or one. [`column`] gives their names.
+    /// A subquery in brackets with the rows of this fragment: all columns, or one. [`column`] gives their names.
     Rows(usize, Option<usize>),
-    /// The type of this part's column.
+    /// The type of this fragment's column.
     Type(usize, usize),
     /// Only for a cell that holds rows of shards which it does not serve.
     Strays(String),
@@ -48,9 +48,9 @@ impl From<&str> for Sql {
 impl Sql {
     pub(crate) fn join(all: impl IntoIterator<Item = Sql>, between: &str) -> Sql {
         let mut joined = Sql::default();
-        for (at, it) in all.into_iter().enumerate() {
+        for (at, piece) in all.into_iter().enumerate() {
             joined.push(if at == 0 { "" } else { between });
-            joined.push(it);
+            joined.push(piece);
         }
         joined
     }
@@ -68,7 +68,7 @@ impl Sql {
     /// A text that parses as the printed one will.
     pub(crate) fn outline(&self) -> String {
         let texts = self.0.iter().map(|bit| match bit {
-            Bit::Text(it) => it.as_str(),
+            Bit::Text(text) => text.as_str(),
             Bit::Rows(..) => "(SELECT)",
             Bit::Type(..) => "int",
             Bit::Strays(_) => "",
@@ -76,16 +76,16 @@ impl Sql {
         texts.collect()
     }
 
-    /// The parts whose rows it reads.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = usize> {
+    /// The fragments whose rows it reads.
+    pub(crate) fn fragments(&self) -> impl Iterator<Item = usize> {
         self.0.iter().filter_map(|bit| match bit {
-            Bit::Rows(part, _) => Some(*part),
+            Bit::Rows(fragment, _) => Some(*fragment),
             Bit::Text(_) | Bit::Type(..) | Bit::Strays(_) => None,
         })
     }
 }
 
-/// The name of a part's column. No name of the client is likely to mean it.
+/// The name of a fragment's column. No name of the client is likely to mean it.
 pub(crate) fn column(at: usize) -> String {
     format!("synapse_{at}")
 }
@@ -96,40 +96,42 @@ pub(crate) struct Edits(pub(crate) Vec<Edit>);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Edit {
-    span: Span,
+    span: TextRange,
     before: Sql,
     /// `None` if the span itself goes.
     after: Option<Sql>,
 }
 
 impl Edits {
-    pub(crate) fn replace(&mut self, span: Span, by: impl Into<Sql>) {
+    pub(crate) fn replace(&mut self, span: TextRange, by: impl Into<Sql>) {
         let (before, after) = (sql![" ", by.into(), " "], None);
         self.0.push(Edit { span, before, after });
     }
 
-    pub(crate) fn wrap(&mut self, span: Span, before: impl Into<Sql>, after: impl Into<Sql>) {
+    pub(crate) fn wrap(&mut self, span: TextRange, before: impl Into<Sql>, after: impl Into<Sql>) {
         let (before, after) = (before.into(), Some(after.into()));
         self.0.push(Edit { span, before, after });
     }
 
-    pub(crate) fn undo(&mut self, span: &Span) {
-        self.0.retain(|it| it.span != *span);
+    pub(crate) fn undo(&mut self, span: &TextRange) {
+        self.0.retain(|edit| edit.span != *span);
     }
 
     pub(crate) fn is_replaced(&self, location: i32) -> bool {
         let at = usize::try_from(location).unwrap_or_default();
-        self.0.iter().any(|it| it.after.is_none() && it.span.contains(&at))
+        self.0
+            .iter()
+            .any(|edit| edit.after.is_none() && edit.span.contains(&at))
     }
 
     /// A piece of the text with the edits within it.
-    pub(crate) fn apply(&self, text: &str, span: Span) -> Sql {
-        let is_within = |it: &&Edit| span.start <= it.span.start && it.span.end <= span.end;
+    pub(crate) fn apply(&self, text: &str, span: TextRange) -> Sql {
+        let is_within = |edit: &&Edit| span.start <= edit.span.start && edit.span.end <= span.end;
         let mut within = Vec::from_iter(self.0.iter().rev().filter(is_within));
-        within.sort_by_key(|it| (it.span.start, Reverse(it.span.end)));
+        within.sort_by_key(|edit| (edit.span.start, Reverse(edit.span.end)));
         let (mut out, mut done, mut open) = (Sql::default(), span.start, Vec::<(usize, &Sql)>::new());
         for edit in within.into_iter().map(Some).chain([None]) {
-            let start = edit.map_or(span.end, |it| it.span.start);
+            let start = edit.map_or(span.end, |edit| edit.span.start);
             if start < done {
                 continue;
             }

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use proptest::prelude::*;
 use synapse_shard_cut::tree::nodes;
 
-use crate::text::{Text, inner, parse};
+use crate::text::{Lexed, inner, parse};
 use crate::{Depth, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Strays};
 use database::{Database, RELATIONS};
 
@@ -96,10 +96,10 @@ fn a_piece_is_the_clients_own_text() {
         "a NOT IN ((SELECT 1) UNION (SELECT 2) ORDER BY 1)",
     ] {
         let sql = format!("SELECT 'ä', ({expression}) AS \"from\" FROM t");
-        let (tree, text) = (parse(&sql).unwrap(), Text::new(&sql).unwrap());
+        let (tree, text) = (parse(&sql).unwrap(), Lexed::new(&sql).unwrap());
         let select: &pg_raw_parse::nodes::SelectStmt = tree.stmts().next().unwrap().try_into().unwrap();
         let span = text.expression(select.target_list().get(1).unwrap().val());
-        assert_eq!(span.map(|it| &sql[it]), Ok(expression));
+        assert_eq!(span.map(|span| &sql[span]), Ok(expression));
     }
 }
 
@@ -116,7 +116,7 @@ fn the_arrays_of_the_cells_become_one() {
 
 /// The law **one moment**.
 #[test]
-fn a_write_with_parts_reads_only_the_rows_of_its_target_that_a_part_has_found() {
+fn a_write_with_fragments_reads_only_the_rows_of_its_target_that_a_fragment_has_found() {
     let more = [
         "DELETE FROM e",
         "DELETE FROM ONLY e x USING a JOIN r ON g = n WHERE x.k = a.k AND random() < m RETURNING (SELECT max(g) FROM r)",
@@ -125,10 +125,10 @@ fn a_write_with_parts_reads_only_the_rows_of_its_target_that_a_part_has_found() 
         "DELETE FROM u WHERE owner IN (SELECT k FROM a ORDER BY random() LIMIT 1)",
     ];
     let all = STATEMENTS.into_iter().chain(more);
-    for sql in all.filter(|it| plan(it, Depth::Best, Reading::Isolated).unwrap().is_write) {
+    for sql in all.filter(|sql| plan(sql, Depth::Best, Reading::Isolated).unwrap().is_write) {
         let plan = plan(sql, Depth::Best, Reading::Gathered);
         let plan = plan.unwrap_or_else(|why| panic!("{sql}: {why:?}"));
-        let texts = [&plan.rest, &plan.parts.last().unwrap().sql].map(crate::sql::Sql::outline);
+        let texts = [&plan.final_query, &plan.parts.last().unwrap().sql].map(crate::sql::Sql::outline);
         for text in &texts[..if sql.starts_with("INSERT") { 1 } else { 2 }] {
             assert_eq!(tables_in(text), 1, "{text}");
         }
@@ -137,7 +137,7 @@ fn a_write_with_parts_reads_only_the_rows_of_its_target_that_a_part_has_found() 
 }
 
 #[test]
-fn a_write_without_parts_notes_its_snapshot_and_still_hides_strays() {
+fn a_write_without_fragments_notes_its_snapshot_and_still_hides_strays() {
     for sql in [
         "DELETE FROM e",
         "DELETE FROM e WHERE m = 1 OR m = 2 RETURNING id",
@@ -165,7 +165,7 @@ proptest! {
 
     /// The law **one snapshot for each cell**. Most of these texts are nonsense, and none may cause a panic.
     #[test]
-    fn the_rest_of_a_read_is_a_statement_without_tables(
+    fn the_final_query_of_a_read_is_a_statement_without_tables(
         [one, other] in [0..STATEMENTS.len(), 0..STATEMENTS.len()],
         [cut, from, count] in [0..24_usize, 0..24_usize, 0..8_usize],
         depth in prop_oneof![Just(Depth::Best), Just(Depth::Tables)],
@@ -175,8 +175,8 @@ proptest! {
         let piece = other.iter().skip(from % other.len()).take(count);
         let sql = Vec::from_iter(before.iter().chain(piece).chain(after.iter().skip(count % 3)).copied()).join(" ");
         if let Ok(plan) = plan(&sql, depth, Reading::Isolated) && !plan.is_write && !plan.parts.is_empty() && !sql.contains("INTO") {
-            let rest = plan.rest.outline();
-            prop_assert_eq!(tables_in(&rest), 0, "{}: {}", sql, rest);
+            let final_query = plan.final_query.outline();
+            prop_assert_eq!(tables_in(&final_query), 0, "{}: {}", sql, final_query);
         }
     }
 }

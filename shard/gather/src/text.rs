@@ -50,19 +50,19 @@ const CLAUSES: [&str; 13] = [
 ];
 
 /// In bytes.
-pub(crate) type Span = Range<usize>;
+pub(crate) type TextRange = Range<usize>;
 
 /// The tree of a text that is not too deep.
 pub(crate) fn parse(sql: &str) -> Result<ParseResult> {
     let tree = pg_raw_parse::parse(sql).map_err(|_| Obstacle::Unparsed)?;
-    let mut open = Vec::from_iter(tree.stmts().map(|it| (inner(it), 0)));
+    let mut open = Vec::from_iter(tree.stmts().map(|statement| (inner(statement), 0)));
     while let Some((node, depth)) = open.pop() {
         if depth == DEPTH_MAX {
             return Err(Refusal::new(format!(
                 "the statement needs several cells, and nests deeper than {DEPTH_MAX} levels"
             )));
         }
-        open.extend(subnodes(node).into_iter().map(|it| (it, depth + 1)));
+        open.extend(subnodes(node).into_iter().map(|below| (below, depth + 1)));
     }
     Ok(tree)
 }
@@ -70,12 +70,12 @@ pub(crate) fn parse(sql: &str) -> Result<ParseResult> {
 /// The query that a statement runs.
 pub(crate) fn inner(node: Node<'_>) -> Node<'_> {
     match node {
-        Node::ExplainStmt(it) => inner(it.query()),
-        Node::DeclareCursorStmt(it) => it.query(),
-        Node::CreateTableAsStmt(it) => it.query(),
-        Node::PrepareStmt(it) => it.query(),
-        Node::CopyStmt(it) => it.relation().map_or(it.query(), Node::RangeVar),
-        Node::ExecuteStmt(it) => Node::NodeList(it.params()),
+        Node::ExplainStmt(explain) => inner(explain.query()),
+        Node::DeclareCursorStmt(declare) => declare.query(),
+        Node::CreateTableAsStmt(create) => create.query(),
+        Node::PrepareStmt(prepare) => prepare.query(),
+        Node::CopyStmt(copy) => copy.relation().map_or(copy.query(), Node::RangeVar),
+        Node::ExecuteStmt(execute) => Node::NodeList(execute.params()),
         Node::SelectStmt(_) | Node::InsertStmt(_) | Node::UpdateStmt(_) | Node::DeleteStmt(_) | Node::MergeStmt(_) => {
             node
         }
@@ -84,9 +84,9 @@ pub(crate) fn inner(node: Node<'_>) -> Node<'_> {
 }
 
 /// A text, and its words and brackets.
-pub(crate) struct Text<'a> {
+pub(crate) struct Lexed<'a> {
     pub(crate) sql: &'a str,
-    tokens: Vec<Span>,
+    tokens: Vec<TextRange>,
     /// For each token the one behind it, or behind the bracket that it opens.
     behind: Vec<usize>,
 }
@@ -97,7 +97,7 @@ pub(crate) struct Clause {
     /// Where the token before its first word ends.
     pub(crate) before: usize,
     /// All behind its first word.
-    pub(crate) content: Span,
+    pub(crate) content: TextRange,
 }
 
 /// The clauses of a statement, in their order.
@@ -109,11 +109,11 @@ impl Clauses {
     }
 
     pub(crate) fn first_of(&self, words: &[&str]) -> Option<&Clause> {
-        self.0.iter().find(|it| words.contains(&it.word))
+        self.0.iter().find(|clause| words.contains(&clause.word))
     }
 }
 
-impl<'a> Text<'a> {
+impl<'a> Lexed<'a> {
     pub(crate) fn new(sql: &'a str) -> Result<Self> {
         let tokens = tokens(sql.as_bytes()).ok_or_else(Refusal::spelling)?;
         let (mut behind, mut open) = (Vec::from_iter(1..=tokens.len()), Vec::new());
@@ -124,25 +124,25 @@ impl<'a> Text<'a> {
                 _ => {}
             }
         }
-        Ok(Text { sql, tokens, behind })
+        Ok(Lexed { sql, tokens, behind })
     }
 
     /// Without comments and semicolons at its ends.
-    pub(crate) fn whole(&self) -> Span {
-        self.tokens.first().map_or(0, |it| it.start)..self.tokens.last().map_or(0, |it| it.end)
+    pub(crate) fn whole(&self) -> TextRange {
+        self.tokens.first().map_or(0, |token| token.start)..self.tokens.last().map_or(0, |token| token.end)
     }
 
     /// Empty behind the last.
     fn word(&self, at: usize) -> &'a str {
-        self.tokens.get(at).map_or("", |it| &self.sql[it.clone()])
+        self.tokens.get(at).map_or("", |token| &self.sql[token.clone()])
     }
 
     fn is(&self, at: usize, words: &[&str]) -> bool {
-        words.iter().any(|it| self.word(at).eq_ignore_ascii_case(it))
+        words.iter().any(|word| self.word(at).eq_ignore_ascii_case(word))
     }
 
     fn token_at(&self, location: usize) -> usize {
-        self.tokens.partition_point(|it| it.end <= location)
+        self.tokens.partition_point(|token| token.end <= location)
     }
 
     /// The first tokens of the pieces from this one to the end of its bracket.
@@ -152,43 +152,43 @@ impl<'a> Text<'a> {
     }
 
     /// The spans of the pieces from this location on.
-    pub(crate) fn pieces_at(&self, location: usize) -> impl Iterator<Item = Span> {
+    pub(crate) fn pieces_at(&self, location: usize) -> impl Iterator<Item = TextRange> {
         let span = |at: usize| self.tokens[at].start..self.tokens[self.behind[at] - 1].end;
         self.pieces(self.token_at(location)).map(span)
     }
 
     /// The token that stands so many before a location.
-    pub(crate) fn before(&self, location: usize, count: usize) -> Option<Span> {
+    pub(crate) fn before(&self, location: usize, count: usize) -> Option<TextRange> {
         self.tokens.get(self.token_at(location).checked_sub(count)?).cloned()
     }
 
-    pub(crate) fn expression(&self, node: Node<'_>) -> Result<Span> {
+    pub(crate) fn expression(&self, node: Node<'_>) -> Result<TextRange> {
         let may_start = |at, first| at == first || self.is(at, &["("]);
         // `timestamp` is the same type without these words.
         let may_end = |behind| !self.is(behind, &["without"]);
         self.find(node, "SELECT ", may_start, may_end, |statement| match statement {
-            Node::SelectStmt(it) if it.target_list().len() == 1 && it.from_clause().is_empty() => it
+            Node::SelectStmt(select) if select.target_list().len() == 1 && select.from_clause().is_empty() => select
                 .target_list()
                 .first()
-                .filter(|it| it.name().is_none())
-                .map(|it| it.val()),
+                .filter(|target| target.name().is_none())
+                .map(|target| target.val()),
             _ => None,
         })
     }
 
-    pub(crate) fn query(&self, node: Node<'_>) -> Result<Span> {
+    pub(crate) fn query(&self, node: Node<'_>) -> Result<TextRange> {
         let may_start = |at, _| self.is(at, &["(", "select", "values", "with"]);
         self.find(
             node,
             "",
             may_start,
             |behind| self.is(behind, &AFTER_QUERY),
-            |it| Some(it),
+            |statement| Some(statement),
         )
     }
 
     /// A relation of a `FROM`, with its alias.
-    pub(crate) fn item(&self, node: Node<'_>) -> Result<Span> {
+    pub(crate) fn item(&self, node: Node<'_>) -> Result<TextRange> {
         let is_table = matches!(
             node,
             Node::RangeVar(_) | Node::RangeTableSample(_) | Node::RangeFunction(_)
@@ -196,19 +196,19 @@ impl<'a> Text<'a> {
         let may_start = |at, first| is_table && at == first || self.is(at, &["(", "only", "lateral"]);
         let may_end = |behind| !self.is(behind, &["*"]);
         self.find(node, "SELECT FROM ", may_start, may_end, |statement| match statement {
-            Node::SelectStmt(it) if it.from_clause().len() == 1 => it.from_clause().first(),
+            Node::SelectStmt(select) if select.from_clause().len() == 1 => select.from_clause().first(),
             _ => None,
         })
     }
 
     /// The statement with which the text ends.
-    pub(crate) fn tail(&self, node: Node<'_>) -> Result<Span> {
+    pub(crate) fn tail(&self, node: Node<'_>) -> Result<TextRange> {
         let wanted = Shape::of(node);
         let mut spans = self
             .pieces(0)
             .take(SLACK_MAX)
             .map(|at| self.tokens[at].start..self.whole().end);
-        let found = spans.find(|it| wanted.is_parsed_from(&self.sql[it.clone()], |it| Some(it)));
+        let found = spans.find(|span| wanted.is_parsed_from(&self.sql[span.clone()], |statement| Some(statement)));
         found.ok_or_else(Refusal::spelling)
     }
 
@@ -219,7 +219,7 @@ impl<'a> Text<'a> {
         may_start: impl Fn(usize, usize) -> bool,
         may_end: impl Fn(usize) -> bool,
         pick: fn(Node<'_>) -> Option<Node<'_>>,
-    ) -> Result<Span> {
+    ) -> Result<TextRange> {
         let wanted = Shape::of(node);
         let (Some(first), Some(last)) = (wanted.locations.iter().min(), wanted.locations.iter().max()) else {
             return Err(Refusal::spelling());
@@ -241,7 +241,7 @@ impl<'a> Text<'a> {
     }
 
     /// All their first words are reserved. Such a word is a name only behind `AS` or a dot.
-    pub(crate) fn clauses(&self, span: &Span) -> Clauses {
+    pub(crate) fn clauses(&self, span: &TextRange) -> Clauses {
         let mut all = Vec::<Clause>::new();
         for at in self.pieces(self.token_at(span.start)) {
             let (token, previous) = (&self.tokens[at], at.wrapping_sub(1));
@@ -250,11 +250,11 @@ impl<'a> Text<'a> {
             }
             let is_number = || {
                 self.word(previous.wrapping_sub(1))
-                    .starts_with(|it: char| it.is_ascii_digit())
+                    .starts_with(|letter: char| letter.is_ascii_digit())
             };
             let is_name = self.is(previous, &["as"]) || self.is(previous, &["."]) && !is_number();
             let begins = |word: &&str| match *word {
-                _ if is_name || !self.is(at, &[word]) || all.iter().any(|it| it.word == *word) => false,
+                _ if is_name || !self.is(at, &[word]) || all.iter().any(|clause| clause.word == *word) => false,
                 "from" => !self.is(previous, &["distinct"]),
                 "group" | "order" => self.is(at + 1, &["by"]),
                 "for" => !self.is(previous, &["collation"]),
@@ -263,7 +263,7 @@ impl<'a> Text<'a> {
             match (CLAUSES.into_iter().find(begins), all.last_mut()) {
                 (Some(word), _) => all.push(Clause {
                     word,
-                    before: self.tokens.get(previous).map_or(0, |it| it.end),
+                    before: self.tokens.get(previous).map_or(0, |token| token.end),
                     content: token.end..token.end,
                 }),
                 (None, Some(last)) => last.content.end = self.tokens[self.behind[at] - 1].end,

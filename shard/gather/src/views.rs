@@ -2,7 +2,7 @@
 
 use synapse_shard_cut::Tables;
 
-use crate::facts::{Facts, Kind, Relation};
+use crate::facts::{Facts, RelationFacts, Storage};
 use crate::model::{Model, STATEMENT, Source};
 use crate::place::{Needs, Placed, Placer, Site};
 use crate::refusal::{Refusal, Result, require};
@@ -19,11 +19,11 @@ fn with_model<T>(text: &str, facts: &Facts, tables: &Tables, work: impl FnOnce(&
 }
 
 /// Whether a relation shows rows that `main` lacks.
-pub(crate) fn is_beyond_main(relation: &Relation, facts: &Facts, tables: &Tables, depth: usize) -> Result<bool> {
-    match &relation.kind {
-        Kind::Sharded { .. } | Kind::Tenant { .. } => Ok(true),
-        Kind::Catalog | Kind::Main | Kind::Reference => Ok(false),
-        Kind::View { text, .. } => with_model(text, facts, tables, |model| {
+pub(crate) fn is_beyond_main(relation: &RelationFacts, facts: &Facts, tables: &Tables, depth: usize) -> Result<bool> {
+    match &relation.storage {
+        Storage::Sharded { .. } | Storage::Tenant { .. } => Ok(true),
+        Storage::Catalog | Storage::Main | Storage::Reference => Ok(false),
+        Storage::View { text, .. } => with_model(text, facts, tables, |model| {
             require(depth < NESTING_MAX, "views nest deeper than 32 levels")?;
             model.items.iter().try_fold(false, |any, item| match item.source {
                 Source::Table(below) => Ok(is_beyond_main(below, facts, tables, depth + 1)? || any),
@@ -34,13 +34,13 @@ pub(crate) fn is_beyond_main(relation: &Relation, facts: &Facts, tables: &Tables
 }
 
 /// Where a view can be read by its name. Nothing within it can be edited then.
-pub(crate) fn place(view: &Relation, text: &str, facts: &Facts, tables: &Tables) -> Result<Placed> {
+pub(crate) fn place(view: &RelationFacts, text: &str, facts: &Facts, tables: &Tables) -> Result<Placed> {
     let is_beyond_main = is_beyond_main(view, facts, tables, 0)?;
     with_model(text, facts, tables, |model| {
-        let placed = Placer::new(model, facts, tables).query(STATEMENT).and_then(|it| {
-            require(it.needs.fed.is_empty(), "a subquery reads other cells")?;
+        let placed = Placer::new(model, facts, tables).query(STATEMENT).and_then(|placed| {
+            require(placed.needs.fed.is_empty(), "a subquery reads other cells")?;
             let needs = Needs::default();
-            Ok(Placed { needs, ..it })
+            Ok(Placed { needs, ..placed })
         });
         match placed {
             Err(why) if is_beyond_main => Err(Refusal::new(format!(

@@ -29,9 +29,9 @@ const NUMBERED: [&str; 8] = [
 pub(crate) enum Freedom {
     /// Nothing whose value or effect depends on where it runs, or on how often.
     None,
-    /// It runs once for each row.
+    /// The expression runs once for each row.
     Random,
-    /// It has to run where the row is.
+    /// The expression has to run where the row is.
     Write,
 }
 
@@ -43,16 +43,16 @@ impl<'a> Placer<'_, 'a> {
         query
             .conjuncts
             .iter()
-            .try_for_each(|it| self.conjunct_runs(it, meeting, freedom))?;
+            .try_for_each(|conjunct| self.conjunct_runs(conjunct, meeting, freedom))?;
         query
             .expressions
             .iter()
-            .try_for_each(|it| self.runs(*it, meeting, freedom))
+            .try_for_each(|node| self.runs(*node, meeting, freedom))
     }
 
     pub(crate) fn items_run(&self, id: QueryId, meeting: &mut Meeting) -> Result<()> {
-        let mut arguments = self.model[id].items.iter().map(|it| self.model[*it].expression());
-        arguments.try_for_each(|it| self.runs(it, meeting, Freedom::None))
+        let mut arguments = self.model[id].items.iter().map(|item| self.model[*item].expression());
+        arguments.try_for_each(|argument| self.runs(argument, meeting, Freedom::None))
     }
 
     /// For a conjunct NULL is as good as false. So `key IN (SELECT key …)` needs only the rows of this cell.
@@ -62,8 +62,11 @@ impl<'a> Placer<'_, 'a> {
             && link.sub_link_type == SubLinkType::ANY_SUBLINK
             && (link.oper_name().is_empty() || is_equal_sign(link.oper_name()))
             && !self.tables.has_own_equality
-            && let Some(own) = self.model.column(link.testexpr()).and_then(|it| meeting.tied.key(it))
-            && let Some(placed) = self.model.subquery(node).and_then(|it| self.query(it).ok())
+            && let Some(own) = self
+                .model
+                .column(link.testexpr())
+                .and_then(|column| meeting.colocated.key(column))
+            && let Some(placed) = self.model.subquery(node).and_then(|subquery| self.query(subquery).ok())
             && placed.site == Site::Split
             && placed
                 .keys
@@ -80,20 +83,20 @@ impl<'a> Placer<'_, 'a> {
         let mut named = None;
         for node in own_nodes(root) {
             match node {
-                // It travels by its name.
+                // A table's number travels by its name.
                 Node::TypeCast(cast) if self.model.is_table_name(node) => {
-                    named = cast.type_name().map(|it| it.location)
+                    named = cast.type_name().map(|name| name.location)
                 }
-                Node::TypeName(it) if named == Some(it.location) => {}
+                Node::TypeName(name) if named == Some(name.location) => {}
                 _ if let Some(subquery) = self.model.subquery(node) => self.subquery_runs(subquery, meeting)?,
                 Node::FuncCall(call) => self.call_runs(call, meeting, freedom)?,
                 Node::A_Const(_) => require_no_clock(node)?,
                 _ if freedom == Freedom::Write => {}
-                Node::TypeName(it)
-                    if it
+                Node::TypeName(name)
+                    if name
                         .names()
                         .iter()
-                        .any(|it| NUMBERED.contains(&it.sval().unwrap_or_default())) =>
+                        .any(|word| NUMBERED.contains(&word.sval().unwrap_or_default())) =>
                 {
                     narrow(meeting, Site::Main, "each cell numbers its catalogue in its own way")?;
                 }
@@ -117,8 +120,8 @@ impl<'a> Placer<'_, 'a> {
             false => Freedom::None,
         };
         require(freedom >= needed, &format!("{name}() has to run on one server"))?;
-        let place = self.tables.calls.get(name).copied().unwrap_or_default();
-        match place.and(Place::of_built_in(name)).main {
+        let footprint = self.tables.calls.get(name).copied().unwrap_or_default();
+        match footprint.and(Place::of_built_in(name)).main {
             true => narrow(meeting, Site::Main, &format!("{name}() needs cell main")),
             false => Ok(()),
         }
@@ -135,7 +138,7 @@ impl<'a> Placer<'_, 'a> {
         } else if self.can_feed(id) {
             meeting.needs.fed.insert(id);
         } else if meeting.site == Site::Split && !query.outer.is_empty() {
-            meeting.needs.add(self.beside(id, &meeting.tied)?.needs);
+            meeting.needs.add(self.beside(id, &meeting.colocated)?.needs);
         } else {
             placed?;
             return Err(Refusal::new("a subquery reads other cells for each row"));
@@ -158,9 +161,9 @@ fn narrow(meeting: &mut Meeting, site: Site, otherwise: &str) -> Result<()> {
 
 /// Only the server knows whether it is a time.
 pub(crate) fn require_no_clock(node: Node<'_>) -> Result<()> {
-    let is_now = matches!(node, Node::A_Const(it) if matches!(it.val(), Some(ConstValue::String(it)) if it.trim().eq_ignore_ascii_case("now")));
+    let is_now = matches!(node, Node::A_Const(constant) if matches!(constant.val(), Some(ConstValue::String(text)) if text.trim().eq_ignore_ascii_case("now")));
     require(!is_now, "'now' differs from cell to cell")
-        .map_err(|it| it.hint("Write now(), or send a text as a parameter."))
+        .map_err(|refusal| refusal.hint("Write now(), or send a text as a parameter."))
 }
 
 pub(crate) fn require_no_last_value(call: &FuncCall) -> Result<()> {
@@ -169,5 +172,5 @@ pub(crate) fn require_no_last_value(call: &FuncCall) -> Result<()> {
         !matches!(name, "lastval" | "currval"),
         &format!("each cell has its own {name}()"),
     )
-    .map_err(|it| it.hint("Get the value with RETURNING, and send it as a parameter."))
+    .map_err(|refusal| refusal.hint("Get the value with RETURNING, and send it as a parameter."))
 }

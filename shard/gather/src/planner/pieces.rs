@@ -7,10 +7,10 @@ use super::Planner;
 use crate::model::{QueryId, Role, STATEMENT};
 use crate::refusal::{Refusal, Result};
 use crate::sql::{Sql, column, sql};
-use crate::text::{Clauses, Span};
+use crate::text::{Clauses, TextRange};
 
 impl Planner<'_, '_> {
-    pub(crate) fn piece(&self, span: Span) -> Sql {
+    pub(crate) fn piece(&self, span: TextRange) -> Sql {
         self.edits.apply(self.text.sql, span)
     }
 
@@ -18,14 +18,14 @@ impl Planner<'_, '_> {
         Ok(sql!["(", self.piece(self.text.expression(node)?), ")"])
     }
 
-    pub(crate) fn span(&self, id: QueryId) -> Result<Span> {
+    pub(crate) fn span(&self, id: QueryId) -> Result<TextRange> {
         match self.model[id].node {
             node @ Node::SelectStmt(_) => self.text.query(node),
             _ => Ok(self.text.whole()),
         }
     }
 
-    /// Those that the tree has, or else the text has a spelling that this cannot read.
+    /// The clauses of a query. They must be those that the tree has, or else the text has a spelling that this cannot read.
     pub(crate) fn clauses(&self, id: QueryId) -> Result<Clauses> {
         let clauses = self.text.clauses(&self.span(id)?);
         let Some(select) = self.model[id].select() else {
@@ -41,29 +41,29 @@ impl Planner<'_, '_> {
     }
 
     /// From the name of a `WITH` query to its closing bracket.
-    pub(crate) fn definition(&self, cte: QueryId) -> Result<Span> {
-        let Role::Cte(it, _) = self.model[cte].role else {
+    pub(crate) fn definition(&self, cte: QueryId) -> Result<TextRange> {
+        let Role::Cte(cte, _) = self.model[cte].role else {
             return Err(Refusal::spelling());
         };
-        let start = usize::try_from(it.location).unwrap_or_default();
+        let start = usize::try_from(cte.location).unwrap_or_default();
         let mut pieces = self.text.pieces_at(start).skip(1);
-        pieces.find(|it| self.text.sql[it.clone()].eq_ignore_ascii_case("as"));
-        let body = pieces.find(|it| self.text.sql[it.clone()].starts_with('('));
+        pieces.find(|piece| self.text.sql[piece.clone()].eq_ignore_ascii_case("as"));
+        let body = pieces.find(|piece| self.text.sql[piece.clone()].starts_with('('));
         Ok(start..body.ok_or_else(Refusal::spelling)?.end)
     }
 
     /// The text of a write, as far as a `WHERE` could follow.
-    pub(crate) fn before_returning(&self) -> Result<Span> {
+    pub(crate) fn before_returning(&self) -> Result<TextRange> {
         let (whole, clauses) = (self.text.whole(), self.clauses(STATEMENT)?);
-        Ok(whole.start..clauses.get("returning").map_or(whole.end, |it| it.before))
+        Ok(whole.start..clauses.get("returning").map_or(whole.end, |clause| clause.before))
     }
 
-    /// The columns of a query, from those of its part. A bare literal stays, because what is around it gives it its type.
+    /// The columns of a query, from those of its fragment. A bare literal stays, because what is around it gives it its type.
     pub(crate) fn outputs(&self, id: QueryId) -> Result<Sql> {
         let mut all = Vec::new();
         for (at, output) in self.model[id].outputs.iter().enumerate() {
             let value = match output.node {
-                Node::A_Const(it) if matches!(it.val(), None | Some(ConstValue::String(_))) => {
+                Node::A_Const(constant) if matches!(constant.val(), None | Some(ConstValue::String(_))) => {
                     self.expression(output.node)?
                 }
                 _ => format!("synapse_rows.{}", column(at)).into(),

@@ -34,10 +34,10 @@ pub(crate) struct Spots<'a> {
 pub(crate) fn spots_of<'a>(planner: &Planner<'_, 'a>, id: QueryId) -> Result<Spots<'a>> {
     let (model, mut spots) = (planner.model, Spots::default());
     let select = model[id].select().ok_or_else(Refusal::spelling)?;
-    for term in model[id].group.iter().map(|it| model.entry(id, *it)) {
-        let of_star = term.meaning.iter().flat_map(|it| it.uses.clone());
-        let mut uses = term.node.into_iter().flat_map(|it| model.uses(it)).chain(of_star);
-        if uses.any(|it| planner.model.is_own(id, it)) && spots.keys.iter().all(|it| it.id != term.id) {
+    for term in model[id].group.iter().map(|node| model.entry(id, *node)) {
+        let of_star = term.meaning.iter().flat_map(|meaning| meaning.uses.clone());
+        let mut uses = term.node.into_iter().flat_map(|node| model.uses(node)).chain(of_star);
+        if uses.any(|used| planner.model.is_own(id, used)) && spots.keys.iter().all(|key| key.id != term.id) {
             spots.keys.push(term);
         }
     }
@@ -47,7 +47,7 @@ pub(crate) fn spots_of<'a>(planner: &Planner<'_, 'a>, id: QueryId) -> Result<Spo
             _ => find_spots(planner, id, Node::ResTarget(target), &mut spots)?,
         }
     }
-    let sorted = select.sort_clause().iter().map(|it| it.node());
+    let sorted = select.sort_clause().iter().map(|by| by.node());
     let lists = [select.distinct_clause(), select.window_clause()].into_iter().flatten();
     for node in sorted
         .chain(lists)
@@ -60,20 +60,20 @@ pub(crate) fn spots_of<'a>(planner: &Planner<'_, 'a>, id: QueryId) -> Result<Spo
 }
 
 fn find_spots<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, spots: &mut Spots<'a>) -> Result<()> {
-    let is_alike = |it: &Term<'_>| {
-        let kind = it.node.as_ref().map(std::mem::discriminant);
-        kind.map_or(matches!(node, Node::ColumnRef(_)), |it| {
-            it == std::mem::discriminant(&node)
+    let is_alike = |key: &Term<'_>| {
+        let kind = key.node.as_ref().map(std::mem::discriminant);
+        kind.map_or(matches!(node, Node::ColumnRef(_)), |key_kind| {
+            key_kind == std::mem::discriminant(&node)
         })
     };
     let own_id = spots.keys.iter().any(is_alike).then(|| planner.model.term(node).id);
     let own = planner
         .model
         .meaning(node)
-        .filter(|it| it.uses.iter().any(|it| planner.model.is_own(id, *it)));
+        .filter(|meaning| meaning.uses.iter().any(|used| planner.model.is_own(id, *used)));
     if planner.model.aggregate(node) == Some(id) {
         spots.all.push(Spot::Aggregate(node));
-    } else if let Some(key) = spots.keys.iter().position(|it| Some(&it.id) == own_id.as_ref()) {
+    } else if let Some(key) = spots.keys.iter().position(|key| Some(&key.id) == own_id.as_ref()) {
         spots.all.push(Spot::Key(node, key));
     } else if let Some(meaning) = own {
         spots.all.push(Spot::Loose(node, meaning.clone()));
@@ -81,7 +81,7 @@ fn find_spots<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, spots:
         let before = spots.all.len();
         subnodes(node)
             .into_iter()
-            .try_for_each(|it| find_spots(planner, id, it, spots))?;
+            .try_for_each(|below| find_spots(planner, id, below, spots))?;
         if let Node::ResTarget(target) = node
             && target.name().is_none()
             && spots.all.len() > before
@@ -94,7 +94,7 @@ fn find_spots<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, spots:
 
 /// Comes after the spots have been replaced.
 pub(crate) fn keep_names<'a>(planner: &mut Planner<'_, 'a>, spots: &Spots<'a>) -> Result<()> {
-    for target in spots.unnamed.iter().filter(|it| !is_star(it.val())) {
+    for target in spots.unnamed.iter().filter(|target| !is_star(target.val())) {
         let name = output_name(planner.model, target.val()).ok_or_else(Refusal::spelling)?;
         // The target begins with its brackets, and its expression within them.
         let (start, own) = (
@@ -104,7 +104,7 @@ pub(crate) fn keep_names<'a>(planner: &mut Planner<'_, 'a>, spots: &Spots<'a>) -
         let last = planner
             .text
             .pieces_at(start)
-            .find(|it| it.end >= own.end)
+            .find(|piece| piece.end >= own.end)
             .ok_or_else(Refusal::spelling)?;
         planner
             .edits
@@ -124,12 +124,16 @@ pub(crate) fn spell_star<'a>(
     for output in planner.model[id]
         .outputs
         .iter()
-        .filter(|it| is_same_name(it.node, star))
+        .filter(|output| is_same_name(output.node, star))
     {
         let meaning = output.meaning.as_ref().ok_or_else(Refusal::spelling)?;
         all.push(sql![value(meaning)?, " AS ", quoted(&output.name)]);
     }
-    let is_known = planner.model.uses(star).iter().all(|it| matches!(it, Use::Column(_)));
+    let is_known = planner
+        .model
+        .uses(star)
+        .iter()
+        .all(|used| matches!(used, Use::Column(_)));
     require(is_known && !all.is_empty(), "only the server knows the columns of a *")?;
     planner
         .edits

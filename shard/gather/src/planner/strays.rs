@@ -19,7 +19,10 @@ pub(crate) fn is_served(key: &str, key_type: KeyType) -> String {
 impl Planner<'_, '_> {
     /// Makes the edits that a piece needs in a cell. That comes before it is taken from the text.
     pub(crate) fn provide(&mut self, needs: &Needs) -> Result<()> {
-        needs.fed.iter().try_for_each(|it| self.feed(*it).map(drop))?;
+        needs
+            .fed
+            .iter()
+            .try_for_each(|subquery| self.feed(*subquery).map(drop))?;
         for &anchor in &needs.anchors {
             if let Some(filter) = self.filter(anchor)?
                 && self.done.anchors.insert(anchor)
@@ -53,7 +56,7 @@ impl Planner<'_, '_> {
     fn add_filter(&mut self, id: QueryId, filter: &str) -> Result<()> {
         let clauses = self.clauses(id)?;
         let (span, before, after) = match (clauses.get("where"), self.model[id].select()) {
-            (Ok(it), _) => (it.content.clone(), " (", format!(") AND {filter} ")),
+            (Ok(clause), _) => (clause.content.clone(), " (", format!(") AND {filter} ")),
             (Err(_), Some(_)) => (clauses.get("from")?.content.clone(), "", format!(" WHERE {filter} ")),
             (Err(_), None) => (self.before_returning()?, "", format!(" WHERE {filter} ")),
         };

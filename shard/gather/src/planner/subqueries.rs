@@ -15,12 +15,12 @@ use crate::rules::stable_functions::site_on_rows;
 use crate::sql::{Bit, Sql, sql};
 
 impl Planner<'_, '_> {
-    /// Cuts the subqueries that the rest of a query still has, and these items.
+    /// Plans the subqueries that a query still has, and these items.
     pub(crate) fn below(&mut self, id: QueryId, items: &[ItemId]) -> Result<()> {
         let (model, query) = (self.model, &self.model[id]);
-        query.arms.iter().try_for_each(|it| plan_query(self, *it))?;
+        query.arms.iter().try_for_each(|arm| plan_query(self, *arm))?;
         self.items_in_place(items)?;
-        let arguments = items.iter().map(|it| model[*it].expression());
+        let arguments = items.iter().map(|item| model[*item].expression());
         for node in query.all_expressions().chain(arguments).flat_map(own_nodes) {
             let Some(subquery) = self.open_subquery(node) else {
                 continue;
@@ -45,7 +45,7 @@ impl Planner<'_, '_> {
         let is_open = subquery_location(node).is_some_and(|at| !self.edits.is_replaced(at));
         self.model
             .subquery(node)
-            .filter(|it| is_open && !self.done.fed.contains_key(it))
+            .filter(|subquery| is_open && !self.done.fed.contains_key(subquery))
     }
 
     fn items_in_place(&mut self, items: &[ItemId]) -> Result<()> {
@@ -59,30 +59,30 @@ impl Planner<'_, '_> {
         Ok(())
     }
 
-    /// Later ones name earlier ones. One that only parts have named becomes empty.
-    pub(crate) fn ctes(&mut self, id: QueryId, cut: impl Fn(&mut Self, QueryId) -> Result<()>) -> Result<()> {
+    /// Later ones name earlier ones. One that only fragments have named becomes empty.
+    pub(crate) fn ctes(&mut self, id: QueryId, plan: impl Fn(&mut Self, QueryId) -> Result<()>) -> Result<()> {
         for &cte in self.model[id].ctes.iter().rev() {
             match self.model[cte].role {
-                Role::Cte(it, false) if !self.done.ctes.contains(&cte) => {
-                    let empty = format!("{} AS (SELECT)", quoted(it.ctename().unwrap_or_default()));
+                Role::Cte(expression, false) if !self.done.ctes.contains(&cte) => {
+                    let empty = format!("{} AS (SELECT)", quoted(expression.ctename().unwrap_or_default()));
                     self.edits.replace(self.definition(cte)?, empty);
                 }
-                Role::Cte(..) | Role::Other | Role::Arm | Role::Exists => cut(self, cte)?,
+                Role::Cte(..) | Role::Other | Role::Arm | Role::Exists => plan(self, cte)?,
             }
         }
         Ok(())
     }
 
-    /// Has a subquery answered once, and puts its rows in its place. Returns that part.
+    /// Has a subquery answered once, and puts its rows in its place. Returns that fragment.
     pub(crate) fn feed(&mut self, id: QueryId) -> Result<usize> {
-        if let Some(part) = self.done.fed.get(&id) {
-            return Ok(*part);
+        if let Some(fragment) = self.done.fed.get(&id) {
+            return Ok(*fragment);
         }
         let (query, span) = (&self.model[id], self.span(id)?);
-        let pushed = self.attempt(|it| {
-            let placed = it.placer.query(id)?;
-            require(it.settings.depth == Depth::Best, "")?;
-            it.provide(&placed.needs).map(|()| placed)
+        let pushed = self.attempt(|planner| {
+            let placed = planner.placer.query(id)?;
+            require(planner.settings.depth == Depth::Best, "")?;
+            planner.provide(&placed.needs).map(|()| placed)
         });
         let (site, needs) = match pushed {
             Ok(placed) => (placed.site, placed.needs),
@@ -91,8 +91,8 @@ impl Planner<'_, '_> {
                     query.outer_ctes.is_empty(),
                     "a subquery that has to run once names a WITH query",
                 )?;
-                // The relay knows which cell has drawn last, and runs only the rest.
-                let mut calls = nodes(query.node, |_| true).filter_map(|it| <&FuncCall>::try_from(it).ok());
+                // The relay knows which cell has drawn last, and runs only the final query.
+                let mut calls = nodes(query.node, |_| true).filter_map(|node| <&FuncCall>::try_from(node).ok());
                 calls.try_for_each(require_no_last_value)?;
                 plan_query(self, id)?;
                 (site_on_rows(self, &self.piece(span.clone()))?, Needs::default())
@@ -104,16 +104,22 @@ impl Planner<'_, '_> {
             Role::Other | Role::Arm | Role::Cte(..) => (own, query.outputs.len()),
         };
         require(columns > 0, "a subquery has no column")?;
-        let part = self.add_part(Part::new(own, site, columns, Way::Pushed), &needs)?;
+        let fragment = self.add_fragment(Part::new(own, site, columns, Way::Pushed), &needs)?;
         let outputs = match query.role {
             Role::Exists => Sql::default(),
             Role::Other | Role::Arm | Role::Cte(..) => self.outputs(id)?,
         };
         self.edits.replace(
             span,
-            sql!["SELECT ", outputs, " FROM ", Bit::Rows(part, None), " AS synapse_rows"],
+            sql![
+                "SELECT ",
+                outputs,
+                " FROM ",
+                Bit::Rows(fragment, None),
+                " AS synapse_rows"
+            ],
         );
-        self.done.fed.insert(id, part);
-        Ok(part)
+        self.done.fed.insert(id, fragment);
+        Ok(fragment)
     }
 }

@@ -7,7 +7,7 @@ use pg_raw_parse::Node;
 use synapse_shard_cut::tree::own_nodes;
 
 use super::Planner;
-use crate::facts::{Kind, Relation};
+use crate::facts::{RelationFacts, Storage};
 use crate::model::{ItemId, QueryId, STATEMENT, Source, Trait, subquery_location};
 use crate::place::{Freedom, Meeting, Site, require_no_clock};
 use crate::refusal::{Refusal, Result, require};
@@ -18,7 +18,7 @@ use crate::sql::{Bit, Sql, sql};
 /// The table that a statement writes.
 pub(crate) struct Target<'m, 'a> {
     pub(crate) item: ItemId,
-    pub(crate) table: &'a Relation,
+    pub(crate) table: &'a RelationFacts,
     /// The statement's other relations.
     pub(crate) others: &'m [ItemId],
 }
@@ -35,7 +35,7 @@ impl<'m, 'a> Target<'m, 'a> {
     }
 
     pub(crate) fn is_sharded(&self) -> bool {
-        matches!(self.table.kind, Kind::Sharded { .. })
+        matches!(self.table.storage, Storage::Sharded { .. })
     }
 
     /// Where the write of a sharded target runs: in each cell, beside its rows.
@@ -46,13 +46,14 @@ impl<'m, 'a> Target<'m, 'a> {
         };
         planner
             .placer
-            .add_tied(self.item, planner.placer.item(self.item)?, &mut meeting);
+            .add_colocated(self.item, planner.placer.item(self.item)?, &mut meeting);
         Ok(meeting)
     }
 
     /// Whether a fragment has to find the rows that the write may change.
     pub(crate) fn keeps_to_found_rows(&self, planner: &Planner<'_, '_>) -> bool {
-        let is_shared = self.is_sharded() || !self.table.is_temporary() && !matches!(self.table.kind, Kind::Catalog);
+        let is_shared =
+            self.is_sharded() || !self.table.is_temporary() && !matches!(self.table.storage, Storage::Catalog);
         planner.gathers() && is_shared && !matches!(planner.model[STATEMENT].node, Node::InsertStmt(_))
     }
 }
@@ -60,9 +61,9 @@ impl<'m, 'a> Target<'m, 'a> {
 /// Which rows a statement changes. `None` if it is an `INSERT`.
 pub(crate) fn condition(write: Node<'_>) -> Option<Node<'_>> {
     match write {
-        Node::UpdateStmt(it) => Some(it.where_clause()),
-        Node::DeleteStmt(it) => Some(it.where_clause()),
-        Node::MergeStmt(it) => Some(it.join_condition()),
+        Node::UpdateStmt(update) => Some(update.where_clause()),
+        Node::DeleteStmt(delete) => Some(delete.where_clause()),
+        Node::MergeStmt(merge) => Some(merge.join_condition()),
         _ => None,
     }
 }
@@ -85,13 +86,15 @@ pub(crate) fn without_strays(planner: &Planner<'_, '_>, target: ItemId, site: Si
     } else {
         None
     };
-    Ok(Bit::Strays(filter.map(|it| format!(" AND {it}")).unwrap_or_default()))
+    Ok(Bit::Strays(
+        filter.map(|filter| format!(" AND {filter}")).unwrap_or_default(),
+    ))
 }
 
-/// Those that each cell has stay. The others become parts.
+/// The relations that each cell has stay. The others become fragments.
 pub(crate) fn beside_target(planner: &mut Planner<'_, '_>, items: &[ItemId], meeting: &mut Meeting) -> Result<()> {
     let mut others = Vec::new();
-    for &item in items.iter().filter(|it| !meeting.tied.items.contains(it)) {
+    for &item in items.iter().filter(|item| !meeting.colocated.items.contains(item)) {
         let reads = match planner.model[item].source {
             Source::Table(_) => true,
             Source::Query(query) | Source::Cte(query) => planner.model[query].is(Trait::Reads),
@@ -125,16 +128,16 @@ pub(crate) fn beside_target(planner: &mut Planner<'_, '_>, items: &[ItemId], mee
 pub(crate) fn in_each_cell(planner: &mut Planner<'_, '_>, mut meeting: Meeting) -> Result<()> {
     let (model, query, mut far) = (planner.model, &planner.model[STATEMENT], Vec::new());
     let mut roots = query.expressions.clone();
-    let arguments = query.items.iter().map(|it| model[*it].expression());
+    let arguments = query.items.iter().map(|item| model[*item].expression());
     roots.extend(arguments.filter(|_| planner.gathers()));
     for conjunct in &query.conjuncts {
         let (mut tried, first) = (meeting.clone(), conjunct.node().into_iter().flat_map(own_nodes));
         let is_moved = first
             .filter_map(subquery_location)
-            .any(|it| planner.edits.is_replaced(it));
+            .any(|location| planner.edits.is_replaced(location));
         match planner.placer.conjunct_runs(conjunct, &mut tried, Freedom::Write) {
             _ if is_moved => {}
-            Ok(()) if !conjunct.node().is_some_and(|it| reads_late(planner, it)) => meeting = tried,
+            Ok(()) if !conjunct.node().is_some_and(|node| reads_late(planner, node)) => meeting = tried,
             Ok(()) | Err(_) => roots.extend(conjunct.node()),
         }
     }
@@ -147,7 +150,8 @@ pub(crate) fn in_each_cell(planner: &mut Planner<'_, '_>, mut meeting: Meeting) 
         }
     }
     planner.provide(&meeting.needs)?;
-    far.into_iter().try_for_each(|it| answer_once(planner, it))?;
+    far.into_iter()
+        .try_for_each(|subquery| answer_once(planner, subquery))?;
     // A `WITH` query cannot stay for one name, and be gathered for another.
     let stay = meeting.needs.ctes;
     let twice = "a WITH query is joined on the shard key, and otherwise too";
@@ -173,12 +177,12 @@ fn answer_once(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
         !query.is(Trait::Unsteady) || !query.outer.is_empty(),
         "a subquery could give each cell other rows",
     )
-    .map_err(|it| it.hint("Read its rows first, and send them as parameters."))?;
+    .map_err(|refusal| refusal.hint("Read its rows first, and send them as parameters."))?;
     plan_query(planner, id)
 }
 
 /// Whether an expression has a subquery that no cell may answer while it writes.
 fn reads_late(planner: &Planner<'_, '_>, root: Node<'_>) -> bool {
-    let mut subqueries = own_nodes(root).filter_map(|it| planner.model.subquery(it));
-    planner.gathers() && subqueries.any(|it| planner.model[it].is(Trait::Reads))
+    let mut subqueries = own_nodes(root).filter_map(|node| planner.model.subquery(node));
+    planner.gathers() && subqueries.any(|subquery| planner.model[subquery].is(Trait::Reads))
 }

@@ -7,18 +7,18 @@ use synapse_shard_cut::{JoinSide, Obstacle, Shards};
 
 use super::names::{Entry, Scope, uses};
 use super::{Resolver, sees_no_shard};
-use crate::facts::Kind;
+use crate::facts::Storage;
 use crate::model::{Column, Conjunct, Item, ItemId, Meaning, QueryId, Role, Seat, Source, Test, Trait};
 use crate::refusal::{Refusal, Result, require};
 
-/// Their values are equal only if they have the same shard.
+/// Values of these types are equal only if they have the same shard.
 const INTEGERS: [&str; 3] = ["smallint", "integer", "bigint"];
 
 /// The items of a side of a join.
 #[derive(Clone, Default)]
 pub(super) struct Joined {
     items: Vec<ItemId>,
-    /// Those that no outer join within it makes nullable.
+    /// The items that no outer join within the side makes nullable.
     solid: Vec<ItemId>,
 }
 
@@ -35,22 +35,27 @@ impl Joined {
 }
 
 fn new_names(alias: Option<&Alias>) -> impl Iterator<Item = &str> {
-    alias.into_iter().flat_map(|it| it.colnames()).filter_map(Node::as_str)
+    alias
+        .into_iter()
+        .flat_map(|alias| alias.colnames())
+        .filter_map(Node::as_str)
 }
 
 impl<'a> Resolver<'a> {
     pub(super) fn target(&mut self, id: QueryId, target: &'a RangeVar, entries: &mut Vec<Entry<'a>>) -> Result<Joined> {
         let item = self.table(id, target)?;
-        let (Source::Table(table), place) = (
+        let (Source::Table(table), footprint) = (
             item.source,
             self.tables.writes.get(target.relname().unwrap_or_default()),
         ) else {
             return Err(Refusal::spelling());
         };
         // A trigger that keeps to its row's shard key finds its rows in any cell.
-        let is_sharded = matches!(table.kind, Kind::Sharded { .. });
-        if place.is_some_and(|it| {
-            it.shards == Shards::All || is_sharded && it.main || !is_sharded && it.shards == Shards::Own
+        let is_sharded = matches!(table.storage, Storage::Sharded { .. });
+        if footprint.is_some_and(|footprint| {
+            footprint.shards == Shards::All
+                || is_sharded && footprint.main
+                || !is_sharded && footprint.shards == Shards::Own
         }) {
             return Err(Obstacle::Code(table.name.clone()).into());
         }
@@ -67,29 +72,32 @@ impl<'a> Resolver<'a> {
     ) -> Result<Joined> {
         let (item, alias) = match node {
             Node::JoinExpr(join) => return self.join(id, join, seat, entries, outer),
-            Node::RangeVar(it) => match outer.cte(it) {
-                Some(&cte) => (self.result(id, Source::Cte(cte), cte, it.relname()), it.alias()),
-                None => (self.table(id, it)?, it.alias()),
+            Node::RangeVar(relation) => match outer.cte(relation) {
+                Some(&cte) => (
+                    self.result(id, Source::Cte(cte), cte, relation.relname()),
+                    relation.alias(),
+                ),
+                None => (self.table(id, relation)?, relation.alias()),
             },
-            Node::RangeTableSample(it) => {
-                let Node::RangeVar(table) = it.relation() else {
+            Node::RangeTableSample(sample) => {
+                let Node::RangeVar(table) = sample.relation() else {
                     return Err(Refusal::spelling());
                 };
-                let is_plain = it
+                let is_plain = sample
                     .method()
                     .iter()
-                    .all(|it| matches!(it.as_str(), Some("system" | "bernoulli")));
+                    .all(|method| matches!(method.as_str(), Some("system" | "bernoulli")));
                 let what =
                     "the statement needs several cells, and only SYSTEM and BERNOULLI without REPEATABLE sample them";
-                require(is_plain && matches!(it.repeatable(), Node::None), what)?;
+                require(is_plain && matches!(sample.repeatable(), Node::None), what)?;
                 self.note(id, Trait::Unsteady);
-                self.expression(id, Node::NodeList(it.args()), outer)?;
+                self.expression(id, Node::NodeList(sample.args()), outer)?;
                 (self.table(id, table)?, table.alias())
             }
-            Node::RangeSubselect(it) => {
-                let seen = if it.lateral { &entries[..] } else { &[] };
-                let query = self.subquery(it.subquery(), Role::Other, &outer.inner(seen))?;
-                (self.result(id, Source::Query(query), query, None), it.alias())
+            Node::RangeSubselect(subquery) => {
+                let seen = if subquery.lateral { &entries[..] } else { &[] };
+                let query = self.subquery(subquery.subquery(), Role::Other, &outer.inner(seen))?;
+                (self.result(id, Source::Query(query), query, None), subquery.alias())
             }
             _ => {
                 self.expression(id, node, &outer.inner(entries))?;
@@ -103,35 +111,41 @@ impl<'a> Resolver<'a> {
     fn function(&self, level: QueryId, node: Node<'a>) -> (Item<'a>, Option<&'a Alias>) {
         let mut item = item(level, Source::Function);
         let alias = match node {
-            Node::RangeFunction(it) => {
-                let first = it.functions().first().and_then(|it| it.as_node_list()?.first());
-                item.name = first.and_then(|it| <&FuncCall>::try_from(it).ok()).map(function_name);
-                let is_scalar = !it.is_rowsfrom && item.name.is_some_and(|it| self.facts.function(it).is_scalar);
-                let only = it
+            Node::RangeFunction(function) => {
+                let first = function
+                    .functions()
+                    .first()
+                    .and_then(|list| list.as_node_list()?.first());
+                item.name = first
+                    .and_then(|node| <&FuncCall>::try_from(node).ok())
+                    .map(function_name);
+                let is_scalar =
+                    !function.is_rowsfrom && item.name.is_some_and(|name| self.facts.function(name).is_scalar);
+                let only = function
                     .alias()
                     .and_then(Alias::aliasname)
                     .or(item.name)
                     .filter(|_| is_scalar);
                 let names = Vec::from_iter(
                     only.into_iter()
-                        .chain(it.coldeflist().iter().filter_map(|it| it.colname())),
+                        .chain(function.coldeflist().iter().filter_map(|column| column.colname())),
                 );
                 item.is_open = names.is_empty();
-                let counter = (it.ordinality && !item.is_open).then_some("ordinality");
+                let counter = (function.ordinality && !item.is_open).then_some("ordinality");
                 item.columns = names
                     .into_iter()
                     .chain(counter)
-                    .map(|it| (it.to_owned(), None))
+                    .map(|name| (name.to_owned(), None))
                     .collect();
-                it.alias()
+                function.alias()
             }
-            Node::RangeTableFunc(it) => {
+            Node::RangeTableFunc(function) => {
                 item.name = Some("xmltable");
-                it.alias()
+                function.alias()
             }
-            Node::JsonTable(it) => {
+            Node::JsonTable(function) => {
                 item.name = Some("json_table");
-                it.alias()
+                function.alias()
             }
             _ => None,
         };
@@ -140,19 +154,19 @@ impl<'a> Resolver<'a> {
 
     fn table(&mut self, id: QueryId, relation: &'a RangeVar) -> Result<Item<'a>> {
         let table = self.facts.relation(relation)?;
-        let place = self.tables.reads.get(&table.name);
-        match table.kind {
-            // Its text is read instead.
-            Kind::View { .. } | Kind::Catalog => {}
-            Kind::Main => sees_no_shard(&table.name, place)?,
-            Kind::Reference | Kind::Sharded { .. } | Kind::Tenant { .. } => {
-                sees_no_shard(&table.name, place)?;
+        let footprint = self.tables.reads.get(&table.name);
+        match table.storage {
+            // A view's text is read instead.
+            Storage::View { .. } | Storage::Catalog => {}
+            Storage::Main => sees_no_shard(&table.name, footprint)?,
+            Storage::Reference | Storage::Sharded { .. } | Storage::Tenant { .. } => {
+                sees_no_shard(&table.name, footprint)?;
                 let what = format!(
                     "the code behind {} needs cell main, and the statement needs others",
                     table.name
                 );
-                require(!place.is_some_and(|it| it.main), &what)
-                    .map_err(|it| it.hint("Let its policies read only reference tables."))?;
+                require(!footprint.is_some_and(|footprint| footprint.main), &what)
+                    .map_err(|refusal| refusal.hint("Let its policies read only reference tables."))?;
             }
         }
         Ok(Item {
@@ -161,7 +175,7 @@ impl<'a> Resolver<'a> {
             columns: table
                 .columns
                 .iter()
-                .map(|it| (it.name.clone(), Some(&*it.of_type)))
+                .map(|column| (column.name.clone(), Some(&*column.of_type)))
                 .collect(),
             is_open: false,
             ..item(id, Source::Table(table))
@@ -178,7 +192,9 @@ impl<'a> Resolver<'a> {
         let known = query.outputs.iter().filter(|_| !query.is(Trait::Open));
         let mut item = Item {
             name,
-            columns: known.map(|it| (it.name.clone(), of_type(&it.meaning))).collect(),
+            columns: known
+                .map(|output| (output.name.clone(), of_type(&output.meaning)))
+                .collect(),
             is_open: query.is(Trait::Open),
             ..item(id, source)
         };
@@ -200,11 +216,13 @@ impl<'a> Resolver<'a> {
         let column = |(at, (name, _)): (usize, &(String, _))| (name.clone(), Meaning::of(Column { item: id, at }));
         entries.push(Entry {
             name: item.name,
-            schema: table.filter(|_| alias.is_none()).map(|it| &*it.schema),
+            schema: table.filter(|_| alias.is_none()).map(|table| &*table.schema),
             columns: item.columns.iter().enumerate().map(column).collect(),
             items: vec![id],
             open: Vec::from_iter(item.is_open.then_some(id)),
-            table: table.filter(|it| !matches!(it.kind, Kind::View { .. })).map(|_| id),
+            table: table
+                .filter(|table| !matches!(table.storage, Storage::View { .. }))
+                .map(|_| id),
             shows_columns: true,
         });
         self.model[item.level].items.push(id);
@@ -247,7 +265,9 @@ impl<'a> Resolver<'a> {
         };
         self.conjuncts(id, join.quals(), &restricted, seat, &outer.inner(&entries[start..]))?;
         let (mut entry, pairs) = self.merged(join, [&entries[middle - 1], &entries[entries.len() - 1]])?;
-        entries[start..].iter_mut().for_each(|it| it.shows_columns = false);
+        for entry in &mut entries[start..] {
+            entry.shows_columns = false;
+        }
         if let Some(alias) = join.join_using_alias() {
             entries.push(Entry {
                 name: alias.aliasname(),
@@ -255,9 +275,9 @@ impl<'a> Resolver<'a> {
                 ..Entry::default()
             });
         }
-        pairs
-            .into_iter()
-            .for_each(|it| self.conjunct(id, Test::Using(it), &restricted, seat));
+        for pair in pairs {
+            self.conjunct(id, Test::Using(pair), &restricted, seat);
+        }
         if let Some(alias) = join.alias() {
             require(
                 entry.open.is_empty() || alias.colnames().is_empty(),
@@ -265,14 +285,14 @@ impl<'a> Resolver<'a> {
             )?;
             entries.truncate(start);
             entry.name = alias.aliasname();
-            entry
-                .columns
-                .iter_mut()
-                .zip(new_names(Some(alias)))
-                .for_each(|(it, name)| it.0 = name.to_owned());
-            all.items.iter().for_each(|it| self.model.items[it.0].is_hidden = true);
+            for (column, name) in entry.columns.iter_mut().zip(new_names(Some(alias))) {
+                name.clone_into(&mut column.0);
+            }
+            for item in &all.items {
+                self.model.items[item.0].is_hidden = true;
+            }
             // Names count by their place now, so none may go.
-            let all_columns = uses(entry.columns.iter().flat_map(|(_, it)| it.uses.clone()));
+            let all_columns = uses(entry.columns.iter().flat_map(|(_, meaning)| meaning.uses.clone()));
             let kept = Test::Using([all_columns, Meaning::default()]);
             self.conjunct(id, kept, &Joined::default(), Seat::Nullable);
         }
@@ -283,7 +303,7 @@ impl<'a> Resolver<'a> {
     /// The entry of a join, and the pairs of columns that `USING` or `NATURAL` compares.
     fn merged(&self, join: &'a JoinExpr, sides: [&Entry<'a>; 2]) -> Result<(Entry<'a>, Vec<[Meaning; 2]>)> {
         let [left, right] = sides;
-        let mut names = Vec::from_iter(join.using_clause().iter().filter_map(|it| it.sval()));
+        let mut names = Vec::from_iter(join.using_clause().iter().filter_map(|name| name.sval()));
         let open = [&left.open[..], &right.open].concat();
         if join.is_natural {
             require(
@@ -293,13 +313,17 @@ impl<'a> Resolver<'a> {
             let common = left
                 .columns
                 .iter()
-                .filter(|(name, _)| right.columns.iter().any(|it| it.0 == *name));
+                .filter(|(name, _)| right.columns.iter().any(|column| column.0 == *name));
             names.extend(common.map(|(name, _)| &**name));
         }
         let side = |entry: &Entry<'_>, name| entry.column(name).unwrap_or_else(|| uses(entry.unknown()));
-        let pairs = Vec::from_iter(names.iter().map(|name| sides.map(|it| side(it, name))));
+        let pairs = Vec::from_iter(names.iter().map(|name| sides.map(|entry| side(entry, name))));
         let merge = |(name, [left, right]): (&&str, &[Meaning; 2])| {
-            let [one, other] = [left, right].map(|it| it.exact.and_then(|it| self.model[it.item].columns[it.at].1));
+            let [one, other] = [left, right].map(|meaning| {
+                meaning
+                    .exact
+                    .and_then(|column| self.model[column.item].columns[column.at].1)
+            });
             let are_alike = one
                 .zip(other)
                 .is_some_and(|(one, other)| one == other || INTEGERS.contains(&one) && INTEGERS.contains(&other));

@@ -15,11 +15,11 @@ const SYSTEM_COLUMNS: [&str; 6] = ["ctid", "xmin", "cmin", "xmax", "cmax", "tabl
 #[derive(Clone, Default)]
 pub(super) struct Entry<'a> {
     pub(super) name: Option<&'a str>,
-    /// That of a table without an alias.
+    /// The schema of a table without an alias.
     pub(super) schema: Option<&'a str>,
     pub(super) columns: Vec<(String, Meaning)>,
     pub(super) items: Vec<ItemId>,
-    /// Those of them that may have further columns.
+    /// The items that may have further columns.
     pub(super) open: Vec<ItemId>,
     /// The table that it is, which has system columns.
     pub(super) table: Option<ItemId>,
@@ -41,9 +41,13 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn column(&self, name: &str) -> Option<Meaning> {
-        let own = self.columns.iter().find(|(it, _)| it == name).map(|(_, it)| it.clone());
+        let own = self
+            .columns
+            .iter()
+            .find(|(own, _)| own == name)
+            .map(|(_, meaning)| meaning.clone());
         own.or_else(|| {
-            let system = Use::System(self.table?, SYSTEM_COLUMNS.iter().position(|it| *it == name)?);
+            let system = Use::System(self.table?, SYSTEM_COLUMNS.iter().position(|system| *system == name)?);
             Some(uses([system]))
         })
     }
@@ -61,9 +65,12 @@ impl<'a> Entry<'a> {
         self.open.iter().copied().map(Use::Unknown)
     }
 
-    /// That of a join has the columns of its sides.
+    /// The whole row. A join's has the columns of its sides.
     fn row(&self) -> Meaning {
-        let columns = self.columns.iter().flat_map(|(_, it)| it.uses.iter().copied());
+        let columns = self
+            .columns
+            .iter()
+            .flat_map(|(_, meaning)| meaning.uses.iter().copied());
         let whole = (self.items.len() == 1).then(|| Use::Row(self.items[0]));
         uses(columns.chain(self.unknown()).chain(whole))
     }
@@ -128,11 +135,11 @@ impl<'a> Resolver<'a> {
         };
         let found = entry_named(scope, schema, table).ok_or_else(Refusal::spelling)?;
         if schema.is_some() {
-            // The rest has no such schema, and the name must mean the same without it.
+            // The final query has no such schema, and the name must mean the same without it.
             let alike = scope
                 .levels()
-                .flat_map(|it| it.relations)
-                .filter(|it| it.name == Some(table));
+                .flat_map(|level| level.relations)
+                .filter(|entry| entry.name == Some(table));
             if alike.count() > 1 {
                 let refusal = Refusal::new(format!(
                     "the statement needs several cells, and has two tables named {table}"
@@ -148,7 +155,7 @@ impl<'a> Resolver<'a> {
         let last = name.fields().iter().next_back().and_then(Node::as_str);
         let meaning = match (self.qualifier(name, scope)?, last) {
             (None, Some(last)) => bare_meaning(scope, last),
-            (None, None) => uses(showing(scope).into_iter().flat_map(|it| it.row().uses)),
+            (None, None) => uses(showing(scope).into_iter().flat_map(|entry| entry.row().uses)),
             (Some(entry), None) => entry.row(),
             (Some(entry), Some(last)) => match entry.column(last) {
                 Some(meaning) => meaning,
@@ -156,8 +163,8 @@ impl<'a> Resolver<'a> {
                 None => self.may_call(id, last).map(|()| entry.row())?,
             },
         };
-        let is_place = |it: &Use| match it {
-            Use::System(item, 0) => matches!(self.model[*item].source, Source::Table(it) if it.is_divided()),
+        let is_place = |used: &Use| match used {
+            Use::System(item, 0) => matches!(self.model[*item].source, Source::Table(table) if table.is_divided()),
             Use::System(..) | Use::Column(_) | Use::Row(_) | Use::Unknown(_) => false,
         };
         if meaning.uses.iter().any(is_place) {

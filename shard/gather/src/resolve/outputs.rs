@@ -29,27 +29,27 @@ fn figure<'n>(model: &'n Model<'_>, node: Node<'n>) -> Option<Name<'n>> {
         strong @ Name::Strong(_) => Some(strong),
     };
     let name = match node {
-        Node::ColumnRef(it) => it.fields().iter().rev().find_map(Node::as_str)?,
-        Node::A_Indirection(it) => match it.indirection().iter().rev().find_map(Node::as_str) {
+        Node::ColumnRef(column) => column.fields().iter().rev().find_map(Node::as_str)?,
+        Node::A_Indirection(value) => match value.indirection().iter().rev().find_map(Node::as_str) {
             Some(field) => field,
-            None => return figure(model, it.arg()),
+            None => return figure(model, value.arg()),
         },
-        Node::FuncCall(it) => function_name(it),
-        Node::TypeCast(it) => return or(it.arg(), type_name(it.type_name()?)?),
-        Node::CaseExpr(it) => return or(it.defresult(), "case"),
-        Node::CollateClause(it) => return figure(model, it.arg()),
-        Node::A_Expr(it) if it.kind == A_Expr_Kind::AEXPR_NULLIF => "nullif",
+        Node::FuncCall(call) => function_name(call),
+        Node::TypeCast(cast) => return or(cast.arg(), type_name(cast.type_name()?)?),
+        Node::CaseExpr(case) => return or(case.defresult(), "case"),
+        Node::CollateClause(collate) => return figure(model, collate.arg()),
+        Node::A_Expr(comparison) if comparison.kind == A_Expr_Kind::AEXPR_NULLIF => "nullif",
         Node::GroupingFunc(_) => "grouping",
         Node::A_ArrayExpr(_) => "array",
         Node::RowExpr(_) => "row",
         Node::CoalesceExpr(_) => "coalesce",
-        Node::MinMaxExpr(it) if it.op == MinMaxOp::IS_GREATEST => "greatest",
+        Node::MinMaxExpr(extreme) if extreme.op == MinMaxOp::IS_GREATEST => "greatest",
         Node::MinMaxExpr(_) => "least",
-        Node::SQLValueFunction(it) => value_function(it.op),
-        Node::SubLink(it) if it.sub_link_type == SubLinkType::EXISTS_SUBLINK => "exists",
-        Node::SubLink(it) if it.sub_link_type == SubLinkType::ARRAY_SUBLINK => "array",
-        Node::SubLink(it) if it.sub_link_type == SubLinkType::EXPR_SUBLINK => {
-            let query = Some(&model[model.subquery(node)?]).filter(|it| !it.is(Trait::Open))?;
+        Node::SQLValueFunction(function) => value_function(function.op),
+        Node::SubLink(link) if link.sub_link_type == SubLinkType::EXISTS_SUBLINK => "exists",
+        Node::SubLink(link) if link.sub_link_type == SubLinkType::ARRAY_SUBLINK => "array",
+        Node::SubLink(link) if link.sub_link_type == SubLinkType::EXPR_SUBLINK => {
+            let query = Some(&model[model.subquery(node)?]).filter(|query| !query.is(Trait::Open))?;
             &query.outputs.first()?.name
         }
         Node::None
@@ -89,11 +89,11 @@ impl<'a> Resolver<'a> {
             meaning: None,
         };
         let (mut outputs, mut is_open) = (Vec::new(), false);
-        if let Some(first) = self.model[id].arms.first().map(|it| &self.model[*it]) {
-            outputs.extend(first.outputs.iter().map(|it| unnamed(it.name.clone())));
+        if let Some(first) = self.model[id].arms.first().map(|arm| &self.model[*arm]) {
+            outputs.extend(first.outputs.iter().map(|output| unnamed(output.name.clone())));
             is_open = first.is(Trait::Open);
         }
-        if let Some(row) = select.values_lists().first().and_then(|it| it.as_node_list()) {
+        if let Some(row) = select.values_lists().first().and_then(|row| row.as_node_list()) {
             outputs.extend((1..=row.len()).map(|at| unnamed(format!("column{at}"))));
             is_open = row.iter().any(is_star);
         }
@@ -117,7 +117,7 @@ impl<'a> Resolver<'a> {
         }
         let query = &mut self.model[id];
         query.outputs = outputs;
-        query.traits.retain(|it| *it != Trait::Open || is_open);
+        query.traits.retain(|what| *what != Trait::Open || is_open);
         Ok(())
     }
 
@@ -131,8 +131,8 @@ impl<'a> Resolver<'a> {
     ) -> Result<bool> {
         let entries = self
             .qualifier(star, scope)?
-            .map_or_else(|| showing(scope), |it| vec![it]);
-        let (node, columns) = (Node::ColumnRef(star), entries.iter().flat_map(|it| &it.columns));
+            .map_or_else(|| showing(scope), |entry| vec![entry]);
+        let (node, columns) = (Node::ColumnRef(star), entries.iter().flat_map(|entry| &entry.columns));
         outputs.extend(columns.clone().map(|(name, meaning)| Output {
             name: name.clone(),
             node,
@@ -140,29 +140,29 @@ impl<'a> Resolver<'a> {
         }));
         // `EXISTS` asks for no column.
         let query = &self.model[id];
-        let is_plain = |it: &SelectStmt| {
-            it.distinct_clause().is_empty() && it.group_clause().is_empty() && it.sort_clause().is_empty()
+        let is_plain = |select: &SelectStmt| {
+            select.distinct_clause().is_empty() && select.group_clause().is_empty() && select.sort_clause().is_empty()
         };
         let is_unused =
             matches!(query.role, Role::Exists) && query.select().is_some_and(is_plain) && star.fields().len() == 1;
         let used = columns
-            .flat_map(|(_, it)| it.uses.iter().copied())
+            .flat_map(|(_, meaning)| meaning.uses.iter().copied())
             .filter(|_| !is_unused);
         let meaning = uses(used.chain(entries.iter().copied().flat_map(Entry::unknown)));
         self.model.names.insert(star.location, meaning);
         self.model[id].expressions.push(node);
-        Ok(entries.iter().any(|it| !it.open.is_empty()))
+        Ok(entries.iter().any(|entry| !entry.open.is_empty()))
     }
 
     /// An entry of `ORDER BY`, `DISTINCT ON` or `GROUP BY`. It may name a column of the result.
     pub(super) fn entry(&mut self, id: QueryId, node: Node<'a>, scope: &Scope<'_, 'a>) -> Result<()> {
         let query = &self.model[id];
-        let named = bare_name(node).and_then(|name| query.outputs.iter().position(|it| it.name == name));
+        let named = bare_name(node).and_then(|name| query.outputs.iter().position(|output| output.name == name));
         if query.is(Trait::Open) && (bare_name(node).is_some() || integer(node).is_some()) {
             self.note(id, Trait::Odd);
         }
         match (node, named) {
-            (Node::ColumnRef(it), Some(at)) => drop(self.model.output_names.insert(it.location, at)),
+            (Node::ColumnRef(column), Some(at)) => drop(self.model.output_names.insert(column.location, at)),
             _ if integer(node).is_some() => {}
             _ => self.own(id, node, scope)?,
         }

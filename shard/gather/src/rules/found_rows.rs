@@ -1,4 +1,5 @@
-//! The law **one moment**, for writes. Under `READ COMMITTED` a write has a later snapshot than its fragments, and must not see that.
+//! The law **one moment**, for writes. Under `READ COMMITTED` a write has a later snapshot than its fragments, and must not see
+//! that.
 //!
 //! A write cannot be given an earlier snapshot. So a fragment finds the keys of the rows that meet its conditions, and the write
 //! keeps to these. It tests each row once more, as PostgreSQL does with a row that has changed since the snapshot (`EvalPlanQual`).
@@ -9,7 +10,7 @@ use pg_raw_parse::raw::MergeMatchKind;
 use synapse_shard_cut::tree::conjuncts;
 use synapse_shard_cut::{literal, quoted};
 
-use crate::facts::{Kind, Relation};
+use crate::facts::{RelationFacts, Storage};
 use crate::model::{Column, ItemId, STATEMENT};
 use crate::place::{Needs, Site};
 use crate::plan::{Part, Way};
@@ -17,11 +18,11 @@ use crate::planner::writes::{Target, add_condition, condition, without_strays};
 use crate::planner::{Planner, has_node};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, Sql, sql};
-use crate::text::Span;
+use crate::text::TextRange;
 
 const ISOLATE: &str = "Run it under REPEATABLE READ.";
 
-/// How a part names the latest version of a row, and how the write knows that again.
+/// How a fragment names the latest version of a row, and how the write knows that again.
 struct Identity {
     found: Vec<String>,
     lock: String,
@@ -39,10 +40,10 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let Target {
         item: target, table, ..
     } = target;
-    let site = match table.kind {
-        Kind::Sharded { .. } => Site::Split,
-        Kind::Tenant { shard } => Site::Shard(shard),
-        Kind::Main | Kind::Reference | Kind::View { .. } | Kind::Catalog => Site::Main,
+    let site = match table.storage {
+        Storage::Sharded { .. } => Site::Split,
+        Storage::Tenant { shard } => Site::Shard(shard),
+        Storage::Main | Storage::Reference | Storage::View { .. } | Storage::Catalog => Site::Main,
     };
     require_plain_target(planner, target, table)?;
     let Identity { found, lock, tested } = identity_of(planner, target, table, site).ok_or_else(|| {
@@ -60,17 +61,17 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     ];
     let mut needs = Needs::default();
     needs.tables.insert(table.name.clone());
-    let part = planner.add_part(Part::new(finder, site, found.len(), Way::Gathered), &needs)?;
+    let fragment = planner.add_fragment(Part::new(finder, site, found.len(), Way::Gathered), &needs)?;
     let test = sql![
         format!("({}) IN (SELECT * FROM ", tested.join(", ")),
-        Bit::Rows(part, None),
+        Bit::Rows(fragment, None),
         " AS synapse_rows)",
         strays
     ];
     add_condition(planner, condition, test).map(|()| true)
 }
 
-fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &Relation, site: Site) -> Option<Identity> {
+fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &RelationFacts, site: Site) -> Option<Identity> {
     // A lock needs the right and the policies of an `UPDATE`.
     let is_update = matches!(planner.model[STATEMENT].node, Node::UpdateStmt(_));
     let may_lock = is_update || table.may_update && !table.has_row_security;
@@ -78,7 +79,7 @@ fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &Relation, site
     if may_lock && !keys.is_empty() {
         let name = |at| planner.model.name_of(Column { item: target, at });
         let tested = keys.into_iter().map(name).collect::<Option<Vec<_>>>()?;
-        // Two such parts lock in one order, wherever their snapshots have the rows.
+        // Two such fragments lock in one order, wherever their snapshots have the rows.
         let lock = format!(" ORDER BY {}{lock}", tested.join(", "));
         return Some(Identity {
             found: tested.clone(),
@@ -90,7 +91,7 @@ fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &Relation, site
     let alias = quoted(
         planner.model[target]
             .name
-            .filter(|_| !matches!(table.kind, Kind::View { .. }))?,
+            .filter(|_| !matches!(table.storage, Storage::View { .. }))?,
     );
     let mut tested = vec![format!("{alias}.ctid"), format!("{alias}.tableoid")];
     tested.extend((site == Site::Split).then(|| "(SELECT synapse.own_cell())".to_owned()));
@@ -106,22 +107,23 @@ fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &Relation, site
     })
 }
 
-fn require_plain_target(planner: &Planner<'_, '_>, target: ItemId, table: &Relation) -> Result<()> {
+fn require_plain_target(planner: &Planner<'_, '_>, target: ItemId, table: &RelationFacts) -> Result<()> {
     let query = &planner.model[STATEMENT];
     // A row that has come since would be one without a source.
-    let is_by_source = matches!(query.node, Node::MergeStmt(it) if it
+    let is_by_source = matches!(query.node, Node::MergeStmt(merge) if merge
         .merge_when_clauses()
         .iter()
-        .any(|it| it.match_kind == MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE));
+        .any(|clause| clause.match_kind == MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE));
     let what = "the MERGE reads rows of other cells, and has WHEN NOT MATCHED BY SOURCE";
-    require(!is_by_source, what).map_err(|it| it.hint(ISOLATE))?;
+    require(!is_by_source, what).map_err(|refusal| refusal.hint(ISOLATE))?;
     // The policies for SELECT count only for a write that reads a column.
-    let mut uses = query.all_expressions().flat_map(|it| planner.model.uses(it));
+    let mut uses = query.all_expressions().flat_map(|node| planner.model.uses(node));
     let what = format!(
         "the write reads rows of other cells, and no column of {}, which has row security",
         table.name
     );
-    require(!table.has_row_security || uses.any(|it| it.item() == target), &what).map_err(|it| it.hint(ISOLATE))
+    require(!table.has_row_security || uses.any(|used| used.item() == target), &what)
+        .map_err(|refusal| refusal.hint(ISOLATE))
 }
 
 /// The query for these columns of the rows that a write is about. It leaves out what could give two answers.
@@ -134,7 +136,7 @@ fn row_finder(planner: &Planner<'_, '_>, target: ItemId, keys: &str, condition: 
     let (mut own, mut joined) = (Sql::default(), Sql::default());
     for node in conjuncts(condition) {
         let conjunct = sql![" AND ", planner.expression(node)?];
-        let is_own = planner.model.uses(node).iter().all(|it| it.item() == target);
+        let is_own = planner.model.uses(node).iter().all(|used| used.item() == target);
         if is_steady(planner, &sql!["SELECT true", conjunct.clone()])? {
             if is_own { &mut own } else { &mut joined }.push(conjunct);
         }
@@ -147,7 +149,7 @@ fn row_finder(planner: &Planner<'_, '_>, target: ItemId, keys: &str, condition: 
     }
     let is_steady = is_steady(planner, &sql![with.clone(), " SELECT"])?;
     let what = "the write reads rows of other cells, and a WITH query could give two answers";
-    require(is_steady, what).map_err(|it| it.hint(ISOLATE))?;
+    require(is_steady, what).map_err(|refusal| refusal.hint(ISOLATE))?;
     Ok(sql![
         with,
         format!(" SELECT {keys} FROM "),
@@ -158,10 +160,10 @@ fn row_finder(planner: &Planner<'_, '_>, target: ItemId, keys: &str, condition: 
 }
 
 /// What stands behind `FROM` or `USING`.
-fn sources(planner: &Planner<'_, '_>, target: &Span) -> Result<Span> {
+fn sources(planner: &Planner<'_, '_>, target: &TextRange) -> Result<TextRange> {
     let query = &planner.model[STATEMENT];
-    if let Node::MergeStmt(it) = query.node {
-        return planner.text.item(it.source_relation());
+    if let Node::MergeStmt(merge) = query.node {
+        return planner.text.item(merge.source_relation());
     }
     let from = planner.clauses(STATEMENT)?.get("from")?.content.clone();
     match query.node {
@@ -179,12 +181,15 @@ fn sources(planner: &Planner<'_, '_>, target: &Span) -> Result<Span> {
 
 fn is_steady(planner: &Planner<'_, '_>, statement: &Sql) -> Result<bool> {
     let may_differ = |node: Node<'_>| match node {
-        Node::FuncCall(it) => planner.is_volatile(it) || it.over().is_some(),
-        Node::SelectStmt(it) => {
-            !matches!([it.limit_count(), it.limit_offset()], [Node::None, Node::None])
-                || it.distinct_clause().iter().any(|it| !matches!(it, Node::None))
+        Node::FuncCall(call) => planner.is_volatile(call) || call.over().is_some(),
+        Node::SelectStmt(select) => {
+            !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None])
+                || select
+                    .distinct_clause()
+                    .iter()
+                    .any(|entry| !matches!(entry, Node::None))
         }
         _ => false,
     };
-    has_node(statement, may_differ).map(|it| !it)
+    has_node(statement, may_differ).map(|differs| !differs)
 }

@@ -7,9 +7,9 @@ use pg_raw_parse::raw::OverridingKind;
 use synapse_shard_cut::tree::inserted_position;
 use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 
-use crate::facts::{Kind, Relation};
+use crate::facts::{RelationFacts, Storage};
 use crate::model::{QueryId, STATEMENT, Trait};
-use crate::place::{Freedom, Key, Needs, Site, is_sorted};
+use crate::place::{Freedom, Needs, ShardKey, Site, is_sorted};
 use crate::plan::{Ending, Part, Way};
 use crate::planner::Planner;
 use crate::planner::strays::is_served;
@@ -19,8 +19,8 @@ use crate::sql::{Bit, column, sql};
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     let target = Target::of(planner)?;
-    let (Node::InsertStmt(insert), Kind::Sharded { key, key_type }) =
-        (planner.model[STATEMENT].node, &target.table.kind)
+    let (Node::InsertStmt(insert), Storage::Sharded { key, key_type }) =
+        (planner.model[STATEMENT].node, &target.table.storage)
     else {
         return Ok(None);
     };
@@ -33,7 +33,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
 fn plan_rows(
     planner: &mut Planner<'_, '_>,
     insert: &InsertStmt,
-    table: &Relation,
+    table: &RelationFacts,
     (key, key_type): (&str, KeyType),
 ) -> Result<()> {
     let rows = *planner.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
@@ -47,15 +47,15 @@ fn plan_rows(
         insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
         "the INSERT needs several cells, and overrides its values",
     )?;
-    let together = planner.attempt(|it| keep_key(it, rows, position, key_type));
+    let together = planner.attempt(|planner| keep_key(planner, rows, position, key_type));
     let Err(why) = together else { return Ok(()) };
     planner.reasons.push(why.what);
     require(
         !query.is(Trait::Open),
         "only the server knows the columns of the INSERT's query",
     )
-    .map_err(|it| it.hint("Name them in the place of the *."))?;
-    let (mut part, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
+    .map_err(|refusal| refusal.hint("Name them in the place of the *."))?;
+    let (mut fragment, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
     let at = position.unwrap_or(query.outputs.len());
     if position.is_none() {
         let draw = format!(
@@ -64,12 +64,12 @@ fn plan_rows(
             key_type.sql()
         );
         let drawn = Part::new(
-            sql![draw, Bit::Rows(part, None), " AS synapse_rows"],
+            sql![draw, Bit::Rows(fragment, None), " AS synapse_rows"],
             Site::Rest,
             at + 1,
             Way::Pushed,
         );
-        part = planner.add_part(drawn, &Needs::default())?;
+        fragment = planner.add_fragment(drawn, &Needs::default())?;
         outputs.push(format!(", synapse_rows.{}", column(at)));
         name_key(planner, insert, key)?;
     }
@@ -81,7 +81,7 @@ fn plan_rows(
             "SELECT ",
             outputs,
             " FROM ",
-            Bit::Rows(part, None),
+            Bit::Rows(fragment, None),
             " AS synapse_rows WHERE ",
             is_own
         ],
@@ -93,7 +93,7 @@ fn plan_rows(
 fn keep_key(planner: &mut Planner<'_, '_>, rows: QueryId, position: Option<usize>, key_type: KeyType) -> Result<()> {
     let placed = planner.placer.unsorted(rows, Freedom::Write)?;
     require(!planner.gathers(), "the rows have to be read before any is written")?;
-    let is_key = |(at, it): &(usize, Key)| Some(*at) == position && !it.is_weak && it.key_type == key_type;
+    let is_key = |(at, key): &(usize, ShardKey)| Some(*at) == position && !key.is_weak && key.key_type == key_type;
     require(
         placed.site == Site::Split && placed.keys.iter().any(is_key),
         "the rows do not keep their shard key",
@@ -115,7 +115,7 @@ fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Re
         .text
         .before(usize::try_from(first.location).unwrap_or_default(), 1);
     let end = bracket
-        .and_then(|it| planner.text.pieces_at(it.start).next())
+        .and_then(|bracket| planner.text.pieces_at(bracket.start).next())
         .ok_or_else(Refusal::spelling)?
         .end;
     let overrides = insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE;

@@ -25,19 +25,24 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     Ok(Some(Ending::Write))
 }
 
-/// If it inserts, each row of the source goes to the cell of the key that it is compared with, and to no other.
+/// If the `MERGE` inserts, each row of the source goes to the cell of the key that it is compared with, and to no other.
 fn plan_source(planner: &mut Planner<'_, '_>, merge: &MergeStmt, target: ItemId, meeting: &mut Meeting) -> Result<()> {
     let (model, query) = (planner.model, &planner.model[STATEMENT]);
     let [_, source] = query.items[..] else {
         return Err(Refusal::new("the MERGE needs several cells, and its source is a join").hint("Make it a subquery."));
     };
-    let has = |kind| merge.merge_when_clauses().iter().any(|it| it.match_kind == kind);
+    let has = |kind| {
+        merge
+            .merge_when_clauses()
+            .iter()
+            .any(|clause| clause.match_kind == kind)
+    };
     let pairs = planner.placer.pairs(target, query.conjuncts.iter());
     let keyed = pairs
         .into_iter()
         .filter(|_| !planner.placer.tables.has_own_equality)
         .find_map(|[own, other]| {
-            let (name, key) = (quoted(&model[source].columns[other.at].0), meeting.tied.key(own)?);
+            let (name, key) = (quoted(&model[source].columns[other.at].0), meeting.colocated.key(own)?);
             let value = format!("{}.{name}", quoted(model[source].name?));
             let value = match key.key_type {
                 KeyType::Text => format!("synapse.compared_text({value})"),
@@ -48,16 +53,16 @@ fn plan_source(planner: &mut Planner<'_, '_>, merge: &MergeStmt, target: ItemId,
     let is_key = |(at, _): &(usize, _)| {
         keyed
             .as_ref()
-            .is_some_and(|(it, _)| *it == Column { item: source, at: *at })
+            .is_some_and(|(column, _)| *column == Column { item: source, at: *at })
     };
     let placed = planner.placer.item(source).ok();
-    let placed = placed.filter(|it| !planner.gathers() && it.keys.iter().any(is_key));
-    if let Some(placed) = placed.filter(|it| {
+    let placed = placed.filter(|placed| !planner.gathers() && placed.keys.iter().any(is_key));
+    if let Some(placed) = placed.filter(|placed| {
         planner
             .placer
-            .is_joined(source, it, query.conjuncts.iter(), &meeting.tied)
+            .is_joined(source, placed, query.conjuncts.iter(), &meeting.colocated)
     }) {
-        planner.placer.add_tied(source, placed, meeting);
+        planner.placer.add_colocated(source, placed, meeting);
     }
     beside_target(planner, &[source], meeting)?;
     let (condition, span) = (
@@ -65,7 +70,7 @@ fn plan_source(planner: &mut Planner<'_, '_>, merge: &MergeStmt, target: ItemId,
         planner.text.item(model[source].node)?,
     );
     let strays = match has(MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE) {
-        // They would be rows without a source.
+        // Strays would be rows without a source.
         true => "(SELECT synapse.refuse_strays())".to_owned(),
         false => planner.key_filter(target)?.unwrap_or_default(),
     };
@@ -75,7 +80,7 @@ fn plan_source(planner: &mut Planner<'_, '_>, merge: &MergeStmt, target: ItemId,
         Bit::Strays(format!(") AND {strays} ")),
     );
     let clauses = merge.merge_when_clauses();
-    if clauses.iter().all(|it| it.command_type != CmdType::CMD_INSERT) {
+    if clauses.iter().all(|clause| clause.command_type != CmdType::CMD_INSERT) {
         return Ok(());
     }
     let (_, is_own) = keyed.ok_or_else(|| {

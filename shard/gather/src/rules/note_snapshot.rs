@@ -16,10 +16,10 @@ const NOTE: &str = "(SELECT synapse.note_snapshot())";
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     if planner.is_unproven() {
         let edits = planner.edits.clone();
-        planner.noting_rest = noting_write(planner).ok();
+        planner.noting_final_query = noting_write(planner).ok();
         planner.edits = edits;
     }
-    Ok(planner.noting_rest.is_some())
+    Ok(planner.noting_final_query.is_some())
 }
 
 /// The write, with a call that notes its snapshot.

@@ -45,8 +45,8 @@ fn settle(planner: &mut Planner<'_, '_>, items: &[ItemId]) -> Result<Vec<ItemId>
             Source::Query(_) | Source::Cte(_) | Source::Table(_) | Source::Function => left.push(item),
         }
     }
-    let tests = model[STATEMENT].conjuncts.iter().filter_map(|it| it.node());
-    let subqueries = tests.flat_map(own_nodes).filter_map(|it| model.subquery(it));
+    let tests = model[STATEMENT].conjuncts.iter().filter_map(|conjunct| conjunct.node());
+    let subqueries = tests.flat_map(own_nodes).filter_map(|node| model.subquery(node));
     for id in subqueries.chain(model[STATEMENT].ctes.iter().copied()) {
         if is_due(planner, id) {
             planner.feed(id)?;

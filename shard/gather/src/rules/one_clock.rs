@@ -16,17 +16,17 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let mut has_clock = false;
     for node in nodes(planner.model[STATEMENT].node, |_| true) {
         let precision = match node {
-            Node::FuncCall(it)
-                if matches!(function_name(it), "now" | "transaction_timestamp")
-                    && planner.placer.facts.function(function_name(it)).is_standard =>
+            Node::FuncCall(call)
+                if matches!(function_name(call), "now" | "transaction_timestamp")
+                    && planner.placer.facts.function(function_name(call)).is_standard =>
             {
                 None
             }
-            Node::SQLValueFunction(it) => match it.op {
-                Op::SVFOP_CURRENT_TIME_N => Some(("timetz", it.typmod)),
-                Op::SVFOP_CURRENT_TIMESTAMP_N => Some(("timestamptz", it.typmod)),
-                Op::SVFOP_LOCALTIME_N => Some(("time", it.typmod)),
-                Op::SVFOP_LOCALTIMESTAMP_N => Some(("timestamp", it.typmod)),
+            Node::SQLValueFunction(function) => match function.op {
+                Op::SVFOP_CURRENT_TIME_N => Some(("timetz", function.typmod)),
+                Op::SVFOP_CURRENT_TIMESTAMP_N => Some(("timestamptz", function.typmod)),
+                Op::SVFOP_LOCALTIME_N => Some(("time", function.typmod)),
+                Op::SVFOP_LOCALTIMESTAMP_N => Some(("timestamp", function.typmod)),
                 ..Op::SVFOP_CURRENT_ROLE => None,
                 _ => continue,
             },

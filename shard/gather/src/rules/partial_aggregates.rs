@@ -1,4 +1,5 @@
-//! A query whose `FROM` is split, and whose groups are not. Each cell groups its own rows, and the rest combines these groups.
+//! A query whose `FROM` is split, and whose groups are not. Each cell groups its own rows, and the final query combines these
+//! groups.
 
 mod combine;
 mod proof;
@@ -59,31 +60,31 @@ fn split_groups(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
         });
     }
     let stars = star_values(planner, id, &spots, &keys, &mut partial)?;
-    let part = partial_part(planner, id, &meeting, narrowing_to(planner, &correlated)?, &partial)?;
-    let part = planner.add_part(
+    let fragment = partial_fragment(planner, id, &meeting, narrowing_to(planner, &correlated)?, &partial)?;
+    let fragment = planner.add_fragment(
         Part {
             demands: partial.demands,
-            ..part
+            ..fragment
         },
         &meeting.needs,
     )?;
     for (node, Combined(value, of_type)) in replaced {
         let value = match of_type {
-            Some(at) => sql!["CAST(", value, " AS ", Bit::Type(part, at), ")"],
+            Some(at) => sql!["CAST(", value, " AS ", Bit::Type(fragment, at), ")"],
             None => value.into(),
         };
         planner.edits.replace(planner.text.expression(node)?, value);
     }
     for &star in &spots.stars {
-        let find = |meaning: &Meaning| stars.iter().find(|(it, _)| it.uses == meaning.uses);
-        spell_star(planner, id, star, |it| {
-            Ok((&*find(it).ok_or_else(Refusal::spelling)?.1).into())
+        let find = |meaning: &Meaning| stars.iter().find(|(own, _)| own.uses == meaning.uses);
+        spell_star(planner, id, star, |meaning| {
+            Ok((&*find(meaning).ok_or_else(Refusal::spelling)?.1).into())
         })?;
     }
     let from = planner.clauses(id)?.get("from")?.content.clone();
     planner
         .edits
-        .replace(from, sql![Bit::Rows(part, None), " AS ", partial.alias]);
+        .replace(from, sql![Bit::Rows(fragment, None), " AS ", partial.alias]);
     keep_names(planner, &spots)
 }
 
@@ -94,9 +95,9 @@ fn narrowing_to<'a>(planner: &Planner<'_, 'a>, correlated: &[[Node<'a>; 2]]) -> 
         let gathered = planner
             .model
             .column(outer)
-            .and_then(|it| planner.done.gathered.get(&it));
-        if let Some(&(part, at, 1..)) = gathered {
-            all.push(is_among(planner.expression(own)?, part, at));
+            .and_then(|column| planner.done.gathered.get(&column));
+        if let Some(&(fragment, at, 1..)) = gathered {
+            all.push(is_among(planner.expression(own)?, fragment, at));
         }
     }
     Ok(all)
@@ -106,13 +107,15 @@ fn sql_of_term<'a>(planner: &Planner<'_, 'a>, term: &Term<'a>) -> Result<Sql> {
     match (term.node, &term.meaning) {
         (Some(node), _) => planner.expression(node),
         (None, meaning) => {
-            let name = meaning.as_ref().and_then(|it| planner.model.name_of_meaning(it));
+            let name = meaning
+                .as_ref()
+                .and_then(|meaning| planner.model.name_of_meaning(meaning));
             Ok(name.ok_or_else(Refusal::spelling)?.into())
         }
     }
 }
 
-/// The part's table still has its primary key, and the rest has none.
+/// The fragment's table still has its primary key, and the final query has none.
 fn loose_column(planner: &Planner<'_, '_>, id: QueryId, value: Sql, partial: &mut Partial) -> Result<String> {
     require(
         !planner.model[id].is(Trait::GroupingSets),
@@ -132,11 +135,11 @@ fn star_values<'a>(
     let has_star = spots
         .all
         .iter()
-        .any(|it| matches!(it, Spot::Loose(node, _) if is_star(*node)));
+        .any(|spot| matches!(spot, Spot::Loose(node, _) if is_star(*node)));
     require(!has_star, "a grouped query has a whole row")?;
-    for output in planner.model[id].outputs.iter().filter(|it| is_star(it.node)) {
+    for output in planner.model[id].outputs.iter().filter(|output| is_star(output.node)) {
         let term = planner.model.term_of_output(output);
-        let value = match spots.keys.iter().position(|it| it.id == term.id) {
+        let value = match spots.keys.iter().position(|key| key.id == term.id) {
             Some(key) => partial.name(keys[key]),
             None => loose_column(planner, id, sql_of_term(planner, &term)?, partial)?,
         };
@@ -145,8 +148,8 @@ fn star_values<'a>(
     Ok(values)
 }
 
-/// Takes the conjuncts out of the rest. A cell without rows gives no group, also without `GROUP BY`.
-fn partial_part(
+/// Takes the conjuncts out of the final query. A cell without rows gives no group, also without `GROUP BY`.
+fn partial_fragment(
     planner: &mut Planner<'_, '_>,
     id: QueryId,
     meeting: &Meeting,
@@ -156,7 +159,7 @@ fn partial_part(
     let Partial { values, grouped, .. } = partial;
     require(!values.is_empty(), "a grouped query uses no column")?;
     let (count, from) = (values.len(), planner.clauses(id)?.get("from")?.content.clone());
-    let mut part = sql![
+    let mut fragment = sql![
         "SELECT ",
         Sql::join(values.iter().cloned(), ", "),
         " FROM ",
@@ -170,21 +173,21 @@ fn partial_part(
                 .model
                 .uses(node)
                 .into_iter()
-                .all(|it| planner.model.is_own(id, it))
+                .all(|used| planner.model.is_own(id, used))
         {
-            part.push(sql![" AND ", planner.expression(node)?]);
+            fragment.push(sql![" AND ", planner.expression(node)?]);
             planner.edits.replace(planner.text.expression(node)?, "true");
         }
     }
-    if let Some(filter) = meeting.anchor.map_or(Ok(None), |it| planner.filter(it))? {
-        part.push(Bit::Strays(format!(" AND {filter}")));
+    if let Some(filter) = meeting.anchor.map_or(Ok(None), |anchor| planner.filter(anchor))? {
+        fragment.push(Bit::Strays(format!(" AND {filter}")));
     }
     if !grouped.is_empty() {
-        part.push(format!(
+        fragment.push(format!(
             " GROUP BY {}",
             Vec::from_iter(grouped.iter().map(usize::to_string)).join(", ")
         ));
     }
-    part.push(" HAVING pg_catalog.count(*) OPERATOR(pg_catalog.>) 0");
-    Ok(Part::new(part, meeting.site, count, Way::Pushed))
+    fragment.push(" HAVING pg_catalog.count(*) OPERATOR(pg_catalog.>) 0");
+    Ok(Part::new(fragment, meeting.site, count, Way::Pushed))
 }

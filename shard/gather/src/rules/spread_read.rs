@@ -47,7 +47,7 @@ fn limit(select: &SelectStmt) -> Option<Limit> {
     match (select.limit_count(), select.limit_offset()) {
         _ if !is_plain => None,
         (Node::None, Node::None) => Some(Limit::None),
-        (Node::ParamRef(it), Node::None) => usize::try_from(it.number - 1).ok().map(Limit::Parameter),
+        (Node::ParamRef(parameter), Node::None) => usize::try_from(parameter.number - 1).ok().map(Limit::Parameter),
         (count, Node::None) => u64::try_from(integer(count)?).ok().map(Limit::Rows),
         _ => None,
     }

@@ -24,27 +24,31 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let span = planner.span(STATEMENT)?;
     let own = planner.piece(span.clone());
     let site = site_on_rows(planner, &own)?;
-    let part = planner.add_part(
+    let fragment = planner.add_fragment(
         Part::new(own, site, query.outputs.len(), Way::Pushed),
         &Needs::default(),
     )?;
-    let rest = sql![
+    let final_query = sql![
         "SELECT ",
         planner.outputs(STATEMENT)?,
         " FROM ",
-        Bit::Rows(part, None),
+        Bit::Rows(fragment, None),
         " AS synapse_rows"
     ];
-    planner.edits.replace(span, rest);
+    planner.edits.replace(span, final_query);
     Ok(true)
 }
 
-/// Who answers a query on the rows of parts. With a function that reads tables that is `main`, in the statement of its other parts.
+/// Who answers a query on the rows of fragments. If the query calls a function that reads tables, `main` answers it together
+/// with its other fragments.
 pub(crate) fn site_on_rows(planner: &Planner<'_, '_>, query: &Sql) -> Result<Site> {
     let Some(name) = reader_in(planner, query)? else {
         return Ok(Site::Rest);
     };
-    match has_node(query, |it| matches!(it, Node::FuncCall(it) if planner.is_volatile(it)))? {
+    match has_node(
+        query,
+        |node| matches!(node, Node::FuncCall(call) if planner.is_volatile(call)),
+    )? {
         true => Err(reads_later(&name)),
         false => Ok(Site::Main),
     }
@@ -52,13 +56,13 @@ pub(crate) fn site_on_rows(planner: &Planner<'_, '_>, query: &Sql) -> Result<Sit
 
 /// A function in this piece that reads tables by the snapshot of its statement. A volatile one takes its own on one server too.
 fn reader_in(planner: &Planner<'_, '_>, piece: &Sql) -> Result<Option<String>> {
-    let has_read = planner.parts.iter().any(|it| it.site != Site::Rest);
-    let calls = nodes(planner.model[STATEMENT].node, |_| true).filter_map(|it| <&FuncCall>::try_from(it).ok());
+    let has_read = planner.fragments.iter().any(|fragment| fragment.site != Site::Rest);
+    let calls = nodes(planner.model[STATEMENT].node, |_| true).filter_map(|node| <&FuncCall>::try_from(node).ok());
     let reads =
-        |it: &&FuncCall| planner.placer.tables.calls.contains_key(function_name(it)) && !planner.is_volatile(it);
+        |call: &&FuncCall| planner.placer.tables.calls.contains_key(function_name(call)) && !planner.is_volatile(call);
     for name in calls.filter(reads).map(function_name) {
-        let is_it = |it: Node<'_>| matches!(it, Node::FuncCall(it) if function_name(it) == name);
-        if planner.settings.reading != Reading::Isolated && has_read && has_node(piece, is_it)? {
+        let is_wanted = |node: Node<'_>| matches!(node, Node::FuncCall(call) if function_name(call) == name);
+        if planner.settings.reading != Reading::Isolated && has_read && has_node(piece, is_wanted)? {
             return Ok(Some(name.to_owned()));
         }
     }

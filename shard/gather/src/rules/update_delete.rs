@@ -13,7 +13,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
     if !planner.gathers() {
         planner
             .placer
-            .tie(STATEMENT, &split_ones(planner, target.others), &mut meeting)?;
+            .colocate(STATEMENT, &split_ones(planner, target.others), &mut meeting)?;
         meeting.needs.anchors.insert(target.item);
     }
     beside_target(planner, target.others, &mut meeting)?;
@@ -22,6 +22,12 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
 }
 
 fn split_ones(planner: &Planner<'_, '_>, items: &[ItemId]) -> Vec<ItemId> {
-    let may_be_tied = |it: &ItemId| planner.placer.item(*it).ok().is_none_or(|it| it.site == Site::Split);
-    items.iter().copied().filter(may_be_tied).collect()
+    let may_be_colocated = |item: &ItemId| {
+        planner
+            .placer
+            .item(*item)
+            .ok()
+            .is_none_or(|placed| placed.site == Site::Split)
+    };
+    items.iter().copied().filter(may_be_colocated).collect()
 }

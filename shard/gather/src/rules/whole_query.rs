@@ -1,4 +1,4 @@
-//! A query that the cells answer as a whole. The rest sorts and limits their rows once more.
+//! A query that the cells answer as a whole. The final query sorts and limits their rows once more.
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{SelectStmt, SortBy};
@@ -13,7 +13,7 @@ use crate::planner::{Planner, has, has_collation};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, Sql, column, sql};
 
-/// The columns of a part: those of its query, and what that is sorted by.
+/// The columns of a fragment: those of its query, and what that is sorted by.
 struct Columns {
     ids: Vec<String>,
     further: Sql,
@@ -32,8 +32,8 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
         !query.is(Trait::Open) && !query.outputs.is_empty(),
         "only the server knows the columns of a query",
     )?;
-    // From a part's column the collation would no longer win against the other side's.
-    let is_collated = query.outputs.iter().any(|it| has_collation(it.node));
+    // From a fragment's column the collation would no longer win against the other side's.
+    let is_collated = query.outputs.iter().any(|output| has_collation(output.node));
     let has_own_collation = matches!(query.role, Role::Arm) && (is_collated || has_collated_arm(planner, id));
     require(!has_own_collation, "a side of a set operation has COLLATE")?;
     planner.provide(&unsorted.needs)?;
@@ -43,14 +43,18 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
         Err(why) if unsorted.site != Site::Split => return Err(why),
         Err(_) => sorted_fragment(planner, id, select)?,
     };
-    let part = planner.add_part(Part::new(own, unsorted.site, columns, Way::Pushed), &unsorted.needs)?;
+    let fragment = planner.add_fragment(Part::new(own, unsorted.site, columns, Way::Pushed), &unsorted.needs)?;
     let rows = match select.distinct_clause().first() {
         Some(Node::None) if unsorted.site == Site::Split => {
-            sql!["(SELECT DISTINCT * FROM ", Bit::Rows(part, None), " AS synapse_rows)"]
+            sql![
+                "(SELECT DISTINCT * FROM ",
+                Bit::Rows(fragment, None),
+                " AS synapse_rows)"
+            ]
         }
-        _ => Bit::Rows(part, None).into(),
+        _ => Bit::Rows(fragment, None).into(),
     };
-    let rest = sql![
+    let final_query = sql![
         "SELECT ",
         before,
         planner.outputs(id)?,
@@ -59,20 +63,25 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
         " AS synapse_rows",
         after
     ];
-    planner.edits.replace(span, rest);
+    planner.edits.replace(span, final_query);
     Ok(())
 }
 
 fn has_collated_arm(planner: &Planner<'_, '_>, id: QueryId) -> bool {
-    let is_collated = |it: &QueryId| planner.model[*it].outputs.iter().any(|it| has_collation(it.node));
+    let is_collated = |arm: &QueryId| {
+        planner.model[*arm]
+            .outputs
+            .iter()
+            .any(|output| has_collation(output.node))
+    };
     planner.model[id]
         .arms
         .iter()
-        .any(|it| is_collated(it) || has_collated_arm(planner, *it))
+        .any(|arm| is_collated(arm) || has_collated_arm(planner, *arm))
 }
 
-/// The part of a query that is split but for its last clauses, the number of its columns, and what the rest has before and
-/// behind its own.
+/// The fragment of a query that is split but for its last clauses, the number of its columns, and what the final query has
+/// before and behind its own.
 fn sorted_fragment<'a>(
     planner: &mut Planner<'_, 'a>,
     id: QueryId,
@@ -81,41 +90,45 @@ fn sorted_fragment<'a>(
     let (span, clauses) = (planner.span(id)?, planner.clauses(id)?);
     let outputs = planner.model[id].outputs.iter();
     let mut columns = Columns {
-        ids: outputs.map(|it| planner.model.term_of_output(it).id).collect(),
+        ids: outputs.map(|output| planner.model.term_of_output(output).id).collect(),
         further: Sql::default(),
     };
     let (mut order, mut distinct) = (Vec::new(), Vec::new());
     for by in select.sort_clause() {
         order.push(column_of(planner, id, by.node(), &mut columns)? + &direction(by));
     }
-    for node in select.distinct_clause().iter().filter(|it| !matches!(it, Node::None)) {
+    for node in select
+        .distinct_clause()
+        .iter()
+        .filter(|node| !matches!(node, Node::None))
+    {
         distinct.push(column_of(planner, id, node, &mut columns)?);
     }
     let end = clauses
         .first_of(&["order", "limit", "offset", "fetch", "for"])
-        .map_or(span.end, |it| it.before);
+        .map_or(span.end, |clause| clause.before);
     let targets = match planner.model[id].arms.is_empty() {
         true => clauses.get("select")?.content.end,
         false => end,
     };
-    let mut part = sql![
+    let mut fragment = sql![
         planner.piece(span.start..targets),
         columns.further,
         " ",
         planner.piece(targets..end)
     ];
-    let [of_part, of_rest] = limits(planner, select)?;
+    let [of_fragment, of_final] = limits(planner, select)?;
     let locks = !select.locking_clause().is_empty();
-    if !order.is_empty() && (of_part != Sql::default() || !distinct.is_empty() || locks) {
-        part.push(sql![" ORDER ", planner.piece(clauses.get("order")?.content.clone())]);
+    if !order.is_empty() && (of_fragment != Sql::default() || !distinct.is_empty() || locks) {
+        fragment.push(sql![" ORDER ", planner.piece(clauses.get("order")?.content.clone())]);
     }
     if locks {
         require(
-            of_rest == Sql::default(),
+            of_final == Sql::default(),
             "the statement sorts, limits and locks rows of several cells",
         )
-        .map_err(|it| it.hint("Leave out ORDER BY, or read the keys first and then lock these."))?;
-        part.push(planner.piece(clauses.get("for")?.before..span.end));
+        .map_err(|refusal| refusal.hint("Leave out ORDER BY, or read the keys first and then lock these."))?;
+        fragment.push(planner.piece(clauses.get("for")?.before..span.end));
     }
     let listed = |word: &str, all: &[String], end: &str| match all {
         [] => String::new(),
@@ -123,18 +136,18 @@ fn sorted_fragment<'a>(
     };
     let around = [
         listed("DISTINCT ON (", &distinct, ") ").into(),
-        sql![listed(" ORDER BY ", &order, ""), of_rest],
+        sql![listed(" ORDER BY ", &order, ""), of_final],
     ];
-    Ok((sql![part, of_part], columns.ids.len(), around))
+    Ok((sql![fragment, of_fragment], columns.ids.len(), around))
 }
 
-/// The column of the part that has an entry of `ORDER BY` or `DISTINCT ON`.
+/// The column of the fragment that has an entry of `ORDER BY` or `DISTINCT ON`.
 fn column_of<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, columns: &mut Columns) -> Result<String> {
     let term = planner.model.entry(id, node);
     let known = planner
         .model
         .output(node)
-        .or_else(|| columns.ids.iter().position(|it| *it == term.id));
+        .or_else(|| columns.ids.iter().position(|id| *id == term.id));
     let at = known.unwrap_or(columns.ids.len());
     if known.is_none() {
         require(
@@ -153,11 +166,11 @@ fn column_of<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, columns
 fn limits(planner: &Planner<'_, '_>, select: &SelectStmt) -> Result<[Sql; 2]> {
     let value = |node: Node<'_>| match node {
         Node::None => Ok(None),
-        Node::A_Const(it) if it.isnull => Ok(None),
+        Node::A_Const(constant) if constant.isnull => Ok(None),
         _ if let Some(number) = integer(node) => Ok(Some(format!("({number})").into())),
         _ => {
             require(
-                !has(node, |it| matches!(it, Node::SubLink(_))),
+                !has(node, |inner| matches!(inner, Node::SubLink(_))),
                 "a limit has a subquery",
             )?;
             planner.expression(node).map(Some)
@@ -168,8 +181,8 @@ fn limits(planner: &Planner<'_, '_>, select: &SelectStmt) -> Result<[Sql; 2]> {
         LimitOption::LIMIT_OPTION_WITH_TIES => sql![" FETCH FIRST ", count, " ROWS WITH TIES"],
         _ => sql![" LIMIT ", count],
     };
-    let number = |it: Sql| sql!["CAST(CAST(", it, " AS pg_catalog.int8) AS pg_catalog.numeric)"];
-    let of_part = count.clone().map(|count| match offset.clone() {
+    let number = |value: Sql| sql!["CAST(CAST(", value, " AS pg_catalog.int8) AS pg_catalog.numeric)"];
+    let of_fragment = count.clone().map(|count| match offset.clone() {
         None => count,
         Some(offset) => sql![
             "(GREATEST(LEAST(",
@@ -179,20 +192,18 @@ fn limits(planner: &Planner<'_, '_>, select: &SelectStmt) -> Result<[Sql; 2]> {
             format!(", 0), {}), 0))", i64::MAX)
         ],
     });
-    let of_rest = sql![
-        offset.map(|it| sql![" OFFSET ", it]).unwrap_or_default(),
+    let of_final = sql![
+        offset.map(|offset| sql![" OFFSET ", offset]).unwrap_or_default(),
         count.map(clause).unwrap_or_default()
     ];
-    Ok([of_part.map(clause).unwrap_or_default(), of_rest])
+    Ok([of_fragment.map(clause).unwrap_or_default(), of_final])
 }
 
 fn direction(by: &SortBy) -> String {
     let mut operator = Vec::from_iter(by.use_op().iter().filter_map(Node::as_str).map(String::from));
-    operator
-        .iter_mut()
-        .rev()
-        .skip(1)
-        .for_each(|schema| *schema = quoted(schema));
+    for schema in operator.iter_mut().rev().skip(1) {
+        *schema = quoted(schema);
+    }
     let direction = match by.sortby_dir {
         SortByDir::SORTBY_DESC => " DESC".to_owned(),
         SortByDir::SORTBY_USING => format!(" USING OPERATOR({})", operator.join(".")),

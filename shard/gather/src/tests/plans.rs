@@ -117,8 +117,12 @@ pub(super) fn lines(database: &Database, sql: &str, options: Options) -> Vec<Str
             "fragment {number} ({site:?}, stage {stage}, [{tables}]{keys}): {sql}"
         ));
     }
-    lines.push(format!("final{}: {}", keys(&plan.route), shown(&plan.rest)));
-    lines.extend(plan.noting_rest.iter().map(|sql| format!("noting: {}", shown(sql))));
+    lines.push(format!("final{}: {}", keys(&plan.route), shown(&plan.final_query)));
+    lines.extend(
+        plan.noting_final_query
+            .iter()
+            .map(|sql| format!("noting: {}", shown(sql))),
+    );
     if options.prints {
         lines.extend(printed(&plan));
     }
@@ -152,7 +156,7 @@ fn recorded(database: &Database, file: &str) -> String {
         let Some(statement) = line.strip_prefix("> ") else {
             continue;
         };
-        let with_options = statement.strip_prefix('[').and_then(|rest| rest.split_once("] "));
+        let with_options = statement.strip_prefix('[').and_then(|behind| behind.split_once("] "));
         let (options, sql) = with_options.unwrap_or(("", statement));
         let options = options.split_whitespace().fold(Options::DEFAULT, Options::with);
         for line in lines(database, sql, options) {

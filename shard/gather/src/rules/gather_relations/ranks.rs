@@ -11,14 +11,14 @@ use crate::place::Site;
 use crate::plan::Depth;
 use crate::planner::Planner;
 
-/// How few rows a part is likely to have. One with a higher rank narrows those that it is joined with.
+/// How few rows a fragment is likely to have. One with a higher rank narrows those that it is joined with.
 pub(crate) type Rank = u8;
 
 const FILTERED: Rank = 10;
 const EQUAL: Rank = 20;
 const BY_KEY: Rank = 30;
 
-/// Its rank, and the columns that those of earlier parts narrow.
+/// The rank of a set, and the columns that those of earlier fragments narrow.
 pub(super) fn rank_of<'a>(
     planner: &Planner<'_, 'a>,
     id: QueryId,
@@ -30,10 +30,12 @@ pub(super) fn rank_of<'a>(
             let column = |own, other| model.column(own).filter(|_| model.uses(other).is_empty());
             column(left, right).or_else(|| column(right, left))
         });
-        let is_key = |it: Column| set.meeting.tied.key(it).is_some() || has_primary_key(planner, it.item, &[it]);
+        let is_key = |column: Column| {
+            set.meeting.colocated.key(column).is_some() || has_primary_key(planner, column.item, &[column])
+        };
         let items = BTreeSet::from_iter(model.uses(node).into_iter().map(Use::item));
         match valued {
-            Some(it) if is_key(it) => BY_KEY,
+            Some(column) if is_key(column) => BY_KEY,
             Some(_) => EQUAL,
             None if items.len() == 1 => FILTERED,
             None => 0,
@@ -47,19 +49,25 @@ pub(super) fn rank_of<'a>(
         .max();
     let own = filtered
         .max((!set.implied.is_empty()).then_some(FILTERED))
-        .filter(|it| *it > 0)
-        .map_or(0, |it| it + 5 * Rank::from(set.meeting.site != Site::Split));
+        .filter(|rank| *rank > 0)
+        .map_or(0, |rank| rank + 5 * Rank::from(set.meeting.site != Site::Split));
     let (mut rank, mut narrowed) = (own, Vec::new());
     for &member in set
         .members
         .iter()
         .filter(|_| planner.settings.depth == Depth::Best && !planner.placer.tables.has_own_equality)
     {
-        let is_whole =
-            |it: &&Conjunct<'_>| it.restricts.contains(&member) && (set.members.len() == 1 || it.seat == Seat::Trunk);
+        let is_whole = |conjunct: &&Conjunct<'_>| {
+            conjunct.restricts.contains(&member) && (set.members.len() == 1 || conjunct.seat == Seat::Trunk)
+        };
         for [column, other] in planner.placer.pairs(member, conjuncts.iter().filter(is_whole)) {
-            if let Some(&(part, at, other)) = planner.done.gathered.get(&other).filter(|(.., it)| *it > own) {
-                narrowed.push((column, part, at));
+            if let Some(&(fragment, at, other)) = planner
+                .done
+                .gathered
+                .get(&other)
+                .filter(|(.., other_rank)| *other_rank > own)
+            {
+                narrowed.push((column, fragment, at));
                 rank = rank.max(other - 1);
             }
         }

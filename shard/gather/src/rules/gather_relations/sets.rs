@@ -13,14 +13,14 @@ use crate::plan::Depth;
 use crate::planner::Planner;
 use crate::refusal::Result;
 
-/// Relations that become one part.
+/// Relations that become one fragment.
 pub(super) struct Set<'a> {
     /// In the order of the text.
     pub(super) members: Vec<ItemId>,
     pub(super) meeting: Meeting,
     /// By their place in the query.
     pub(super) conjuncts: Vec<usize>,
-    /// What conjuncts with `OR` say of them alone, which stay in the rest: for each arm, some of its conjuncts.
+    /// What conjuncts with `OR` say of them alone, which stay in the final query: for each arm, some of its conjuncts.
     pub(super) implied: Vec<Vec<Vec<Node<'a>>>>,
 }
 
@@ -41,9 +41,9 @@ pub(super) fn set_around<'a>(
         conjuncts: Vec::new(),
         implied: Vec::new(),
     };
-    planner.placer.add_tied(seed, placed, &mut set.meeting);
+    planner.placer.add_colocated(seed, placed, &mut set.meeting);
     let used = used_by(planner, id, &BTreeSet::new());
-    let can_join = |it: ItemId| !planner.model[it].is_hidden && !used.contains(&Use::Row(it));
+    let can_join = |item: ItemId| !planner.model[item].is_hidden && !used.contains(&Use::Row(item));
     if planner.settings.depth == Depth::Best
         && planner.model[seed].seat == Seat::Trunk
         && can_join(seed)
@@ -51,7 +51,7 @@ pub(super) fn set_around<'a>(
     {
         while let Some(at) = open
             .iter()
-            .position(|it| can_join(*it) && joins(planner, id, *it, &mut set))
+            .position(|item| can_join(*item) && joins(planner, id, *item, &mut set))
         {
             open.remove(at);
         }
@@ -70,7 +70,7 @@ pub(super) fn set_around<'a>(
 }
 
 fn implied_by<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, set: &Set<'a>) -> Option<Vec<Vec<Node<'a>>>> {
-    let is_its = |node: &Node<'a>| {
+    let belongs = |node: &Node<'a>| {
         let (test, mut meeting) = (Test::Node(*node), set.meeting.clone());
         let alone = Conjunct {
             test,
@@ -78,26 +78,33 @@ fn implied_by<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, set: &Set<
             filters: Vec::new(),
             seat: conjunct.seat,
         };
-        let is_plain =
-            |it| !matches!(it, Node::SubLink(_)) && planner.model.meaning(it).is_none_or(|it| it.uses.len() == 1);
+        let is_plain = |inner| {
+            !matches!(inner, Node::SubLink(_))
+                && planner
+                    .model
+                    .meaning(inner)
+                    .is_none_or(|meaning| meaning.uses.len() == 1)
+        };
         own_nodes(*node).all(is_plain)
             && pushes(planner, &alone, &set.members, &mut meeting)
             && meeting.site == set.meeting.site
     };
-    let of_arm = |arm| Some(Vec::from_iter(conjuncts(arm).into_iter().filter(is_its))).filter(|it| !it.is_empty());
+    let of_arm = |arm| Some(Vec::from_iter(conjuncts(arm).into_iter().filter(belongs))).filter(|own| !own.is_empty());
     operands(conjunct.node()?, BoolExprType::OR_EXPR)
         .into_iter()
         .map(of_arm)
         .collect()
 }
 
-/// A part of several relations adds columns, which a `*` would show.
+/// A fragment of several relations adds columns, which a `*` would show.
 fn can_spell_stars(planner: &Planner<'_, '_>, id: QueryId) -> bool {
-    let (query, has_name) = (&planner.model[id], |it: &Meaning| {
-        planner.model.name_of_meaning(it).is_some()
+    let (query, has_name) = (&planner.model[id], |meaning: &Meaning| {
+        planner.model.name_of_meaning(meaning).is_some()
     });
-    let mut stars = query.outputs.iter().filter(|it| is_star(it.node));
-    query.select().is_some() && !query.is(Trait::Open) && stars.all(|it| it.meaning.as_ref().is_some_and(has_name))
+    let mut stars = query.outputs.iter().filter(|output| is_star(output.node));
+    query.select().is_some()
+        && !query.is(Trait::Open)
+        && stars.all(|output| output.meaning.as_ref().is_some_and(has_name))
 }
 
 /// Adds an item if that adds no rows, or joins by shard keys.
@@ -106,31 +113,35 @@ fn joins<'a>(planner: &Planner<'_, 'a>, id: QueryId, item: ItemId, set: &mut Set
         return false;
     };
     let (mut members, mut meeting) = ([&set.members[..], &[item]].concat(), set.meeting.clone());
-    let is_its = |(_, it): &(usize, &Conjunct<'_>)| it.seat == seat && it.restricts.contains(&item);
-    let own = Vec::from_iter(planner.model[id].conjuncts.iter().enumerate().filter(is_its));
+    let belongs = |(_, conjunct): &(usize, &Conjunct<'_>)| conjunct.seat == seat && conjunct.restricts.contains(&item);
+    let own = Vec::from_iter(planner.model[id].conjuncts.iter().enumerate().filter(belongs));
     let before = meeting.clone();
     let pushed = own
         .iter()
-        .map(|(_, it)| *it)
-        .filter(|it| pushes(planner, it, &members, &mut before.clone()));
+        .map(|(_, conjunct)| *conjunct)
+        .filter(|conjunct| pushes(planner, conjunct, &members, &mut before.clone()));
     let is_joined = match meeting.site.and(placed.site) {
         _ if seat == Seat::Nullable => false,
         _ if placed.site == Site::Split => {
-            meeting.site == Site::Split && planner.placer.is_joined(item, &placed, pushed, &meeting.tied)
+            meeting.site == Site::Split && planner.placer.is_joined(item, &placed, pushed, &meeting.colocated)
         }
         Some(site) => {
             meeting.site = site;
             has_primary_key(
                 planner,
                 item,
-                &Vec::from_iter(planner.placer.pairs(item, pushed).into_iter().map(|[it, _]| it)),
+                &Vec::from_iter(planner.placer.pairs(item, pushed).into_iter().map(|[column, _]| column)),
             )
         }
         None => false,
     };
-    planner.placer.add_tied(item, placed, &mut meeting);
+    planner.placer.add_colocated(item, placed, &mut meeting);
     let on = own.iter().filter(|_| seat == Seat::Left);
-    if !is_joined || !on.clone().all(|(_, it)| pushes(planner, it, &members, &mut meeting)) {
+    if !is_joined
+        || !on
+            .clone()
+            .all(|(_, conjunct)| pushes(planner, conjunct, &members, &mut meeting))
+    {
         return false;
     }
     members.sort();
@@ -147,21 +158,21 @@ pub(super) fn has_primary_key(planner: &Planner<'_, '_>, item: ItemId, columns: 
         .columns
         .iter()
         .enumerate()
-        .filter(|(_, it)| it.is_in_primary_key)
+        .filter(|(_, column)| column.is_in_primary_key)
         .peekable();
     key.peek().is_some() && key.all(|(at, _)| columns.contains(&Column { item, at }))
 }
 
-/// Whether a conjunct can stand in the part of these relations. If so, the meeting has what it needs.
+/// Whether a conjunct can stand in the fragment of these relations. If so, the meeting has what it needs.
 fn pushes<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, members: &[ItemId], meeting: &mut Meeting) -> bool {
     let (model, mut tried) = (planner.model, meeting.clone());
-    let is_member = |it: &Use| members.contains(&it.item()) && !model[it.item()].is_hidden;
+    let is_member = |used: &Use| members.contains(&used.item()) && !model[used.item()].is_hidden;
     let uses = model.uses_of_test(&conjunct.test);
     let is_plain = match conjunct.test {
         Test::Using(_) => model.equality(&conjunct.test).is_some(),
         Test::Node(root) => own_nodes(root).all(|node| match (model.meaning(node), model.subquery(node)) {
             (Some(meaning), _) => meaning.uses.len() == 1 || meaning.exact.is_some() || members.len() == 1,
-            // A column that `USING` has merged has no name in the part.
+            // A column that `USING` has merged has no name in the fragment.
             (_, Some(_)) => planner.settings.depth == Depth::Best && !has_using(planner, model[members[0]].level),
             (None, None) => true,
         }),
@@ -180,5 +191,8 @@ fn pushes<'a>(planner: &Planner<'_, 'a>, conjunct: &Conjunct<'a>, members: &[Ite
 }
 
 fn has_using(planner: &Planner<'_, '_>, id: QueryId) -> bool {
-    planner.model[id].conjuncts.iter().any(|it| it.node().is_none())
+    planner.model[id]
+        .conjuncts
+        .iter()
+        .any(|conjunct| conjunct.node().is_none())
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use pg_raw_parse::Node;
 use synapse_shard_cut::quoted;
 use synapse_shard_cut::tree::own_nodes;
 
@@ -22,11 +21,11 @@ pub(super) fn gather_set<'a>(
 ) -> Result<()> {
     let (model, (rank, narrowed)) = (planner.model, rank_of(planner, id, set));
     planner.provide(&set.meeting.needs)?;
-    if let Some(it) = used
+    if let Some(system) = used
         .iter()
-        .find(|it| matches!(it, Use::System(item, _) if set.members.contains(item)))
+        .find(|used| matches!(used, Use::System(item, _) if set.members.contains(item)))
     {
-        let name = planner.placer.label(it.item());
+        let name = planner.placer.label(system.item());
         return Err(Refusal::new(format!("a system column of {name} cannot leave its cell")));
     }
     let all = set
@@ -34,68 +33,74 @@ pub(super) fn gather_set<'a>(
         .iter()
         .flat_map(|&item| (0..model[item].columns.len()).map(move |at| Column { item, at }));
     let is_whole = |item| used.contains(&Use::Row(item)) || used.contains(&Use::Unknown(item));
-    let columns = Vec::from_iter(all.filter(|it| used.contains(&Use::Column(*it)) || is_whole(it.item)));
-    let name = |it: Column| model.name_of(it).ok_or_else(Refusal::spelling);
-    let mut values = columns.iter().map(|it| name(*it)).collect::<Result<Vec<_>>>()?;
+    let columns = Vec::from_iter(all.filter(|column| used.contains(&Use::Column(*column)) || is_whole(column.item)));
+    let name = |column: Column| model.name_of(column).ok_or_else(Refusal::spelling);
+    let mut values = columns.iter().map(|column| name(*column)).collect::<Result<Vec<_>>>()?;
     values.extend(columns.is_empty().then(|| "true".to_owned()));
     let mut own = sql![
         "SELECT ",
         values.join(", "),
         relations_and_conditions(planner, id, set)?
     ];
-    // The server does not run the `FROM` of one group that nothing aggregates, so its errors must not be seen.
-    let query = &model[id];
-    if query.is(Trait::Grouped)
-        && !query.is(Trait::Odd)
-        && query.group.is_empty()
-        && !model.aggregates.values().any(|it| *it == id)
+    own.push(implied_conditions(planner, id, set)?);
+    for (own_column, fragment, at) in narrowed {
+        own.push(is_among(name(own_column)?.into(), fragment, at));
+    }
+    if let Some(filter) = set
+        .meeting
+        .anchor
+        .map_or(Ok(None), |anchor| planner.key_filter(anchor))?
     {
-        own.push(" AND false");
-    }
-    for arms in &set.implied {
-        let all = |arm: &Vec<Node<'a>>| {
-            Ok(Sql::join(
-                arm.iter()
-                    .map(|it| planner.expression(*it))
-                    .collect::<Result<Vec<_>>>()?,
-                " AND ",
-            ))
-        };
-        own.push(sql![
-            " AND (",
-            Sql::join(arms.iter().map(all).collect::<Result<Vec<_>>>()?, " OR "),
-            ")"
-        ]);
-    }
-    for (own_column, part, at) in narrowed {
-        own.push(is_among(name(own_column)?.into(), part, at));
-    }
-    if let Some(filter) = set.meeting.anchor.map_or(Ok(None), |it| planner.key_filter(it))? {
         own.push(Bit::Strays(format!(" AND {filter}")));
     }
-    let part = planner.add_part(
+    let fragment = planner.add_fragment(
         Part::new(own, set.meeting.site, values.len(), Way::Gathered),
         &set.meeting.needs,
     )?;
-    planner
-        .done
-        .gathered
-        .extend(columns.iter().enumerate().map(|(at, it)| (*it, (part, at, rank))));
+    planner.done.gathered.extend(
+        columns
+            .iter()
+            .enumerate()
+            .map(|(at, column)| (*column, (fragment, at, rank))),
+    );
     for node in set.conjuncts.iter().filter_map(|at| model[id].conjuncts[*at].node()) {
         planner.edits.replace(planner.text.expression(node)?, "true");
     }
     for &member in &set.members {
-        let stand_in = stand_in_for(planner, member, set, (part, &columns), used.contains(&Use::Row(member)));
+        let is_row = used.contains(&Use::Row(member));
+        let stand_in = stand_in_for(planner, member, set, (fragment, &columns), is_row);
         planner.edits.replace(planner.text.item(model[member].node)?, stand_in);
     }
     Ok(())
 }
 
+/// Further conjuncts of a fragment, which remove rows that the final query would not use.
+fn implied_conditions(planner: &Planner<'_, '_>, id: QueryId, set: &Set<'_>) -> Result<Sql> {
+    let (model, query, mut conditions) = (planner.model, &planner.model[id], Sql::default());
+    // The server does not run the `FROM` of one group that nothing aggregates, so its errors must not be seen.
+    if query.is(Trait::Grouped)
+        && !query.is(Trait::Odd)
+        && query.group.is_empty()
+        && !model.aggregates.values().any(|query| *query == id)
+    {
+        conditions.push(" AND false");
+    }
+    for arms in &set.implied {
+        let mut alternatives = Vec::new();
+        for arm in arms {
+            let conjuncts = arm.iter().map(|conjunct| planner.expression(*conjunct));
+            alternatives.push(Sql::join(conjuncts.collect::<Result<Vec<_>>>()?, " AND "));
+        }
+        conditions.push(sql![" AND (", Sql::join(alternatives, " OR "), ")"]);
+    }
+    Ok(conditions)
+}
+
 /// A `LEFT JOIN` names only members before it, so it may as well come after all inner joins.
 fn relations_and_conditions<'a>(planner: &mut Planner<'_, 'a>, id: QueryId, set: &Set<'a>) -> Result<Sql> {
     let (model, mut from) = (planner.model, Sql::from(" FROM "));
-    let is_left = |it: &ItemId| set.members.len() > 1 && model[*it].seat == Seat::Left;
-    let (left, trunk): (Vec<ItemId>, Vec<ItemId>) = set.members.iter().partition(|it| is_left(it));
+    let is_left = |member: &ItemId| set.members.len() > 1 && model[*member].seat == Seat::Left;
+    let (left, trunk): (Vec<ItemId>, Vec<ItemId>) = set.members.iter().partition(|member| is_left(member));
     let mut conjuncts = Vec::from_iter(set.conjuncts.iter().map(|at| &model[id].conjuncts[*at]));
     for (at, member) in trunk.iter().chain(&left).enumerate() {
         let join = if is_left(member) { " LEFT JOIN " } else { " CROSS JOIN " };
@@ -104,8 +109,9 @@ fn relations_and_conditions<'a>(planner: &mut Planner<'_, 'a>, id: QueryId, set:
             planner.piece(planner.text.item(model[*member].node)?)
         ]);
         if is_left(member) {
-            let on =
-                Vec::from_iter(conjuncts.extract_if(.., |it| it.seat == Seat::Left && it.restricts.contains(member)));
+            let on = Vec::from_iter(conjuncts.extract_if(.., |conjunct| {
+                conjunct.seat == Seat::Left && conjunct.restricts.contains(member)
+            }));
             from.push(sql![" ON ", all_of(planner, &on)?]);
         }
     }
@@ -114,7 +120,7 @@ fn relations_and_conditions<'a>(planner: &mut Planner<'_, 'a>, id: QueryId, set:
 
 fn all_of<'a>(planner: &mut Planner<'_, 'a>, conjuncts: &[&Conjunct<'a>]) -> Result<Sql> {
     let (model, mut all) = (planner.model, Sql::from("true"));
-    let name = |it: Column| model.name_of(it).ok_or_else(Refusal::spelling);
+    let name = |column: Column| model.name_of(column).ok_or_else(Refusal::spelling);
     for conjunct in conjuncts {
         let Some(root) = conjunct.node() else {
             let [left, right] = model.equality(&conjunct.test).ok_or_else(Refusal::spelling)?;
@@ -124,8 +130,8 @@ fn all_of<'a>(planner: &mut Planner<'_, 'a>, conjuncts: &[&Conjunct<'a>]) -> Res
         for node in own_nodes(root) {
             if let Some(merged) = model
                 .meaning(node)
-                .filter(|it| it.uses.len() > 1)
-                .and_then(|it| it.exact)
+                .filter(|meaning| meaning.uses.len() > 1)
+                .and_then(|meaning| meaning.exact)
             {
                 planner.edits.replace(planner.text.expression(node)?, name(merged)?);
             }
@@ -135,12 +141,12 @@ fn all_of<'a>(planner: &mut Planner<'_, 'a>, conjuncts: &[&Conjunct<'a>]) -> Res
     Ok(all)
 }
 
-/// What the rest has in the place of a relation.
+/// What the final query has in the place of a relation.
 fn stand_in_for<'a>(
     planner: &Planner<'_, 'a>,
     member: ItemId,
     set: &Set<'a>,
-    (part, columns): (usize, &[Column]),
+    (fragment, columns): (usize, &[Column]),
     is_whole: bool,
 ) -> Sql {
     let item = &planner.model[member];
@@ -148,15 +154,15 @@ fn stand_in_for<'a>(
         "synapse_rows_{}",
         planner.model[item.level]
             .items
-            .partition_point(|it| *it < set.members[0])
+            .partition_point(|other| *other < set.members[0])
     );
-    let own = Vec::from_iter(columns.iter().enumerate().filter(|(_, it)| it.item == member));
+    let own = Vec::from_iter(columns.iter().enumerate().filter(|(_, column)| column.item == member));
     let values = Vec::from_iter(own.iter().map(|(at, _)| format!("{rows}.{}", column(*at)))).join(", ");
-    let names = Vec::from_iter(own.iter().map(|(_, it)| quoted(&item.columns[it.at].0))).join(", ");
+    let names = Vec::from_iter(own.iter().map(|(_, column)| quoted(&item.columns[column.at].0))).join(", ");
     let names = if own.is_empty() { names } else { format!(" ({names})") };
     let (alias, source) = (
         format!(" AS {}{names}", quoted(item.name.unwrap_or_default())),
-        sql![Bit::Rows(part, None), " AS ", rows],
+        sql![Bit::Rows(fragment, None), " AS ", rows],
     );
     match item.source {
         Source::Table(table) if is_whole => {

@@ -13,10 +13,10 @@ use crate::refusal::{Refusal, Result};
 use crate::resolve::COMBINED;
 use crate::sql::{Sql, column, sql};
 
-/// The columns of the part.
+/// The columns of the fragment.
 #[derive(Default)]
 pub(super) struct Partial {
-    /// What the rest calls it.
+    /// What the final query calls it.
     pub(super) alias: String,
     pub(super) values: Vec<Sql>,
     /// The numbers of those that it groups by, from 1.
@@ -24,12 +24,12 @@ pub(super) struct Partial {
     pub(super) demands: Vec<(usize, Demand)>,
 }
 
-/// What stands for a spot in the rest. The type of a column of the part may follow.
+/// What stands for a spot in the final query. The type of a column of the fragment may follow.
 pub(super) struct Combined(pub(super) String, pub(super) Option<usize>);
 
 impl Partial {
     fn place(&mut self, value: Sql) -> usize {
-        self.values.iter().position(|it| *it == value).unwrap_or_else(|| {
+        self.values.iter().position(|other| *other == value).unwrap_or_else(|| {
             self.values.push(value);
             self.values.len() - 1
         })
@@ -107,12 +107,12 @@ pub(super) fn combine_aggregate<'a>(
 
 /// Whether each `DISTINCT` counts a shard key. No value of that lies in two cells.
 pub(super) fn counts_only_keys<'a>(planner: &Planner<'_, 'a>, spots: &Spots<'a>, meeting: &Meeting) -> bool {
-    spots.all.iter().all(|it| match it {
+    spots.all.iter().all(|spot| match spot {
         Spot::Aggregate(Node::FuncCall(call)) if call.agg_distinct => {
             let key = call
                 .args()
                 .first()
-                .and_then(|it| meeting.tied.key(planner.model.column(it)?));
+                .and_then(|argument| meeting.colocated.key(planner.model.column(argument)?));
             function_name(call) == "count" && key.is_some()
         }
         Spot::Aggregate(_) | Spot::Key(..) | Spot::Loose(..) => true,

@@ -12,7 +12,7 @@ use crate::planner::spots::{Spot, Spots};
 use crate::planner::{Planner, has, has_collation};
 use crate::refusal::{Refusal, Result, require};
 
-/// Where the part runs, and the columns that the rest compares, each with its value of an outer query.
+/// Where the fragment runs, and the columns that the final query compares, each with its value of an outer query.
 pub(super) fn grouped_meeting<'a>(
     planner: &Planner<'_, 'a>,
     id: QueryId,
@@ -25,18 +25,18 @@ pub(super) fn grouped_meeting<'a>(
     )?;
     // The server asks such a condition of each row, and equal values of a group may answer it differently.
     let having = query.select().map_or(Node::None, SelectStmt::having_clause);
-    let has_aggregate = |root| has(root, |it| model.aggregate(it) == Some(id));
-    let is_of_groups = |it: Node<'a>| has_aggregate(it) || model.uses(it).is_empty();
+    let has_aggregate = |root| has(root, |node| model.aggregate(node) == Some(id));
+    let is_of_groups = |condition: Node<'a>| has_aggregate(condition) || model.uses(condition).is_empty();
     require(
         conjuncts(having).into_iter().all(is_of_groups),
         "HAVING has a condition without an aggregate",
     )?;
     let (mut meeting, mut correlated) = (placer.from(id, None)?, Vec::new());
     placer.items_run(id, &mut meeting)?;
-    let is_free = |uses: BTreeSet<_>| uses.into_iter().all(|it| planner.model.is_own(id, it));
+    let is_free = |uses: BTreeSet<_>| uses.into_iter().all(|used| planner.model.is_own(id, used));
     let for_each_row = "a subquery reads other cells for each row";
     require(
-        query.items.iter().all(|it| is_free(model.uses_of_item(*it))),
+        query.items.iter().all(|item| is_free(model.uses_of_item(*item))),
         for_each_row,
     )?;
     for conjunct in &query.conjuncts {
@@ -47,11 +47,11 @@ pub(super) fn grouped_meeting<'a>(
             }
         }
     }
-    let aggregates = spots.all.iter().filter_map(|it| match it {
+    let aggregates = spots.all.iter().filter_map(|spot| match spot {
         Spot::Aggregate(node) => Some(*node),
         Spot::Key(..) | Spot::Loose(..) => None,
     });
-    let group = query.group.iter().filter_map(|it| model.entry(id, *it).node);
+    let group = query.group.iter().filter_map(|entry| model.entry(id, *entry).node);
     for node in group.chain(aggregates) {
         placer.runs(node, &mut meeting, Freedom::None)?;
         require(is_free(model.uses(node)), for_each_row)?;
@@ -71,20 +71,20 @@ pub(super) fn grouped_meeting<'a>(
 fn correlated_sides<'a>(planner: &Planner<'_, 'a>, id: QueryId, conjunct: &Conjunct<'a>) -> Option<[Node<'a>; 2]> {
     let node = conjunct.node()?;
     let [left, right] = equal_sides(node)?;
-    let is_own = |it| {
+    let is_own = |side| {
         planner
             .model
-            .column(it)
-            .is_some_and(|it| planner.model[it.item].level == id)
+            .column(side)
+            .is_some_and(|column| planner.model[column.item].level == id)
     };
-    let is_outer = |it| {
+    let is_outer = |side| {
         !planner
             .model
-            .uses(it)
+            .uses(side)
             .into_iter()
-            .any(|it| planner.model.is_own(id, it))
+            .any(|used| planner.model.is_own(id, used))
     };
-    let is_plain = !has_collation(node) && !has(node, |it| matches!(it, Node::FuncCall(_) | Node::SubLink(_)));
+    let is_plain = !has_collation(node) && !has(node, |inner| matches!(inner, Node::FuncCall(_) | Node::SubLink(_)));
     let own = [[left, right], [right, left]]
         .into_iter()
         .find(|[own, other]| is_own(*own) && is_outer(*other));

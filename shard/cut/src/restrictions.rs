@@ -1,7 +1,7 @@
 //! Finds the sharded tables whose other keys cannot change a statement's result.
 //!
-//! `key = value` ties a table wherever it removes that table's rows. So does a join that is co-located with a tied table. What
-//! this file does not reach stays untied.
+//! `key = value` restricts a table to a shard key, wherever the condition removes that table's rows. So does a join that
+//! co-locates it with a restricted table. What this file does not reach stays unrestricted.
 
 mod conditions;
 mod items;
@@ -16,7 +16,7 @@ use pg_raw_parse::raw::MergeMatchKind;
 
 use crate::inserted::{column, key_position, listed, unnested};
 use crate::keys::Values;
-use crate::tables::Meaning;
+use crate::tables::Resolved;
 use crate::tree::{children, with_clause};
 use crate::{JoinSide, Key, Origin, Tables};
 use conditions::{Condition, Side};
@@ -28,13 +28,13 @@ const DEPTH_MAX: usize = 64;
 const STEPS_MAX: usize = 200_000;
 
 /// What the conditions of one statement prove.
-pub(crate) struct Ties<'a> {
+pub(crate) struct KeyRestrictions<'a> {
     tables: &'a Tables,
     values: &'a Values<'a>,
     depth: usize,
     steps: usize,
     pub(crate) keys: Vec<Key>,
-    pub(crate) tied: HashSet<*const RangeVar>,
+    pub(crate) key_restricted: HashSet<*const RangeVar>,
     /// The names that are `WITH` queries.
     pub(crate) queries: HashSet<*const RangeVar>,
     /// The targets of an `INSERT` without a plain key. With true, it can only add rows, which the guard sees.
@@ -46,26 +46,26 @@ pub(crate) struct Ties<'a> {
 struct Level<'a> {
     items: Vec<Item<'a>>,
     conditions: Vec<Condition<'a>>,
-    /// Each with the number of items that it can name.
+    /// Each subquery, with the number of items that it can name.
     subqueries: Vec<(Node<'a>, usize)>,
-    /// Expressions within `FROM`. Their subqueries are tied to no column outside.
+    /// Expressions within `FROM`. Their subqueries are joined with no column outside.
     expressions: Vec<Node<'a>>,
 }
 
-impl<'a> Ties<'a> {
+impl<'a> KeyRestrictions<'a> {
     pub(crate) fn of(statement: Node<'a>, tables: &'a Tables, values: &'a Values<'a>) -> Self {
-        let mut ties = Ties {
+        let mut restrictions = KeyRestrictions {
             tables,
             values,
             depth: 0,
             steps: 0,
             keys: Vec::new(),
-            tied: HashSet::new(),
+            key_restricted: HashSet::new(),
             queries: HashSet::new(),
             inserted: Vec::new(),
         };
-        ties.query(statement, &Scope::default());
-        ties
+        restrictions.query(statement, &Scope::default());
+        restrictions
     }
 
     fn deeper<T: Default>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
@@ -126,19 +126,21 @@ impl<'a> Ties<'a> {
     fn level(&mut self, query: Node<'a>, outer: &Scope<'_, 'a>) -> Level<'a> {
         let mut level = Level::default();
         let (target, from, condition) = match query {
-            Node::SelectStmt(it) => {
-                let sides = [it.larg(), it.rarg()].into_iter().flatten();
-                level.subqueries.extend(sides.map(|it| (Node::SelectStmt(it), 0)));
-                (None, it.from_clause(), it.where_clause())
+            Node::SelectStmt(select) => {
+                let sides = [select.larg(), select.rarg()].into_iter().flatten();
+                level.subqueries.extend(sides.map(|side| (Node::SelectStmt(side), 0)));
+                (None, select.from_clause(), select.where_clause())
             }
-            Node::UpdateStmt(it) => (it.relation(), it.from_clause(), it.where_clause()),
-            Node::DeleteStmt(it) => (it.relation(), it.using_clause(), it.where_clause()),
-            Node::InsertStmt(it) => return self.insert(it),
-            Node::MergeStmt(it) => return self.merge(it, outer),
+            Node::UpdateStmt(update) => (update.relation(), update.from_clause(), update.where_clause()),
+            Node::DeleteStmt(delete) => (delete.relation(), delete.using_clause(), delete.where_clause()),
+            Node::InsertStmt(insert) => return self.insert(insert),
+            Node::MergeStmt(merge) => return self.merge(merge, outer),
             _ => return level,
         };
-        level.items.extend(target.map(|it| self.item(it)));
-        from.iter().for_each(|it| self.from(it, &mut level, outer));
+        level.items.extend(target.map(|relation| self.item(relation)));
+        for node in from {
+            self.from(node, &mut level, outer);
+        }
         let all = 0..level.items.len();
         level.conditions.push(Condition::of(condition, all.clone(), all));
         level
@@ -146,19 +148,19 @@ impl<'a> Ties<'a> {
 
     fn item(&self, relation: &'a RangeVar) -> Item<'a> {
         let name = relation.alias().map_or(relation.relname(), Alias::aliasname);
-        let has_own_names = relation.alias().is_none_or(|it| it.colnames().is_empty());
+        let has_own_names = relation.alias().is_none_or(|alias| alias.colnames().is_empty());
         let table = match self.tables.meaning(relation) {
-            Meaning::Sharded(sharded, schema) if has_own_names => Some(Table {
+            Resolved::Sharded(sharded, schema) if has_own_names => Some(Table {
                 relation,
                 sharded,
                 schema,
             }),
-            Meaning::Sharded(..)
-            | Meaning::NoRows
-            | Meaning::Main
-            | Meaning::Reference
-            | Meaning::Tenant
-            | Meaning::Several => None,
+            Resolved::Sharded(..)
+            | Resolved::NoRows
+            | Resolved::Main
+            | Resolved::Reference
+            | Resolved::Tenant
+            | Resolved::Several => None,
         };
         Item::new(name, table)
     }
@@ -171,14 +173,14 @@ impl<'a> Ties<'a> {
                 Item::new(self.item(relation).name, None)
             }
             Node::RangeVar(relation) => self.item(relation),
-            Node::RangeSubselect(it) => {
-                let seen = if it.lateral { level.items.len() } else { 0 };
-                level.subqueries.push((it.subquery(), seen));
-                other(it.alias())
+            Node::RangeSubselect(subquery) => {
+                let seen = if subquery.lateral { level.items.len() } else { 0 };
+                level.subqueries.push((subquery.subquery(), seen));
+                other(subquery.alias())
             }
-            Node::RangeFunction(it) => {
-                level.expressions.push(Node::NodeList(it.functions()));
-                other(it.alias())
+            Node::RangeFunction(function) => {
+                level.expressions.push(Node::NodeList(function.functions()));
+                other(function.alias())
             }
             // A name for the join would hide the names within it.
             Node::JoinExpr(join) if join.alias().is_none() && self.depth < DEPTH_MAX => {
@@ -202,33 +204,33 @@ impl<'a> Ties<'a> {
         let restricted = items_of(JoinSide::both(join).map(|side| side.is_restricted));
         let replaced = items_of(JoinSide::both(join).map(|side| side.is_nullable));
         let mut condition = Condition::of(join.quals(), both.clone(), restricted);
-        for column in join.using_clause().iter().filter_map(|it| it.sval()) {
+        for column in join.using_clause().iter().filter_map(|name| name.sval()) {
             let side = |items: &Range<usize>| {
                 let showing = items.clone().filter(|at| level.items[*at].shows(column));
                 Side::Using(showing.collect(), column)
             };
             condition.equalities.push([side(&left), side(&right)]);
-            level.items[replaced.clone()]
-                .iter_mut()
-                .for_each(|it| it.merged.push(column));
+            for item in &mut level.items[replaced.clone()] {
+                item.merged.push(column);
+            }
         }
-        level.items[both]
-            .iter_mut()
-            .for_each(|it| it.is_natural |= join.is_natural);
+        for item in &mut level.items[both] {
+            item.is_natural |= join.is_natural;
+        }
         level.conditions.push(condition);
         level.expressions.push(join.quals());
         let alias = join.join_using_alias().and_then(Alias::aliasname);
         level.items.extend(alias.map(|name| Item::new(Some(name), None)));
     }
 
-    /// It joins its target as the nullable side, unless it wants the rows without a source.
+    /// `MERGE` joins its target as the nullable side, unless it wants the rows without a source.
     fn merge(&mut self, merge: &'a MergeStmt, outer: &Scope<'_, 'a>) -> Level<'a> {
         let mut level = Level::default();
         self.from(merge.source_relation(), &mut level, outer);
         let source = level.items.len();
-        level.items.extend(merge.relation().map(|it| self.item(it)));
-        let mut kinds = merge.merge_when_clauses().iter().map(|it| it.match_kind);
-        if kinds.all(|it| it != MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE) {
+        level.items.extend(merge.relation().map(|relation| self.item(relation)));
+        let mut kinds = merge.merge_when_clauses().iter().map(|clause| clause.match_kind);
+        if kinds.all(|kind| kind != MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE) {
             let end = level.items.len();
             level
                 .conditions
@@ -240,8 +242,10 @@ impl<'a> Ties<'a> {
     fn insert(&mut self, insert: &'a InsertStmt) -> Level<'a> {
         let mut level = Level::default();
         level.subqueries.push((insert.select_stmt(), 0));
-        level.items.extend(insert.relation().map(|it| self.item(it)));
-        let Some(Table { relation, sharded, .. }) = level.items.first().and_then(|it| it.table) else {
+        level
+            .items
+            .extend(insert.relation().map(|relation| self.item(relation)));
+        let Some(Table { relation, sharded, .. }) = level.items.first().and_then(|item| item.table) else {
             return level;
         };
         let (Node::SelectStmt(rows), Some(position)) = (insert.select_stmt(), key_position(insert, sharded)) else {
@@ -251,13 +255,13 @@ impl<'a> Ties<'a> {
         let key = |value: Option<Node<'_>>| self.values.key(value?, sharded.key_type, Origin::Inserted);
         let keys = match (unnested(rows, position), listed(rows, position)) {
             (Some(array), _) => self.values.array(array, sharded.key_type),
-            (None, Some(it)) => column(it.rows, it.position).into_iter().map(key).collect(),
+            (None, Some(list)) => column(list.rows, list.position).into_iter().map(key).collect(),
             (None, None) => column(rows, position).into_iter().map(key).collect(),
         };
         if let Some(keys) = keys {
             self.keys.extend(keys);
-            self.tied.insert(ptr::from_ref(relation));
-            level.items[0].is_tied.set(true);
+            self.key_restricted.insert(ptr::from_ref(relation));
+            level.items[0].is_key_restricted.set(true);
         } else {
             let only_adds = rows.values_lists().is_empty() && insert.on_conflict_clause().is_none();
             self.inserted.push((relation, only_adds));

@@ -2,28 +2,28 @@
 
 use synapse_shard_cut::{JoinOperand, KeyType, are_colocated};
 
-use super::{Freedom, Key, Meeting, Placed, Placer, Site};
-use crate::facts::Relation;
+use super::{Freedom, Meeting, Placed, Placer, ShardKey, Site};
+use crate::facts::RelationFacts;
 use crate::model::{Column, Conjunct, ItemId, QueryId, Seat, Source};
 use crate::refusal::{Refusal, Result};
 
 /// The relations whose rows lie in the cell that answers, and their shard keys.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tied {
+pub(crate) struct Colocated {
     pub(crate) items: Vec<ItemId>,
-    keys: Vec<(Column, Key)>,
+    keys: Vec<(Column, ShardKey)>,
 }
 
-impl Tied {
-    pub(crate) fn key(&self, column: Column) -> Option<Key> {
-        self.keys.iter().find(|(it, _)| *it == column).map(|(_, it)| *it)
+impl Colocated {
+    pub(crate) fn key(&self, column: Column) -> Option<ShardKey> {
+        self.keys.iter().find(|(own, _)| *own == column).map(|(_, key)| *key)
     }
 }
 
 /// A relation of a join, as the server has described it.
 struct Operand<'a> {
     item: ItemId,
-    table: Option<&'a Relation>,
+    table: Option<&'a RelationFacts>,
     keys: Vec<(Column, KeyType)>,
 }
 
@@ -45,68 +45,68 @@ impl<'a> JoinOperand<'a> for Operand<'a> {
 }
 
 impl<'a> Placer<'_, 'a> {
-    pub(crate) fn add_tied(&self, item: ItemId, placed: Placed, meeting: &mut Meeting) {
+    pub(crate) fn add_colocated(&self, item: ItemId, placed: Placed, meeting: &mut Meeting) {
         let is_nullable = self.model[item].seat != Seat::Trunk;
-        let key = |(at, key): (usize, Key)| {
+        let key = |(at, key): (usize, ShardKey)| {
             let is_weak = key.is_weak || is_nullable;
-            (Column { item, at }, Key { is_weak, ..key })
+            (Column { item, at }, ShardKey { is_weak, ..key })
         };
-        meeting.tied.items.push(item);
-        meeting.tied.keys.extend(placed.keys.into_iter().map(key));
+        meeting.colocated.items.push(item);
+        meeting.colocated.keys.extend(placed.keys.into_iter().map(key));
         meeting.needs.add(placed.needs);
     }
 
-    /// Ties as many of these items as it can.
-    pub(crate) fn tie(&self, id: QueryId, items: &[ItemId], meeting: &mut Meeting) -> Result<()> {
+    /// Co-locates as many of these items as it can.
+    pub(crate) fn colocate(&self, id: QueryId, items: &[ItemId], meeting: &mut Meeting) -> Result<()> {
         let mut has_grown = true;
         while std::mem::take(&mut has_grown) {
             for &item in items {
-                if meeting.tied.items.contains(&item) {
+                if meeting.colocated.items.contains(&item) {
                     continue;
                 }
                 self.step()?;
                 let conjuncts = self.model[id]
                     .conjuncts
                     .iter()
-                    .filter(|it| it.restricts.contains(&item));
+                    .filter(|conjunct| conjunct.restricts.contains(&item));
                 let joined = self
                     .item(item)
                     .ok()
-                    .filter(|it| self.is_joined(item, it, conjuncts, &meeting.tied));
+                    .filter(|placed| self.is_joined(item, placed, conjuncts, &meeting.colocated));
                 let placed = joined.or_else(|| match self.model[item].source {
-                    Source::Query(query) if self.is_lateral(item) => self.beside(query, &meeting.tied).ok(),
+                    Source::Query(query) if self.is_lateral(item) => self.beside(query, &meeting.colocated).ok(),
                     Source::Query(_) | Source::Table(_) | Source::Cte(_) | Source::Function => None,
                 });
-                has_grown |= placed.map(|it| self.add_tied(item, it, meeting)).is_some();
+                has_grown |= placed.map(|placed| self.add_colocated(item, placed, meeting)).is_some();
             }
         }
         Ok(())
     }
 
-    pub(super) fn tie_all(&self, id: QueryId, items: &[ItemId], mut meeting: Meeting) -> Result<Meeting> {
-        self.tie(id, items, &mut meeting)?;
-        let Some(&loose) = items.iter().find(|it| !meeting.tied.items.contains(it)) else {
+    pub(super) fn colocate_all(&self, id: QueryId, items: &[ItemId], mut meeting: Meeting) -> Result<Meeting> {
+        self.colocate(id, items, &mut meeting)?;
+        let Some(&loose) = items.iter().find(|item| !meeting.colocated.items.contains(item)) else {
             return Ok(meeting);
         };
         self.item(loose)?;
         let other = meeting
-            .tied
+            .colocated
             .items
             .last()
-            .map_or("the outer query", |it| self.label(*it));
+            .map_or("the outer query", |item| self.label(*item));
         Err(Refusal::new(format!(
             "{other} and {} are not joined on their shard keys",
             self.label(loose)
         )))
     }
 
-    /// Whether these conjuncts join a split item with a tied one, by their shard keys or along a foreign key.
+    /// Whether these conjuncts join a split item with a co-located one, by their shard keys or along a foreign key.
     pub(crate) fn is_joined<'c>(
         &self,
         item: ItemId,
         placed: &Placed,
         conjuncts: impl Iterator<Item = &'c Conjunct<'a>>,
-        tied: &Tied,
+        colocated: &Colocated,
     ) -> bool
     where
         'a: 'c,
@@ -116,14 +116,18 @@ impl<'a> Placer<'_, 'a> {
         let is_colocated = |&other: &ItemId| {
             let other = self.operand(
                 other,
-                tied.keys.iter().copied().filter(|(column, _)| column.item == other),
+                colocated
+                    .keys
+                    .iter()
+                    .copied()
+                    .filter(|(column, _)| column.item == other),
             );
             are_colocated(self.tables, [&own, &other], |own, its| pairs.contains(&[own, its]))
         };
-        placed.site == Site::Split && tied.items.iter().any(is_colocated)
+        placed.site == Site::Split && colocated.items.iter().any(is_colocated)
     }
 
-    fn operand(&self, item: ItemId, keys: impl Iterator<Item = (Column, Key)>) -> Operand<'a> {
+    fn operand(&self, item: ItemId, keys: impl Iterator<Item = (Column, ShardKey)>) -> Operand<'a> {
         let table = match self.model[item].source {
             Source::Table(table) => Some(table),
             Source::Query(_) | Source::Cte(_) | Source::Function => None,
@@ -137,7 +141,7 @@ impl<'a> Placer<'_, 'a> {
     where
         'a: 'c,
     {
-        let equalities = conjuncts.filter_map(|it| self.model.equality(&it.test));
+        let equalities = conjuncts.filter_map(|conjunct| self.model.equality(&conjunct.test));
         let both_ways = equalities.flat_map(|[one, other]| [[one, other], [other, one]]);
         both_ways
             .filter(|[own, other]| own.item == item && other.item != item)
@@ -145,12 +149,12 @@ impl<'a> Placer<'_, 'a> {
     }
 
     /// A subquery that the cell of an outer row can answer for that row, whatever it does with what it finds.
-    pub(super) fn beside(&self, id: QueryId, outer: &Tied) -> Result<Placed> {
+    pub(super) fn beside(&self, id: QueryId, outer: &Colocated) -> Result<Placed> {
         let query = &self.model[id];
         let mut meeting = self.from(id, Some(outer))?;
         self.level_runs(id, &mut meeting, Freedom::None)?;
         for &arm in &query.arms {
-            let alone = self.query(arm).ok().filter(|it| it.site == Site::Anywhere);
+            let alone = self.query(arm).ok().filter(|placed| placed.site == Site::Anywhere);
             match alone {
                 Some(placed) => meeting.needs.add(placed.needs),
                 None if self.model[arm].outer.is_empty() => {
@@ -159,7 +163,7 @@ impl<'a> Placer<'_, 'a> {
                 None => meeting.needs.add(self.beside(arm, outer)?.needs),
             }
         }
-        meeting.needs.ctes.retain(|it| !query.ctes.contains(it));
+        meeting.needs.ctes.retain(|cte| !query.ctes.contains(cte));
         Ok(Placed {
             site: Site::Split,
             keys: Vec::new(),

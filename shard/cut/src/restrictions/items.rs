@@ -12,15 +12,15 @@ pub(super) type Scope<'s, 'a> = crate::Scope<'s, Item<'a>, ()>;
 
 /// One relation of a `FROM`.
 pub(super) struct Item<'a> {
-    /// `None` if only the server knows it. It may hide any name of an outer query then.
+    /// `None` if only the server knows the name, which may then hide any name of an outer query.
     pub(super) name: Option<&'a str>,
-    /// `None` unless it is a sharded table whose columns have their own names.
+    /// `None` unless the item is a sharded table whose columns have their own names.
     pub(super) table: Option<Table<'a>>,
-    /// Its columns that `USING` has replaced by those of the other side.
+    /// The columns that `USING` has replaced by those of the other side.
     pub(super) merged: Vec<&'a str>,
     /// Whether `NATURAL` may have done that with any.
     pub(super) is_natural: bool,
-    pub(super) is_tied: Cell<bool>,
+    pub(super) is_key_restricted: Cell<bool>,
 }
 
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ impl<'a> Item<'a> {
             table,
             merged: Vec::new(),
             is_natural: false,
-            is_tied: Cell::new(false),
+            is_key_restricted: Cell::new(false),
         }
     }
 

@@ -1,25 +1,25 @@
-//! What the conditions of one `FROM` tie.
+//! Which tables the conditions of one `FROM` restrict to shard keys.
 
 use std::ops::Range;
 use std::ptr;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::A_Expr;
-use pg_raw_parse::raw::{A_Expr_Kind as Kind, BoolExprType};
+use pg_raw_parse::raw::{A_Expr_Kind, BoolExprType};
 
 use super::items::{Item, Scope};
-use super::{Level, STEPS_MAX, Ties};
+use super::{KeyRestrictions, Level, STEPS_MAX};
 use crate::tree::{conjuncts, equal_sides, is_equal_sign};
 use crate::{Key, Origin, are_colocated};
 
 /// A `WHERE`, or the condition of a join.
 pub(super) struct Condition<'a> {
     conjuncts: Vec<Node<'a>>,
-    /// Those between two columns.
+    /// The conjuncts that equate two columns, and the pairs of `USING`.
     pub(super) equalities: Vec<[Side<'a>; 2]>,
-    /// The items that it can name.
+    /// The items that the condition can name.
     seen: Range<usize>,
-    /// The items whose rows it removes.
+    /// The items whose rows the condition removes.
     restricted: Range<usize>,
 }
 
@@ -43,8 +43,8 @@ impl<'a> Condition<'a> {
     }
 }
 
-impl<'a> Ties<'a> {
-    /// Ties tables until no more can be.
+impl<'a> KeyRestrictions<'a> {
+    /// Restricts tables to shard keys until no more can be.
     pub(super) fn solve(&mut self, level: &Level<'a>, outer: &Scope<'_, 'a>) {
         let mut has_grown = !self.tables.has_own_equality;
         while std::mem::take(&mut has_grown) {
@@ -54,7 +54,7 @@ impl<'a> Ties<'a> {
                     if !self.may_go_on() {
                         return;
                     }
-                    let Some(table) = item.table.filter(|_| !item.is_tied.get()) else {
+                    let Some(table) = item.table.filter(|_| !item.is_key_restricted.get()) else {
                         continue;
                     };
                     let keys = match self.is_joined(item, condition, level, &scope) {
@@ -63,8 +63,8 @@ impl<'a> Ties<'a> {
                     };
                     if let Some(keys) = keys {
                         self.keys.extend(keys);
-                        self.tied.insert(table.relation);
-                        item.is_tied.set(true);
+                        self.key_restricted.insert(table.relation);
+                        item.is_key_restricted.set(true);
                         has_grown = true;
                     }
                 }
@@ -81,10 +81,10 @@ impl<'a> Ties<'a> {
     fn keys_of(&mut self, item: &Item<'a>, all: &[Node<'a>], scope: &Scope<'_, 'a>) -> Option<Vec<Key>> {
         all.iter().find_map(|conjunct| match conjunct {
             _ if !self.may_go_on() => None,
-            Node::A_Expr(it) if is_equal_sign(it.name()) => self.compared(item, it, scope),
-            Node::BoolExpr(it) if it.boolop == BoolExprType::OR_EXPR => {
+            Node::A_Expr(comparison) if is_equal_sign(comparison.name()) => self.compared(item, comparison, scope),
+            Node::BoolExpr(joined) if joined.boolop == BoolExprType::OR_EXPR => {
                 let of_arm = |arm| self.deeper(|this| this.keys_of(item, &conjuncts(arm), scope));
-                Some(it.args().iter().map(of_arm).collect::<Option<Vec<_>>>()?.concat())
+                Some(joined.args().iter().map(of_arm).collect::<Option<Vec<_>>>()?.concat())
             }
             _ => None,
         })
@@ -95,23 +95,23 @@ impl<'a> Ties<'a> {
         let is_key = |node| item.is_meant(&table.key, node, scope);
         let key = |node| self.values.key(node, table.key_type, Origin::Compared);
         match comparison.kind {
-            Kind::AEXPR_OP if is_key(left) => Some(vec![key(right)?]),
-            Kind::AEXPR_OP if is_key(right) => Some(vec![key(left)?]),
-            Kind::AEXPR_IN if is_key(left) => {
-                let is_null = |it: &Node<'_>| matches!(it, Node::A_Const(it) if it.isnull);
+            A_Expr_Kind::AEXPR_OP if is_key(left) => Some(vec![key(right)?]),
+            A_Expr_Kind::AEXPR_OP if is_key(right) => Some(vec![key(left)?]),
+            A_Expr_Kind::AEXPR_IN if is_key(left) => {
+                let is_null = |element: &Node<'_>| matches!(element, Node::A_Const(constant) if constant.isnull);
                 right
                     .as_node_list()?
                     .iter()
-                    .filter(|it| !is_null(it))
+                    .filter(|element| !is_null(element))
                     .map(key)
                     .collect()
             }
-            Kind::AEXPR_OP_ANY if is_key(left) => self.values.array(right, table.key_type),
+            A_Expr_Kind::AEXPR_OP_ANY if is_key(left) => self.values.array(right, table.key_type),
             _ => None,
         }
     }
 
-    /// Whether a condition joins the item with a tied table, by their shard keys or along a foreign key.
+    /// Whether a condition joins the item with a restricted table, by their shard keys or along a foreign key.
     fn is_joined(
         &mut self,
         item: &Item<'a>,
@@ -124,7 +124,7 @@ impl<'a> Ties<'a> {
             Side::Using(items, name) => *name == column && items.iter().any(|at| ptr::eq(&level.items[*at], item)),
         };
         let (tables, others) = (self.tables, scope.levels().flat_map(|level| level.relations));
-        others.filter(|other| other.is_tied.get()).any(|other| {
+        others.filter(|other| other.is_key_restricted.get()).any(|other| {
             let are_equal = |own: &str, its: &str| {
                 condition.equalities.iter().any(|[left, right]| {
                     let joins = |one, another| is_column(one, item, own) && is_column(another, other, its);

@@ -23,27 +23,27 @@ pub struct Sources {
 /// What code needs, and the types of the shard keys that it is seen to use.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Found {
-    place: Place,
+    footprint: Place,
     key_types: u8,
-    /// Whether it may read a reference table. It then gets a place, although any cell suits it.
+    /// Whether the code may read a reference table. It then gets a footprint, although any cell suits it.
     has_reference: bool,
 }
 
 impl Found {
-    fn at(place: Place) -> Self {
+    fn at(footprint: Place) -> Self {
         Found {
-            place,
+            footprint,
             ..Found::default()
         }
     }
 
     fn of_sharded(key_type: KeyType) -> Self {
-        let place = Place {
+        let footprint = Place {
             shards: Shards::All,
             ..Place::default()
         };
         Found {
-            place,
+            footprint,
             key_types: 1 << key_type as u8,
             has_reference: false,
         }
@@ -51,7 +51,7 @@ impl Found {
 
     fn and(self, other: Self) -> Self {
         Found {
-            place: self.place.and(other.place),
+            footprint: self.footprint.and(other.footprint),
             key_types: self.key_types | other.key_types,
             has_reference: self.has_reference || other.has_reference,
         }
@@ -59,26 +59,29 @@ impl Found {
 }
 
 impl Sources {
-    /// Notes the places of all names, by the relations that the tables have.
+    /// Notes the footprints of all names, by the relations that the tables have.
     pub fn place(&self, tables: &mut Tables) {
-        let (of_rows, mut open) = (places_of_rows(tables), Vec::new());
+        let (of_rows, mut open) = (footprints_of_rows(tables), Vec::new());
         let mut users = HashMap::<(Use, String), Vec<(Use, &str)>>::new();
         for (how, name, code) in &self.code {
-            open.push((*how, name.as_str(), own_place(code, &of_rows)));
+            open.push((*how, name.as_str(), own_footprint(code, &of_rows)));
             for (used, word) in &code.uses {
                 for used in [*used].into_iter().chain((*used == Use::Write).then_some(Use::Read)) {
                     users.entry((used, word.clone())).or_default().push((*how, name));
                 }
             }
         }
-        let is_reference = |relations: &[Relation]| relations.iter().any(|it| it.kind == Kind::Reference);
-        let references = tables.relations.iter().filter(|(_, it)| is_reference(it));
+        let is_reference = |relations: &[Relation]| relations.iter().any(|relation| relation.kind == Kind::Reference);
+        let references = tables.relations.iter().filter(|(_, relations)| is_reference(relations));
         open.extend(references.map(|(name, _)| (Use::Write, name.as_str(), Found::at(Place::BROADCASTS))));
         let whole = Found::at(Place {
             has_transition_table: true,
             ..Place::default()
         });
-        let undeclared = self.transitions.iter().filter(|(_, it)| !self.declared.contains(it));
+        let undeclared = self
+            .transitions
+            .iter()
+            .filter(|(_, function)| !self.declared.contains(function));
         open.extend(undeclared.map(|(table, _)| (Use::Write, table.as_str(), whole)));
         for (source, target) in &self.cascades {
             users
@@ -86,30 +89,32 @@ impl Sources {
                 .or_default()
                 .push((Use::Write, source));
         }
-        let mut places = HashMap::<_, Found>::new();
+        let mut footprints = HashMap::<_, Found>::new();
         while let Some((how, name, mut more)) = open.pop() {
             if how == Use::Call && self.declared.contains(name) {
-                more.place.shards = more.place.shards.min(Shards::Own);
-                more.place.has_transition_table = false;
+                more.footprint.shards = more.footprint.shards.min(Shards::Own);
+                more.footprint.has_transition_table = false;
             }
-            let before = places.get(&(how, name)).copied().unwrap_or_default();
+            let before = footprints.get(&(how, name)).copied().unwrap_or_default();
             if before.and(more) != before {
-                places.insert((how, name), before.and(more));
+                footprints.insert((how, name), before.and(more));
                 let users = users.get(&(how, key(name))).into_iter().flatten();
                 open.extend(users.map(|(how, user)| (*how, *user, more)));
             }
         }
         // The text '5' has another shard than the number.
         tables.arguments.retain(|function, argument| {
-            let used = places.get(&(Use::Call, function.as_str())).map_or(0, |it| it.key_types);
+            let used = footprints
+                .get(&(Use::Call, function.as_str()))
+                .map_or(0, |found| found.key_types);
             used & !Found::of_sharded(argument.key_type).key_types == 0
         });
-        for ((how, name), Found { place, .. }) in places {
+        for ((how, name), Found { footprint, .. }) in footprints {
             match how {
-                Use::Call => drop(tables.calls.insert(name.to_owned(), place)),
-                Use::Read => drop(tables.reads.insert(name.to_owned(), place)),
-                Use::Write => drop(tables.writes.insert(name.to_owned(), place)),
-                Use::Implicit => tables.implicit = place,
+                Use::Call => drop(tables.calls.insert(name.to_owned(), footprint)),
+                Use::Read => drop(tables.reads.insert(name.to_owned(), footprint)),
+                Use::Write => drop(tables.writes.insert(name.to_owned(), footprint)),
+                Use::Implicit => tables.implicit = footprint,
                 Use::Login => {}
             }
         }
@@ -117,10 +122,10 @@ impl Sources {
 }
 
 /// What a word of a source needs if it names a table.
-fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
-    let mut places = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Place::MAIN))));
+fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
+    let mut footprints = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Place::MAIN))));
     for (name, relations) in &tables.relations {
-        let found = places.entry(key(name)).or_default();
+        let found = footprints.entry(key(name)).or_default();
         for relation in relations {
             *found = found.and(match &relation.kind {
                 Kind::View => Found::default(),
@@ -134,7 +139,7 @@ fn places_of_rows(tables: &Tables) -> HashMap<String, Found> {
             });
         }
     }
-    places
+    footprints
 }
 
 fn changes_schema(code: &Code) -> bool {
@@ -142,7 +147,7 @@ fn changes_schema(code: &Code) -> bool {
     code.uses.iter().any(|(how, word)| *how != Use::Call && is_verb(word))
 }
 
-fn own_place(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
+fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
     let own = Place {
         main: code.own.has(Leaves::HOLDS) && !code.own.has(Leaves::OPAQUE) || code.own.has(Leaves::CHANGES_ROLES),
         shards: match code.own.has(Leaves::OPAQUE) {
