@@ -31,6 +31,7 @@ mod restrictions;
 mod route;
 mod scope;
 mod split;
+mod statements;
 mod tables;
 pub mod tree;
 mod upsert;

@@ -8,7 +8,7 @@ use pg_raw_parse::nodes::{Alias, FuncCall, RangeVar};
 use pg_raw_parse::raw::LockClauseStrength;
 
 use crate::restrictions::KeyRestrictions;
-use crate::route::Router;
+use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
 use crate::{Broadcast, Key, KeyType, Obstacle, Origin, Place, Shards, Value};

@@ -7,7 +7,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 
 use crate::inserted::column;
-use crate::route::Router;
+use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::inserted_position;
 use crate::{Obstacle, UniqueKey};

@@ -5,15 +5,16 @@
 
 mod colocated;
 mod expressions;
+mod sites;
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{SelectStmt, WindowDef};
 use pg_raw_parse::raw::SetOperation;
+use synapse_shard_cut::Tables;
 use synapse_shard_cut::tree::own_nodes;
-use synapse_shard_cut::{KeyType, Tables};
 
 use crate::facts::{Facts, Storage};
 use crate::model::{Column, Item, ItemId, Model, Output, QueryId, Role, Seat, Source, Trait};
@@ -21,87 +22,11 @@ use crate::refusal::{Refusal, Result, require};
 use crate::views;
 pub(crate) use colocated::Colocated;
 pub(crate) use expressions::{Freedom, require_no_clock, require_no_last_value};
+pub use sites::Site;
+pub(crate) use sites::{Meeting, Needs, Placed, ShardKey};
 
 /// A proof that needs more steps is given up.
 const STEPS_MAX: usize = 100_000;
-
-/// Which cells answer a fragment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Site {
-    /// Any, and all give the same answer.
-    #[default]
-    Anywhere,
-    /// Any one.
-    One,
-    /// The cell `main`.
-    Main,
-    /// The cell of a tenant's shard.
-    Shard(u8),
-    /// Each for the shards that it serves.
-    Split,
-    /// The server of the session. The fragment reads only other fragments.
-    Rest,
-}
-
-impl Site {
-    /// Where two things meet that are not split, or one that is and one that lies anywhere.
-    pub(crate) fn and(self, other: Site) -> Option<Site> {
-        match (self, other) {
-            (Site::Anywhere, site) | (site, Site::Anywhere) => Some(site),
-            (Site::Split, _) | (_, Site::Split) => None,
-            (Site::One, site) | (site, Site::One) => Some(site),
-            _ => (self == other).then_some(self),
-        }
-    }
-}
-
-/// A column whose value says which cell has its row.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ShardKey {
-    pub(crate) key_type: KeyType,
-    /// An outer join can make the key NULL, and NULLs lie in all cells. Such a key may join, but not group.
-    pub(crate) is_weak: bool,
-}
-
-/// What has to be done before a piece of the text can go to a cell.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Needs {
-    /// These subqueries are answered first, and the cell gets their rows.
-    pub(crate) fed: BTreeSet<QueryId>,
-    /// The piece names these `WITH` queries, which stand outside of it.
-    pub(crate) ctes: BTreeSet<QueryId>,
-    /// These tables must hide their strays.
-    pub(crate) anchors: BTreeSet<ItemId>,
-    /// For people.
-    pub(crate) tables: BTreeSet<String>,
-}
-
-impl Needs {
-    pub(crate) fn add(&mut self, other: Needs) {
-        self.fed.extend(other.fed);
-        self.ctes.extend(other.ctes);
-        self.anchors.extend(other.anchors);
-        self.tables.extend(other.tables);
-    }
-}
-
-/// Where the rows of a relation or a query are.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Placed {
-    pub(crate) site: Site,
-    /// By the place of their column.
-    pub(crate) keys: Vec<(usize, ShardKey)>,
-    pub(crate) needs: Needs,
-}
-
-/// Where some relations meet, and what has been found to run there.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Meeting {
-    pub(crate) site: Site,
-    pub(crate) anchor: Option<ItemId>,
-    pub(crate) colocated: Colocated,
-    pub(crate) needs: Needs,
-}
 
 pub(crate) struct Placer<'m, 'a> {
     pub(crate) model: &'m Model<'a>,

@@ -1,0 +1,117 @@
+//! Whether the rows of a statement can be divided among the cells, and where they come from.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
+use pg_raw_parse::raw::OverridingKind;
+
+use super::{Source, Split};
+use crate::inserted::{bare_column, key_position, listed, unnested};
+use crate::statements::Router;
+use crate::tables::Resolved;
+use crate::tree::{children, function_name, is_star, relation_sql};
+use crate::{Obstacle, Origin, Sharded, quoted};
+
+impl Router<'_> {
+    /// For a text of this one statement, once that has its route.
+    pub(crate) fn split(&self, statement: Node<'_>) -> Option<Split> {
+        let is_in_the_way = |obstacle: &Obstacle| !matches!(obstacle, Obstacle::Computed(..) | Obstacle::Copy(_));
+        if self.route.main.is_some() || self.route.obstacle.as_ref().is_some_and(is_in_the_way) {
+            return None;
+        }
+        let (relation, insert) = match statement {
+            Node::InsertStmt(insert) if insert.with_clause().is_none() => (insert.relation()?, Some(insert)),
+            Node::CopyStmt(copy) if copy.is_from => (copy.relation()?, None),
+            _ => return None,
+        };
+        let Resolved::Sharded(table, _) = self.tables.meaning(relation) else {
+            return None;
+        };
+        let (position, source) = match (insert, statement) {
+            (Some(insert), _) => (key_position(insert, table), self.source(insert, table)?),
+            // Each cell would draw another key for a row.
+            (None, Node::CopyStmt(copy)) if copy.options().iter().all(|option| option.defname() != Some("default")) => {
+                let names_key = copy.attlist().iter().any(|column| column.as_str() == Some(&table.key));
+                (copy.attlist().is_empty() || names_key).then_some((None, Source::Copy))?
+            }
+            (None, _) => return None,
+        };
+        self.reads_nothing(statement).then(|| Split {
+            table: relation_sql(relation),
+            key: quoted(&table.key),
+            key_type: table.key_type,
+            overrides: insert.is_some_and(|insert| insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE),
+            position,
+            source,
+        })
+    }
+
+    fn source(&self, insert: &InsertStmt, table: &Sharded) -> Option<Source> {
+        let position = key_position(insert, table);
+        let Node::SelectStmt(select) = insert.select_stmt() else {
+            return Some(Source::Values(vec![None]));
+        };
+        if insert.override_ == OverridingKind::OVERRIDING_USER_VALUE {
+            return None;
+        }
+        let rows = select.values_lists();
+        if rows.is_empty() && !keeps_rows(select) {
+            return None;
+        } else if let Some(list) = position.and_then(|at| listed(select, at)) {
+            let are_bare = select
+                .target_list()
+                .iter()
+                .all(|target| bare_column(target.val()).is_some());
+            let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(list.rows);
+            return is_plain.then(|| Source::Listed(quoted(list.name)));
+        } else if rows.is_empty() {
+            let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
+            return unnested(select, position?).filter(|_| has_keys).map(|_| Source::Arrays);
+        }
+        let key = |row: Node<'_>| {
+            let items = row.as_node_list().filter(|items| !items.iter().any(is_star))?;
+            let item = position.and_then(|at| items.get(at));
+            Some(item.and_then(|value| self.values.key(value, table.key_type, Origin::Inserted)))
+        };
+        let keys = rows.iter().map(key).collect::<Option<_>>();
+        keys.filter(|_| has_only_rows(select)).map(Source::Values)
+    }
+
+    /// Whether no value comes from a query, or from a function that needs a certain shard.
+    fn reads_nothing(&self, statement: Node<'_>) -> bool {
+        let mut open = vec![match statement {
+            Node::CopyStmt(copy) => copy.where_clause(),
+            _ => statement,
+        }];
+        while let Some(node) = open.pop() {
+            match node {
+                Node::SubLink(_) => return false,
+                Node::FuncCall(call) => {
+                    let name = function_name(call);
+                    if self.tables.arguments.contains_key(name) || self.tables.calls.contains_key(name) {
+                        return false;
+                    }
+                }
+                _ => {}
+            }
+            open.extend(children(node));
+        }
+        true
+    }
+}
+
+/// Whether a query gives the rows of its `FROM`, in their order.
+fn keeps_rows(select: &SelectStmt) -> bool {
+    let clauses = [select.where_clause(), select.limit_count(), select.limit_offset()];
+    let mut sorted = select.sort_clause().iter();
+    clauses.iter().all(|clause| matches!(clause, Node::None))
+        && select.group_clause().is_empty()
+        && select.distinct_clause().is_empty()
+        && sorted.all(|by| bare_column(by.node()) == Some("sen_counter"))
+}
+
+fn has_only_rows(values: &SelectStmt) -> bool {
+    let limits = [values.limit_count(), values.limit_offset()];
+    values.sort_clause().is_empty()
+        && values.with_clause().is_none()
+        && limits.iter().all(|limit| matches!(limit, Node::None))
+}
