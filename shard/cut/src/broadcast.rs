@@ -6,6 +6,8 @@ use pg_raw_parse::raw::{AlterTableType, TransactionStmtKind};
 use pg_raw_parse::{Node, StmtList};
 use serde::{Deserialize, Serialize};
 
+use crate::tree::offset;
+
 /// What a text may change in all cells. Each needs more care than the one before.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Broadcast {
@@ -62,12 +64,10 @@ pub(crate) fn body(tree: &StmtList, length: usize) -> Option<Range<usize>> {
         Node::TransactionStmt(transaction) if !transaction.chain => Some(transaction.kind),
         _ => None,
     };
-    let all = Vec::from_iter(tree.into_iter().map(|statement| {
-        (
-            usize::try_from(statement.stmt_location).unwrap_or_default(),
-            kind(statement.stmt()),
-        )
-    }));
+    let all = Vec::from_iter(
+        tree.into_iter()
+            .map(|statement| (offset(statement.stmt_location), kind(statement.stmt()))),
+    );
     let start = match all[..] {
         [
             (_, Some(TransactionStmtKind::TRANS_STMT_BEGIN | TransactionStmtKind::TRANS_STMT_START)),

@@ -12,12 +12,11 @@ use std::ptr;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{Alias, InsertStmt, JoinExpr, MergeStmt, RangeVar, WithClause};
-use pg_raw_parse::raw::MergeMatchKind;
 
 use crate::inserted::{column, key_position, listed, unnested};
 use crate::keys::Values;
 use crate::tables::Resolved;
-use crate::tree::{children, with_clause};
+use crate::tree::{children, wants_unmatched_targets, with_clause};
 use crate::{JoinSide, Key, Origin, Tables};
 use conditions::{Condition, Side};
 use items::{Item, Scope, Table};
@@ -229,8 +228,7 @@ impl<'a> KeyRestrictions<'a> {
         self.from(merge.source_relation(), &mut level, outer);
         let source = level.items.len();
         level.items.extend(merge.relation().map(|relation| self.item(relation)));
-        let mut kinds = merge.merge_when_clauses().iter().map(|clause| clause.match_kind);
-        if kinds.all(|kind| kind != MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE) {
+        if !wants_unmatched_targets(merge) {
             let end = level.items.len();
             level
                 .conditions

@@ -10,6 +10,7 @@ use crate::broadcast::body;
 use crate::keys::Values;
 use crate::split::Split;
 use crate::statements::{Does, Router};
+use crate::tree::offset;
 use crate::{Broadcast, Key, Obstacle, Tables, Text, Value};
 
 /// `CURSOR_OPT_HOLD` of `parsenodes.h`.
@@ -151,7 +152,7 @@ impl Route {
                     if (is_broadcast || has_names && does == Does::UsesRows)
                         && !std::mem::replace(&mut is_checked, true) =>
                 {
-                    let start = usize::try_from(statement.stmt_location).unwrap_or_default();
+                    let start = offset(statement.stmt_location);
                     router.route.checks.push(if tree.len() == 1 { 0 } else { start });
                 }
                 Does::Releases => (is_checked, router.route.releases) = (false, true),

@@ -2,8 +2,8 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::list::NodeList;
-use pg_raw_parse::nodes::{FuncCall, InsertStmt, LockingClause, RangeVar, TypeName, WithClause};
-use pg_raw_parse::raw::{A_Expr_Kind, BoolExprType};
+use pg_raw_parse::nodes::{FuncCall, InsertStmt, LockingClause, MergeStmt, RangeVar, SelectStmt, TypeName, WithClause};
+use pg_raw_parse::raw::{A_Expr_Kind, BoolExprType, MergeMatchKind};
 use pg_raw_parse::walk::{Recurse, walk_manual};
 
 use crate::quoted;
@@ -49,6 +49,36 @@ pub fn nodes<'a>(root: Node<'a>, enters: impl Fn(Node<'a>) -> bool) -> impl Iter
 /// The nodes of an expression, without those of its subqueries.
 pub fn own_nodes(root: Node<'_>) -> impl Iterator<Item = Node<'_>> {
     nodes(root, |node| !matches!(node, Node::SelectStmt(_)))
+}
+
+/// The calls of functions in a node, also within its subqueries.
+pub fn calls(root: Node<'_>) -> impl Iterator<Item = &FuncCall> {
+    nodes(root, |_| true).filter_map(|node| node.try_into().ok())
+}
+
+/// The byte at which a node begins. 0 for one that the grammar has made up.
+#[must_use]
+pub fn offset(location: i32) -> usize {
+    usize::try_from(location).unwrap_or_default()
+}
+
+/// Whether a query has `LIMIT`, `FETCH` or `OFFSET`.
+#[must_use]
+pub fn has_limit(select: &SelectStmt) -> bool {
+    !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None])
+}
+
+/// The expressions of `DISTINCT ON`.
+pub fn distinct_on(select: &SelectStmt) -> impl Iterator<Item = Node<'_>> {
+    let entries = select.distinct_clause().iter();
+    entries.filter(|entry| !matches!(entry, Node::None))
+}
+
+/// Whether a `MERGE` has `WHEN NOT MATCHED BY SOURCE`, and so reads the rows of its target that the condition rejects.
+#[must_use]
+pub fn wants_unmatched_targets(merge: &MergeStmt) -> bool {
+    let mut clauses = merge.merge_when_clauses().iter();
+    clauses.any(|clause| clause.match_kind == MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE)
 }
 
 /// What `AND` or `OR` joins, in the order of the text.

@@ -2,7 +2,7 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{CopyStmt, ExecuteStmt, SelectStmt};
-use synapse_shard_cut::tree::{function_name, nodes, own_nodes, relation_sql};
+use synapse_shard_cut::tree::{function_name, nodes, offset, own_nodes, relation_sql};
 use synapse_shard_cut::{Obstacle, Tables, quoted};
 
 use crate::facts::{Facts, Storage};
@@ -75,8 +75,7 @@ fn prepared(execute: &ExecuteStmt, text: &Lexed<'_>, facts: &Facts) -> Result<St
     let ([statement], true) = (&found[..], types.len() == execute.params().len()) else {
         return Err(Obstacle::Utility.into());
     };
-    let [start, length] =
-        [statement.stmt_location, statement.stmt_len].map(|number| usize::try_from(number).unwrap_or_default());
+    let [start, length] = [statement.stmt_location, statement.stmt_len].map(offset);
     let source = &source[start..if length == 0 { source.len() } else { start + length }];
     let mut arguments = Vec::new();
     for (argument, of_type) in execute.params().iter().zip(types) {
@@ -126,7 +125,7 @@ fn copied(copy: &CopyStmt, text: &Lexed<'_>, facts: &Facts, edits: &mut Edits) -
     )
     .map_err(|refusal| refusal.hint("Correct the list, or use COPY (SELECT ...) TO."))?;
     let columns = if named.is_empty() { stored } else { named };
-    let start = usize::try_from(relation.location).unwrap_or_default();
+    let start = offset(relation.location);
     let is_name = |piece: &TextRange| !text.sql[piece.clone()].eq_ignore_ascii_case("to");
     let end = text
         .pieces_at(start)

@@ -232,6 +232,13 @@ impl<'a> Query<'a> {
 }
 
 impl<'a> Item<'a> {
+    pub(crate) fn table(&self) -> Option<&'a RelationFacts> {
+        match self.source {
+            Source::Table(table) => Some(table),
+            Source::Query(_) | Source::Cte(_) | Source::Function => None,
+        }
+    }
+
     /// The arguments of a function, or of `TABLESAMPLE`.
     pub(crate) fn expression(&self) -> Node<'a> {
         match (self.source, self.node) {

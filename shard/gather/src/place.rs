@@ -14,7 +14,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{SelectStmt, WindowDef};
 use pg_raw_parse::raw::SetOperation;
 use synapse_shard_cut::Tables;
-use synapse_shard_cut::tree::own_nodes;
+use synapse_shard_cut::tree::{has_limit, own_nodes};
 
 use crate::facts::{Facts, Storage};
 use crate::model::{Column, Item, ItemId, Model, Output, QueryId, Role, Seat, Source, Trait};
@@ -307,6 +307,5 @@ impl<'m, 'a> Placer<'m, 'a> {
 }
 
 pub(crate) fn is_sorted(select: &SelectStmt) -> bool {
-    !select.sort_clause().is_empty()
-        || !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None])
+    !select.sort_clause().is_empty() || has_limit(select)
 }

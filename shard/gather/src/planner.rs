@@ -10,9 +10,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
-use synapse_shard_cut::tree::{function_name, nodes, own_nodes};
+use synapse_shard_cut::tree::{calls, function_name, nodes, own_nodes};
 
-use crate::model::{Column, ItemId, Model, QueryId, STATEMENT};
+use crate::model::{Column, Item, ItemId, Model, QueryId, STATEMENT};
 use crate::place::{Needs, Placer, Site};
 use crate::plan::{Depth, Ending, Part, Reading, Spreads};
 use crate::refusal::{Refusal, Result};
@@ -95,13 +95,11 @@ impl<'m, 'a> Planner<'m, 'a> {
     }
 
     pub(crate) fn returns_set(&self, root: Node<'_>) -> bool {
-        has(
-            root,
-            |node| matches!(node, Node::FuncCall(call) if self.placer.facts.function(function_name(call)).returns_set),
-        )
+        let returns_set = |call| self.placer.facts.function(function_name(call)).returns_set;
+        own_nodes(root).any(|node| node.try_into().is_ok_and(returns_set))
     }
 
-    /// Tries a strategy. If that fails, it leaves all as it was.
+    /// Tries a strategy. One that fails leaves all as it was.
     pub(crate) fn attempt<T>(&mut self, strategy: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let (edits, fragments, done) = (self.edits.0.len(), self.fragments.len(), self.done.clone());
         let outcome = strategy(self);
@@ -113,7 +111,7 @@ impl<'m, 'a> Planner<'m, 'a> {
         outcome
     }
 
-    /// Returns its number. Equal pieces become one fragment, so that `GROUP BY` still matches them.
+    /// Returns the fragment's number. Equal pieces become one fragment, so that `GROUP BY` still matches them.
     pub(crate) fn add_fragment(&mut self, mut fragment: Part, needs: &Needs) -> Result<usize> {
         let mut ctes = Vec::new();
         for &cte in &needs.ctes {
@@ -124,38 +122,32 @@ impl<'m, 'a> Planner<'m, 'a> {
             let ctes = Sql::join(ctes.into_iter().map(|span| self.piece(span)), ", ");
             fragment.sql = sql!["WITH ", ctes, " SELECT * FROM (", fragment.sql, ") AS synapse_part"];
         }
-        fragment.stage = fragment
-            .sql
-            .fragments()
-            .map(|read| self.fragments[read].stage + 1)
-            .max()
-            .unwrap_or(0);
+        let stages = fragment.sql.fragments().map(|read| self.fragments[read].stage + 1);
+        fragment.stage = stages.max().unwrap_or(0);
         fragment.tables = Vec::from_iter(needs.tables.iter().map(String::as_str)).join(", ");
         let is_same = |other: &Part| {
             other.sql == fragment.sql
                 && other.site == fragment.site
                 && (other.site != Site::Rest || !self.has_volatile_call())
         };
-        let is_sampled = self
-            .model
-            .items
-            .iter()
-            .any(|item| matches!(item.node, Node::RangeTableSample(_)));
-        Ok(self
-            .fragments
-            .iter()
-            .position(is_same)
-            .filter(|_| !is_sampled)
-            .unwrap_or_else(|| {
-                self.fragments.push(fragment);
-                self.fragments.len() - 1
-            }))
+        let is_sample = |item: &Item<'_>| matches!(item.node, Node::RangeTableSample(_));
+        let same = self.fragments.iter().position(is_same);
+        if let Some(same) = same.filter(|_| !self.model.items.iter().any(is_sample)) {
+            return Ok(same);
+        }
+        self.fragments.push(fragment);
+        Ok(self.fragments.len() - 1)
     }
 
     fn has_volatile_call(&self) -> bool {
-        let is_volatile = |node| matches!(node, Node::FuncCall(call) if self.is_volatile(call));
-        nodes(self.model[STATEMENT].node, |_| true).any(is_volatile)
+        calls(self.model[STATEMENT].node).any(|call| self.is_volatile(call))
     }
+}
+
+/// A query for these columns of a fragment's rows.
+pub(crate) fn select_from(outputs: Sql, fragment: usize) -> Sql {
+    let rows = Bit::Rows(fragment, None);
+    sql!["SELECT ", outputs, " FROM ", rows, " AS synapse_rows"]
 }
 
 /// A further conjunct, which narrows a fragment to the values of another one's column.

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, MergeStmt, RangeVar, ReturningClause, SelectStmt, WithClause};
 use pg_raw_parse::raw::CoercionForm;
-use synapse_shard_cut::tree::{own_nodes, with_clause};
+use synapse_shard_cut::tree::{distinct_on, has_limit, own_nodes, with_clause};
 use synapse_shard_cut::{IMPLICIT, Obstacle, Place, Shards, Tables};
 
 use crate::facts::{Facts, Storage};
@@ -153,15 +153,11 @@ impl<'a> Resolver<'a> {
             self.own(id, node, scope)?;
         }
         self.group_by(id, select, scope)?;
-        let distinct = select
-            .distinct_clause()
-            .iter()
-            .filter(|node| !matches!(node, Node::None));
-        let has_limit = !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None]);
-        if has_limit || distinct.clone().next().is_some() {
+        if has_limit(select) || distinct_on(select).next().is_some() {
             self.note(id, Trait::Unsteady);
         }
-        for node in select.sort_clause().iter().map(|by| by.node()).chain(distinct) {
+        let sorted = select.sort_clause().iter().map(|by| by.node());
+        for node in sorted.chain(distinct_on(select)) {
             self.entry(id, node, scope)?;
         }
         if select.into_clause().is_some() {

@@ -2,6 +2,8 @@
 
 use std::cmp::Reverse;
 
+use synapse_shard_cut::tree::offset;
+
 use crate::text::TextRange;
 
 /// A text with holes.
@@ -118,7 +120,7 @@ impl Edits {
     }
 
     pub(crate) fn is_replaced(&self, location: i32) -> bool {
-        let at = usize::try_from(location).unwrap_or_default();
+        let at = offset(location);
         self.0
             .iter()
             .any(|edit| edit.after.is_none() && edit.span.contains(&at))

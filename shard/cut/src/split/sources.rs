@@ -8,7 +8,7 @@ use super::{Source, Split};
 use crate::inserted::{bare_column, key_position, listed, unnested};
 use crate::statements::Router;
 use crate::tables::Resolved;
-use crate::tree::{children, function_name, is_star, relation_sql};
+use crate::tree::{children, function_name, has_limit, is_star, relation_sql};
 use crate::{Obstacle, Origin, Sharded, quoted};
 
 impl Router<'_> {
@@ -101,17 +101,14 @@ impl Router<'_> {
 
 /// Whether a query gives the rows of its `FROM`, in their order.
 fn keeps_rows(select: &SelectStmt) -> bool {
-    let clauses = [select.where_clause(), select.limit_count(), select.limit_offset()];
     let mut sorted = select.sort_clause().iter();
-    clauses.iter().all(|clause| matches!(clause, Node::None))
+    matches!(select.where_clause(), Node::None)
+        && !has_limit(select)
         && select.group_clause().is_empty()
         && select.distinct_clause().is_empty()
         && sorted.all(|by| bare_column(by.node()) == Some("sen_counter"))
 }
 
 fn has_only_rows(values: &SelectStmt) -> bool {
-    let limits = [values.limit_count(), values.limit_offset()];
-    values.sort_clause().is_empty()
-        && values.with_clause().is_none()
-        && limits.iter().all(|limit| matches!(limit, Node::None))
+    values.sort_clause().is_empty() && values.with_clause().is_none() && !has_limit(values)
 }

@@ -128,10 +128,7 @@ impl<'a> Placer<'_, 'a> {
     }
 
     fn operand(&self, item: ItemId, keys: impl Iterator<Item = (Column, ShardKey)>) -> Operand<'a> {
-        let table = match self.model[item].source {
-            Source::Table(table) => Some(table),
-            Source::Query(_) | Source::Cte(_) | Source::Function => None,
-        };
+        let table = self.model[item].table();
         let keys = keys.map(|(column, key)| (column, key.key_type)).collect();
         Operand { item, table, keys }
     }

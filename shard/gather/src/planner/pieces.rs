@@ -2,6 +2,7 @@
 
 use pg_raw_parse::{ConstValue, Node};
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::offset;
 
 use super::Planner;
 use crate::model::{QueryId, Role, STATEMENT};
@@ -40,12 +41,22 @@ impl Planner<'_, '_> {
         fits.then_some(clauses).ok_or_else(Refusal::spelling)
     }
 
+    /// What stands in the `FROM` of a query.
+    pub(crate) fn behind_from(&self, id: QueryId) -> Result<TextRange> {
+        Ok(self.clauses(id)?.get("from")?.content.clone())
+    }
+
+    pub(crate) fn replace(&mut self, expression: Node<'_>, by: impl Into<Sql>) -> Result<()> {
+        self.edits.replace(self.text.expression(expression)?, by);
+        Ok(())
+    }
+
     /// From the name of a `WITH` query to its closing bracket.
     pub(crate) fn definition(&self, cte: QueryId) -> Result<TextRange> {
         let Role::Cte(cte, _) = self.model[cte].role else {
             return Err(Refusal::spelling());
         };
-        let start = usize::try_from(cte.location).unwrap_or_default();
+        let start = offset(cte.location);
         let mut pieces = self.text.pieces_at(start).skip(1);
         pieces.find(|piece| self.text.sql[piece.clone()].eq_ignore_ascii_case("as"));
         let body = pieces.find(|piece| self.text.sql[piece.clone()].starts_with('('));

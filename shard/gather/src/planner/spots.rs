@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::ResTarget;
 use synapse_shard_cut::quoted;
-use synapse_shard_cut::tree::{is_star, subnodes};
+use synapse_shard_cut::tree::{is_star, offset, subnodes};
 
 use super::Planner;
 use crate::model::{Meaning, QueryId, Term, Use};
@@ -97,10 +97,7 @@ pub(crate) fn keep_names<'a>(planner: &mut Planner<'_, 'a>, spots: &Spots<'a>) -
     for target in spots.unnamed.iter().filter(|target| !is_star(target.val())) {
         let name = output_name(planner.model, target.val()).ok_or_else(Refusal::spelling)?;
         // The target begins with its brackets, and its expression within them.
-        let (start, own) = (
-            usize::try_from(target.location).unwrap_or_default(),
-            planner.text.expression(target.val())?,
-        );
+        let (start, own) = (offset(target.location), planner.text.expression(target.val())?);
         let last = planner
             .text
             .pieces_at(start)
@@ -135,9 +132,7 @@ pub(crate) fn spell_star<'a>(
         .iter()
         .all(|used| matches!(used, Use::Column(_)));
     require(is_known && !all.is_empty(), "only the server knows the columns of a *")?;
-    planner
-        .edits
-        .replace(planner.text.expression(star)?, Sql::join(all, ", "));
+    planner.replace(star, Sql::join(all, ", "))?;
     Ok(())
 }
 

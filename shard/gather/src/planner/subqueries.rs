@@ -1,18 +1,17 @@
 //! The subqueries and `WITH` queries that the final query still has, and those that are answered once, before it.
 
 use pg_raw_parse::Node;
-use pg_raw_parse::nodes::FuncCall;
 use synapse_shard_cut::quoted;
-use synapse_shard_cut::tree::{nodes, own_nodes};
+use synapse_shard_cut::tree::{calls, own_nodes};
 
-use super::Planner;
+use super::{Planner, select_from};
 use crate::model::{ItemId, QueryId, Role, Source, Trait, subquery_location};
 use crate::place::{Needs, require_no_last_value};
 use crate::plan::{Depth, Part, Way};
 use crate::refusal::{Result, require};
 use crate::rules::plan_query;
 use crate::rules::stable_functions::site_on_rows;
-use crate::sql::{Bit, Sql, sql};
+use crate::sql::{Sql, sql};
 
 impl Planner<'_, '_> {
     /// Plans the subqueries that a query still has, and these items.
@@ -92,8 +91,7 @@ impl Planner<'_, '_> {
                     "a subquery that has to run once names a WITH query",
                 )?;
                 // The relay knows which cell has drawn last, and runs only the final query.
-                let mut calls = nodes(query.node, |_| true).filter_map(|node| <&FuncCall>::try_from(node).ok());
-                calls.try_for_each(require_no_last_value)?;
+                calls(query.node).try_for_each(require_no_last_value)?;
                 plan_query(self, id)?;
                 (site_on_rows(self, &self.piece(span.clone()))?, Needs::default())
             }
@@ -109,16 +107,7 @@ impl Planner<'_, '_> {
             Role::Exists => Sql::default(),
             Role::Other | Role::Arm | Role::Cte(..) => self.outputs(id)?,
         };
-        self.edits.replace(
-            span,
-            sql![
-                "SELECT ",
-                outputs,
-                " FROM ",
-                Bit::Rows(fragment, None),
-                " AS synapse_rows"
-            ],
-        );
+        self.edits.replace(span, select_from(outputs, fragment));
         self.done.fed.insert(id, fragment);
         Ok(fragment)
     }

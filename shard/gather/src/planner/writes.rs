@@ -58,7 +58,7 @@ impl<'m, 'a> Target<'m, 'a> {
     }
 }
 
-/// Which rows a statement changes. `None` if it is an `INSERT`.
+/// Which rows a statement changes. `None` for a read or an `INSERT`.
 pub(crate) fn condition(write: Node<'_>) -> Option<Node<'_>> {
     match write {
         Node::UpdateStmt(update) => Some(update.where_clause()),

@@ -209,10 +209,7 @@ impl<'a> Resolver<'a> {
         let id = ItemId(self.model.items.len());
         item.name = alias.and_then(Alias::aliasname).or(item.name);
         rename(&mut item, new_names(alias));
-        let table = match item.source {
-            Source::Table(table) => Some(table),
-            Source::Query(_) | Source::Cte(_) | Source::Function => None,
-        };
+        let table = item.table();
         let column = |(at, (name, _)): (usize, &(String, _))| (name.clone(), Meaning::of(Column { item: id, at }));
         entries.push(Entry {
             name: item.name,

@@ -6,8 +6,7 @@
 //! That fragment locks its rows, so it has the key of each row's latest version.
 
 use pg_raw_parse::Node;
-use pg_raw_parse::raw::MergeMatchKind;
-use synapse_shard_cut::tree::conjuncts;
+use synapse_shard_cut::tree::{conjuncts, distinct_on, has_limit, wants_unmatched_targets};
 use synapse_shard_cut::{literal, quoted};
 
 use crate::facts::{RelationFacts, Storage};
@@ -37,9 +36,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     if !target.keeps_to_found_rows(planner) {
         return Ok(false);
     }
-    let Target {
-        item: target, table, ..
-    } = target;
+    let (table, target) = (target.table, target.item);
     let site = match table.storage {
         Storage::Sharded { .. } => Site::Split,
         Storage::Tenant { shard } => Site::Shard(shard),
@@ -110,10 +107,7 @@ fn identity_of(planner: &Planner<'_, '_>, target: ItemId, table: &RelationFacts,
 fn require_plain_target(planner: &Planner<'_, '_>, target: ItemId, table: &RelationFacts) -> Result<()> {
     let query = &planner.model[STATEMENT];
     // A row that has come since would be one without a source.
-    let is_by_source = matches!(query.node, Node::MergeStmt(merge) if merge
-        .merge_when_clauses()
-        .iter()
-        .any(|clause| clause.match_kind == MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE));
+    let is_by_source = matches!(query.node, Node::MergeStmt(merge) if wants_unmatched_targets(merge));
     let what = "the MERGE reads rows of other cells, and has WHEN NOT MATCHED BY SOURCE";
     require(!is_by_source, what).map_err(|refusal| refusal.hint(ISOLATE))?;
     // The policies for SELECT count only for a write that reads a column.
@@ -165,7 +159,7 @@ fn sources(planner: &Planner<'_, '_>, target: &TextRange) -> Result<TextRange> {
     if let Node::MergeStmt(merge) = query.node {
         return planner.text.item(merge.source_relation());
     }
-    let from = planner.clauses(STATEMENT)?.get("from")?.content.clone();
+    let from = planner.behind_from(STATEMENT)?;
     match query.node {
         Node::DeleteStmt(_) => {
             let using = planner
@@ -182,13 +176,7 @@ fn sources(planner: &Planner<'_, '_>, target: &TextRange) -> Result<TextRange> {
 fn is_steady(planner: &Planner<'_, '_>, statement: &Sql) -> Result<bool> {
     let may_differ = |node: Node<'_>| match node {
         Node::FuncCall(call) => planner.is_volatile(call) || call.over().is_some(),
-        Node::SelectStmt(select) => {
-            !matches!([select.limit_count(), select.limit_offset()], [Node::None, Node::None])
-                || select
-                    .distinct_clause()
-                    .iter()
-                    .any(|entry| !matches!(entry, Node::None))
-        }
+        Node::SelectStmt(select) => has_limit(select) || distinct_on(select).next().is_some(),
         _ => false,
     };
     has_node(statement, may_differ).map(|differs| !differs)

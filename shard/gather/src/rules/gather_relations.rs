@@ -32,30 +32,22 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
 pub(crate) fn gather_items(planner: &mut Planner<'_, '_>, id: QueryId, items: &[ItemId]) -> Result<Vec<ItemId>> {
     let (mut open, mut left) = (Vec::new(), Vec::new());
     for &item in items {
-        if can_move(planner, id, item)? {
-            &mut open
-        } else {
-            &mut left
+        match can_move(planner, id, item)? {
+            true => open.push(item),
+            false => left.push(item),
         }
-        .push(item);
     }
     // A split relation takes the reference tables along.
-    open.sort_by_key(|item| {
-        !planner
-            .placer
-            .item(*item)
-            .is_ok_and(|placed| placed.site == Site::Split)
-    });
+    let placer = &planner.placer;
+    open.sort_by_key(|item| !placer.item(*item).is_ok_and(|placed| placed.site == Site::Split));
     let mut sets = Vec::new();
     while !open.is_empty() {
         let seed = open.remove(0);
         sets.push(set_around(planner, id, seed, &mut open)?);
     }
     let pushed = BTreeSet::from_iter(sets.iter().flat_map(|set| set.conjuncts.iter().copied()));
-    let (used, has_joins) = (
-        used_by(planner, id, &pushed),
-        sets.iter().any(|set| set.members.len() > 1),
-    );
+    let used = used_by(planner, id, &pushed);
+    let has_joins = sets.iter().any(|set| set.members.len() > 1);
     let moved = Vec::from_iter(sets.iter().flat_map(|set| set.members.clone()));
     while let Some(next) = (0..sets.len())
         .rev()

@@ -4,16 +4,16 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::InsertStmt;
 use pg_raw_parse::raw::OverridingKind;
-use synapse_shard_cut::tree::inserted_position;
+use synapse_shard_cut::tree::{inserted_position, offset};
 use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 
 use crate::facts::{RelationFacts, Storage};
 use crate::model::{QueryId, STATEMENT, Trait};
 use crate::place::{Freedom, Needs, ShardKey, Site, is_sorted};
 use crate::plan::{Ending, Part, Way};
-use crate::planner::Planner;
 use crate::planner::strays::is_served;
 use crate::planner::writes::{Target, in_each_cell};
+use crate::planner::{Planner, select_from};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, column, sql};
 
@@ -75,17 +75,8 @@ fn plan_rows(
     }
     planner.divides_rows = true;
     let is_own = is_served(&format!("synapse_rows.{}", column(at)), key_type);
-    planner.edits.replace(
-        span,
-        sql![
-            "SELECT ",
-            outputs,
-            " FROM ",
-            Bit::Rows(fragment, None),
-            " AS synapse_rows WHERE ",
-            is_own
-        ],
-    );
+    let own_rows = sql![select_from(outputs, fragment), " WHERE ", is_own];
+    planner.edits.replace(span, own_rows);
     Ok(())
 }
 
@@ -111,9 +102,7 @@ fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Re
     let Some(Node::ResTarget(first)) = insert.cols().first() else {
         return Err(Refusal::spelling());
     };
-    let bracket = planner
-        .text
-        .before(usize::try_from(first.location).unwrap_or_default(), 1);
+    let bracket = planner.text.before(offset(first.location), 1);
     let end = bracket
         .and_then(|bracket| planner.text.pieces_at(bracket.start).next())
         .ok_or_else(Refusal::spelling)?

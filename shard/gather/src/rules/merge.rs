@@ -2,7 +2,8 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::MergeStmt;
-use pg_raw_parse::raw::{CmdType, MergeMatchKind};
+use pg_raw_parse::raw::CmdType;
+use synapse_shard_cut::tree::wants_unmatched_targets;
 use synapse_shard_cut::{KeyType, quoted};
 
 use crate::model::{Column, ItemId, STATEMENT};
@@ -30,12 +31,6 @@ fn plan_source(planner: &mut Planner<'_, '_>, merge: &MergeStmt, target: ItemId,
     let (model, query) = (planner.model, &planner.model[STATEMENT]);
     let [_, source] = query.items[..] else {
         return Err(Refusal::new("the MERGE needs several cells, and its source is a join").hint("Make it a subquery."));
-    };
-    let has = |kind| {
-        merge
-            .merge_when_clauses()
-            .iter()
-            .any(|clause| clause.match_kind == kind)
     };
     let pairs = planner.placer.pairs(target, query.conjuncts.iter());
     let keyed = pairs
@@ -65,11 +60,9 @@ fn plan_source(planner: &mut Planner<'_, '_>, merge: &MergeStmt, target: ItemId,
         planner.placer.add_colocated(source, placed, meeting);
     }
     beside_target(planner, &[source], meeting)?;
-    let (condition, span) = (
-        planner.text.expression(merge.join_condition())?,
-        planner.text.item(model[source].node)?,
-    );
-    let strays = match has(MergeMatchKind::MERGE_WHEN_NOT_MATCHED_BY_SOURCE) {
+    let condition = planner.text.expression(merge.join_condition())?;
+    let span = planner.text.item(model[source].node)?;
+    let strays = match wants_unmatched_targets(merge) {
         // Strays would be rows without a source.
         true => "(SELECT synapse.refuse_strays())".to_owned(),
         false => planner.key_filter(target)?.unwrap_or_default(),

@@ -37,9 +37,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
             quoted(&output_name(planner.model, node).unwrap_or_default())
         );
         let cast = precision.map(|(name, digits)| format!("CAST({call} AS pg_catalog.{name}({digits}))"));
-        planner
-            .edits
-            .replace(planner.text.expression(node)?, cast.unwrap_or(call));
+        planner.replace(node, cast.unwrap_or(call))?;
         has_clock = true;
     }
     Ok(has_clock)

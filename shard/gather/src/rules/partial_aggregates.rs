@@ -73,7 +73,7 @@ fn split_groups(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
             Some(at) => sql!["CAST(", value, " AS ", Bit::Type(fragment, at), ")"],
             None => value.into(),
         };
-        planner.edits.replace(planner.text.expression(node)?, value);
+        planner.replace(node, value)?;
     }
     for &star in &spots.stars {
         let find = |meaning: &Meaning| stars.iter().find(|(own, _)| own.uses == meaning.uses);
@@ -81,7 +81,7 @@ fn split_groups(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
             Ok((&*find(meaning).ok_or_else(Refusal::spelling)?.1).into())
         })?;
     }
-    let from = planner.clauses(id)?.get("from")?.content.clone();
+    let from = planner.behind_from(id)?;
     planner
         .edits
         .replace(from, sql![Bit::Rows(fragment, None), " AS ", partial.alias]);
@@ -158,7 +158,7 @@ fn partial_fragment(
 ) -> Result<Part> {
     let Partial { values, grouped, .. } = partial;
     require(!values.is_empty(), "a grouped query uses no column")?;
-    let (count, from) = (values.len(), planner.clauses(id)?.get("from")?.content.clone());
+    let (count, from) = (values.len(), planner.behind_from(id)?);
     let mut fragment = sql![
         "SELECT ",
         Sql::join(values.iter().cloned(), ", "),
@@ -176,7 +176,7 @@ fn partial_fragment(
                 .all(|used| planner.model.is_own(id, used))
         {
             fragment.push(sql![" AND ", planner.expression(node)?]);
-            planner.edits.replace(planner.text.expression(node)?, "true");
+            planner.replace(node, "true")?;
         }
     }
     if let Some(filter) = meeting.anchor.map_or(Ok(None), |anchor| planner.filter(anchor))? {

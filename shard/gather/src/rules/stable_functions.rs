@@ -3,14 +3,14 @@
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
-use synapse_shard_cut::tree::{function_name, nodes};
+use synapse_shard_cut::tree::{calls, function_name};
 
 use crate::model::{STATEMENT, Trait};
 use crate::place::{Needs, Site};
 use crate::plan::{Ending, Part, Reading, Way};
-use crate::planner::{Planner, has_node};
+use crate::planner::{Planner, has_node, select_from};
 use crate::refusal::{Refusal, Result};
-use crate::sql::{Bit, Sql, sql};
+use crate::sql::Sql;
 
 pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let Some(name) = reader_in(planner, &planner.piece(planner.text.whole()))? else {
@@ -28,13 +28,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
         Part::new(own, site, query.outputs.len(), Way::Pushed),
         &Needs::default(),
     )?;
-    let final_query = sql![
-        "SELECT ",
-        planner.outputs(STATEMENT)?,
-        " FROM ",
-        Bit::Rows(fragment, None),
-        " AS synapse_rows"
-    ];
+    let final_query = select_from(planner.outputs(STATEMENT)?, fragment);
     planner.edits.replace(span, final_query);
     Ok(true)
 }
@@ -57,10 +51,9 @@ pub(crate) fn site_on_rows(planner: &Planner<'_, '_>, query: &Sql) -> Result<Sit
 /// A function in this piece that reads tables by the snapshot of its statement. A volatile one takes its own on one server too.
 fn reader_in(planner: &Planner<'_, '_>, piece: &Sql) -> Result<Option<String>> {
     let has_read = planner.fragments.iter().any(|fragment| fragment.site != Site::Rest);
-    let calls = nodes(planner.model[STATEMENT].node, |_| true).filter_map(|node| <&FuncCall>::try_from(node).ok());
     let reads =
         |call: &&FuncCall| planner.placer.tables.calls.contains_key(function_name(call)) && !planner.is_volatile(call);
-    for name in calls.filter(reads).map(function_name) {
+    for name in calls(planner.model[STATEMENT].node).filter(reads).map(function_name) {
         let is_wanted = |node: Node<'_>| matches!(node, Node::FuncCall(call) if function_name(call) == name);
         if planner.settings.reading != Reading::Isolated && has_read && has_node(piece, is_wanted)? {
             return Ok(Some(name.to_owned()));

@@ -4,6 +4,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{SelectStmt, SortBy};
 use pg_raw_parse::raw::{LimitOption, SortByDir, SortByNulls};
 use synapse_shard_cut::quoted;
+use synapse_shard_cut::tree::distinct_on;
 
 use super::Pushed;
 use crate::model::{QueryId, Role, Trait, integer};
@@ -97,11 +98,7 @@ fn sorted_fragment<'a>(
     for by in select.sort_clause() {
         order.push(column_of(planner, id, by.node(), &mut columns)? + &direction(by));
     }
-    for node in select
-        .distinct_clause()
-        .iter()
-        .filter(|node| !matches!(node, Node::None))
-    {
+    for node in distinct_on(select) {
         distinct.push(column_of(planner, id, node, &mut columns)?);
     }
     let end = clauses

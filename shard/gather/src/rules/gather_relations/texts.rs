@@ -64,7 +64,7 @@ pub(super) fn gather_set<'a>(
             .map(|(at, column)| (*column, (fragment, at, rank))),
     );
     for node in set.conjuncts.iter().filter_map(|at| model[id].conjuncts[*at].node()) {
-        planner.edits.replace(planner.text.expression(node)?, "true");
+        planner.replace(node, "true")?;
     }
     for &member in &set.members {
         let is_row = used.contains(&Use::Row(member));
@@ -133,7 +133,7 @@ fn all_of<'a>(planner: &mut Planner<'_, 'a>, conjuncts: &[&Conjunct<'a>]) -> Res
                 .filter(|meaning| meaning.uses.len() > 1)
                 .and_then(|meaning| meaning.exact)
             {
-                planner.edits.replace(planner.text.expression(node)?, name(merged)?);
+                planner.replace(node, name(merged)?)?;
             }
         }
         all.push(sql![" AND ", planner.expression(root)?]);

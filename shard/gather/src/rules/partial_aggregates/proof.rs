@@ -92,6 +92,6 @@ fn correlated_sides<'a>(planner: &Planner<'_, 'a>, id: QueryId, conjunct: &Conju
 }
 
 pub(super) fn is_in_where(planner: &Planner<'_, '_>, id: QueryId, node: Node<'_>) -> Result<bool> {
-    let from = planner.clauses(id)?.get("from")?.content.clone();
+    let from = planner.behind_from(id)?;
     Ok(planner.text.expression(node)?.start >= from.end)
 }
