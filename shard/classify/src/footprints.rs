@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_cut::{Broadcast, KeyType, Kind, Place, Relation, Shards, Tables};
+use synapse_shard_cut::{Broadcast, Distribution, Footprint, KeyType, Relation, Shards, Tables};
 
 use crate::reach::key;
 use crate::{Code, Leaves, Use};
@@ -23,14 +23,14 @@ pub struct Sources {
 /// What code needs, and the types of the shard keys that it is seen to use.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Found {
-    footprint: Place,
+    footprint: Footprint,
     key_types: u8,
     /// Whether the code may read a reference table. It then gets a footprint, although any cell suits it.
     has_reference: bool,
 }
 
 impl Found {
-    fn at(footprint: Place) -> Self {
+    fn at(footprint: Footprint) -> Self {
         Found {
             footprint,
             ..Found::default()
@@ -38,9 +38,9 @@ impl Found {
     }
 
     fn of_sharded(key_type: KeyType) -> Self {
-        let footprint = Place {
+        let footprint = Footprint {
             shards: Shards::All,
-            ..Place::default()
+            ..Footprint::default()
         };
         Found {
             footprint,
@@ -60,7 +60,7 @@ impl Found {
 
 impl Sources {
     /// Notes the footprints of all names, by the relations that the tables have.
-    pub fn place(&self, tables: &mut Tables) {
+    pub fn note_footprints(&self, tables: &mut Tables) {
         let (of_rows, mut open) = (footprints_of_rows(tables), Vec::new());
         let mut users = HashMap::<(Use, String), Vec<(Use, &str)>>::new();
         for (how, name, code) in &self.code {
@@ -71,12 +71,16 @@ impl Sources {
                 }
             }
         }
-        let is_reference = |relations: &[Relation]| relations.iter().any(|relation| relation.kind == Kind::Reference);
+        let is_reference = |relations: &[Relation]| {
+            relations
+                .iter()
+                .any(|relation| relation.distribution == Distribution::Reference)
+        };
         let references = tables.relations.iter().filter(|(_, relations)| is_reference(relations));
-        open.extend(references.map(|(name, _)| (Use::Write, name.as_str(), Found::at(Place::BROADCASTS))));
-        let whole = Found::at(Place {
+        open.extend(references.map(|(name, _)| (Use::Write, name.as_str(), Found::at(Footprint::BROADCASTS))));
+        let whole = Found::at(Footprint {
             has_transition_table: true,
-            ..Place::default()
+            ..Footprint::default()
         });
         let undeclared = self
             .transitions
@@ -123,19 +127,19 @@ impl Sources {
 
 /// What a word of a source needs if it names a table.
 fn footprints_of_rows(tables: &Tables) -> HashMap<String, Found> {
-    let mut footprints = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Place::MAIN))));
+    let mut footprints = HashMap::from(["notify", "listen"].map(|word| (word.to_owned(), Found::at(Footprint::MAIN))));
     for (name, relations) in &tables.relations {
         let found = footprints.entry(key(name)).or_default();
         for relation in relations {
-            *found = found.and(match &relation.kind {
-                Kind::View => Found::default(),
-                Kind::Reference => Found {
+            *found = found.and(match &relation.distribution {
+                Distribution::View => Found::default(),
+                Distribution::Reference => Found {
                     has_reference: true,
                     ..Found::default()
                 },
-                Kind::Main => Found::at(Place::MAIN),
-                Kind::Tenant => Found::of_sharded(KeyType::Text),
-                Kind::Sharded(table) => Found::of_sharded(table.key_type),
+                Distribution::Main => Found::at(Footprint::MAIN),
+                Distribution::Tenant => Found::of_sharded(KeyType::Text),
+                Distribution::Sharded(table) => Found::of_sharded(table.key_type),
             });
         }
     }
@@ -148,7 +152,7 @@ fn changes_schema(code: &Code) -> bool {
 }
 
 fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
-    let own = Place {
+    let own = Footprint {
         main: code.own.has(Leaves::HOLDS) && !code.own.has(Leaves::OPAQUE) || code.own.has(Leaves::CHANGES_ROLES),
         shards: match code.own.has(Leaves::OPAQUE) {
             true => Shards::All,
@@ -161,7 +165,7 @@ fn own_footprint(code: &Code, of_rows: &HashMap<String, Found>) -> Found {
         has_transition_table: false,
     };
     let of_word = |(how, word): &(Use, String)| match how {
-        Use::Call => Found::at(Place::of_built_in(word)),
+        Use::Call => Found::at(Footprint::of_built_in(word)),
         Use::Read | Use::Write | Use::Implicit | Use::Login => of_rows.get(word).copied().unwrap_or_default(),
     };
     code.uses.iter().map(of_word).fold(Found::at(own), Found::and)

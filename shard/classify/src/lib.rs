@@ -34,7 +34,6 @@ pub use fold::literals;
 pub use footprints::Sources;
 pub use leaves::Leaves;
 pub use reach::{Reach, Use};
-pub use synapse_shard_cut::quoted;
 pub use verdict::{Control, Effect, SessionEffect, Suspicion, Verdict};
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
-use synapse_shard_gather::Way;
+use synapse_shard_gather::Strategy;
 use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings};
 use synapse_shard_span::PartRequest;
 
@@ -258,7 +258,7 @@ pub enum Counted {
     /// The snapshots of a statement's cells have not agreed.
     SnapshotRetry,
     /// A multi-cell query runs in this way.
-    MultiCellQuery(Way),
+    MultiCellQuery(Strategy),
 }
 
 /// A socket has failed, or its other side has gone.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
-use synapse_shard_cut::{Route, Source, Split, with_one_clock};
+use synapse_shard_cut::{Route, RowSource, Split, with_one_clock};
 use synapse_shard_map::{Found, Needs, Shard, ShardSet};
 use synapse_shard_relay::wire::{FromServer, Response, formats, numbers, text, values};
 use synapse_shard_relay::{
@@ -229,8 +229,8 @@ impl Splitting {
     fn read_keys(&mut self, turn: &mut Turn<'_>) -> Sent {
         let given = values_of(turn.binding.relay, &self.arguments(&self.sql));
         let shards = match &self.split().source {
-            Source::Values(rows) => given.shards_of_rows(self.route(), rows),
-            Source::Arrays | Source::Listed(_) | Source::Copy => match given.shards(self.route()) {
+            RowSource::Values(rows) => given.shards_of_rows(self.route(), rows),
+            RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy => match given.shards(self.route()) {
                 Some(shards) => shards.into_iter().map(Some).collect(),
                 None => return turn.binding.refuse_statement(cannot_divide()),
             },
@@ -271,14 +271,14 @@ impl Splitting {
             let has = |row: &usize| self.keys[*row].0.map_or(at == 0, |shard| shards.contains(shard));
             let numbers = Vec::from_iter((0..self.keys.len()).filter(has));
             let sql = match (&split.source, at) {
-                (Source::Values(_), _) => {
+                (RowSource::Values(_), _) => {
                     let keyed = Vec::from_iter(numbers.iter().map(|row| (*row, self.keys[*row].1.as_deref())));
                     rows.as_ref()?.only(&keyed)
                 }
-                (Source::Arrays | Source::Listed(_) | Source::Copy, 0) => {
+                (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, 0) => {
                     split.filtered(&self.sql, &(all - shards).bits(), true)?
                 }
-                (Source::Arrays | Source::Listed(_) | Source::Copy, _) => {
+                (RowSource::Arrays | RowSource::Listed(_) | RowSource::Copy, _) => {
                     split.filtered(&self.sql, &shards.bits(), false)?
                 }
             };
@@ -342,7 +342,7 @@ pub(crate) fn step(turn: &mut Turn<'_>, portal: Option<&[u8]>, limit: Option<u64
     let Some(mut splitting) = turn.state.progress.splitting.take() else {
         return Ok(());
     };
-    let is_copy = splitting.split().source == Source::Copy;
+    let is_copy = splitting.split().source == RowSource::Copy;
     let sent = match splitting.step {
         _ if is_copy => copy::step(turn, &splitting),
         SplitStep::Answered => Ok(()),

@@ -75,7 +75,7 @@ fn refers<'a, O: JoinOperand<'a>>(
         pair.is_some_and(|(column, its)| are_equal(column, its))
     };
     let named = tables.named(Some(schema), name).into_iter();
-    let sharded = named.filter_map(|relation| relation.kind.sharded());
+    let sharded = named.filter_map(|relation| relation.distribution.sharded());
     let mut keys = sharded.flat_map(|table| &table.foreign_keys);
     keys.any(|key| (&*key.table.0, &*key.table.1) == referenced && key.columns.iter().all(&mut is_joined))
 }

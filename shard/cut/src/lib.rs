@@ -45,5 +45,7 @@ pub use obstacle::{IMPLICIT, Obstacle};
 pub use postgres_protocol::escape::{escape_identifier as quoted, escape_literal as literal};
 pub use route::{Crossing, Route, Tenants};
 pub use scope::{Candidates, Lookup, Scope};
-pub use split::{Rows, Source, Split};
-pub use tables::{Argument, ForeignKey, KeyType, Kind, Place, Relation, Sharded, Shards, Tables, UniqueKey};
+pub use split::{InsertRows, RowSource, Split};
+pub use tables::{
+    Argument, Distribution, Footprint, ForeignKey, KeyType, Relation, Sharded, Shards, Tables, UniqueKey,
+};

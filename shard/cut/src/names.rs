@@ -11,7 +11,7 @@ use crate::restrictions::KeyRestrictions;
 use crate::statements::Router;
 use crate::tables::Resolved;
 use crate::tree::{children, covers, function_name, relation_sql, type_name};
-use crate::{Broadcast, Key, KeyType, Obstacle, Origin, Place, Shards, Value};
+use crate::{Broadcast, Footprint, Key, KeyType, Obstacle, Origin, Shards, Value};
 
 impl Router<'_> {
     /// Walks without recursion: `1+1+…` is as deep as it is long.
@@ -66,7 +66,7 @@ impl Router<'_> {
                 Some((_, true)) if !restrictions.keys.is_empty() => self.uses(relation, |_, _| None),
                 Some(_) => self.uses(relation, |table, key| Some(Obstacle::Computed(table, key))),
                 None if self.tables.has_own_equality => self.uses(relation, |_, _| Some(Obstacle::OwnEquality)),
-                None => self.uses(relation, |table, key| Some(Obstacle::Untied(table, key))),
+                None => self.uses(relation, |table, key| Some(Obstacle::Unrestricted(table, key))),
             }
         }
     }
@@ -172,18 +172,18 @@ impl Router<'_> {
         }
         match name {
             "setval" => self.sets_sequence = true,
-            _ => footprint = footprint.and(Place::of_built_in(name)),
+            _ => footprint = footprint.and(Footprint::of_built_in(name)),
         }
         self.runs(name, footprint);
     }
 
-    fn runs_code_of(&mut self, footprints: &HashMap<String, Place>, name: Option<&str>) {
+    fn runs_code_of(&mut self, footprints: &HashMap<String, Footprint>, name: Option<&str>) {
         if let Some((name, footprint)) = name.and_then(|name| footprints.get_key_value(name)) {
             self.runs(name, *footprint);
         }
     }
 
-    fn runs(&mut self, name: &str, footprint: Place) {
+    fn runs(&mut self, name: &str, footprint: Footprint) {
         if footprint.main {
             self.needs_main(name);
         }

@@ -7,7 +7,7 @@ pub const IMPLICIT: &str = "an operator or a cast";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// No condition restricts this table to values of this key.
-    Untied(String, String),
+    Unrestricted(String, String),
     /// An `INSERT` into this table has no plain value for this key.
     Computed(String, String),
     /// The value of a key has a type or a spelling that only a server can read.
@@ -37,7 +37,7 @@ impl Obstacle {
     #[must_use]
     pub fn what(&self) -> String {
         match self {
-            Obstacle::Untied(table, key) => format!("no condition gives the shard key {table}.{key} a value"),
+            Obstacle::Unrestricted(table, key) => format!("no condition gives the shard key {table}.{key} a value"),
             Obstacle::Computed(table, key) => format!("the INSERT has no plain value for the shard key {table}.{key}"),
             Obstacle::Unreadable => "the endpoint cannot read the value of a shard key".to_owned(),
             Obstacle::OwnEquality => "the database has its own operator = for a type of shard keys".to_owned(),
@@ -62,7 +62,7 @@ impl Obstacle {
     #[must_use]
     pub fn hint(&self) -> String {
         match self {
-            Obstacle::Untied(table, key) => {
+            Obstacle::Unrestricted(table, key) => {
                 format!("Add {table}.{key} = value, or join {table} to such a table by shard keys or a foreign key.")
             }
             Obstacle::Computed(_, key) => {

@@ -20,12 +20,12 @@ pub struct Split {
     /// Whether the statement says `OVERRIDING SYSTEM VALUE`.
     overrides: bool,
     /// Where the statement's rows come from.
-    pub source: Source,
+    pub source: RowSource,
 }
 
 /// Where the rows of a statement come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum RowSource {
     /// `VALUES`, with each row's key if that is a plain value.
     Values(Vec<Option<Key>>),
     /// `SELECT * FROM unnest(…)`. The route has its keys in their order.
@@ -38,7 +38,7 @@ pub enum Source {
 
 /// Where the parts of an `INSERT … VALUES` stand in its text.
 #[derive(Debug)]
-pub struct Rows<'a> {
+pub struct InsertRows<'a> {
     split: &'a Split,
     sql: &'a [u8],
     /// The closing bracket of its list of columns.
@@ -70,8 +70,8 @@ fn ends_select(sql: &[u8], rest: &[Piece]) -> bool {
 impl Split {
     /// Finds the rows of `VALUES`. `None` unless they are as many as the grammar has seen.
     #[must_use]
-    pub fn rows<'a>(&'a self, sql: &'a [u8]) -> Option<Rows<'a>> {
-        let (Source::Values(keys), all) = (&self.source, pieces(sql, 0..sql.len())?) else {
+    pub fn rows<'a>(&'a self, sql: &'a [u8]) -> Option<InsertRows<'a>> {
+        let (RowSource::Values(keys), all) = (&self.source, pieces(sql, 0..sql.len())?) else {
             return None;
         };
         // A table can be called `values`. Then that word comes twice.
@@ -97,7 +97,7 @@ impl Split {
             true => vec![Vec::new()],
             false => groups.iter().map(items).collect::<Option<_>>()?,
         };
-        (rows.len() == keys.len()).then(|| Rows {
+        (rows.len() == keys.len()).then(|| InsertRows {
             columns_end: all[..word]
                 .iter()
                 .find(|piece| piece.is(b'('))
@@ -121,7 +121,7 @@ impl Split {
                 self.key_type.sql()
             )
         };
-        if self.source == Source::Copy {
+        if self.source == RowSource::Copy {
             let (end, is_taken) = (all.last()?.at.end, is_taken(&self.key));
             return Some(
                 match all
@@ -134,7 +134,7 @@ impl Split {
                 },
             );
         }
-        if let Source::Listed(column) = &self.source {
+        if let RowSource::Listed(column) = &self.source {
             let (end, filter) = (end_of_list(sql, &all)?, format!(" WHERE {} ", is_taken(column)));
             return Some([&sql[..end], filter.as_bytes(), &sql[end..]].concat());
         }
@@ -153,7 +153,7 @@ impl Split {
     }
 }
 
-impl Rows<'_> {
+impl InsertRows<'_> {
     /// The key of a row as the client has written it, unless it is to be the column's default.
     fn written(&self, row: usize) -> Option<&[u8]> {
         let item = &self.sql[self.rows[row].get(self.split.position?)?.clone()];

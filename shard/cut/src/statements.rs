@@ -8,7 +8,7 @@ use crate::broadcast::{is_of_one_server, runs_in_each_cell};
 use crate::keys::Values;
 use crate::tables::Resolved;
 use crate::tree::is_temporary;
-use crate::{Broadcast, Kind, Obstacle, Route, Tables};
+use crate::{Broadcast, Distribution, Obstacle, Route, Tables};
 
 /// `AccessShareLock` of `lockdefs.h`.
 const ACCESS_SHARE: i32 = 1;
@@ -148,7 +148,9 @@ impl Router<'_> {
                 self.tables
                     .named(relation.schemaname(), relation.relname().unwrap_or_default())
             });
-            named.is_some_and(|all| !all.is_empty() && all.iter().all(|relation| relation.kind == Kind::Main))
+            named.is_some_and(|all| {
+                !all.is_empty() && all.iter().all(|relation| relation.distribution == Distribution::Main)
+            })
         };
         !vacuum.rels().is_empty() && vacuum.rels().iter().all(is_of_main)
     }

@@ -43,13 +43,13 @@ pub struct Tables {
     /// All but PostgreSQL's own, and temporary tables.
     pub relations: HashMap<String, Vec<Relation>>,
     /// The footprint of the code that a read of a relation, or a value of a type, runs. That includes the query of a view.
-    pub reads: HashMap<String, Place>,
+    pub reads: HashMap<String, Footprint>,
     /// The footprint of the code that a write of a relation runs.
-    pub writes: HashMap<String, Place>,
+    pub writes: HashMap<String, Footprint>,
     /// The footprints of functions. Each that may read a table is here.
-    pub calls: HashMap<String, Place>,
+    pub calls: HashMap<String, Footprint>,
     /// The footprint of all operators and casts, which any query may have.
-    pub implicit: Place,
+    pub implicit: Footprint,
     /// The functions that can be written as a column of a row.
     pub row_functions: HashSet<String>,
     /// The functions that have declared an argument as their shard key.
@@ -64,12 +64,13 @@ pub struct Relation {
     /// The relation's schema.
     pub schema: String,
     /// Where the relation's rows are.
-    pub kind: Kind,
+    #[serde(rename = "kind")]
+    pub distribution: Distribution,
 }
 
 /// The distribution of a relation: where its rows are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Kind {
+pub enum Distribution {
     /// A view has no rows of its own.
     View,
     /// In the cell `main`.
@@ -149,7 +150,7 @@ pub struct Argument {
 
 /// What code uses and changes, and so where it can run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct Footprint {
     /// Whether the code needs what only the cell `main` has.
     pub main: bool,
     /// Which rows of sharded tables the code uses.
@@ -172,23 +173,23 @@ pub enum Shards {
     All,
 }
 
-impl Place {
+impl Footprint {
     /// Code that uses an unsharded table, or the state of one server.
-    pub const MAIN: Place = Place {
+    pub const MAIN: Footprint = Footprint {
         main: true,
         shards: Shards::None,
         broadcast: Broadcast::None,
         has_transition_table: false,
     };
     /// Code that may write a reference table, or change the schema.
-    pub const BROADCASTS: Place = Place {
+    pub const BROADCASTS: Footprint = Footprint {
         main: false,
         shards: Shards::None,
         broadcast: Broadcast::Code,
         has_transition_table: false,
     };
     /// Code that may do anything.
-    pub const EVERYWHERE: Place = Place {
+    pub const EVERYWHERE: Footprint = Footprint {
         main: true,
         shards: Shards::All,
         broadcast: Broadcast::Code,
@@ -197,8 +198,8 @@ impl Place {
 
     /// The footprint of code that runs both.
     #[must_use]
-    pub fn and(self, other: Place) -> Place {
-        Place {
+    pub fn and(self, other: Footprint) -> Footprint {
+        Footprint {
             main: self.main || other.main,
             shards: self.shards.max(other.shards),
             broadcast: self.broadcast.max(other.broadcast),
@@ -208,16 +209,16 @@ impl Place {
 
     /// The footprint of a function of PostgreSQL, of its `contrib` or of SynapseDB.
     #[must_use]
-    pub fn of_built_in(name: &str) -> Place {
+    pub fn of_built_in(name: &str) -> Footprint {
         let is_among = |starts: &[&str]| starts.iter().any(|start| name.starts_with(start));
         match (is_among(&OF_ALL_CELLS), is_among(&OF_MAIN)) {
-            (true, _) => Place::EVERYWHERE,
-            (false, true) => Place::MAIN,
-            (false, false) if OF_SCHEMA.contains(&name) => Place {
+            (true, _) => Footprint::EVERYWHERE,
+            (false, true) => Footprint::MAIN,
+            (false, false) if OF_SCHEMA.contains(&name) => Footprint {
                 broadcast: Broadcast::Schema,
-                ..Place::MAIN
+                ..Footprint::MAIN
             },
-            (false, false) => Place::default(),
+            (false, false) => Footprint::default(),
         }
     }
 }
@@ -248,17 +249,24 @@ impl Tables {
     pub(crate) fn meaning(&self, relation: &RangeVar) -> Resolved<'_> {
         let (schema, name) = (relation.schemaname(), relation.relname().unwrap_or_default());
         let all = self.named(schema, name);
-        let sharded = Vec::from_iter(all.iter().filter_map(|relation| relation.kind.sharded()));
+        let sharded = Vec::from_iter(all.iter().filter_map(|relation| relation.distribution.sharded()));
         // Only `main` has the clients' prepared transactions and large objects.
         let is_of_main = name == "pg_prepared_xacts" || name.starts_with("pg_largeobject");
         let is_of_server =
             name.starts_with("pg_") && !is_of_main || matches!(schema, Some("information_schema" | "synapse"));
         let form = |table: &Sharded| (table.key.clone(), table.key_type, table.position);
         match sharded[..] {
-            [] if all.iter().any(|relation| relation.kind == Kind::Tenant) => Resolved::Tenant,
+            [] if all.iter().any(|relation| relation.distribution == Distribution::Tenant) => Resolved::Tenant,
             [] if all.is_empty() && is_of_server => Resolved::NoRows,
-            [] if all.is_empty() || all.iter().any(|relation| relation.kind == Kind::Main) => Resolved::Main,
-            [] if all.iter().any(|relation| relation.kind == Kind::Reference) => Resolved::Reference,
+            [] if all.is_empty() || all.iter().any(|relation| relation.distribution == Distribution::Main) => {
+                Resolved::Main
+            }
+            [] if all
+                .iter()
+                .any(|relation| relation.distribution == Distribution::Reference) =>
+            {
+                Resolved::Reference
+            }
             [] => Resolved::NoRows,
             [one] if all.len() == 1 => Resolved::Sharded(one, Some(&all[0].schema)),
             [one, ..] if sharded.len() == all.len() && sharded.iter().all(|table| form(table) == form(one)) => {
@@ -269,13 +277,13 @@ impl Tables {
     }
 }
 
-impl Kind {
+impl Distribution {
     /// The keys of a table that is sharded by a column.
     #[must_use]
     pub fn sharded(&self) -> Option<&Sharded> {
         match self {
-            Kind::Sharded(table) => Some(table),
-            Kind::View | Kind::Main | Kind::Reference | Kind::Tenant => None,
+            Distribution::Sharded(table) => Some(table),
+            Distribution::View | Distribution::Main | Distribution::Reference | Distribution::Tenant => None,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synapse_engine_local::telemetry::{self as names, Counter};
-use synapse_shard_gather::Way;
+use synapse_shard_gather::Strategy;
 use synapse_shard_map::ShardSet;
 
 use crate::clients::Activity;
@@ -144,7 +144,8 @@ impl Endpoint {
     }
 
     fn of_routes(&self) -> Family {
-        let ways = [Way::Spread, Way::Pushed, Way::Gathered].map(|it| (it.name(), &self.metrics.ways[it as usize]));
+        let ways = [Strategy::Spread, Strategy::Pushed, Strategy::Gathered]
+            .map(|it| (it.name(), &self.metrics.ways[it as usize]));
         let routes = [("one_cell", &self.metrics.one_cell)].into_iter().chain(ways);
         let samples = routes.map(|(route, it)| format!("{{route=\"{route}\"}} {}", it.get()));
         (

@@ -164,7 +164,7 @@ impl Host for Services {
             Counted::Rerouted => &metrics.rerouted,
             Counted::TwoPhaseCommit => &metrics.distributed,
             Counted::SnapshotRetry => &metrics.snapshots_repeated,
-            Counted::MultiCellQuery(way) => &metrics.ways[way as usize],
+            Counted::MultiCellQuery(strategy) => &metrics.ways[strategy as usize],
         };
         counter.add(1);
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use crate::plan::{Ending, Plan, Way};
+use crate::plan::{Ending, Plan, Strategy};
 use crate::print::Strays;
 use crate::sql::{Bit, Sql};
 
@@ -18,7 +18,7 @@ impl Plan {
     /// The rows for the client, from the plans of each fragment and of the final query.
     #[must_use]
     pub fn explained(&self, fragments: &[CellPlans], final_query: &CellPlans) -> Vec<String> {
-        let route = self.way().map_or("one cell", Way::name);
+        let route = self.strategy().map_or("one cell", Strategy::name);
         let cells = BTreeSet::from_iter(fragments.iter().flatten().chain(final_query).map(|(cell, _)| &**cell));
         if self.explain.as_ref().is_some_and(|explain| explain.is_json) {
             return vec![self.as_json(route, &cells, fragments, final_query)];
@@ -34,7 +34,9 @@ impl Plan {
         } else {
             "In each cell"
         };
-        let queries = titles.zip(&self.parts).map(|(title, fragment)| (title, &fragment.sql));
+        let queries = titles
+            .zip(&self.fragments)
+            .map(|(title, fragment)| (title, &fragment.sql));
         for ((title, sql), plans) in queries
             .chain([(last.to_owned(), &self.final_query)])
             .zip(fragments.iter().chain([final_query]))
@@ -73,7 +75,7 @@ impl Plan {
         all["Cells"] = json!(cells);
         all["Not Pushed"] = json!(self.reasons);
         all["Parts"] = self
-            .parts
+            .fragments
             .iter()
             .zip(fragments)
             .map(|(fragment, plans)| of(&fragment.sql, plans))

@@ -51,10 +51,10 @@ mod views;
 pub use explain::CellPlans;
 pub use facts::{Facts, Wanted};
 pub use place::Site;
-pub use plan::{Depth, Ending, Explain, Header, Limit, Part, Plan, Reading, Spreads, Way};
+pub use plan::{Depth, Ending, Explain, Fragment, Header, Limit, Plan, Reading, Spreads, Strategy};
 pub use print::{Form, Printed, Strays};
 pub use refusal::Refusal;
-pub use rows::{Gathered, PartColumn};
+pub use rows::{FragmentColumn, Gathered};
 
 #[cfg(test)]
 mod tests;

@@ -245,7 +245,7 @@ impl<'m, 'a> Placer<'m, 'a> {
         self.item(item).is_ok_and(|placed| match placed.site {
             Site::Anywhere | Site::Split => false,
             Site::One => !self.is_lateral(item),
-            Site::Main | Site::Shard(_) | Site::Rest => true,
+            Site::Main | Site::Shard(_) | Site::Session => true,
         })
     }
 

@@ -41,7 +41,7 @@ pub enum Reading {
 
 /// How a statement runs over several cells. Each costs more than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Way {
+pub enum Strategy {
     /// Each cell runs the statement.
     Spread,
     /// Each fragment is a whole query, or has partial aggregates.
@@ -107,7 +107,7 @@ pub(crate) enum Demand {
 
 /// A query whose rows the final query gets, or a later fragment.
 #[derive(Clone, Debug)]
-pub struct Part {
+pub struct Fragment {
     /// Who answers the fragment.
     pub site: Site,
     /// A fragment reads only fragments of earlier stages.
@@ -119,14 +119,14 @@ pub struct Part {
     /// How many columns the fragment has.
     pub columns: usize,
     pub(crate) sql: Sql,
-    pub(crate) strategy: Way,
+    pub(crate) strategy: Strategy,
     pub(crate) demands: Vec<(usize, Demand)>,
     pub(crate) forms: Vec<Form>,
 }
 
-impl Part {
-    pub(crate) fn new(sql: Sql, site: Site, columns: usize, strategy: Way) -> Self {
-        Part {
+impl Fragment {
+    pub(crate) fn new(sql: Sql, site: Site, columns: usize, strategy: Strategy) -> Self {
+        Fragment {
             site,
             stage: 0,
             tables: String::new(),
@@ -146,7 +146,7 @@ impl Part {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Plan {
     /// Each comes after those that it reads.
-    pub parts: Vec<Part>,
+    pub fragments: Vec<Fragment>,
     /// What runs after them.
     pub ending: Ending,
     /// The shard keys of the final query.
@@ -179,20 +179,20 @@ pub struct Plan {
 impl Plan {
     /// The costliest strategy of the plan. `None` if the statement has turned out to need one cell.
     #[must_use]
-    pub fn way(&self) -> Option<Way> {
-        let spread = (self.ending != Ending::Statement).then_some(Way::Spread);
-        self.parts.iter().map(|fragment| fragment.strategy).max().or(spread)
+    pub fn strategy(&self) -> Option<Strategy> {
+        let spread = (self.ending != Ending::Statement).then_some(Strategy::Spread);
+        self.fragments.iter().map(|fragment| fragment.strategy).max().or(spread)
     }
 }
 
-impl Way {
+impl Strategy {
     /// For people and metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Way::Spread => "spread",
-            Way::Pushed => "pushed",
-            Way::Gathered => "gathered",
+            Strategy::Spread => "spread",
+            Strategy::Pushed => "pushed",
+            Strategy::Gathered => "gathered",
         }
     }
 }

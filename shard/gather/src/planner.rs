@@ -14,7 +14,7 @@ use synapse_shard_cut::tree::{calls, function_name, nodes, own_nodes};
 
 use crate::model::{Column, Item, ItemId, Model, QueryId, STATEMENT};
 use crate::place::{Needs, Placer, Site};
-use crate::plan::{Depth, Ending, Part, Reading, Spreads};
+use crate::plan::{Depth, Ending, Fragment, Reading, Spreads};
 use crate::refusal::{Refusal, Result};
 use crate::rules::gather_relations::Rank;
 use crate::sql::{Bit, Edits, Sql, sql};
@@ -28,7 +28,7 @@ pub(crate) struct Planner<'m, 'a> {
     pub(crate) text: &'m Lexed<'a>,
     pub(crate) settings: Settings,
     pub(crate) edits: Edits,
-    pub(crate) fragments: Vec<Part>,
+    pub(crate) fragments: Vec<Fragment>,
     pub(crate) done: Done,
     /// `None` until a rule has taken the statement.
     pub(crate) ending: Option<Ending>,
@@ -112,7 +112,7 @@ impl<'m, 'a> Planner<'m, 'a> {
     }
 
     /// Returns the fragment's number. Equal pieces become one fragment, so that `GROUP BY` still matches them.
-    pub(crate) fn add_fragment(&mut self, mut fragment: Part, needs: &Needs) -> Result<usize> {
+    pub(crate) fn add_fragment(&mut self, mut fragment: Fragment, needs: &Needs) -> Result<usize> {
         let mut ctes = Vec::new();
         for &cte in &needs.ctes {
             ctes.push(self.definition(cte)?);
@@ -125,10 +125,10 @@ impl<'m, 'a> Planner<'m, 'a> {
         let stages = fragment.sql.fragments().map(|read| self.fragments[read].stage + 1);
         fragment.stage = stages.max().unwrap_or(0);
         fragment.tables = Vec::from_iter(needs.tables.iter().map(String::as_str)).join(", ");
-        let is_same = |other: &Part| {
+        let is_same = |other: &Fragment| {
             other.sql == fragment.sql
                 && other.site == fragment.site
-                && (other.site != Site::Rest || !self.has_volatile_call())
+                && (other.site != Site::Session || !self.has_volatile_call())
         };
         let is_sample = |item: &Item<'_>| matches!(item.node, Node::RangeTableSample(_));
         let same = self.fragments.iter().position(is_same);

@@ -37,7 +37,7 @@ impl Plan {
             reading,
         };
         let first = plan_once(sql, facts, tables, settings)?;
-        let has_read = first.parts.iter().any(|fragment| fragment.site != Site::Rest);
+        let has_read = first.fragments.iter().any(|fragment| fragment.site != Site::Session);
         // `EXPLAIN ANALYZE` is not run a second time.
         let analyzes = first.explain.as_ref().is_some_and(|explain| explain.analyzes);
         if reading != Reading::InCells || !first.is_write || !(has_read || analyzes) {
@@ -45,7 +45,7 @@ impl Plan {
         }
         let reading = Reading::Gathered;
         let mut plan = plan_once(sql, facts, tables, Settings { reading, ..settings })?;
-        if plan.parts.len() > first.parts.len() {
+        if plan.fragments.len() > first.fragments.len() {
             plan.reasons
                 .push("under READ COMMITTED this write reads all by parts, which have one moment".to_owned());
         }
@@ -86,7 +86,7 @@ fn plan_once(sql: &str, facts: &Facts, tables: &Tables, settings: Settings) -> R
         rules: names.filter(|name| planner.done.rules.contains(name)).collect(),
         noting_final_query: planner.noting_final_query,
         divides_rows: planner.divides_rows,
-        parts: planner.fragments,
+        fragments: planner.fragments,
         reasons: planner.reasons,
         route: Arc::default(),
         is_prepared,

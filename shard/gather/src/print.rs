@@ -10,9 +10,9 @@ use serde::Deserialize;
 use synapse_shard_cut::{Route, Tables, Text, literal};
 
 use crate::place::Site;
-use crate::plan::{Demand, Part, Plan};
+use crate::plan::{Demand, Fragment, Plan};
 use crate::refusal::{Refusal, Result, require};
-use crate::rows::PartColumn;
+use crate::rows::FragmentColumn;
 use crate::sql::{Bit, Sql, column};
 use arrays::as_arrays;
 
@@ -51,9 +51,9 @@ pub struct Printed {
     /// The text.
     pub sql: String,
     /// The text takes these columns as parameters, behind the client's.
-    pub parameters: Vec<PartColumn>,
-    /// The text takes these columns from local settings, by [`PartColumn::setting`].
-    pub settings: Vec<PartColumn>,
+    pub parameters: Vec<FragmentColumn>,
+    /// The text takes these columns from local settings, by [`FragmentColumn::setting`].
+    pub settings: Vec<FragmentColumn>,
 }
 
 /// How a text gets the rows of fragments.
@@ -97,7 +97,7 @@ impl Plan {
     /// # Errors
     /// If they do not.
     pub fn fits_behind(&self, parameters: usize) -> Result<()> {
-        let more = self.parts.iter().map(|fragment| fragment.columns).sum::<usize>();
+        let more = self.fragments.iter().map(|fragment| fragment.columns).sum::<usize>();
         let what = format!(
             "the statement has {parameters} parameters, the rows of its cells need {more} more, and a server takes {PARAMETERS_MAX}"
         );
@@ -108,7 +108,7 @@ impl Plan {
     /// The query for the forms of the next fragment that lacks them. Its row has [`Form::all`], and then each column.
     #[must_use]
     pub fn question(&self, parameters: usize) -> Option<Printed> {
-        let fragment = self.parts.iter().find(|fragment| fragment.forms.is_empty())?;
+        let fragment = self.fragments.iter().find(|fragment| fragment.forms.is_empty())?;
         let mut printed = self.print(&fragment.sql, Channel::Parameters(parameters), Strays::None);
         let forms =
             Vec::from_iter((0..fragment.columns).map(|at| format!("synapse.form_of(synapse_part.{})", column(at))));
@@ -128,7 +128,7 @@ impl Plan {
     /// If the plan does not hold for these types.
     pub fn hear(&mut self, forms: Vec<Form>) -> Result<()> {
         let fragment = self
-            .parts
+            .fragments
             .iter_mut()
             .find(|fragment| fragment.forms.is_empty())
             .ok_or_else(Refusal::spelling)?;
@@ -142,7 +142,7 @@ impl Plan {
         )?;
         // A cell would compare it with its own numbers.
         require(
-            fragment.site != Site::Rest || !forms.iter().any(|form| matches!(&*form.name, "oid" | "oid[]")),
+            fragment.site != Site::Session || !forms.iter().any(|form| matches!(&*form.name, "oid" | "oid[]")),
             "an OID of the catalogue would go to other cells, which have their own",
         )
         .map_err(|refusal| refusal.hint("Cast it to regclass or the like, which travels by its name."))?;
@@ -173,14 +173,14 @@ impl Plan {
             true => Arc::new(Route::unparsed()),
             false => route(self, &self.final_query),
         };
-        for at in 0..self.parts.len() {
-            self.parts[at].route = route(self, &self.parts[at].sql);
+        for at in 0..self.fragments.len() {
+            self.fragments[at].route = route(self, &self.fragments[at].sql);
         }
     }
 
     /// What runs in the place of the client's statement, which has so many parameters.
     #[must_use]
-    pub fn rest(&self, parameters: usize, strays: Strays) -> Printed {
+    pub fn final_query(&self, parameters: usize, strays: Strays) -> Printed {
         let channel = if self.is_copy {
             Channel::Settings
         } else {
@@ -191,21 +191,21 @@ impl Plan {
 
     /// The final query, in which a write that is unproven notes its snapshot for `synapse.noted_snapshot`.
     #[must_use]
-    pub fn noting_rest(&self, parameters: usize, strays: Strays) -> Printed {
+    pub fn noting_final_query(&self, parameters: usize, strays: Strays) -> Printed {
         let sql = self.noting_final_query.as_ref().unwrap_or(&self.final_query);
         self.print(sql, Channel::Parameters(parameters), strays)
     }
 
     /// The query within the final one, without a `DECLARE`, `COPY` or `CREATE TABLE` around it.
     #[must_use]
-    pub fn query_of_rest(&self, parameters: usize) -> Printed {
+    pub fn inner_final_query(&self, parameters: usize) -> Printed {
         self.print(&self.inner_final_query, Channel::Parameters(parameters), Strays::None)
     }
 
     /// A fragment as a query of its own.
     #[must_use]
-    pub fn part(&self, fragment: usize, parameters: usize, strays: Strays) -> Printed {
-        self.print(&self.parts[fragment].sql, Channel::Parameters(parameters), strays)
+    pub fn fragment(&self, fragment: usize, parameters: usize, strays: Strays) -> Printed {
+        self.print(&self.fragments[fragment].sql, Channel::Parameters(parameters), strays)
     }
 
     /// The statement that answers these fragments on one server, so with one snapshot. It has a row for each of their stages,
@@ -213,10 +213,10 @@ impl Plan {
     /// fails at once.
     #[must_use]
     pub fn answers(&self, fragments: &[usize], parameters: usize, strays: Strays, limit: usize) -> Printed {
-        let mut fragments = Vec::from_iter(fragments.iter().map(|at| &self.parts[*at]));
+        let mut fragments = Vec::from_iter(fragments.iter().map(|at| &self.fragments[*at]));
         fragments.sort_by_key(|fragment| fragment.stage);
         let stages = Vec::from_iter(fragments.chunk_by(|one, other| one.stage == other.stage));
-        let width = |stage: &[&Part]| stage.iter().map(|fragment| fragment.columns).sum::<usize>();
+        let width = |stage: &[&Fragment]| stage.iter().map(|fragment| fragment.columns).sum::<usize>();
         let (widest, mut printed) = (
             stages.iter().map(|stage| width(stage)).max().unwrap_or(0),
             Printed::default(),
@@ -225,7 +225,7 @@ impl Plan {
         for stage in stages {
             let mut from = Vec::new();
             for (at, fragment) in stage.iter().enumerate() {
-                let channel = if fragment.site == Site::Rest {
+                let channel = if fragment.site == Site::Session {
                     Channel::Parameters(parameters)
                 } else {
                     Channel::LaterSettings
@@ -259,7 +259,7 @@ impl Plan {
             match bit {
                 Bit::Text(piece) => text.push_str(piece),
                 Bit::Strays(piece) => text.extend((strays == Strays::Some).then_some(&**piece)),
-                Bit::Type(fragment, at) => text.push_str(&self.parts[*fragment].forms[*at].name),
+                Bit::Type(fragment, at) => text.push_str(&self.fragments[*fragment].forms[*at].name),
                 Bit::Rows(fragment, only) => text.push_str(&self.rows(*fragment, *only, channel, printed)),
             }
         }
@@ -269,13 +269,13 @@ impl Plan {
     /// `unnest` stands in the list, because in `FROM` it would open a row into columns.
     fn rows(&self, fragment: usize, only: Option<usize>, channel: Channel, printed: &mut Printed) -> String {
         let (mut values, mut arrays) = (Vec::new(), Vec::new());
-        for (at, form) in self.parts[fragment]
+        for (at, form) in self.fragments[fragment]
             .forms
             .iter()
             .enumerate()
             .filter(|(at, _)| only.is_none_or(|wanted| wanted == *at))
         {
-            let (own, name) = (PartColumn { part: fragment, at }, column(at));
+            let (own, name) = (FragmentColumn { fragment, at }, column(at));
             let list = match channel {
                 Channel::Parameters(_) => &mut printed.parameters,
                 Channel::Settings | Channel::LaterSettings => &mut printed.settings,

@@ -14,7 +14,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, MergeStmt, RangeVar, ReturningClause, SelectStmt, WithClause};
 use pg_raw_parse::raw::CoercionForm;
 use synapse_shard_cut::tree::{distinct_on, has_limit, own_nodes, with_clause};
-use synapse_shard_cut::{IMPLICIT, Obstacle, Place, Shards, Tables};
+use synapse_shard_cut::{Footprint, IMPLICIT, Obstacle, Shards, Tables};
 
 use crate::facts::{Facts, Storage};
 use crate::model::{Model, Query, QueryId, Role, STATEMENT, Seat, Source, Trait};
@@ -45,7 +45,7 @@ pub(crate) fn resolve<'a>(statement: Node<'a>, facts: &'a Facts, tables: &'a Tab
 }
 
 /// The law **no unseen reader**.
-fn sees_no_shard(name: &str, footprint: Option<&Place>) -> Result<()> {
+fn sees_no_shard(name: &str, footprint: Option<&Footprint>) -> Result<()> {
     match footprint.map_or(Shards::None, |footprint| footprint.shards) {
         Shards::None => Ok(()),
         Shards::Own | Shards::All => Err(Obstacle::Code(name.to_owned()).into()),

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use synapse_shard_cut::tree::nodes;
 
 use crate::text::{Lexed, inner, parse};
-use crate::{Depth, Gathered, PartColumn, Plan, Reading, Refusal, Spreads, Strays};
+use crate::{Depth, FragmentColumn, Gathered, Plan, Reading, Refusal, Spreads, Strays};
 use database::{Database, RELATIONS};
 
 static DATABASE: LazyLock<Database> = LazyLock::new(|| Database::new(&RELATIONS));
@@ -105,7 +105,7 @@ fn a_piece_is_the_clients_own_text() {
 
 #[test]
 fn the_arrays_of_the_cells_become_one() {
-    let (mut gathered, column) = (Gathered::default(), PartColumn { part: 0, at: 0 });
+    let (mut gathered, column) = (Gathered::default(), FragmentColumn { fragment: 0, at: 0 });
     gathered.add(column, None);
     assert_eq!(gathered.get(column), b"{}");
     for array in [Some(&b"{1,NULL}"[..]), None, Some(b"{\"}\"}"), Some(b"{3}")] {
@@ -128,7 +128,7 @@ fn a_write_with_fragments_reads_only_the_rows_of_its_target_that_a_fragment_has_
     for sql in all.filter(|sql| plan(sql, Depth::Best, Reading::Isolated).unwrap().is_write) {
         let plan = plan(sql, Depth::Best, Reading::Gathered);
         let plan = plan.unwrap_or_else(|why| panic!("{sql}: {why:?}"));
-        let texts = [&plan.final_query, &plan.parts.last().unwrap().sql].map(crate::sql::Sql::outline);
+        let texts = [&plan.final_query, &plan.fragments.last().unwrap().sql].map(crate::sql::Sql::outline);
         for text in &texts[..if sql.starts_with("INSERT") { 1 } else { 2 }] {
             assert_eq!(tables_in(text), 1, "{text}");
         }
@@ -148,7 +148,7 @@ fn a_write_without_fragments_notes_its_snapshot_and_still_hides_strays() {
     ] {
         let plan = plan(sql, Depth::Best, Reading::InCells).unwrap();
         for strays in [Strays::None, Strays::Some] {
-            let (plain, noting) = (plan.rest(0, strays).sql, plan.noting_rest(0, strays).sql);
+            let (plain, noting) = (plan.final_query(0, strays).sql, plan.noting_final_query(0, strays).sql);
             parse(&noting).unwrap_or_else(|_| panic!("{noting}"));
             assert_eq!(noting.matches("note_snapshot").count(), 1, "{noting}");
             assert_eq!(
@@ -174,7 +174,7 @@ proptest! {
         let (before, after) = one.split_at(cut % (one.len() + 1));
         let piece = other.iter().skip(from % other.len()).take(count);
         let sql = Vec::from_iter(before.iter().chain(piece).chain(after.iter().skip(count % 3)).copied()).join(" ");
-        if let Ok(plan) = plan(&sql, depth, Reading::Isolated) && !plan.is_write && !plan.parts.is_empty() && !sql.contains("INTO") {
+        if let Ok(plan) = plan(&sql, depth, Reading::Isolated) && !plan.is_write && !plan.fragments.is_empty() && !sql.contains("INTO") {
             let final_query = plan.final_query.outline();
             prop_assert_eq!(tables_in(&final_query), 0, "{}: {}", sql, final_query);
         }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use synapse_shard_classify::literals;
-use synapse_shard_cut::{Key, KeyType, Origin, Route, Source, Value};
+use synapse_shard_cut::{Key, KeyType, Origin, Route, RowSource, Value};
 use synapse_shard_map::{Key as Hashed, Shard};
 use synapse_shard_oids::FIRST_USER_OID;
 
@@ -79,7 +79,7 @@ impl Values<'_> {
 
     /// Adds the shards of one key.
     fn read(&self, route: &Route, key: &Key, literals: &[Range<usize>], shards: &mut Vec<Shard>) -> Option<()> {
-        let can_compute = matches!(&route.split, Some(split) if matches!(split.source, Source::Values(_)));
+        let can_compute = matches!(&route.split, Some(split) if matches!(split.source, RowSource::Values(_)));
         let reader = Reader {
             key,
             is_utf8: self.is_utf8,

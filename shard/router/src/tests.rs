@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use};
-use synapse_shard_cut::{KeyType, Kind, Relation, Sharded, Tables};
+use synapse_shard_cut::{Distribution, KeyType, Relation, Sharded, Tables};
 use synapse_shard_map::{Key, Map, Needs, Placement, ShardSet, Version};
 
 use crate::{Decision, Demand, Parameter, Schema, Target, Values};
 
 /// `a` and `e` are sharded by `k`, `r` is a reference table, and `u` is not sharded. The function `counts` reads `a`.
 fn cache() -> Cache {
-    let sharded = Kind::Sharded(Sharded {
+    let sharded = Distribution::Sharded(Sharded {
         key: "k".to_owned(),
         key_type: KeyType::Integer,
         position: 0,
@@ -19,21 +19,21 @@ fn cache() -> Cache {
         keys_of_cells: Vec::new(),
     });
     let (mut tables, mut sources) = (Tables::default(), Sources::default());
-    for (name, kind) in [
+    for (name, distribution) in [
         ("a", sharded.clone()),
         ("e", sharded),
-        ("r", Kind::Reference),
-        ("u", Kind::Main),
+        ("r", Distribution::Reference),
+        ("u", Distribution::Main),
     ] {
         let schema = "public".to_owned();
         tables
             .relations
-            .insert(name.to_owned(), vec![Relation { schema, kind }]);
+            .insert(name.to_owned(), vec![Relation { schema, distribution }]);
     }
     sources
         .code
         .push((Use::Call, "counts".to_owned(), Code::scan("SELECT count(*) FROM a")));
-    sources.place(&mut tables);
+    sources.note_footprints(&mut tables);
     let (mut catalog, mut cache) = (Catalog::default(), Cache::default());
     catalog.tables = Some(tables);
     cache.follow(1, || (Arc::new(catalog), Freshness::Current));

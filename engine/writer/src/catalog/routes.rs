@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use synapse_shard_classify::{Sources, Use};
-use synapse_shard_cut::{Argument, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, UniqueKey};
+use synapse_shard_cut::{Argument, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, UniqueKey};
 use tokio_postgres::{Client, Row};
 
 use crate::catalog::reach;
@@ -94,7 +94,7 @@ pub(crate) async fn read(session: &Client, code: Vec<Row>, temporary: Vec<Row>) 
     }
     reach::off_thread(move || {
         add(&mut sources, &code)?;
-        sources.place(&mut tables);
+        sources.note_footprints(&mut tables);
         if !temporary.is_empty() {
             place_temporary(&mut tables, sources, &temporary)?;
         }
@@ -117,7 +117,7 @@ fn add(sources: &mut Sources, rows: &[Row]) -> Result<(), Error> {
 fn place_temporary(tables: &mut Tables, mut sources: Sources, temporary: &[Row]) -> Result<(), Error> {
     let mut all = tables.clone();
     add(&mut sources, temporary)?;
-    sources.place(&mut all);
+    sources.note_footprints(&mut all);
     for row in temporary {
         let name: &str = row.try_get("name")?;
         let (kept, found) = match reach::way(row.try_get("how")?) {
@@ -156,25 +156,25 @@ async fn relations(session: &Client) -> Result<Tables, Error> {
         });
     }
     for row in session.query(RELATIONS, &[]).await? {
-        let kind = match (row.try_get(3)?, row.try_get(4)?, key_type(row.try_get(5)?)) {
-            (true, ..) => Kind::View,
-            (false, Some(key), Some(key_type)) => Kind::Sharded(Sharded {
+        let distribution = match (row.try_get(3)?, row.try_get(4)?, key_type(row.try_get(5)?)) {
+            (true, ..) => Distribution::View,
+            (false, Some(key), Some(key_type)) => Distribution::Sharded(Sharded {
                 key,
                 key_type,
                 position: usize::try_from(row.try_get::<_, i64>(6)?).unwrap_or_default(),
                 foreign_keys: foreign_keys.remove(&row.try_get(0)?).unwrap_or_default(),
                 keys_of_cells: keys_of_cells.remove(&row.try_get(0)?).unwrap_or_default(),
             }),
-            (false, ..) if row.try_get(7)? => Kind::Reference,
-            (false, ..) if row.try_get(8)? => Kind::Tenant,
-            (false, ..) => Kind::Main,
+            (false, ..) if row.try_get(7)? => Distribution::Reference,
+            (false, ..) if row.try_get(8)? => Distribution::Tenant,
+            (false, ..) => Distribution::Main,
         };
         let (name, schema) = (row.try_get(1)?, row.try_get(2)?);
         tables
             .relations
             .entry(name)
             .or_default()
-            .push(Relation { schema, kind });
+            .push(Relation { schema, distribution });
     }
     Ok(tables)
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use synapse_shard_cut::{Argument, Broadcast, ForeignKey, KeyType, Kind, Relation, Sharded, Tables, Value};
+use synapse_shard_cut::{Argument, Broadcast, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, Value};
 
 use crate::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use, literals};
 
@@ -15,7 +15,7 @@ fn cache(freshness: Freshness) -> Cache {
             table: ("public".to_owned(), "a".to_owned()),
             columns: vec![("a".to_owned(), "id".to_owned())],
         };
-        Kind::Sharded(Sharded {
+        Distribution::Sharded(Sharded {
             key: "k".to_owned(),
             key_type,
             position: 1,
@@ -25,21 +25,21 @@ fn cache(freshness: Freshness) -> Cache {
     };
     let (mut tables, mut sources) = (Tables::default(), Sources::default());
     let (long, wordy) = ("l".repeat(63), "w".repeat(60) + " cu");
-    for (schema, name, kind) in [
+    for (schema, name, distribution) in [
         ("public", "a", sharded(KeyType::Integer, false)),
         ("public", "e", sharded(KeyType::Integer, false)),
         ("public", "f", sharded(KeyType::Integer, true)),
         ("public", "s", sharded(KeyType::Text, false)),
         ("public", "twin", sharded(KeyType::Integer, false)),
-        ("other", "twin", Kind::Main),
+        ("other", "twin", Distribution::Main),
         ("public", &long, sharded(KeyType::Integer, false)),
         ("public", &wordy, sharded(KeyType::Integer, false)),
-        ("public", "r", Kind::Reference),
-        ("public", "u", Kind::Main),
-        ("public", "v", Kind::View),
+        ("public", "r", Distribution::Reference),
+        ("public", "u", Distribution::Main),
+        ("public", "v", Distribution::View),
     ] {
         let (schema, of_name) = (schema.to_owned(), tables.relations.entry(name.to_owned()));
-        of_name.or_default().push(Relation { schema, kind });
+        of_name.or_default().push(Relation { schema, distribution });
     }
     for (how, name, source) in [
         (Use::Read, "v", "a"),
@@ -72,7 +72,7 @@ fn cache(freshness: Freshness) -> Cache {
     };
     tables.arguments = ["keyed", "mistyped"].map(|it| (it.to_owned(), argument.clone())).into();
     tables.row_functions.insert("counts".to_owned());
-    sources.place(&mut tables);
+    sources.note_footprints(&mut tables);
     let (mut catalog, mut cache) = (Catalog::default(), Cache::default());
     catalog.tables = Some(tables);
     cache.follow(1, || (Arc::new(catalog), freshness));
@@ -165,7 +165,7 @@ fn what_is_too_deep_or_too_wide_needs_all_shards() {
     let tables = String::from_iter((1..400).map(|at| format!(", a a{at}")));
     let chain = String::from_iter((1..400).map(|at| format!("a{at}.k = a{}.k AND ", at + 1)));
     for sql in [deep, format!("SELECT FROM a a400{tables} WHERE {chain} a400.k = 1")] {
-        assert_eq!(route(&mut cache(Freshness::Current), &sql), "Untied");
+        assert_eq!(route(&mut cache(Freshness::Current), &sql), "Unrestricted");
     }
 }
 
@@ -177,7 +177,7 @@ proptest! {
         let mut shared = cache(Freshness::Current);
         for sql in values.iter().flat_map(|it| ["a", "s"].map(|table| format!("SELECT FROM {table} WHERE k = {it}"))) {
             let [got, wanted] = [&mut shared, &mut cache(Freshness::Current)].map(|it| route(it, &sql));
-            let is_no_key = |it: &str| matches!(it, "Untied" | "Unparsed");
+            let is_no_key = |it: &str| matches!(it, "Unrestricted" | "Unparsed");
             let is_equal = got == wanted || got.parse::<i64>().is_ok() && got.parse::<i64>() == wanted.parse();
             // The server refuses a number for a text, and so does the relay.
             prop_assert!(is_equal || is_no_key(&got) || is_no_key(&wanted) && !sql.contains('\''), "{sql:?}: {got}, not {wanted}");

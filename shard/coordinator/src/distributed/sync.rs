@@ -180,8 +180,10 @@ pub(crate) fn catch_up(turn: &mut Turn<'_>) -> String {
         .iter_mut()
         .filter(|sql| may_lack_name && sql.starts_with("SET CONSTRAINTS \""))
     {
-        let escaped = statement.replace('\\', "\\\\").replace('\'', "''");
-        *statement = format!("SELECT synapse.try_constraints(E'{escaped}')");
+        *statement = format!(
+            "SELECT synapse.try_constraints({})",
+            synapse_shard_cut::literal(statement)
+        );
         branch.tried.push(statement.clone());
     }
     if let Some((version, settings)) = distributed

@@ -32,7 +32,7 @@ pub(super) async fn explain(
     for (at, cells) in assignment.of_fragments.iter().enumerate() {
         parts.push(
             plans(branches, run, cells, |cell| {
-                plan.part(at, count, assignment.strays(cell))
+                plan.fragment(at, count, assignment.strays(cell))
             })
             .await?,
         );
@@ -52,7 +52,7 @@ pub(super) async fn explain(
             assignment.strays(cell)
         }
     };
-    let rest = plans(branches, run, cells, |cell| plan.rest(count, strays(cell))).await?;
+    let rest = plans(branches, run, cells, |cell| plan.final_query(count, strays(cell))).await?;
     let row = |line: String| {
         [
             &[0, 1],

@@ -316,7 +316,7 @@ async fn prove(branches: &mut Branches<'_, impl Cells>, plan: &mut Plan, stateme
         let forms = forms(branches, &answer).await?;
         plan.hear(forms)?;
     }
-    let (rest, room) = (plan.query_of_rest(count), branches.relay().room(FACTS_BYTES_MAX));
+    let (rest, room) = (plan.inner_final_query(count), branches.relay().room(FACTS_BYTES_MAX));
     if rest.sql == plan.query {
         return Ok(());
     }

@@ -234,8 +234,8 @@ async fn answer(branches: &mut Branches<'_, impl Cells>, query: Query) -> Result
         let what = "the statement runs in several cells, and it or its code changes the session";
         return Err(refused(what, "Do that in a statement without tables."));
     }
-    if let Some(way) = plan.way() {
-        branches.host.count(Counted::MultiCellQuery(way));
+    if let Some(strategy) = plan.strategy() {
+        branches.host.count(Counted::MultiCellQuery(strategy));
     }
     let assignment = snapshots::take(branches, &run).await?;
     if plan.explain.as_ref().is_none_or(|explain| explain.analyzes) {
@@ -257,12 +257,12 @@ async fn answer(branches: &mut Branches<'_, impl Cells>, query: Query) -> Result
 }
 
 async fn final_query(branches: &mut Branches<'_, impl Cells>, run: &Run, cell: CellName) -> Result<Answered, Failure> {
-    let printed = run.plan.rest(run.parameters(), Strays::None);
+    let printed = run.plan.final_query(run.parameters(), Strays::None);
     if !printed.settings.is_empty() {
         stages::feed(branches, cell, run, &printed.settings)?;
         branches.answer(cell, Keep::Nothing).await?;
     }
-    let is_read = !run.plan.is_write && !run.plan.parts.is_empty() && !run.plan.is_prepared;
+    let is_read = !run.plan.is_write && !run.plan.fragments.is_empty() && !run.plan.is_prepared;
     Ok(Answered::Final(Arc::new(FinalQuery {
         bound: run.bound(&printed, Results::Clients),
         room: Arc::clone(&run.room),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_identity::CellName;
 use synapse_shard_cut::Route;
-use synapse_shard_gather::{Ending, Part, Plan, Printed, Site, Strays};
+use synapse_shard_gather::{Ending, Fragment, Plan, Printed, Site, Strays};
 use synapse_shard_map::{Discord, Needs, Shard, ShardSet, Snapshot, Version, must_be_current};
 use synapse_shard_relay::{Bound, InternalExchange, Problem, Results, internal};
 use synapse_shard_router::Demand;
@@ -58,8 +58,8 @@ impl Assignment {
 
     /// The fragments that read the tables of this cell.
     pub(super) fn fragments_in(&self, cell: CellName, plan: &Plan) -> Vec<usize> {
-        let is_its = |at: &usize| plan.parts[*at].site != Site::Rest && self.of_fragments[*at].contains(&cell);
-        (0..plan.parts.len()).filter(is_its).collect()
+        let is_its = |at: &usize| plan.fragments[*at].site != Site::Session && self.of_fragments[*at].contains(&cell);
+        (0..plan.fragments.len()).filter(is_its).collect()
     }
 
     pub(super) fn strays(&self, cell: CellName) -> Strays {
@@ -115,14 +115,14 @@ fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believed: Believed
     } else {
         shards(&plan.route)
     };
-    let of_part = |fragment: &Part| match fragment.site {
+    let of_fragment = |fragment: &Fragment| match fragment.site {
         Site::Split => shards(&fragment.route),
         Site::Shard(shard) => ShardSet::from_iter([Shard(shard)]),
-        Site::Anywhere | Site::One | Site::Main | Site::Rest => ShardSet::EMPTY,
+        Site::Anywhere | Site::One | Site::Main | Site::Session => ShardSet::EMPTY,
     };
-    let needed = Vec::from_iter(plan.parts.iter().map(of_part));
+    let needed = Vec::from_iter(plan.fragments.iter().map(of_fragment));
     let all = needed.iter().fold(stream, |all, shards| all | *shards);
-    let needs_main = plan.parts.iter().any(|fragment| fragment.site == Site::Main);
+    let needs_main = plan.fragments.iter().any(|fragment| fragment.site == Site::Main);
     let any = serving(all)
         .first()
         .copied()
@@ -140,11 +140,15 @@ fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believed: Believed
             first_cell
         }
     };
-    let of_fragments = plan.parts.iter().zip(&needed).map(|(part, shards)| match part.site {
-        Site::Main => vec![CellName::MAIN],
-        Site::Rest => vec![in_main(&part.route)],
-        Site::Anywhere | Site::One | Site::Shard(_) | Site::Split => or_any(*shards),
-    });
+    let of_fragments = plan
+        .fragments
+        .iter()
+        .zip(&needed)
+        .map(|(fragment, shards)| match fragment.site {
+            Site::Main => vec![CellName::MAIN],
+            Site::Session => vec![in_main(&fragment.route)],
+            Site::Anywhere | Site::One | Site::Shard(_) | Site::Split => or_any(*shards),
+        });
     let mut assignment = Assignment {
         of_fragments: of_fragments.collect(),
         of_final: in_main(&plan.route),
@@ -367,7 +371,7 @@ async fn bind_between(
             internal::bind(&mut turn.binding, FRAGMENTS, &run.bound(answers, Results::Text));
         } else if assignment.of_stream.contains(&cell) && run.plan.ending != Ending::Write && run.plan.explain.is_none()
         {
-            let own = run.plan.rest(run.parameters(), assignment.strays(cell));
+            let own = run.plan.final_query(run.parameters(), assignment.strays(cell));
             note_piece(&mut turn, &run.query.verdict, Touch::changes_if(run.plan.locks));
             internal::bind(
                 &mut turn.binding,

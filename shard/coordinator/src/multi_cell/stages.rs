@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
-use synapse_shard_gather::{PartColumn, Site, Strays};
+use synapse_shard_gather::{FragmentColumn, Site, Strays};
 use synapse_shard_relay::wire::{FromServer, values};
 use synapse_shard_relay::{Bound, Results, Room, internal};
 
@@ -28,19 +28,25 @@ pub(super) async fn gather(
     assignment: &Assignment,
 ) -> Result<(), Failure> {
     let plan = Arc::clone(&run.plan);
-    for stage in 0..plan.parts.iter().map(|fragment| fragment.stage + 1).max().unwrap_or(0) {
+    for stage in 0..plan
+        .fragments
+        .iter()
+        .map(|fragment| fragment.stage + 1)
+        .max()
+        .unwrap_or(0)
+    {
         let mut asked = Vec::new();
         for (&cell, answers) in &assignment.answers {
             let own = assignment.fragments_in(cell, &plan);
-            let due = Vec::from_iter(own.iter().copied().filter(|at| plan.parts[*at].stage == stage));
-            let stages = Vec::from_iter(own.iter().map(|at| plan.parts[*at].stage));
+            let due = Vec::from_iter(own.iter().copied().filter(|at| plan.fragments[*at].stage == stage));
+            let stages = Vec::from_iter(own.iter().map(|at| plan.fragments[*at].stage));
             let fed_from = stages
                 .iter()
                 .copied()
                 .filter(|earlier| *earlier < stage)
                 .max()
                 .unwrap_or(0);
-            let is_new = |column: &&PartColumn| (fed_from..stage).contains(&plan.parts[column.part].stage);
+            let is_new = |column: &&FragmentColumn| (fed_from..stage).contains(&plan.fragments[column.fragment].stage);
             if !due.is_empty() {
                 feed(
                     branches,
@@ -58,8 +64,8 @@ pub(super) async fn gather(
             }
         }
         take_rows(branches, run, asked).await?;
-        for at in 0..plan.parts.len() {
-            if plan.parts[at].site == Site::Rest && plan.parts[at].stage == stage {
+        for at in 0..plan.fragments.len() {
+            if plan.fragments[at].site == Site::Session && plan.fragments[at].stage == stage {
                 let cell = assignment.of_fragments[at][0];
                 put_on_rows(branches, cell, run, at)?;
                 take_rows(branches, run, vec![(cell, vec![at])]).await?;
@@ -74,7 +80,7 @@ pub(super) fn feed(
     branches: &mut Branches<'_, impl Cells>,
     cell: CellName,
     run: &Run,
-    columns: &[PartColumn],
+    columns: &[FragmentColumn],
 ) -> Result<(), Failure> {
     let mut turn = branches.turn_in(cell)?;
     for column in columns {
@@ -119,15 +125,19 @@ async fn take_rows(
         && problem.code == Room::FULL
         && problem.routine().is_empty()
     {
-        let tables = run.plan.parts.iter().flat_map(|fragment| fragment.tables.split(", "));
+        let tables = run
+            .plan
+            .fragments
+            .iter()
+            .flat_map(|fragment| fragment.tables.split(", "));
         let tables = BTreeSet::from_iter(tables.filter(|name| !name.is_empty()));
         problem.message += &format!(" of {}", Vec::from_iter(tables).join(", "));
     }
     for ((_, fragments), answer) in asked.into_iter().zip(answers?) {
         let row = messages(&answer, FromServer::DataRow).last().ok_or(Failure::Lost)?;
-        let columns = fragments
-            .into_iter()
-            .flat_map(|part| (0..run.plan.parts[part].columns).map(move |at| PartColumn { part, at }));
+        let columns = fragments.into_iter().flat_map(|fragment| {
+            (0..run.plan.fragments[fragment].columns).map(move |at| FragmentColumn { fragment, at })
+        });
         for (column, array) in columns.zip(values(row.body)) {
             run.gathered.add(column, array);
         }

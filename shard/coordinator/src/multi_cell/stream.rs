@@ -111,7 +111,11 @@ pub(super) async fn open(
             let is_unproven = run.plan.is_unproven && assignment.seen.len() > 1;
             let notes =
                 is_unproven && snapshots::can_prove_order(branches, &assignment.of_stream.iter().copied().collect());
-            let print = if notes { Plan::noting_rest } else { Plan::rest };
+            let print = if notes {
+                Plan::noting_final_query
+            } else {
+                Plan::final_query
+            };
             for &cell in &assignment.of_stream {
                 let own = run.bound(
                     &print(&run.plan, run.parameters(), assignment.strays(cell)),

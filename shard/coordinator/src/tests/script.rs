@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
-use synapse_shard_cut::{KeyType, Kind, Relation, Sharded, Tables};
+use synapse_shard_cut::{Distribution, KeyType, Relation, Sharded, Tables};
 use synapse_shard_map::{Key, Map, Placement, ShardSet, Version};
 use synapse_shard_relay::{CommitId, Problem};
 use synapse_shard_span::{Backend, PartRequest};
@@ -161,11 +161,11 @@ impl Host for World {
             keys_of_cells: Vec::new(),
         };
         let (mut catalog, mut tables) = (Catalog::default(), Tables::default());
-        for (name, kind) in [("a", Kind::Sharded(sharded)), ("r", Kind::Reference)] {
+        for (name, distribution) in [("a", Distribution::Sharded(sharded)), ("r", Distribution::Reference)] {
             let schema = "public".to_owned();
             tables
                 .relations
-                .insert(name.to_owned(), vec![Relation { schema, kind }]);
+                .insert(name.to_owned(), vec![Relation { schema, distribution }]);
         }
         catalog.tables = Some(tables);
         (1, Arc::new(catalog))

@@ -4,7 +4,7 @@ use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{InsertStmt, SelectStmt};
 use pg_raw_parse::raw::OverridingKind;
 
-use super::{Source, Split};
+use super::{RowSource, Split};
 use crate::inserted::{bare_column, key_position, listed, unnested};
 use crate::statements::Router;
 use crate::tables::Resolved;
@@ -31,7 +31,7 @@ impl Router<'_> {
             // Each cell would draw another key for a row.
             (None, Node::CopyStmt(copy)) if copy.options().iter().all(|option| option.defname() != Some("default")) => {
                 let names_key = copy.attlist().iter().any(|column| column.as_str() == Some(&table.key));
-                (copy.attlist().is_empty() || names_key).then_some((None, Source::Copy))?
+                (copy.attlist().is_empty() || names_key).then_some((None, RowSource::Copy))?
             }
             (None, _) => return None,
         };
@@ -45,10 +45,10 @@ impl Router<'_> {
         })
     }
 
-    fn source(&self, insert: &InsertStmt, table: &Sharded) -> Option<Source> {
+    fn source(&self, insert: &InsertStmt, table: &Sharded) -> Option<RowSource> {
         let position = key_position(insert, table);
         let Node::SelectStmt(select) = insert.select_stmt() else {
-            return Some(Source::Values(vec![None]));
+            return Some(RowSource::Values(vec![None]));
         };
         if insert.override_ == OverridingKind::OVERRIDING_USER_VALUE {
             return None;
@@ -62,10 +62,12 @@ impl Router<'_> {
                 .iter()
                 .all(|target| bare_column(target.val()).is_some());
             let is_plain = are_bare && self.route.obstacle.is_none() && has_only_rows(list.rows);
-            return is_plain.then(|| Source::Listed(quoted(list.name)));
+            return is_plain.then(|| RowSource::Listed(quoted(list.name)));
         } else if rows.is_empty() {
             let has_keys = self.route.obstacle.is_none() && select.target_list().len() == 1;
-            return unnested(select, position?).filter(|_| has_keys).map(|_| Source::Arrays);
+            return unnested(select, position?)
+                .filter(|_| has_keys)
+                .map(|_| RowSource::Arrays);
         }
         let key = |row: Node<'_>| {
             let items = row.as_node_list().filter(|items| !items.iter().any(is_star))?;
@@ -73,7 +75,7 @@ impl Router<'_> {
             Some(item.and_then(|value| self.values.key(value, table.key_type, Origin::Inserted)))
         };
         let keys = rows.iter().map(key).collect::<Option<_>>();
-        keys.filter(|_| has_only_rows(select)).map(Source::Values)
+        keys.filter(|_| has_only_rows(select)).map(RowSource::Values)
     }
 
     /// Whether no value comes from a query, or from a function that needs a certain shard.

@@ -3,7 +3,7 @@
 use pg_raw_parse::nodes::FuncCall;
 use pg_raw_parse::raw::SubLinkType;
 use pg_raw_parse::{ConstValue, Node};
-use synapse_shard_cut::Place;
+use synapse_shard_cut::Footprint;
 use synapse_shard_cut::tree::{function_name, is_equal_sign, own_nodes};
 
 use super::{Meeting, Placer, Site};
@@ -121,7 +121,7 @@ impl<'a> Placer<'_, 'a> {
         };
         require(freedom >= needed, &format!("{name}() has to run on one server"))?;
         let footprint = self.tables.calls.get(name).copied().unwrap_or_default();
-        match footprint.and(Place::of_built_in(name)).main {
+        match footprint.and(Footprint::of_built_in(name)).main {
             true => narrow(meeting, Site::Main, &format!("{name}() needs cell main")),
             false => Ok(()),
         }

@@ -22,7 +22,7 @@ pub enum Site {
     /// Each for the shards that it serves.
     Split,
     /// The server of the session. The fragment reads only other fragments.
-    Rest,
+    Session,
 }
 
 impl Site {

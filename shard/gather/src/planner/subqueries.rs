@@ -7,7 +7,7 @@ use synapse_shard_cut::tree::{calls, own_nodes};
 use super::{Planner, select_from};
 use crate::model::{ItemId, QueryId, Role, Source, Trait, subquery_location};
 use crate::place::{Needs, require_no_last_value};
-use crate::plan::{Depth, Part, Way};
+use crate::plan::{Depth, Fragment, Strategy};
 use crate::refusal::{Result, require};
 use crate::rules::plan_query;
 use crate::rules::stable_functions::site_on_rows;
@@ -102,7 +102,7 @@ impl Planner<'_, '_> {
             Role::Other | Role::Arm | Role::Cte(..) => (own, query.outputs.len()),
         };
         require(columns > 0, "a subquery has no column")?;
-        let fragment = self.add_fragment(Part::new(own, site, columns, Way::Pushed), &needs)?;
+        let fragment = self.add_fragment(Fragment::new(own, site, columns, Strategy::Pushed), &needs)?;
         let outputs = match query.role {
             Role::Exists => Sql::default(),
             Role::Other | Role::Arm | Role::Cte(..) => self.outputs(id)?,

@@ -3,7 +3,7 @@
 use synapse_shard_cut::literal;
 
 use super::{Form, names};
-use crate::plan::Part;
+use crate::plan::Fragment;
 use crate::sql::column;
 
 /// The OIDs of `bool`, the integers, the floats, `date`, the timestamps and `uuid`.
@@ -11,7 +11,7 @@ const SHORT_TYPES: [u32; 10] = [16, 20, 21, 23, 700, 701, 1082, 1114, 1184, 2950
 const FIRST_USER_TYPE: u32 = 16_384;
 
 /// A row's header has 24 bytes.
-pub(super) fn as_arrays(fragment: &Part, sql: &str, limit: usize) -> String {
+pub(super) fn as_arrays(fragment: &Fragment, sql: &str, limit: usize) -> String {
     let array = |(at, form): (usize, &Form)| match form.element {
         Some(_) => format!("synapse.exact_text(pg_catalog.array_agg({}))", column(at)),
         None => format!(

@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::FuncCall;
 use pg_raw_parse::raw::SubLinkType;
-use synapse_shard_cut::Place;
+use synapse_shard_cut::Footprint;
 use synapse_shard_cut::tree::{function_name, own_nodes, type_name};
 
 use super::names::Scope;
@@ -102,7 +102,7 @@ impl<'a> Resolver<'a> {
         let name = function_name(call);
         let function = self.facts.function(name);
         sees_no_shard(name, self.tables.calls.get(name))?;
-        sees_no_shard(name, Some(&Place::of_built_in(name)))?;
+        sees_no_shard(name, Some(&Footprint::of_built_in(name)))?;
         let looks_like_one =
             call.agg_star || call.agg_distinct || call.agg_within_group || !call.agg_order().is_empty();
         let is_aggregate = call.over().is_none() && (looks_like_one || function.aggregates == Aggregates::All);

@@ -12,7 +12,7 @@ use synapse_shard_cut::{literal, quoted};
 use crate::facts::{RelationFacts, Storage};
 use crate::model::{Column, ItemId, STATEMENT};
 use crate::place::{Needs, Site};
-use crate::plan::{Part, Way};
+use crate::plan::{Fragment, Strategy};
 use crate::planner::writes::{Target, add_condition, condition, without_strays};
 use crate::planner::{Planner, has_node};
 use crate::refusal::{Refusal, Result, require};
@@ -58,7 +58,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     ];
     let mut needs = Needs::default();
     needs.tables.insert(table.name.clone());
-    let fragment = planner.add_fragment(Part::new(finder, site, found.len(), Way::Gathered), &needs)?;
+    let fragment = planner.add_fragment(Fragment::new(finder, site, found.len(), Strategy::Gathered), &needs)?;
     let test = sql![
         format!("({}) IN (SELECT * FROM ", tested.join(", ")),
         Bit::Rows(fragment, None),

@@ -10,7 +10,7 @@ use synapse_shard_cut::{KeyType, Obstacle, literal, quoted};
 use crate::facts::{RelationFacts, Storage};
 use crate::model::{QueryId, STATEMENT, Trait};
 use crate::place::{Freedom, Needs, ShardKey, Site, is_sorted};
-use crate::plan::{Ending, Part, Way};
+use crate::plan::{Ending, Fragment, Strategy};
 use crate::planner::strays::is_served;
 use crate::planner::writes::{Target, in_each_cell};
 use crate::planner::{Planner, select_from};
@@ -63,11 +63,11 @@ fn plan_rows(
             literal(&table.sql()),
             key_type.sql()
         );
-        let drawn = Part::new(
+        let drawn = Fragment::new(
             sql![draw, Bit::Rows(fragment, None), " AS synapse_rows"],
-            Site::Rest,
+            Site::Session,
             at + 1,
-            Way::Pushed,
+            Strategy::Pushed,
         );
         fragment = planner.add_fragment(drawn, &Needs::default())?;
         outputs.push(format!(", synapse_rows.{}", column(at)));

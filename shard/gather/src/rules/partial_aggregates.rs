@@ -10,7 +10,7 @@ use synapse_shard_cut::tree::is_star;
 use super::Pushed;
 use crate::model::{Conjunct, Meaning, QueryId, Term, Trait};
 use crate::place::Meeting;
-use crate::plan::{Demand, Part, Way};
+use crate::plan::{Demand, Fragment, Strategy};
 use crate::planner::spots::{Spot, Spots, keep_names, spell_star, spots_of};
 use crate::planner::{Planner, is_among};
 use crate::refusal::{Refusal, Result, require};
@@ -62,7 +62,7 @@ fn split_groups(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
     let stars = star_values(planner, id, &spots, &keys, &mut partial)?;
     let fragment = partial_fragment(planner, id, &meeting, narrowing_to(planner, &correlated)?, &partial)?;
     let fragment = planner.add_fragment(
-        Part {
+        Fragment {
             demands: partial.demands,
             ..fragment
         },
@@ -155,7 +155,7 @@ fn partial_fragment(
     meeting: &Meeting,
     narrowing: Sql,
     partial: &Partial,
-) -> Result<Part> {
+) -> Result<Fragment> {
     let Partial { values, grouped, .. } = partial;
     require(!values.is_empty(), "a grouped query uses no column")?;
     let (count, from) = (values.len(), planner.behind_from(id)?);
@@ -189,5 +189,5 @@ fn partial_fragment(
         ));
     }
     fragment.push(" HAVING pg_catalog.count(*) OPERATOR(pg_catalog.>) 0");
-    Ok(Part::new(fragment, meeting.site, count, Way::Pushed))
+    Ok(Fragment::new(fragment, meeting.site, count, Strategy::Pushed))
 }

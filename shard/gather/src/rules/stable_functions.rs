@@ -7,7 +7,7 @@ use synapse_shard_cut::tree::{calls, function_name};
 
 use crate::model::{STATEMENT, Trait};
 use crate::place::{Needs, Site};
-use crate::plan::{Ending, Part, Reading, Way};
+use crate::plan::{Ending, Fragment, Reading, Strategy};
 use crate::planner::{Planner, has_node, select_from};
 use crate::refusal::{Refusal, Result};
 use crate::sql::Sql;
@@ -25,7 +25,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
     let own = planner.piece(span.clone());
     let site = site_on_rows(planner, &own)?;
     let fragment = planner.add_fragment(
-        Part::new(own, site, query.outputs.len(), Way::Pushed),
+        Fragment::new(own, site, query.outputs.len(), Strategy::Pushed),
         &Needs::default(),
     )?;
     let final_query = select_from(planner.outputs(STATEMENT)?, fragment);
@@ -37,7 +37,7 @@ pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<bool> {
 /// with its other fragments.
 pub(crate) fn site_on_rows(planner: &Planner<'_, '_>, query: &Sql) -> Result<Site> {
     let Some(name) = reader_in(planner, query)? else {
-        return Ok(Site::Rest);
+        return Ok(Site::Session);
     };
     match has_node(
         query,
@@ -50,7 +50,7 @@ pub(crate) fn site_on_rows(planner: &Planner<'_, '_>, query: &Sql) -> Result<Sit
 
 /// A function in this piece that reads tables by the snapshot of its statement. A volatile one takes its own on one server too.
 fn reader_in(planner: &Planner<'_, '_>, piece: &Sql) -> Result<Option<String>> {
-    let has_read = planner.fragments.iter().any(|fragment| fragment.site != Site::Rest);
+    let has_read = planner.fragments.iter().any(|fragment| fragment.site != Site::Session);
     let reads =
         |call: &&FuncCall| planner.placer.tables.calls.contains_key(function_name(call)) && !planner.is_volatile(call);
     for name in calls(planner.model[STATEMENT].node).filter(reads).map(function_name) {

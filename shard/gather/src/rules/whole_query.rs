@@ -9,7 +9,7 @@ use synapse_shard_cut::tree::distinct_on;
 use super::Pushed;
 use crate::model::{QueryId, Role, Trait, integer};
 use crate::place::{Freedom, Site};
-use crate::plan::{Part, Way};
+use crate::plan::{Fragment, Strategy};
 use crate::planner::{Planner, has, has_collation};
 use crate::refusal::{Refusal, Result, require};
 use crate::sql::{Bit, Sql, column, sql};
@@ -44,7 +44,10 @@ pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()
         Err(why) if unsorted.site != Site::Split => return Err(why),
         Err(_) => sorted_fragment(planner, id, select)?,
     };
-    let fragment = planner.add_fragment(Part::new(own, unsorted.site, columns, Way::Pushed), &unsorted.needs)?;
+    let fragment = planner.add_fragment(
+        Fragment::new(own, unsorted.site, columns, Strategy::Pushed),
+        &unsorted.needs,
+    )?;
     let rows = match select.distinct_clause().first() {
         Some(Node::None) if unsorted.site == Site::Split => {
             sql![

@@ -1,7 +1,7 @@
 //! The database of the tests: its cached catalogue, and what its server answers.
 
 use serde_json::{Value, json};
-use synapse_shard_cut::{ForeignKey, KeyType, Kind, Place, Sharded, Shards, Tables, UniqueKey};
+use synapse_shard_cut::{Distribution, Footprint, ForeignKey, KeyType, Sharded, Shards, Tables, UniqueKey};
 
 use crate::{Facts, Refusal, Wanted};
 
@@ -78,19 +78,19 @@ impl Database {
             let meanings = Vec::from_iter(cached(definition));
             tables.relations.insert(definition.0.to_owned(), meanings);
         }
-        let any_shard = Place {
+        let any_shard = Footprint {
             shards: Shards::All,
-            ..Place::default()
+            ..Footprint::default()
         };
         let calls = [
             ("count_events", any_shard),
-            ("owner_of", Place::MAIN),
-            ("label_of", Place::default()),
+            ("owner_of", Footprint::MAIN),
+            ("label_of", Footprint::default()),
         ];
         tables.calls = calls.map(|(name, needs)| (name.to_owned(), needs)).into();
         tables.row_functions.insert("label_of".to_owned());
-        tables.writes.insert("audited".to_owned(), Place::MAIN);
-        tables.reads.insert("guarded".to_owned(), Place::MAIN);
+        tables.writes.insert("audited".to_owned(), Footprint::MAIN);
+        tables.reads.insert("guarded".to_owned(), Footprint::MAIN);
         let relations = relations.to_vec();
         Database { relations, tables }
     }
@@ -133,22 +133,22 @@ fn cached(&(name, stored, columns): &Definition) -> Option<synapse_shard_cut::Re
         name: "e_pkey".to_owned(),
         columns: vec![("id".to_owned(), 0)],
     };
-    let kind = match stored {
-        Stored::Sharded(key, key_type) => Kind::Sharded(Sharded {
+    let distribution = match stored {
+        Stored::Sharded(key, key_type) => Distribution::Sharded(Sharded {
             key: key.to_owned(),
             key_type,
             position: columns.replace('*', "").split(' ').position(|column| column == key)?,
             foreign_keys: Vec::from_iter((name == "o").then_some(to_e)),
             keys_of_cells: Vec::from_iter((name == "e").then_some(id_of_e)),
         }),
-        Stored::Reference => Kind::Reference,
-        Stored::Main => Kind::Main,
-        Stored::Tenant => Kind::Tenant,
-        Stored::View(_) | Stored::OpaqueView(_) => Kind::View,
+        Stored::Reference => Distribution::Reference,
+        Stored::Main => Distribution::Main,
+        Stored::Tenant => Distribution::Tenant,
+        Stored::View(_) | Stored::OpaqueView(_) => Distribution::View,
         Stored::Temporary | Stored::Catalog => return None,
     };
     let schema = "public".to_owned();
-    Some(synapse_shard_cut::Relation { schema, kind })
+    Some(synapse_shard_cut::Relation { schema, distribution })
 }
 
 fn described(&(name, stored, columns): &Definition) -> Value {

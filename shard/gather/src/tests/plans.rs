@@ -11,7 +11,7 @@ use synapse_shard_cut::Route;
 use super::database::{Database, RELATIONS};
 use crate::rules::RULES;
 use crate::sql::{Bit, Sql};
-use crate::{Depth, Form, Plan, Reading, Refusal, Spreads, Strays, Way};
+use crate::{Depth, Form, Plan, Reading, Refusal, Spreads, Strategy, Strays};
 
 const INDENT: &str = "    ";
 
@@ -62,8 +62,8 @@ fn complete_plan(database: &Database, sql: &str, options: Options) -> Result<Pla
     let mut plan = Plan::of(sql, &facts, &tables, options.depth, options.spreads, options.reading)?;
     let name = options.column_type;
     let form = json!({"number": 20, "is_domain": false, "name": name, "element": name, "is_plain": name == "bigint", "is_pseudo": name == "record"});
-    for at in 0..plan.parts.len() {
-        let forms = json!(vec![&form; plan.parts[at].columns]).to_string();
+    for at in 0..plan.fragments.len() {
+        let forms = json!(vec![&form; plan.fragments[at].columns]).to_string();
         plan.hear(Form::all(forms.as_bytes()).unwrap())?;
     }
     plan.finish(&tables);
@@ -105,12 +105,12 @@ pub(super) fn lines(database: &Database, sql: &str, options: Options) -> Vec<Str
         (plan.divides_rows, ", divides rows"),
     ];
     let flags = String::from_iter(flags.iter().filter(|flag| flag.0).map(|flag| flag.1));
-    let strategy = plan.way().map_or("one cell", Way::name);
+    let strategy = plan.strategy().map_or("one cell", Strategy::name);
     let mut lines = vec![format!("{strategy}, ending {:?}{flags}", plan.ending)];
     lines.push(format!("rules: {}", plan.rules.join(", ")));
     lines.extend(plan.explain.iter().map(|explain| format!("{explain:?}")));
     lines.extend(plan.reasons.iter().map(|reason| format!("not pushed: {reason}")));
-    for (number, fragment) in (1..).zip(&plan.parts) {
+    for (number, fragment) in (1..).zip(&plan.fragments) {
         let (site, stage, tables) = (fragment.site, fragment.stage, &fragment.tables);
         let (keys, sql) = (keys(&fragment.route), shown(&fragment.sql));
         lines.push(format!(
@@ -130,11 +130,11 @@ pub(super) fn lines(database: &Database, sql: &str, options: Options) -> Vec<Str
 }
 
 fn printed(plan: &Plan) -> Vec<String> {
-    let all = Vec::from_iter(0..plan.parts.len());
+    let all = Vec::from_iter(0..plan.fragments.len());
     let texts = [
         ("cells get", plan.answers(&all, 1, Strays::Some, 1000)),
-        ("described", plan.query_of_rest(1)),
-        ("runs", plan.rest(1, Strays::None)),
+        ("described", plan.inner_final_query(1)),
+        ("runs", plan.final_query(1, Strays::None)),
     ];
     let mut lines = vec![format!("own query: {}", plan.query)];
     lines.extend(texts.map(|(title, text)| format!("{title}: {}", text.sql.trim())));

@@ -8,7 +8,7 @@ use synapse_shard_cut::tree::own_nodes;
 use super::ranks::rank_of;
 use super::sets::Set;
 use crate::model::{Column, Conjunct, ItemId, QueryId, Seat, Source, Trait, Use};
-use crate::plan::{Part, Way};
+use crate::plan::{Fragment, Strategy};
 use crate::planner::{Planner, is_among};
 use crate::refusal::{Refusal, Result};
 use crate::sql::{Bit, Sql, column, sql};
@@ -54,7 +54,7 @@ pub(super) fn gather_set<'a>(
         own.push(Bit::Strays(format!(" AND {filter}")));
     }
     let fragment = planner.add_fragment(
-        Part::new(own, set.meeting.site, values.len(), Way::Gathered),
+        Fragment::new(own, set.meeting.site, values.len(), Strategy::Gathered),
         &set.meeting.needs,
     )?;
     planner.done.gathered.extend(
