@@ -156,8 +156,8 @@ fn a_line_that_is_too_long_is_found() {
 }
 
 #[test]
-fn the_installed_sql_names_its_locks() {
-    let files = installed_files();
+fn the_products_sql_names_its_locks() {
+    let files = files();
     assert_none(
         files
             .iter()

@@ -10,7 +10,7 @@ use synapse_engine_change::{Block, Transaction};
 use synapse_engine_cluster::State as Agreed;
 use synapse_engine_cluster::terms::{Certain, Fate, Terms};
 pub use synapse_engine_cluster::terms::{OwnTerm, UndoStep};
-use synapse_engine_identity::{CellName, Origin, TxnId};
+use synapse_engine_identity::{CellName, Origin, TxnId, advisory};
 use synapse_engine_journal::EncodedBlock;
 use synapse_wal_types::Lsn;
 use tokio_postgres::Client;
@@ -22,8 +22,12 @@ use crate::shared::Shared;
 pub const MARK: &str = "synapse-provisional";
 /// How long rows that were read for a peer wait for their commits to become certain.
 const QUORUM_MAX: Duration = Duration::from_secs(5);
-const COMMITTING: &str = "SELECT min(pid) FROM pg_locks WHERE (locktype, classid, objid, objsubid, mode) = ('advisory', 1937337968, 1886547830, 2, 'ShareLock') \
-    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())";
+const COMMITTING: &str = concat!(
+    "SELECT min(pid) FROM pg_locks WHERE (locktype, classid, objid, objsubid, mode) = ('advisory', ",
+    advisory!(lock provisional_commit),
+    ", 2, 'ShareLock') \
+    AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+);
 
 /// A process that has called `synapse.provisional()`, and whose transaction has not ended.
 pub async fn committing(client: &Client) -> Result<Option<i32>, Error> {

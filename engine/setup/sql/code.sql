@@ -1,5 +1,5 @@
 -- New code commits only when the endpoints know that their copy of the catalogue is outdated
--- (engine/writer/src/announce.rs).
+-- (engine/writer/src/catalog/announce.rs).
 --
 -- The daemon holds the advisory lock `cached_catalog` while endpoints trust their copy. A transaction takes `new_code`
 -- to say that it is about to commit code, and waits for `cached_catalog`. It does so in a deferred trigger, because

@@ -6,7 +6,7 @@ DECLARE
 BEGIN
     -- A sequence that an open transaction has drawn from is tried again.
     FOR v_round IN 1 .. 600 LOOP
-        WHILE NOT pg_catalog.pg_try_advisory_xact_lock_shared(1400456200, 4) LOOP
+        WHILE NOT pg_catalog.pg_try_advisory_xact_lock_shared({lock writer}) LOOP
             PERFORM pg_catalog.pg_sleep(0.1);
             COMMIT;
         END LOOP;

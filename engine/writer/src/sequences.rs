@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use synapse_engine_failover::{DISK_TIMEOUT, Host};
+use synapse_engine_identity::fill_in_locks;
 use synapse_engine_local::config::endpoint::Writes;
 use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
@@ -123,7 +124,7 @@ impl Sequences {
                     session
                         .batch_execute("SET client_connection_check_interval = 0")
                         .await?;
-                    Ok::<_, Error>(session.batch_execute(WATCHDOG).await?)
+                    Ok::<_, Error>(session.batch_execute(&fill_in_locks(WATCHDOG)).await?)
                 };
                 if failing.note("keep the watchdog of sequences", watched.await).is_none() {
                     sleep(RETRY_DELAY).await;

@@ -6,7 +6,7 @@ pub(crate) mod follow;
 use std::ops::Range;
 use std::sync::Arc;
 
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_classify::{Cache, Effect, Verdict};
 use synapse_shard_cut::{Broadcast, Route};
 use synapse_shard_map::{Needs, ShardSet};
@@ -26,8 +26,12 @@ use crate::port::Cells;
 use crate::{decide, one_cell};
 
 /// Takes the DDL lock, as `synapse.begin_broadcast` does.
-pub(crate) const LOCK_BROADCASTS: &str = "SELECT pg_catalog.pg_advisory_xact_lock(1400456200, 8) \
-    WHERE pg_catalog.cardinality(synapse.other_cells()) OPERATOR(pg_catalog.>) 0";
+pub(crate) const LOCK_BROADCASTS: &str = concat!(
+    "SELECT pg_catalog.pg_advisory_xact_lock(",
+    advisory!(lock broadcast),
+    ") \
+    WHERE pg_catalog.cardinality(synapse.other_cells()) OPERATOR(pg_catalog.>) 0"
+);
 
 /// What a transaction has done to all cells.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_classify::Cache;
 use synapse_shard_map::{Found, Map, Needs, Shard, Version};
 use synapse_shard_relay::wire::{Request, Response};
@@ -22,8 +22,12 @@ use crate::split::copy::Copying;
 use crate::{answers, first_cell, requests};
 
 /// By this lock a writer holds commits back, while a read of several cells takes its snapshots.
-const AWAITS_READS: &str = ", CASE WHEN pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL \
-    THEN pg_catalog.pg_advisory_xact_lock_shared(1400456200, 10) END";
+const AWAITS_READS: &str = concat!(
+    ", CASE WHEN pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL \
+    THEN pg_catalog.pg_advisory_xact_lock_shared(",
+    advisory!(lock commit),
+    ") END"
+);
 /// How many transaction blocks of a session expect to read all cells, after one has found that out too late. A pool may give the
 /// retry to any session, and each has to remember it until then.
 const READS_EXPECTED: u16 = 1_000;

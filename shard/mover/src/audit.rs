@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, try_join_all};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, advisory};
 use synapse_engine_writer::read_placement;
 use synapse_shard_map::{Placement, ShardSet};
 
@@ -22,7 +22,7 @@ use crate::writers::{Writers, in_cell};
 /// How long reading all rows may take.
 pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
 /// The lock that a change of all cells holds (broadcast.sql). A prepared branch has it too.
-const BROADCAST_LOCK: &str = "SELECT pg_advisory_xact_lock(1400456200, 8)";
+const BROADCAST_LOCK: &str = concat!("SELECT pg_advisory_xact_lock(", advisory!(lock broadcast), ")");
 /// Each table with a query, whose answer is null if there is nothing to say.
 const QUERIES: &str = "SELECT relation::text, kind = 'reference', CASE kind \
     WHEN 'reference' THEN format('SELECT concat(count(*), '' '', sum(hashtextextended(concat(t.*) COLLATE \"C\", 1))) FROM ONLY %s t', relation) \

@@ -139,7 +139,7 @@ BEGIN
 END $$;
 
 -- Temporary code counts only for statements that have its name, and only if nothing else has that name
--- (engine/writer/src/routes.rs). Otherwise one session could stop the statements of all.
+-- (engine/writer/src/catalog/routes.rs). Otherwise one session could stop the statements of all.
 -- So what could run unnoticed is refused.
 CREATE OR REPLACE FUNCTION synapse.refuse_unseen_code() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

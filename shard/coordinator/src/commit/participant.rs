@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synapse_engine_identity::CellName;
+use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_relay::{CommitId, Problem};
 use synapse_shard_span::{Branch, Id, Kind, Outcome, Part, PartRequest, Vote, deciding_cell};
 
@@ -12,7 +12,11 @@ use crate::lock;
 use crate::port::{Connection, Host, Node, WriterAnswer, unless};
 
 /// No restore point is made while a final branch is prepared (`synapse.hold_for_point`).
-const BARS_POINTS: &str = ", pg_catalog.pg_advisory_xact_lock_shared(1400456200, 9)";
+const BARS_POINTS: &str = concat!(
+    ", pg_catalog.pg_advisory_xact_lock_shared(",
+    advisory!(lock decision),
+    ")"
+);
 /// By this message capture knows to look for the carrier.
 const HAS_CARRIER: &str = ", pg_catalog.pg_logical_emit_message(true, 'synapse-carried', '')";
 

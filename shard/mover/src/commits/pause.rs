@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use synapse_engine_identity::advisory;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -15,9 +16,13 @@ use crate::node::Node;
 /// How long commits wait for reads at most.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Deciding cells hold that lock until their quorum has their commit.
-const HOLD: &str = "BEGIN; SET LOCAL lock_timeout = '250ms'; SELECT pg_advisory_xact_lock(1400456200, 9)";
+const HOLD: &str = concat!(
+    "BEGIN; SET LOCAL lock_timeout = '250ms'; SELECT pg_advisory_xact_lock(",
+    advisory!(lock decision),
+    ")"
+);
 /// The other commits that come through an endpoint hold this one.
-const HOLD_OTHERS: &str = ", pg_advisory_xact_lock(1400456200, 10)";
+const HOLD_OTHERS: &str = concat!(", pg_advisory_xact_lock(", advisory!(lock commit), ")");
 
 /// Which commits wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
