@@ -20,7 +20,7 @@ TIMES = {UNIT: 0.0, CELLS: 60.0, LOGIN: 5.0, BACKUP: 20.0, INSTALL: 400.0}
 AREAS = choice.parse_areas("""
 # A comment.
 docs/*
-shard/map/* shard/span/*
+shard/map/* shard/twophase/*
     * cells::*
 shard/*
     synapse-bin::endpoint *

@@ -12,13 +12,13 @@ pub enum Format {
     Json,
 }
 
-/// Crates of version 0.1.0 that were divided, each with the crates that it became. A filter that names the old crate
+/// Crates of released versions that were divided or renamed, each with the crates that it became. A filter that names the old crate
 /// also applies to the new ones.
 const DIVIDED: &[(&str, &[&str])] = &[
     (
         "synapse_engine_node",
         &[
-            "synapse_engine_local",
+            "synapse_engine_context",
             "synapse_engine_links",
             "synapse_engine_capture",
             "synapse_engine_apply",
@@ -29,7 +29,13 @@ const DIVIDED: &[(&str, &[&str])] = &[
             "synapse_engine_schema",
         ],
     ),
-    ("synapse_engine_apply", &["synapse_engine_session"]),
+    ("synapse_engine_apply", &["synapse_engine_statements"]),
+    ("synapse_engine_session", &["synapse_engine_statements"]),
+    ("synapse_engine_local", &["synapse_engine_context"]),
+    ("synapse_engine_provision", &["synapse_engine_admin"]),
+    ("synapse_shard_endpoint", &["synapse_shard_coordinator"]),
+    ("synapse_shard_gate", &["synapse_shard_control"]),
+    ("synapse_shard_mover", &["synapse_shard_cells"]),
 ];
 
 /// These libraries say much that is of use to their authors alone. A filter that names them shows it.

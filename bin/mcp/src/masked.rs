@@ -1,6 +1,6 @@
 //! A statement without its values, for the audit log.
 
-use synapse_shard_cut::{Token, TokenKind};
+use synapse_shard_sql::{Token, TokenKind};
 
 const CHARS_MAX: usize = 1000;
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use synapse_bin_console::columns::{aligned, bytes, row, seconds};
 use synapse_bin_console::{Output, Progress};
-use synapse_shard_mover::{POINT_PATIENCE, RestorePoint};
+use synapse_shard_cells::{POINT_PATIENCE, RestorePoint};
 
 use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};

@@ -9,7 +9,7 @@ use clap::Subcommand;
 use serde_json::json;
 use synapse_bin_console::columns::{aligned, bytes, counted, row};
 use synapse_bin_console::{Output, narrate};
-use synapse_shard_mover::{
+use synapse_shard_cells::{
     AUDIT_PATIENCE, Audit, CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When,
 };
 

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand, ValueEnum};
 use synapse_bin_console::columns::{aligned, row};
 use synapse_bin_console::{Output, explain};
-use synapse_engine_provision::{Preset, PresetRole, Roles};
+use synapse_engine_admin::{Preset, PresetRole, Roles};
 
 use crate::exit::{Exit, Failure};
 use synapse_bin_console::printable;

@@ -27,7 +27,7 @@ struct Status {
     displaced: u64,
     schema_changes: Option<String>,
     writer: Option<crate::writer::Status>,
-    sharding: Option<synapse_shard_mover::Overview>,
+    sharding: Option<synapse_shard_cells::Overview>,
     archive: Option<Archive>,
     membership: Option<crate::node::Members>,
     problems: Vec<String>,

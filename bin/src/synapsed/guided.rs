@@ -7,10 +7,10 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use synapse_bin_console::{Output, explain, narrate};
+use synapse_engine_admin::{Archives, Moment, Origin, Provision, Recovery, Setting, StoreUrl, Wanted};
 use synapse_engine_audit::{Act, Audit};
 use synapse_engine_identity::NodeId;
 use synapse_engine_node::{Config, JoinToken, begin_cluster, has_identity, outline};
-use synapse_engine_provision::{Archives, Moment, Origin, Provision, Recovery, Setting, StoreUrl, Wanted};
 use synapse_engine_transport::ClusterName;
 
 /// What shapes the configuration that is written.

@@ -83,7 +83,7 @@ async fn no_released_route_code_metric_or_sql_object_goes_or_changes() {
 
 async fn add_metrics(surface: &mut Surface, cluster: &Cluster) {
     // Some metrics appear only with an archive, or after an event.
-    let names = Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/local/src/telemetry.rs");
+    let names = Path::new(env!("CARGO_MANIFEST_DIR")).join("../engine/context/src/telemetry.rs");
     for text in std::fs::read_to_string(names).unwrap().split('"') {
         if text.starts_with("synapse_") {
             surface.add(&format!("metric {text}"), "exists");

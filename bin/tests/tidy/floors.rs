@@ -24,13 +24,13 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-journal", 3),
     ("synapse-engine-plan", 3),
     ("synapse-engine-cluster", 3),
-    ("synapse-engine-session", 4),
+    ("synapse-engine-statements", 4),
     ("synapse-engine-setup", 4),
     ("synapse-engine-failover", 4),
     ("synapse-engine-sim", 5),
     ("synapse-engine-migrate", 4),
     ("synapse-engine-metadata", 4),
-    ("synapse-engine-local", 5),
+    ("synapse-engine-context", 5),
     ("synapse-engine-links", 6),
     ("synapse-engine-capture", 6),
     ("synapse-engine-apply", 7),
@@ -42,22 +42,21 @@ const FLOORS: &[(&str, u8)] = &[
     ("synapse-engine-writer", 8),
     ("synapse-shard-buffers", 0),
     ("synapse-shard-oids", 0),
-    ("synapse-shard-cut", 0),
-    ("synapse-shard-gather", 1),
+    ("synapse-shard-sql", 0),
+    ("synapse-shard-planner", 1),
     ("synapse-shard-socket", 1),
     ("synapse-shard-classify", 1),
     ("synapse-shard-map", 2),
-    ("synapse-shard-span", 2),
+    ("synapse-shard-twophase", 2),
     ("synapse-shard-router", 3),
     ("synapse-shard-relay", 3),
     ("synapse-shard-coordinator", 4),
-    ("synapse-shard-pool", 4),
-    ("synapse-shard-gate", 3),
+    ("synapse-shard-control", 3),
     ("synapse-shard-endpoint", 6),
     ("synapse-shard-tables", 6),
-    ("synapse-shard-mover", 9),
+    ("synapse-shard-cells", 9),
     ("synapse-engine-node", 10),
-    ("synapse-engine-provision", 11),
+    ("synapse-engine-admin", 11),
     ("synapse-engine-sandbox", 11),
     ("synapse-engine-audit", 0),
     ("synapse-bin-api", 0),
@@ -83,11 +82,11 @@ const PURE: &[&str] = &[
     "synapse-engine-sim",
     "synapse-shard-buffers",
     "synapse-shard-oids",
-    "synapse-shard-cut",
-    "synapse-shard-gather",
+    "synapse-shard-sql",
+    "synapse-shard-planner",
     "synapse-shard-classify",
     "synapse-shard-map",
-    "synapse-shard-span",
+    "synapse-shard-twophase",
     "synapse-shard-router",
     "synapse-shard-relay",
     "synapse-shard-coordinator",
@@ -180,17 +179,17 @@ fn a_dependency_upwards_or_on_the_same_floor_is_found() {
     assert_eq!(
         check_floors(
             "synapse-engine-plan",
-            &["synapse-engine-session", "synapse-wal-types", "serde"]
+            &["synapse-engine-statements", "synapse-wal-types", "serde"]
         )
         .len(),
         1
     );
     assert_eq!(
-        check_floors("synapse-engine-session", &["synapse-engine-setup"]).len(),
+        check_floors("synapse-engine-statements", &["synapse-engine-setup"]).len(),
         1
     );
     assert_eq!(check_floors("synapse-engine-plan", &["synapse-no-floor"]).len(), 1);
-    assert_none(check_floors("synapse-engine-session", &["synapse-engine-plan"]));
+    assert_none(check_floors("synapse-engine-statements", &["synapse-engine-plan"]));
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn the_reference_has_the_commands_of_the_cluster_programs() {
 
 #[test]
 fn the_reference_lists_exactly_the_metrics() {
-    let source = read("engine/local/src/telemetry.rs");
+    let source = read("engine/context/src/telemetry.rs");
     let names = literals(&source).filter(|(_, text)| text.starts_with("synapse_"));
     let names = names.map(|(_, name)| name.to_owned()).collect();
     assert_same(&names, &listed(&read("docs/reference/metrics.md")));

@@ -3,10 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::peer::Trying;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::peer::Trying;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables;
 use tokio::sync::Notify;
 use tokio_postgres::Client;
 

@@ -25,12 +25,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use synapse_engine_change::Change;
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{Epoch, Origin, RowId};
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Batch, Builder, Path, Row, Scope, Span, Table, Tables};
 use synapse_engine_replication::{Decided, Marker, MarkerKind};
-use synapse_engine_session::{Begin, Session, Transaction, Which};
+use synapse_engine_statements::{Begin, Session, Transaction, Which};
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
 use crate::applier::{Applier, Known};
@@ -283,7 +283,7 @@ impl Applier {
         let mut log = Log::of(batch, txns, room.saturating_sub(logged));
         self.log_truncated(transaction, batch, &mut log).await?;
         let executed = match transaction.execute(batch, &survivors).await {
-            Err(synapse_engine_session::Error::NotVisible) => return Err(self.not_visible()),
+            Err(synapse_engine_statements::Error::NotVisible) => return Err(self.not_visible()),
             executed => executed?,
         };
         self.send_old_rows(transaction, batch).await?;

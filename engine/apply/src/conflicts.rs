@@ -10,8 +10,8 @@ mod stats;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use synapse_engine_local::config::ConflictsSection;
-use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_context::config::ConflictsSection;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_replication::Monotonic;
 
 pub use list::{Filter, Listed, Page, list};

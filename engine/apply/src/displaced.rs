@@ -1,10 +1,10 @@
 //! Displaced rows and the rows that block them, as this node's database records them at the start.
 
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::stream::NodeKernel;
 use synapse_engine_identity::{KeyHash, RowId};
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::stream::NodeKernel;
 use synapse_engine_replication::DisplacementChange;
-use synapse_engine_session::{DisplacedState, NamedRow};
+use synapse_engine_statements::{DisplacedState, NamedRow};
 
 /// Tells the kernel what the database records.
 pub fn learn(shared: &Shared, kernel: &mut NodeKernel, apart: &DisplacedState) {

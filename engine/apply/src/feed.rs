@@ -5,9 +5,9 @@ mod gathering;
 use std::sync::Arc;
 
 use synapse_engine_change::{Block, Part};
+use synapse_engine_context::damage;
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::{Origin, Stamp};
-use synapse_engine_local::damage;
-use synapse_engine_local::error::Error;
 use synapse_wal_types::Lsn;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;

@@ -11,7 +11,7 @@
 //! *The laws.* A transaction is applied whole and once, and after everything that it had seen. The kernel
 //! decides conflicts, and the planner turns its decisions into steps.
 //!
-//! *What it is not.* SQL is written in `engine/session`; this crate says what and when.
+//! *What it is not.* SQL is written in `engine/statements`; this crate says what and when.
 //!
 //! *Where to start.* [`applier::Applier::run`].
 

@@ -11,8 +11,8 @@ mod rule;
 
 use std::sync::{Arc, RwLock};
 
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::telemetry::Counter;
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::telemetry::Counter;
 use tokio::sync::{Notify, watch};
 
 pub use keys::{Keys, read, refresh};

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use synapse_engine_change::Change;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages;
+use synapse_engine_context::schema;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::NodeKernel;
 use synapse_engine_identity::Stamp;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages;
-use synapse_engine_local::schema;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::NodeKernel;
 use synapse_engine_plan::{Found, Journalled, writes_of};
 use synapse_engine_replication::Progress;
 use synapse_wal_types::Lsn;

@@ -7,13 +7,13 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::provisional::{OwnTerm, UndoStep, Voided, committing};
+use synapse_engine_context::stream::lock;
+use synapse_engine_context::{captured, parts};
 use synapse_engine_identity::{Hlc, KeyHash, RowId};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::provisional::{OwnTerm, UndoStep, Voided, committing};
-use synapse_engine_local::stream::lock;
-use synapse_engine_local::{captured, parts};
 use synapse_engine_replication::{Marker, MarkerKind};
-use synapse_engine_session::{Begin, Session, Transaction};
+use synapse_engine_statements::{Begin, Session, Transaction};
 use synapse_wal_types::{Lsn, Xid};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -191,7 +191,7 @@ impl Applier {
                 epoch,
                 xmin: Xid(0),
             },
-            commit_ts: synapse_engine_local::clock::now(),
+            commit_ts: synapse_engine_context::clock::now(),
             horizon: Some(Xid(before.get(1))),
             our_roidents: self.roidents.clone(),
         };

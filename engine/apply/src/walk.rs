@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use synapse_engine_change::Block;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::from_relation;
 use synapse_engine_identity::{Hlc, Origin, VersionVector};
 use synapse_engine_journal::Reader;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables::from_relation;
 use synapse_engine_plan::{Journalled, Mapping};
 use synapse_wal_types::Lsn;
 

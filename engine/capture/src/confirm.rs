@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::clock;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::lock;
+use synapse_engine_context::clock;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::lock;
 use synapse_wal_client::{Feedback, Reply, StreamWriter};
 use synapse_wal_types::Lsn;
 

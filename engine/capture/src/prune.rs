@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::VersionVector;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::stream::lock;
 use synapse_engine_replication::{JournalBytes, Overdraft, Report};
 use synapse_wal_types::Lsn;
 

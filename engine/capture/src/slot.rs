@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::state::Join;
 use synapse_engine_identity::VersionVector;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::state::Join;
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 
 /// Creates the slot, and the progress from which capture begins. After a crash in between, both are created again.

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages;
+use synapse_engine_context::positions::Positions;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::stream::lock;
 use synapse_engine_journal::Log;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages;
-use synapse_engine_local::positions::Positions;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::stream::lock;
 use synapse_engine_replication::Progress;
 use synapse_wal_types::Lsn;
 

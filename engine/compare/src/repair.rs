@@ -26,9 +26,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use serde::Serialize;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::shared::Shared;
 
 use crate::verify::tell::Tell;
 use crate::verify::{self, LISTED_MAX, VerifyError};

@@ -20,11 +20,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::try_join_all;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::shared::Shared;
 
 use crate::wait::wait;
 pub(crate) use comparing::Comparing;

@@ -11,14 +11,14 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::try_join_all;
 use synapse_engine_capture::slot::make_slot;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Opened, Request, TableShape};
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
+use synapse_engine_context::state::{Copies, Join};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_engine_links::peer_rpc::ask;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Opened, Request, TableShape};
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
-use synapse_engine_local::state::{Copies, Join};
-use synapse_engine_session::{CopyTarget, SynchronousCommit};
+use synapse_engine_statements::{CopyTarget, SynchronousCommit};
 use synapse_wal_types::Lsn;
 
 use history::History;

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::joining::Progress;
+use synapse_engine_context::messages::{Answer, MemberStatus, Request};
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
+use synapse_engine_context::state::{Copies, Join};
+use synapse_engine_context::tables;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::joining::Progress;
-use synapse_engine_local::messages::{Answer, MemberStatus, Request};
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::state::{Copies, Join};
-use synapse_engine_local::tables;
 use synapse_engine_membership::Membership;
 use synapse_wal_types::ErrorClass;
 

@@ -8,13 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::damage::Place;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_journal::{Damage, EncodedBlock, Held};
-use synapse_engine_local::damage::Place;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::shared::Shared;
 use synapse_wal_types::Lsn;
 
 use crate::peer_rpc::ask;

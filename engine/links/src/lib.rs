@@ -8,7 +8,7 @@
 //! can be made again from the stream alone. A received block is in the journal before anybody reads it.
 //!
 //! *What it is not.* It decides nothing and applies nothing. Requests are answered by
-//! [`Answers`](synapse_engine_local::messages::Answers).
+//! [`Answers`](synapse_engine_context::messages::Answers).
 //!
 //! *Where to start.* [`ship::run`], then [`receive::run`].
 

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::damage::{self, RESYNC};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use synapse_engine_journal::Log;
-use synapse_engine_local::damage::{self, RESYNC};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
 use synapse_wal_types::Lsn;
 
 /// The pause before the server is asked again.

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::{AskError, Error};
+use synapse_engine_context::messages::{self, Answer, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::{AskError, Error};
-use synapse_engine_local::messages::{self, Answer, Request};
-use synapse_engine_local::shared::Shared;
 use synapse_engine_transport::{Receiver, Responder, ResponseStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_transport::{Applicant, Hello, Holder, PROTOCOLS, Receiver, Sender};
 use tokio::sync::{Semaphore, oneshot};
 

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use synapse_engine_change::Part;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{self, Beat, Subscribe};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{Hlc, Origin};
 use synapse_engine_journal::{BlockHeader, EncodedBlock, Log};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{self, Beat, Subscribe};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::lock;
 use synapse_engine_transport::{Backoff, Endpoint, ErrorClass, FromSender, OutgoingLink, Receiver, Refusal};
 use synapse_wal_types::Lsn;
 
@@ -287,7 +287,10 @@ impl Link {
     async fn beat(&mut self, shared: &Arc<Shared>, beat: Beat) -> Result<(), Error> {
         if let (Some(heartbeat), Some(kernel)) = (&beat.stamper, shared.stream.kernel()) {
             let mut kernel = lock(&kernel);
-            kernel.own_clock(synapse_engine_local::clock::now_hlc(), shared.stream.clock.monotonic());
+            kernel.own_clock(
+                synapse_engine_context::clock::now_hlc(),
+                shared.stream.clock.monotonic(),
+            );
             kernel.heard(heartbeat, shared.stream.clock.monotonic());
         }
         shared.place(self.origin.node, beat.ordinal);

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::computing::{Computing, refusal};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{CellName, Origin};
-use synapse_engine_local::computing::{Computing, refusal};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::UNPOISONED;
 use tokio::sync::watch;
 use tokio::time::sleep;
 

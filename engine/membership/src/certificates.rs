@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use synapse_engine_cluster::{Certified, Command, State, Trust as Agreed};
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{Fingerprint, NodeId};
-use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_transport::cert::Authority;
 use synapse_engine_transport::{Credentials, TlsMaterial, Trust};
 

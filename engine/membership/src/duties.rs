@@ -3,10 +3,10 @@
 
 use synapse_engine_cluster::reconfiguration::Carryover;
 use synapse_engine_cluster::{Command, Profile, State};
+use synapse_engine_context::peer::Peer;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::peer::Peer;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::lock;
 use synapse_engine_replication::{Duty, MemberChange};
 
 use crate::membership::own_address;

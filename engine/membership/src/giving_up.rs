@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use synapse_engine_cluster::reconfiguration::may_give_up;
 use synapse_engine_cluster::{Command, Reply, State};
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::stream::lock;
 use synapse_engine_metadata::Metadata;
 use tokio::time::Instant;
 

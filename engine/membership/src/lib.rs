@@ -9,7 +9,7 @@
 //! `alike` compares how the nodes' servers compute, and `past` notices a cell that has gone back in time.
 //!
 //! *The picture.* Floor 7, above the links, which carry its messages. The parts of the daemon read the members from
-//! [`Shared::members`](synapse_engine_local::shared::Shared::members). Before the log is founded, that list comes from the
+//! [`Shared::members`](synapse_engine_context::shared::Shared::members). Before the log is founded, that list comes from the
 //! configuration and the links.
 //!
 //! *The laws.* What a node has said to the others, it still knows after a crash. A node that was removed gets no data and

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId, Origin};
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::state::Join;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_cluster::{Command, Reply as Agreed, State};
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Answer, Request};
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, Request};
 use synapse_engine_metadata::Error;
 use synapse_engine_replication::MemberChange;
 use tokio::time::timeout;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_cluster::{Command, LeaseName, State};
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::{CellName, Origin};
-use synapse_engine_local::error::Error;
 
 use crate::membership::{Membership, PATIENCE};
 

@@ -1,8 +1,8 @@
 //! What a superuser does for a node: before its first start, and after an upgrade.
 
-use synapse_engine_local::config::Config;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
+use synapse_engine_context::config::Config;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 use synapse_engine_setup as setup;
 use synapse_wal_client::Dsn;
 

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use synapse_backup_archive::{Archive, Compression, Progress, Receiving, Slot, receive};
 use synapse_backup_store::{KeyFile, Options, Store};
-use synapse_engine_local::config::ArchiveSection;
-use synapse_engine_local::error::Error;
+use synapse_engine_context::config::ArchiveSection;
+use synapse_engine_context::error::Error;
 use synapse_wal_types::Lsn;
 
 use crate::backups::BackupStatus;
@@ -84,7 +84,7 @@ pub async fn store_misfit(section: &ArchiveSection, dsn: &synapse_wal_client::Ds
         let ours = async {
             let sql = "SELECT system_identifier FROM pg_control_system()";
             Ok::<i64, Error>(
-                synapse_engine_local::sql::open(dsn, "check")
+                synapse_engine_context::sql::open(dsn, "check")
                     .await?
                     .query_one(sql, &[])
                     .await?

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use synapse_engine_audit::{Act, Audit};
-use synapse_engine_local::shared::Shared;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_membership::Membership;
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};

@@ -11,10 +11,10 @@ use serde::Serialize;
 use synapse_backup_archive::{Archive, Progress as Received};
 use synapse_backup_base::{Kind, Options};
 use synapse_backup_restore::{Unneeded, Window, windows};
-use synapse_engine_local::config::ArchiveSection;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::state::Join;
+use synapse_engine_context::config::ArchiveSection;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::state::Join;
 use synapse_wal_types::PgTimestamp;
 use tokio::time::Instant;
 

@@ -1,9 +1,9 @@
 //! `synapsectl node detach` and `cell restore`.
 
-use synapse_engine_local::check::slot_name;
-use synapse_engine_local::config::Config;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
+use synapse_engine_context::check::slot_name;
+use synapse_engine_context::config::Config;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 use synapse_engine_setup::{Detach, Promoted, Restored};
 use synapse_wal_client::Dsn;
 

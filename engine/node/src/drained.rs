@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 
 use crate::daemon::Daemon;
 

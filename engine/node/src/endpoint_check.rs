@@ -1,9 +1,9 @@
 //! What `[endpoint]` needs of the server, for `synapsed --check`. Replication runs without it.
 
-use synapse_engine_local::config::Config;
-use synapse_engine_local::config::endpoint::Quorum;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
+use synapse_engine_context::config::Config;
+use synapse_engine_context::config::endpoint::Quorum;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 use synapse_engine_setup::{Finding, RestartNeeded, WAITS_FOR_ALL_STANDBYS};
 
 use crate::generation::CAPTURE;

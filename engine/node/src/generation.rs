@@ -11,19 +11,19 @@ use synapse_engine_apply::displaced;
 use synapse_engine_apply::rebuild;
 use synapse_engine_capture::Capture;
 use synapse_engine_capture::confirm;
+use synapse_engine_context::clock;
+use synapse_engine_context::damage;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::logs::OwnProgress;
+use synapse_engine_context::policy_rows::{self, PolicyRow};
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
+use synapse_engine_context::stream::{NodeKernel, lock};
 use synapse_engine_identity::{Origin, VersionVector};
 use synapse_engine_journal::DiskOverflow;
-use synapse_engine_local::clock;
-use synapse_engine_local::damage;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::logs::OwnProgress;
-use synapse_engine_local::policy_rows::{self, PolicyRow};
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
-use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_replication::{Kernel, Limits, Monotonic, Progress};
-use synapse_engine_session::Session;
+use synapse_engine_statements::Session;
 use synapse_wal_client::{
     Connection, DecodingMemory, Feedback, Kind, LogicalStart, OriginFilter, Session as Walsender, Streaming,
 };
@@ -104,7 +104,7 @@ async fn generation(daemon: &Daemon, stop: &CancellationToken) -> Result<(), Err
     let written = Some(progress.clone());
     // Rebuilding the kernel may take long, and the links have to be served meanwhile.
     let policies = policy_rows::read(&client).await?;
-    let apart = synapse_engine_session::read_apart(&client).await?;
+    let apart = synapse_engine_statements::read_apart(&client).await?;
     let kernel = tokio::task::block_in_place(|| remember(applying, progress, frontier.clone(), &policies))?;
     displaced::learn(shared, &mut lock(&kernel), &apart);
     // If the last generation ended while it wrote a large transaction in parts, that transaction is read and written

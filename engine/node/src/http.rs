@@ -32,7 +32,7 @@ use std::sync::Arc;
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::{Json, Router};
 use futures_util::future::OptionFuture;
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio::net::TcpListener;
 
 use crate::daemon::Daemon;

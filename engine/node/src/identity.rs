@@ -5,12 +5,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 
+use synapse_engine_context::config::Config;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::outline::{Database, Outline};
+use synapse_engine_context::sql;
+use synapse_engine_context::state::State;
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_local::config::Config;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::outline::{Database, Outline};
-use synapse_engine_local::sql;
-use synapse_engine_local::state::State;
 use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, fetch_outline, own_address};
 use synapse_engine_transport::cert::{Authority, Issued};
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};

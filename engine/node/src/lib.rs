@@ -52,13 +52,13 @@ pub use identity::{begin_cluster, fetch_identity, has_identity, issue_identity, 
 pub use nameplate::{Nameplate, folder_of};
 pub use run::run;
 pub use standalone::run_endpoint;
-pub use synapse_engine_local::check::{Checked, check};
-pub use synapse_engine_local::config::endpoint::Standalone;
-pub use synapse_engine_local::config::{
+pub use synapse_engine_context::check::{Checked, check};
+pub use synapse_engine_context::config::endpoint::Standalone;
+pub use synapse_engine_context::config::{
     ApiSection, ArchiveSection, Bytes, ClusterSection, Config, ConfigError, ConflictsSection, NodeSection,
     PostgresSection, ReplicationSection, TlsSection,
 };
-pub use synapse_engine_local::error::Error;
+pub use synapse_engine_context::error::Error;
 pub use synapse_engine_membership::JoinToken;
 pub use synapse_engine_policies::PolicyChange;
 pub use synapse_shard_endpoint::Endpoint;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use serde_json::json;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 use synapse_engine_membership::View;
 
 use crate::daemon::Daemon;

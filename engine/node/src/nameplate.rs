@@ -5,10 +5,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 use synapse_backup_store::{Error as StoreError, Store};
-use synapse_engine_local::config::ArchiveSection;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::outline::Outline;
-use synapse_engine_local::sql;
+use synapse_engine_context::config::ArchiveSection;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::outline::Outline;
+use synapse_engine_context::sql;
 use tokio::time::sleep;
 
 use crate::daemon::Daemon;

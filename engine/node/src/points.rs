@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synapse_backup_catalog::Point;
-use synapse_shard_mover::{ArchiveError, Archiver, RestorePoint};
+use synapse_shard_cells::{ArchiveError, Archiver, RestorePoint};
 use synapse_wal_types::{Lsn, PgTimestamp};
 
 use crate::backups::{open, until_received, with_causes};

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use synapse_engine_capture::slot::make_slot;
+use synapse_engine_context::check::wanted;
+use synapse_engine_context::damage::RESYNC;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::state::Join;
+use synapse_engine_context::{parts, sql};
 use synapse_engine_identity::VersionVector;
 use synapse_engine_join::clear;
-use synapse_engine_local::check::wanted;
-use synapse_engine_local::damage::RESYNC;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::state::Join;
-use synapse_engine_local::{parts, sql};
 use synapse_engine_setup::Recorded;
 use synapse_wal_types::Lsn;
 use tokio_postgres::Client;
@@ -74,7 +74,7 @@ pub(crate) async fn prepare(shared: &Arc<Shared>) -> Result<u16, Error> {
         .server
         .version
         .lock()
-        .expect(synapse_engine_local::shared::UNPOISONED) = version;
+        .expect(synapse_engine_context::shared::UNPOISONED) = version;
     // A node that is copied from another has no stream until the copy is complete.
     if !state.slot_created && !matches!(state.join, Join::Copying { .. }) {
         make_slot(shared, &client, VersionVector::new(), |_| {}).await?;

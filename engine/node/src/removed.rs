@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_apply::unsent::keep_unsent;
+use synapse_engine_context::damage::RESYNC;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::Request;
 use synapse_engine_join::{refuse_writes, replace};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::damage::RESYNC;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Request;
 use synapse_engine_membership::Removal;
 use synapse_wal_types::Lsn;
 

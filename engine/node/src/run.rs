@@ -12,19 +12,19 @@ use synapse_engine_apply::orphans;
 use synapse_engine_audit::Audit;
 use synapse_engine_capture::prune;
 use synapse_engine_capture::sync;
+use synapse_engine_context::check::slot_name;
+use synapse_engine_context::config::Config;
+use synapse_engine_context::damage;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::{Parts, Shared, UNPOISONED};
+use synapse_engine_context::state::{Join, State};
+use synapse_engine_context::tables::TableCatalog;
 use synapse_engine_identity::Origin;
 use synapse_engine_journal::{Error as JournalError, Journal, Options};
 use synapse_engine_links::dial;
 use synapse_engine_links::journal_recovery;
 use synapse_engine_links::ship;
-use synapse_engine_local::check::slot_name;
-use synapse_engine_local::config::Config;
-use synapse_engine_local::damage;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::{Parts, Shared, UNPOISONED};
-use synapse_engine_local::state::{Join, State};
-use synapse_engine_local::tables::TableCatalog;
 use synapse_engine_policies as policies;
 use synapse_engine_policies::sequences;
 use synapse_engine_setup::Catalog;
@@ -115,7 +115,7 @@ async fn run_once(
     for (origin, cut) in journal.cuts() {
         tracing::warn!(%origin, ?cut, "cut off the incomplete end of a journal");
     }
-    let numbers = Arc::new(Mutex::new(synapse_engine_local::tables::TableIds::default()));
+    let numbers = Arc::new(Mutex::new(synapse_engine_context::tables::TableIds::default()));
     let empty = Catalog {
         tables: Vec::new(),
         why_not_replicated: Vec::new(),

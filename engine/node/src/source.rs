@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Answer, MemberStatus, Request, UNKNOWN_REQUEST};
+use synapse_engine_context::state::Join;
 use synapse_engine_identity::{CellName, NodeId};
 use synapse_engine_links::peer_rpc::ask_over;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, MemberStatus, Request, UNKNOWN_REQUEST};
-use synapse_engine_local::state::Join;
 use synapse_engine_transport::{OutgoingLink, Receiver};
 
 use crate::daemon::Daemon;

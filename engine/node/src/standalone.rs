@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_audit::Audit;
+use synapse_engine_context::config::endpoint::Standalone;
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::{Incarnation, Origin};
-use synapse_engine_local::config::endpoint::Standalone;
-use synapse_engine_local::error::Error;
 use synapse_engine_membership::{JoinToken, Newcomer, fetch_certificate, keep_certificate};
 use synapse_engine_transport::cert::Issued;
 use synapse_engine_transport::{Keys, PeerName, TlsFiles};

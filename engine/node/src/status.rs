@@ -14,14 +14,14 @@ use std::time::SystemTime;
 use schemars::JsonSchema;
 use serde::Serialize;
 use synapse_engine_apply::conflicts::Counts;
+use synapse_engine_context::damage;
+use synapse_engine_context::endpoint_status::EndpointStatus;
+use synapse_engine_context::joining::Progress;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::state::Join;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::damage;
-use synapse_engine_local::endpoint_status::EndpointStatus;
-use synapse_engine_local::joining::Progress;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::state::Join;
-use synapse_engine_local::stream::lock;
 use synapse_engine_membership::View;
 
 use crate::archive::{self, Archived};
@@ -53,13 +53,13 @@ pub(crate) struct Status {
     pub(crate) orphans: Orphans,
     pub(crate) rows: Rows,
     /// Whether schema changes travel; null until the nodes have agreed on it.
-    pub(crate) schema_changes: Option<synapse_engine_local::schema::Mode>,
+    pub(crate) schema_changes: Option<synapse_engine_context::schema::Mode>,
     /// Who gets the writes of endpoints; null in a cluster without any.
     pub(crate) writer: Option<synapse_engine_writer::WriterStatus>,
     /// The ports and pools of this node's endpoint; null if it has none.
     pub(crate) endpoint: Option<EndpointStatus>,
     /// The cells with their shards and moves; null in a cluster that has never had a second one.
-    pub(crate) sharding: Option<synapse_shard_mover::Overview>,
+    pub(crate) sharding: Option<synapse_shard_cells::Overview>,
     /// Rows of `synapse.displaced`.
     pub(crate) displaced: u64,
     /// Where the server's WAL is archived, and how far; null when the daemon archives nothing.
@@ -86,7 +86,7 @@ impl Status {
         self.problems = std::mem::take(&mut self.problems_without_values);
         self.sharding
             .iter_mut()
-            .for_each(synapse_shard_mover::Overview::drop_values);
+            .for_each(synapse_shard_cells::Overview::drop_values);
         for peer in self.peers.iter_mut().filter(|peer| peer.fails_to_apply) {
             if let Some(error) = &mut peer.error {
                 error.key = serde_json::Value::Null;

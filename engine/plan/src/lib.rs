@@ -14,7 +14,7 @@
 //! before updates, updates before inserts. A change that cannot be reordered ends a group. If a transaction had not
 //! seen some known write to a row, the row is in no step: it goes through the exact path.
 //!
-//! *What it is not.* No SQL (`engine/session` renders it), no decisions about conflicts (`engine/replication`).
+//! *What it is not.* No SQL (`engine/statements` renders it), no decisions about conflicts (`engine/replication`).
 //!
 //! *Where to start.* [`Builder::add`].
 

@@ -5,11 +5,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{Epoch, NodeId};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::shared::Shared;
 
 use super::set::SetError;
 

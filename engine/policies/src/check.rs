@@ -1,11 +1,11 @@
 //! Whether a policy can be in force on this node.
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
+use synapse_engine_context::tables::catalog;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::tables::catalog;
 use synapse_engine_replication::{Order, Policy};
 use synapse_engine_setup::{Catalog, ReplicaIdentity, Table};
 use tokio_postgres::Client;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_apply::orphans::{self, Rule};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::Request;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::Epoch;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Request;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
 use synapse_engine_replication::Policy;
 use tokio_postgres::Client;
 
@@ -61,7 +61,8 @@ pub fn problems<'a>(shared: &'a Shared, schema: &'a str, table: &'a str) -> BoxF
     Box::pin(async move {
         let client = sql::connect(shared, "policy").await?;
         let keys = orphans::read(&client).await?;
-        let has_keys = |key: &synapse_engine_session::ForeignKey| key.child.schema == schema && key.child.name == table;
+        let has_keys =
+            |key: &synapse_engine_statements::ForeignKey| key.child.schema == schema && key.child.name == table;
         Ok(match keys.all().iter().any(has_keys) {
             true => Vec::new(),
             false => vec![format!("there is no table {schema}.{table} with a foreign key")],

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use synapse_engine_capture::Heard;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 

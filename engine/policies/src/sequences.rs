@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_capture::Heard;
+use synapse_engine_context::check::wanted;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::check::wanted;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
 use synapse_engine_setup::{bring_back, guard_tables, install, shared_sequences, stray_sequences, stray_sequences_of};
 use tokio_postgres::Client;
 

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::{AskError, Error};
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::schema::{Question, Reply, Role, Turn};
+use synapse_engine_context::state::Join;
+use synapse_engine_context::stream::lock;
+use synapse_engine_context::{captured, parts};
 use synapse_engine_identity::{TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::{AskError, Error};
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::schema::{Question, Reply, Role, Turn};
-use synapse_engine_local::state::Join;
-use synapse_engine_local::stream::lock;
-use synapse_engine_local::{captured, parts};
 use synapse_engine_setup::HAS_KINDS;
 use tokio::time::{sleep, timeout};
 

@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::schema::Mode;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::schema::Mode;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::messages::{Among, Fact};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{Among, Fact};
 
 /// Differences are listed until their text has about so many bytes. Further ones are counted.
 const LISTED_BYTES_MAX: usize = 1 << 20;

@@ -4,10 +4,10 @@ use std::pin::pin;
 
 use futures_util::TryStreamExt;
 use futures_util::future::BoxFuture;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Among, Answer, Fact};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Among, Answer, Fact};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_setup::{HAS_KINDS, all_facts};
 use tokio::sync::mpsc;
 

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all};
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Answer, Fact, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{Asked, ask};
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, Fact, Request};
-use synapse_engine_local::shared::Shared;
 
 use crate::compare::{Comparison, Diff};
 

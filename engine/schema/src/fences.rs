@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::parts;
+use synapse_engine_context::schema::{Fenced, Question, Reply, Turn};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::TxnId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::parts;
-use synapse_engine_local::schema::{Fenced, Question, Reply, Turn};
-use synapse_engine_local::stream::lock;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;

@@ -5,9 +5,9 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_util::sync::{CancellationToken, DropGuard};

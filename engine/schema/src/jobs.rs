@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Client;
 

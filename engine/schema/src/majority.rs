@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::Request;
+use synapse_engine_context::schema::{Question, Reply, Turn};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{NodeId, Origin, TxnId};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Request;
-use synapse_engine_local::schema::{Question, Reply, Turn};
-use synapse_engine_local::stream::lock;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;

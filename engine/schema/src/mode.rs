@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::schema::{Mode, Question, Reply};
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::state::Join;
+use synapse_engine_context::tables::exclusions;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::schema::{Mode, Question, Reply};
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::state::Join;
-use synapse_engine_local::tables::exclusions;
 use synapse_engine_setup::excluded;
 use tokio::time::{Instant, sleep};
 

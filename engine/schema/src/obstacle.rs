@@ -1,7 +1,7 @@
 //! Why a schema change is refused, in the words that the application gets.
 
+use synapse_engine_context::schema::{Obstacle, Role};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::schema::{Obstacle, Role};
 
 /// `lock_not_available`: it may work in a moment.
 const BUSY: &str = "55P03";

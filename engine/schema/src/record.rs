@@ -4,10 +4,10 @@
 use std::sync::Arc;
 
 use synapse_engine_cluster::{State, TurnCommit, TurnRecord};
+use synapse_engine_context::captured;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::schema::{Obstacle, Turn};
 use synapse_engine_identity::{Origin, TxnId};
-use synapse_engine_local::captured;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::schema::{Obstacle, Turn};
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::schema::Refresh;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::schema::Refresh;
+use synapse_engine_context::sql;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;

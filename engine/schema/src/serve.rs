@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::schema::{Fenced, Mode, Obstacle, Role, Turn};
+use synapse_engine_context::sql;
 use synapse_engine_identity::advisory;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::schema::{Fenced, Mode, Obstacle, Role, Turn};
-use synapse_engine_local::sql;
 use synapse_engine_membership::Held;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::Client;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Fact};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Fact};
-use synapse_engine_local::shared::Shared;
 use tokio::sync::mpsc;
 
 use crate::compare::{Comparison, Diff};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio::time::sleep;
 
 use crate::changes::Changes;

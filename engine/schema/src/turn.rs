@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use synapse_engine_cluster::{LeaseName, Round, Stage};
+use synapse_engine_context::error::{AskError, Error};
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::schema::{Obstacle, Question, Reply, Turn};
 use synapse_engine_identity::{NodeId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::{AskError, Error};
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::schema::{Obstacle, Question, Reply, Turn};
 use synapse_engine_membership::Held;
 use tokio::time::{Instant, sleep, timeout};
 

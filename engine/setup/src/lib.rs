@@ -11,7 +11,7 @@
 //! what it was before `install`. Sequences stay as their owner defined them, and each node draws from windows of its
 //! own (`sql/sequence`). Our event trigger never makes the application's statement fail.
 //!
-//! *What it is not.* No replication connection and no slot creation (`wal/client`), no rows (`engine/session`).
+//! *What it is not.* No replication connection and no slot creation (`wal/client`), no rows (`engine/statements`).
 //!
 //! *Where to start.* [`install`], then `sql/schema.sql`.
 

@@ -1,6 +1,6 @@
 //! Runs all that two or three cells do together, at once, while nodes and endpoints fail.
 //!
-//! The code is the daemon's for moves (`shard/map`), for commits in several cells, restore points and deadlocks (`shard/span`),
+//! The code is the daemon's for moves (`shard/map`), for commits in several cells, restore points and deadlocks (`shard/twophase`),
 //! and for the snapshots of reads. Clients write sharded and reference rows, and change the schema.
 //!
 //! A server is a model of locks and prepared transactions. A cell is a model of what the other worlds prove: a log whose end may

@@ -3,7 +3,7 @@
 //! *What it is.* TLS 1.3 with the cluster's own authority, frames, HELLO, credit-based flow control for blocks, and
 //! requests with streamed answers beside them. Payloads are opaque.
 //!
-//! *The picture.* Floor 2. `engine/local` defines the payloads. The node that wants blocks dials the node that has them,
+//! *The picture.* Floor 2. `engine/context` defines the payloads. The node that wants blocks dials the node that has them,
 //! so two nodes have two connections:
 //!
 //! ```text

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_shard_gate::{Answer, Gate, GateState, PartRequest};
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_shard_control::{Answer, Gate, GateState, PartRequest};
 
 use crate::error::Error;
 

@@ -8,8 +8,8 @@ pub(crate) mod versions;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::{self, BoxFuture, FutureExt};
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
 use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
 use synapse_shard_oids::{Form, Type, Types};
 
@@ -118,7 +118,9 @@ async fn read(shared: &Arc<Shared>, has_cells: bool) -> Result<Catalog, Error> {
         };
         catalog.functions.insert(row.try_get(0)?, function);
     }
-    let left_out = synapse_engine_local::tables::catalog(shared).await?.why_not_replicated;
+    let left_out = synapse_engine_context::tables::catalog(shared)
+        .await?
+        .why_not_replicated;
     catalog
         .relations
         .extend(left_out.into_iter().map(|table| (table.name, Effect::Local)));

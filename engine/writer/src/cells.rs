@@ -7,10 +7,10 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
+use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_identity::CellName;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_membership::Membership;
-use synapse_shard_gate::{CellsReport, Report};
+use synapse_shard_control::{CellsReport, Report};
 use synapse_shard_map::{Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
 use tokio_postgres::Client;
 

@@ -10,10 +10,10 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::DISK_TIMEOUT;
-use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_transport::Tunnel;
-use synapse_shard_gate::{Node, Opening, connect, receive, send};
+use synapse_shard_control::{Node, Opening, connect, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::{copy_bidirectional, duplex};
 use tokio::sync::watch;

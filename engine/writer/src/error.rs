@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use synapse_engine_context::error::Error as LocalError;
 use synapse_engine_identity::{InvalidCellName, NodeId, Origin};
-use synapse_engine_local::error::Error as LocalError;
 use synapse_wal_types::ErrorClass;
 use tokio::task::JoinError;
 use tokio::time::error::Elapsed;

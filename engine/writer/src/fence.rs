@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synapse_engine_failover::Fence;
 use synapse_engine_replication::Monotonic;
-use synapse_shard_gate::Gate;
+use synapse_shard_control::Gate;
 use tokio::time::Instant;
 
 /// The gate of one term.

@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_failover::Memory;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_replication::Monotonic;
-use synapse_shard_gate::Gate;
+use synapse_shard_control::Gate;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

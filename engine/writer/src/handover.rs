@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use synapse_engine_failover::handover::{Move, hand_over};
 use synapse_engine_failover::{DISK_TIMEOUT, witness};
 use synapse_engine_identity::NodeId;
-use synapse_shard_gate::Gate;
+use synapse_shard_control::Gate;
 use tokio::time::{Instant, timeout_at};
 
 use crate::messages::WriterRequest;

@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use synapse_engine_context::config::endpoint::Quorum;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Fitness, GIVE_UP};
-use synapse_engine_local::config::endpoint::Quorum;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::UNPOISONED;
 use tokio::time::Instant;
 
 use crate::gates::{Gates, Liveness};

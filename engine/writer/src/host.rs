@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
 use synapse_engine_cluster::{Command, State};
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::stream::AtQuorum;
 use synapse_engine_failover::quorum::Reached;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, Request, Server, Settings, Unfinished,
 };
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::stream::AtQuorum;
 use synapse_engine_membership::Membership;
 use synapse_engine_replication::{Members, Monotonic};
-use synapse_shard_gate::Gate;
+use synapse_shard_control::Gate;
 use synapse_wal_types::Lsn;
 use tokio::time::Instant;
 

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_context::config::endpoint::{EndpointSection, Quorum};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_failover::Settings;
-use synapse_engine_local::config::endpoint::{EndpointSection, Quorum};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
 use tokio::sync::Mutex;
 use tokio_postgres::Client;
 

@@ -8,7 +8,7 @@ use synapse_engine_cluster::terms::Certain;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_identity::{Origin, TxnId, VersionVector};
 use synapse_engine_membership::Subject;
-use synapse_shard_gate::Appended;
+use synapse_shard_control::Appended;
 use synapse_wal_types::Lsn;
 
 use crate::Move;

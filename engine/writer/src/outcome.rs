@@ -5,11 +5,11 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
 use synapse_engine_journal::Log;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::sql;
-use synapse_shard_gate::{Doubt, Outcome};
+use synapse_shard_control::{Doubt, Outcome};
 use synapse_wal_types::Lsn;
 use tokio_postgres::error::SqlState;
 

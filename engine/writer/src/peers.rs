@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
+use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_failover::{Answer, Candidate, Error, Reply, Request, Sealed, gather, witness};
 use synapse_engine_identity::{NodeId, Origin};
-use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_shard_gate::Appended;
+use synapse_shard_control::Appended;
 use tokio::time::timeout;
 
 use crate::host::{FailoverHost, failed};

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::captured;
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::stream::lock;
 use synapse_engine_failover::{DISK_TIMEOUT, POLL_TIMEOUT};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
 use synapse_engine_journal::{EncodedBlock, Log};
 use synapse_engine_links::peer_rpc;
-use synapse_engine_local::captured;
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::stream::lock;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::time::timeout;

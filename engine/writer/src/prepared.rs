@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
+use synapse_engine_context::provisional::committing;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Unfinished, handover};
-use synapse_engine_local::provisional::committing;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_shard_span::Part;
+use synapse_shard_twophase::Part;
 
 use crate::error::Error;
 use crate::local::Local;

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use synapse_engine_context::config::endpoint::Quorum;
+use synapse_engine_context::peer::SPARE_REST;
 use synapse_engine_failover::quorum::{self, count};
 use synapse_engine_failover::{Clock, DISK_TIMEOUT, Host, Journal};
 use synapse_engine_identity::Origin;
-use synapse_engine_local::config::endpoint::Quorum;
-use synapse_engine_local::peer::SPARE_REST;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{DISK_TIMEOUT, Host, witness};
 use synapse_engine_identity::Origin;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_shard_gate::{Appended, Role};
+use synapse_shard_control::{Appended, Role};
 use tokio_postgres::types::Type;
 
 use crate::digest::digest;

@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::sql;
 use synapse_engine_failover::{DISK_TIMEOUT, Host};
 use synapse_engine_identity::fill_in_locks;
-use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::sql;
 use synapse_engine_membership::Membership;
 use synapse_engine_setup::{guard_tables, has_writer_sequences};
 use tokio::time::{Instant, sleep};

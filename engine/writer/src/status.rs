@@ -6,10 +6,10 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
+use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Clock, GIVE_UP, Host, quorum, witness};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::shared::UNPOISONED;
 
 use crate::health::logins::NO_LOGINS;
 use crate::health::read_only::READ_ONLY;

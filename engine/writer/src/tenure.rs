@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_shard_gate::Gate;
+use synapse_shard_control::Gate;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 

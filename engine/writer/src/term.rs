@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_cluster::terms::{Certain, OwnTerm};
+use synapse_engine_context::config::endpoint::{Quorum, Writes};
+use synapse_engine_context::schema::Turn;
 use synapse_engine_failover::{Host, witness};
 use synapse_engine_identity::Origin;
-use synapse_engine_local::config::endpoint::{Quorum, Writes};
-use synapse_engine_local::schema::Turn;
 use synapse_engine_membership::Membership;
 use synapse_wal_types::Lsn;
 use tokio::time::sleep;

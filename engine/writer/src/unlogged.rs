@@ -1,7 +1,7 @@
 //! Empties a new writer's unlogged tables. Applications expect to lose such rows, but not that old ones return.
 
-use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::sql;
+use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::sql;
 use tokio_postgres::types::Type;
 
 use crate::error::Error;

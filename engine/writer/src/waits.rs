@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_membership::Membership;
-use synapse_shard_span::{Backend, Name, Process, Wait};
+use synapse_shard_twophase::{Backend, Name, Process, Wait};
 use tokio::time::Instant;
 
 use crate::error::Error;

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use serde::Serialize;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::handover::hand_over;
 use synapse_engine_failover::{Answer, Candidate, Error, POLL_TIMEOUT, Reply, Request, Sealed, witness};
 use synapse_engine_identity::{Origin, VersionVector};
-use synapse_engine_local::shared::UNPOISONED;
 use synapse_engine_membership::{Malformed, Respondent};
-use synapse_shard_gate::Appended;
+use synapse_shard_control::Appended;
 
 use crate::host::{FailoverHost, failed};
 use crate::messages::{NodeStatus, Response, WriterRequest};

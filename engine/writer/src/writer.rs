@@ -4,9 +4,9 @@ use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_failover::{handover, lease};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
 use synapse_engine_membership::Membership;
 use tokio::sync::broadcast;
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use synapse_shard_cut::Tables;
+use synapse_shard_sql::Tables;
 
 use crate::reach::key;
 use crate::released::{Suspects, if_sent};

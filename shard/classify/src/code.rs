@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use memchr::memmem;
-use synapse_shard_cut::{Token, TokenKind};
+use synapse_shard_sql::{Token, TokenKind};
 
 use crate::leaves::{INTERPRETING, LARGE_OBJECT_WRITERS};
 use crate::reach::{NAME_BYTES_MAX, key};

@@ -3,7 +3,7 @@
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::ConstraintsSetStmt;
 use pg_raw_parse::raw::{TransactionStmtKind, VariableSetKind};
-use synapse_shard_cut::tree::relation_sql;
+use synapse_shard_sql::tree::relation_sql;
 
 use crate::Control;
 

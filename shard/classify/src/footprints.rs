@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use synapse_shard_cut::{Broadcast, Distribution, Footprint, KeyType, Relation, Shards, Tables};
+use synapse_shard_sql::{Broadcast, Distribution, Footprint, KeyType, Relation, Shards, Tables};
 
 use crate::reach::key;
 use crate::{Code, Leaves, Use};

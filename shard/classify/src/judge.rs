@@ -5,7 +5,7 @@ use std::sync::Arc;
 use pg_raw_parse::nodes::{CopyStmt, DoStmt, RangeVar, TransactionStmt, VariableSetStmt};
 use pg_raw_parse::raw::{DiscardMode, ObjectType, TransactionStmtKind as Kind, VariableSetKind};
 use pg_raw_parse::{Node, StmtList};
-use synapse_shard_cut::{Route, Text};
+use synapse_shard_sql::{Route, Text};
 
 use crate::code::unreplicated;
 use crate::leaves::INTERPRETING;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use pg_raw_parse::Node;
 use pg_raw_parse::nodes::{A_Expr, RangeVar};
-use synapse_shard_cut::tree::{function_name, type_name};
+use synapse_shard_sql::tree::{function_name, type_name};
 
 use crate::SessionEffect;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use synapse_shard_cut::Route;
+use synapse_shard_sql::Route;
 
 /// What a text does to data and to its transaction. The first four are ordered: each needs more care than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

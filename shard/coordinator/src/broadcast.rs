@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_classify::{Cache, Effect, Verdict};
-use synapse_shard_cut::{Broadcast, Route};
 use synapse_shard_map::{Needs, ShardSet};
 use synapse_shard_relay::wire::{FromClient, FromServer, Request, STATEMENT, text};
 use synapse_shard_relay::{Flow, Phase, Problem, Sent, Stalled, Status, Tag};
 use synapse_shard_router::{Schema, Target};
+use synapse_shard_sql::{Broadcast, Route};
 
 use crate::branches::Branches;
 use crate::branches::ask::{Failure, refusal};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use synapse_shard_cut::{Broadcast, Route};
 use synapse_shard_map::ShardSet;
 use synapse_shard_relay::settings::literal;
 use synapse_shard_relay::wire::FromServer;
 use synapse_shard_relay::{Guard, Problem};
+use synapse_shard_sql::{Broadcast, Route};
 
 use crate::dispatcher::{Server, Turn};
 use crate::routing::Isolation;

@@ -1,4 +1,4 @@
-//! Commits a distributed transaction. `shard/span` has the steps, and `participant` takes them on the branches.
+//! Commits a distributed transaction. `shard/twophase` has the steps, and `participant` takes them on the branches.
 
 mod deciding;
 mod participant;
@@ -11,7 +11,7 @@ use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
 use synapse_shard_relay::settings::literal;
 use synapse_shard_relay::{End, Problem, Stalled, rolled_back};
-use synapse_shard_span::{Id, Outcome};
+use synapse_shard_twophase::{Id, Outcome};
 
 use crate::branches::ask::{Asker, Failure, refusal};
 use crate::branches::{Branches, turn_on};
@@ -79,7 +79,7 @@ pub(crate) async fn run(branches: &mut Branches<'_, impl Cells>) -> Result<(), F
         );
         participants.push(Participant::new(&shared, branch, before_vote.to_owned() + &vote));
     }
-    let outcome = synapse_shard_span::commit(shared.id(), &mut participants).await;
+    let outcome = synapse_shard_twophase::commit(shared.id(), &mut participants).await;
     drop(participants);
     branches.attempts.was_unpreparable = shared.is_unpreparable.load(Relaxed) && !matches!(outcome, Outcome::Committed);
     let (has_two_phases, warning) = (shared.has_two_phases.load(Relaxed), lock(&shared.warning).take());

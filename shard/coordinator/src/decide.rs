@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use synapse_shard_classify::Verdict;
-use synapse_shard_cut::{Broadcast, Obstacle, Route};
 use synapse_shard_map::{Found, ShardSet};
 use synapse_shard_oids::FIRST_USER_OID;
 use synapse_shard_relay::wire::{formats, values};
 use synapse_shard_relay::{Arguments, Problem, Relay, Sent, Stalled, Step};
 use synapse_shard_router::{Decision, Demand, Parameter, Refusal, Values};
+use synapse_shard_sql::{Broadcast, Obstacle, Route};
 
 use crate::checks::Check;
 use crate::dispatcher::Turn;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{SessionEffect, Verdict};
-use synapse_shard_cut::Route;
 use synapse_shard_relay::{Problem, Row, handover};
+use synapse_shard_sql::Route;
 
 use crate::branches::ask::{Failure, refusal};
 use crate::branches::{Branches, turn_on};

@@ -18,8 +18,8 @@
 //! - **The first branch keeps the session.** Statements that change settings or leave state run there. The others get its settings.
 //! - **One at a time.** The coordinator works only while the relay is stopped, and then no branch owes the relay an answer.
 //!
-//! *What it is not.* It chooses no node, owns no pool, and has no clock. The steps of a commit are those of `shard/span`, and the
-//! plan of a multi-cell query is that of `shard/gather`.
+//! *What it is not.* It chooses no node, owns no pool, and has no clock. The steps of a commit are those of `shard/twophase`, and the
+//! plan of a multi-cell query is that of `shard/planner`.
 //!
 //! *Where to start.* `decide`, then `coordinator`. The transcripts in `tests` show whole transactions.
 

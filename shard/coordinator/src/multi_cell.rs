@@ -20,9 +20,9 @@ mod write;
 use std::sync::Arc;
 
 use synapse_shard_classify::{Cache, Effect, Verdict};
-use synapse_shard_cut::Route;
 use synapse_shard_map::{Found, Needs, ShardSet};
 use synapse_shard_relay::{Arguments, Bound, NO_ARGUMENTS, Problem, Room, Sent, Stalled, Status, effects, inspect};
+use synapse_shard_sql::Route;
 
 use crate::checks::Check;
 use crate::coordinator::Task;

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures_util::future::{Either, select};
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
-use synapse_shard_gather::Strategy;
+use synapse_shard_planner::Strategy;
 use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings};
-use synapse_shard_span::PartRequest;
+use synapse_shard_twophase::PartRequest;
 
 use crate::dispatcher::Dispatcher;
 use crate::multi_cell::plans::Plans;
@@ -122,7 +122,7 @@ pub trait Host: Send + Sync {
     fn wake(&self);
 
     /// The transaction has a branch in this cell. The first one gives it its age.
-    fn add_branch(&self, cell: CellName, process: synapse_shard_span::Backend);
+    fn add_branch(&self, cell: CellName, process: synapse_shard_twophase::Backend);
 
     /// Whether the transaction waits for a server.
     fn waits(&self, waits: bool);

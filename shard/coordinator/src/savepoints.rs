@@ -2,7 +2,7 @@
 //!
 //! A cell catches up before it runs a statement. So one that lacks a savepoint has done nothing since, and has nothing to undo.
 
-use synapse_shard_cut::quoted;
+use synapse_shard_sql::quoted;
 
 const CLOSE_ALL: &str = "CLOSE ALL";
 

@@ -3,10 +3,10 @@
 //! The server is asked after each statement that may have changed a setting. Its answer only chooses the cell: the check there
 //! resolves each name again.
 
-use synapse_shard_cut::Route;
 use synapse_shard_map::{Needs, Shard};
 use synapse_shard_relay::wire::{FromServer, Response};
 use synapse_shard_relay::{Sent, Stalled};
+use synapse_shard_sql::Route;
 
 use crate::dispatcher::Turn;
 use crate::one_cell;

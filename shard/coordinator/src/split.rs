@@ -10,13 +10,13 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Effect, SessionEffect, Verdict};
-use synapse_shard_cut::{Route, RowSource, Split, with_one_clock};
 use synapse_shard_map::{Found, Needs, Shard, ShardSet};
 use synapse_shard_relay::wire::{FromServer, Response, formats, numbers, text, values};
 use synapse_shard_relay::{
     Arguments, Columns, NO_ARGUMENTS, Named, Phase, Problem, Relay, Sent, Shape, Stalled, effects, sequences,
 };
 use synapse_shard_router::Target;
+use synapse_shard_sql::{Route, RowSource, Split, with_one_clock};
 
 use crate::checks::Check;
 use crate::decide::{Held, values_of};

@@ -4,12 +4,12 @@
 use serde::Deserialize;
 use serde_json::Value;
 use synapse_engine_audit::{Act, Audit, Error as AuditError, Outcome};
-use synapse_shard_pool::Error;
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromServer, put};
 use synapse_wal_client::Duplex;
 
 use crate::console::Talk;
+use crate::pool::Error;
 
 /// Entries of one role in a minute. At that rate it takes half a day to push older ones out of the log.
 const ENTRIES_MAX: u32 = 600;

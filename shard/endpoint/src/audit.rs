@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use synapse_engine_audit::{Audit, Filter, Seal};
-use synapse_shard_gate::NodeRequest;
+use synapse_shard_control::NodeRequest;
 use synapse_shard_relay::Vouch;
 
 use crate::contact::Contact;

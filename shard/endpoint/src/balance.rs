@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use synapse_engine_context::config::endpoint::Balance;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::config::endpoint::Balance;
 use tokio::time::Instant;
 
 /// After so many failures in a row a node gets no readers for a while.

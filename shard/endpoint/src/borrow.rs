@@ -8,8 +8,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use synapse_engine_identity::{CellName, VersionVector};
-use synapse_shard_gate::{Answer, NodeRequest};
-use synapse_shard_pool::{Permit, Pool, Server};
+use synapse_shard_control::{Answer, NodeRequest};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -19,6 +18,7 @@ use crate::directory::Directory;
 use crate::node_pools::{Access, NodePools};
 use crate::open::Opener;
 use crate::plan::Plan;
+use crate::pool::{Permit, Pool, Server};
 use crate::port::interrupted;
 use crate::pump::while_connected;
 use crate::session::{Checkout, NextConnection, Over, Session, read_only};

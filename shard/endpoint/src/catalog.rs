@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::Origin;
 use synapse_shard_classify::{Cache, Catalog, Freshness};
-use synapse_shard_gate::{Answer, NodeRequest, Report};
+use synapse_shard_control::{Answer, NodeRequest, Report};
 use synapse_shard_relay::Relay;
 use tokio::time::{Instant, sleep};
 

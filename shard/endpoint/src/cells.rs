@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_shard_gate::Report;
+use synapse_shard_control::Report;
 use synapse_shard_map::{Map, ShardSet};
 use tokio::time::Instant;
 

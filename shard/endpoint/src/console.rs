@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use synapse_engine_audit::{Act, Outcome};
-use synapse_shard_gate::Role;
-use synapse_shard_pool::{Error, read_message, write_all};
+use synapse_shard_control::Role;
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
 use synapse_wal_client::Duplex;
@@ -16,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use crate::Endpoint;
 use crate::agent::unrecorded;
 use crate::clients::Activity;
+use crate::pool::{Error, read_message, write_all};
 
 const HELP: &str = "SHOW POOLS|CLIENTS|SERVERS|STATS|STATS_TOTALS|DATABASES|LISTS|NODES|CONFIG|VERSION|HELP, PAUSE, RESUME, RELOAD, RECONNECT, KILL, KILL_CLIENT id";
 const PARAMETERS: [&str; 5] = [

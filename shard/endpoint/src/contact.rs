@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::{CellName, Origin};
 use synapse_engine_transport::{Keys, Tunnel};
-use synapse_shard_gate::{Answer, FromNode, Node, NodeRequest, Opening, receive, send};
+use synapse_shard_control::{Answer, FromNode, Node, NodeRequest, Opening, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::{ReadHalf, split};
 use tokio::sync::{mpsc, oneshot, watch};

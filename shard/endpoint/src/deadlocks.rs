@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
+use synapse_shard_control::{Answer, NodeRequest};
 use synapse_shard_coordinator::YIELDED;
-use synapse_shard_gate::{Answer, NodeRequest};
 use synapse_shard_relay::Problem;
-use synapse_shard_span::{Backend, Graph, Name, Wait};
+use synapse_shard_twophase::{Backend, Graph, Name, Wait};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 

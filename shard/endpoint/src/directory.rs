@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::config::endpoint::{EndpointSection, Quorum, Writes};
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
-use synapse_engine_local::config::endpoint::{EndpointSection, Quorum, Writes};
-use synapse_shard_gate::Report;
+use synapse_shard_control::Report;
 use tokio::time::Instant;
 
 use crate::balance::{Breaker, Candidate, choose};

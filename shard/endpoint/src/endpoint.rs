@@ -7,14 +7,14 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_audit::Audit;
+use synapse_engine_context::config::endpoint::EndpointSection;
+use synapse_engine_context::config::reload::File;
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_engine_local::config::reload::File;
-use synapse_engine_local::error::Error;
 use synapse_engine_transport::Keys;
 use synapse_shard_buffers::Budget;
+use synapse_shard_control::{Node, NodeRequest, Report};
 use synapse_shard_coordinator::Plans;
-use synapse_shard_gate::{Node, NodeRequest, Report};
 use synapse_shard_map::Shard;
 use tokio::runtime::Builder;
 use tokio::sync::{broadcast, oneshot, watch};

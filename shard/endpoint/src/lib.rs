@@ -39,6 +39,7 @@ mod node_pools;
 mod open;
 mod other_database;
 mod plan;
+mod pool;
 mod port;
 mod prepared;
 mod proxy;
@@ -59,5 +60,5 @@ pub use endpoint::{Cluster, Endpoint};
 
 /// Locks for a moment.
 fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().expect(synapse_engine_local::shared::UNPOISONED)
+    mutex.lock().expect(synapse_engine_context::shared::UNPOISONED)
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::net::sockopt;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::Semaphore;
 

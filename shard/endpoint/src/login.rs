@@ -8,12 +8,10 @@ use std::time::Duration;
 
 use serde_json::json;
 use synapse_engine_audit::{Act, Outcome};
+use synapse_engine_context::config::access::{CONSOLE, Login as Proof};
+use synapse_engine_context::config::endpoint::Auth;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::config::access::{CONSOLE, Login as Proof};
-use synapse_engine_local::config::endpoint::Auth;
-use synapse_shard_gate::{Answer, NodeRequest, Report, Role};
-use synapse_shard_pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
-use synapse_shard_pool::{Error, read_message, write_all};
+use synapse_shard_control::{Answer, NodeRequest, Report, Role};
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromClient, FromServer, put, text};
 use synapse_wal_client::Duplex;
@@ -22,6 +20,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::clients::{Client, Who};
 use crate::node_pools::Access;
+use crate::pool::scram::{BOUND, Key, MECHANISM, Secret, Verifying};
+use crate::pool::{Error, read_message, write_all};
 use crate::session::Session;
 use crate::startup::{Arrival, Startup, arrive};
 use crate::tls::Tls;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use synapse_engine_local::telemetry::{self as names, Counter};
-use synapse_shard_gather::Strategy;
+use synapse_engine_context::telemetry::{self as names, Counter};
 use synapse_shard_map::ShardSet;
+use synapse_shard_planner::Strategy;
 
 use crate::clients::Activity;
 use crate::node_pools::Access;

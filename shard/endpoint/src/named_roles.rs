@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_shard_gate::{Answer, NodeRequest};
+use synapse_shard_control::{Answer, NodeRequest};
 use tokio::time::{sleep, timeout};
 
 use crate::{Endpoint, lock};

@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 
 use synapse_engine_audit::Seal;
 use synapse_engine_identity::{CellName, Origin};
-use synapse_shard_gate::{GateState, Report};
-use synapse_shard_pool::Pool;
+use synapse_shard_control::{GateState, Report};
 use tokio_util::sync::CancellationToken;
 
 use crate::contact::Contact;
 use crate::lock;
+use crate::pool::Pool;
 use crate::types::NodeTypes;
 
 pub(crate) use synapse_shard_coordinator::Access;

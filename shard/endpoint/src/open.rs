@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use synapse_shard_gate::Signal;
-use synapse_shard_pool::{Error, Server};
+use synapse_shard_control::Signal;
 use synapse_shard_relay::{Problem, Settings};
 use tokio::time::{Instant, sleep};
 
@@ -13,6 +12,7 @@ use crate::audit::Voucher;
 use crate::balance::Breaker;
 use crate::borrow::{FULL, RETRY_DELAY};
 use crate::node_pools::{Access, NodePools};
+use crate::pool::{Error, Server};
 use crate::prepared::OtherNodes;
 use crate::user::User;
 use crate::{Endpoint, lock};

@@ -6,8 +6,6 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_pool::scram::Key;
-use synapse_shard_pool::{Error, Server, write_all};
 use synapse_shard_relay::Problem;
 use synapse_shard_relay::wire::{FromServer, put};
 use synapse_wal_client::Duplex;
@@ -17,6 +15,8 @@ use tokio::time::{Instant, timeout};
 use crate::cells::Cells;
 use crate::clients::{Activity, CANCEL_MAX, Client};
 use crate::node_pools::{Access, NodePools};
+use crate::pool::scram::Key;
+use crate::pool::{Error, Server, write_all};
 use crate::session::read_only;
 use crate::startup::Startup;
 use crate::{Endpoint, lock};

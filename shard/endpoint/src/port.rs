@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
+use synapse_shard_control::{Answer, NodeRequest, PartRequest};
 use synapse_shard_coordinator::{
     Cells, Connection, Counted, Dispatcher, Freshness, Host, Limits, Lost, Node, Plans, WriterAnswer,
 };
-use synapse_shard_gate::{Answer, NodeRequest, PartRequest};
-use synapse_shard_pool::Server;
 use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings};
 use synapse_shard_socket::now;
 use tokio::io::empty;
@@ -20,6 +19,7 @@ use tokio::time::{Instant, sleep};
 use crate::clients::{Activity, Client};
 use crate::deadlocks::Watch;
 use crate::node_pools::{Access, NodePools};
+use crate::pool::Server;
 use crate::pump::{read, write};
 use crate::session::{Checkout, NextConnection, Session};
 use crate::{Endpoint, lock};
@@ -216,7 +216,7 @@ impl Host for Services {
         self.client.wake();
     }
 
-    fn add_branch(&self, cell: CellName, process: synapse_shard_span::Backend) {
+    fn add_branch(&self, cell: CellName, process: synapse_shard_twophase::Backend) {
         self.watch.add(cell, process);
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
-use synapse_engine_local::telemetry::Counter;
+use synapse_engine_context::telemetry::Counter;
 use synapse_shard_coordinator::Server;
 use synapse_shard_relay::{Binding, Need, Problem, Relay, Step, inspect};
 use synapse_wal_client::Duplex;

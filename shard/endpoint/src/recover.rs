@@ -6,8 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use synapse_engine_identity::{CellName, TxnId};
-use synapse_shard_gate::{Answer, Doubt, NodeRequest, Outcome};
-use synapse_shard_pool::write_all;
+use synapse_shard_control::{Answer, Doubt, NodeRequest, Outcome};
 use synapse_shard_relay::{CommitId, Loss, Problem};
 use synapse_wal_types::Lsn;
 use tokio::io::{AsyncReadExt, empty};
@@ -16,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::cells::Cells;
 use crate::clients::{Activity, CANCEL_MAX};
 use crate::node_pools::NodePools;
+use crate::pool::write_all;
 use crate::session::{Checkout, Over, Session};
 use crate::{Endpoint, lock};
 

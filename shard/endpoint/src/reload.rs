@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use synapse_engine_context::config::endpoint::EndpointSection;
+use synapse_engine_context::config::reload::Reloaded;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_engine_local::config::reload::Reloaded;
-use synapse_shard_pool::{Cap, Slot};
 
+use crate::pool::{Cap, Slot};
 use crate::tls::Tls;
 use crate::{Endpoint, lock};
 

@@ -4,8 +4,8 @@ use std::sync::atomic::Ordering;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Freshness;
+use synapse_shard_control::NodeRequest;
 use synapse_shard_coordinator::Dispatcher;
-use synapse_shard_gate::NodeRequest;
 use synapse_shard_relay::{Problem, Relay};
 use tokio::time::{Instant, timeout};
 

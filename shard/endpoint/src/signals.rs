@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_shard_gate::{NodeRequest, Signal};
+use synapse_shard_control::{NodeRequest, Signal};
 use tokio::time::timeout;
 
 use crate::contact::Contact;

@@ -4,7 +4,6 @@ use std::io;
 
 use synapse_engine_identity::CellName;
 use synapse_engine_transport::cert::common_name;
-use synapse_shard_pool::{CANCEL_REQUEST, write_all};
 use synapse_shard_relay::wire::{FromServer, put, text};
 use synapse_shard_relay::{Pooling, Problem, Settings};
 use synapse_shard_socket::Socket;
@@ -12,6 +11,7 @@ use synapse_wal_client::Duplex;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
+use crate::pool::{CANCEL_REQUEST, write_all};
 use crate::tls::Tls;
 use crate::{Endpoint, lock};
 

@@ -1,6 +1,6 @@
 //! What an endpoint tells load balancers and the status.
 
-use synapse_engine_local::endpoint_status::{EndpointStatus, PortStatus};
+use synapse_engine_context::endpoint_status::{EndpointStatus, PortStatus};
 
 use crate::clients::{Activity, Seen};
 use crate::node_pools::Access;

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_shard_relay::{Problem, Relay};
 use tokio::time::{Instant, Sleep, sleep};
 

@@ -10,7 +10,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use synapse_engine_local::config::endpoint::EndpointSection;
+use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_transport::cert::expires;
 use synapse_wal_client::tls::server_end_point;
 use tokio_rustls::TlsAcceptor;

@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_identity::Origin;
-use synapse_shard_gate::{Answer, NodeRequest, Role};
-use synapse_shard_pool::scram::{Key, Secret};
+use synapse_shard_control::{Answer, NodeRequest, Role};
 use synapse_shard_relay::{Problem, Settings};
 use tokio::time::timeout;
 
 use crate::login::permitted;
+use crate::pool::scram::{Key, Secret};
 use crate::{Endpoint, lock};
 
 /// What the sessions of one role share.

@@ -1,8 +1,8 @@
 //! The one place that says how a statement runs on several cells.
 
 use synapse_engine_identity::CellName;
-use synapse_shard_cut::{Broadcast, Obstacle, Route};
 use synapse_shard_map::{Found, Map, Needs, ShardSet};
+use synapse_shard_sql::{Broadcast, Obstacle, Route};
 
 use crate::{Refusal, Values};
 

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use synapse_shard_classify::literals;
-use synapse_shard_cut::{Key, KeyType, Origin, Route, RowSource, Value};
 use synapse_shard_map::{Key as Hashed, Shard};
 use synapse_shard_oids::FIRST_USER_OID;
+use synapse_shard_sql::{Key, KeyType, Origin, Route, RowSource, Value};
 
 /// The OIDs of the types whose equality with a key is that of the key's own type. Each is followed by its array.
 const INTEGERS: [u32; 6] = [21, 1005, 23, 1007, 20, 1016];

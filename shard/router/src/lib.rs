@@ -1,6 +1,6 @@
 //! Where one statement has to run.
 //!
-//! *What it is.* A statement's [`Route`](synapse_shard_cut::Route) and its [`Values`] give its [`Demand`]. That and a shard map give
+//! *What it is.* A statement's [`Route`](synapse_shard_sql::Route) and its [`Values`] give its [`Demand`]. That and a shard map give
 //! one [`Decision`].
 //!
 //! *The picture.* Floor 3. It is pure. A route is cached for all statements of one shape, so only the last two steps cost each time.

@@ -1,7 +1,7 @@
 //! Why a statement that needs several cells cannot run, in words for its client.
 
 use synapse_engine_identity::CellName;
-use synapse_shard_cut::{Obstacle, tokens};
+use synapse_shard_sql::{Obstacle, tokens};
 
 /// The endpoint has the grammar of PostgreSQL 18. These are plain names in 15 (`kwlist.h`).
 const NEW_KEY_WORDS: [&str; 13] = [

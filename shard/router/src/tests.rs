@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use};
-use synapse_shard_cut::{Distribution, KeyType, Relation, Sharded, Tables};
 use synapse_shard_map::{Key, Map, Needs, Placement, ShardSet, Version};
+use synapse_shard_sql::{Distribution, KeyType, Relation, Sharded, Tables};
 
 use crate::{Decision, Demand, Parameter, Schema, Target, Values};
 

@@ -5,8 +5,8 @@ use std::fmt;
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::CellName;
-use synapse_engine_local::error::Error;
 use synapse_engine_setup::HAS_KINDS;
 use tokio_postgres::Client;
 

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use postgres_protocol::escape::escape_identifier;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio_postgres::Client;
 
 use crate::kinds::json;

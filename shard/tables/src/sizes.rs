@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio_postgres::Client;
 
 const CELLS: &str = "SELECT s::int2, CASE get_bit(serves, s) WHEN 1 THEN cell END FROM synapse.present_placement, generate_series(0, 255) AS s";

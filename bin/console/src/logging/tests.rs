@@ -17,8 +17,13 @@ fn a_filter_of_version_0_1_0_shows_what_it_did() {
     assert!(filter.contains("synapse_engine_capture::capture=trace"), "{filter}");
     assert_eq!(
         with_parts("synapse_engine_apply=off"),
-        "openraft=off,foca=off,rmcp=off,synapse_engine_session=off,synapse_engine_apply=off"
+        "openraft=off,foca=off,rmcp=off,synapse_engine_statements=off,synapse_engine_apply=off"
     );
+}
+
+#[test]
+fn a_filter_shows_a_crate_under_its_new_name() {
+    assert!(with_parts("synapse_shard_mover=debug").contains("synapse_shard_cells=debug"));
 }
 
 /// The test runs itself once more, with such a disk.

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use synapse_bin_console::columns::{aligned, bytes, counted, row};
 use synapse_bin_console::{Output, narrate};
+use synapse_shard_cells::{Cell, Plan, PlannedMove};
 use synapse_shard_map::ShardSet;
-use synapse_shard_mover::{Cell, Plan, PlannedMove};
 
 use super::SCAN_PATIENCE;
 use crate::api::{PATIENCE, Reach};

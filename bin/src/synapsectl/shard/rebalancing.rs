@@ -8,7 +8,7 @@ use anyhow::Context;
 use clap::Args;
 use serde_json::{Value, json};
 use synapse_bin_console::Output;
-use synapse_shard_mover::{Cell, Rebalancing};
+use synapse_shard_cells::{Cell, Rebalancing};
 use synapse_shard_tables::Location;
 use tokio::time::sleep;
 

@@ -8,9 +8,9 @@ use clap::Args;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use synapse_bin_console::{Output, explain, narrate};
+use synapse_engine_admin::{Archives, Moment, Rows, Source, StoreUrl};
 use synapse_engine_audit::Outcome;
 use synapse_engine_node::{Dsn, folder_of};
-use synapse_engine_provision::{Archives, Moment, Rows, Source, StoreUrl};
 
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};

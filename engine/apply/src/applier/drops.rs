@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_change::{Relation, Transaction};
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::heard_drops::{self, Heard};
+use synapse_engine_context::messages::{Answer, Dropped, Request, UNKNOWN_REQUEST};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::MadeAnew;
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::heard_drops::{self, Heard};
-use synapse_engine_local::messages::{Answer, Dropped, Request, UNKNOWN_REQUEST};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables::MadeAnew;
 use synapse_engine_plan::DroppedTable;
 
 use super::Applier;

@@ -4,15 +4,15 @@
 use std::time::{Duration, Instant};
 
 use synapse_engine_change::Part;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::peer::{Again, Stop, Trying};
+use synapse_engine_context::policy_rows;
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{Origin, TxnId};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::peer::{Again, Stop, Trying};
-use synapse_engine_local::policy_rows;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Path, Undecided};
 use synapse_engine_replication::{Policy, Recheck};
-use synapse_engine_session::{Remedy, Session};
+use synapse_engine_statements::{Remedy, Session};
 use synapse_wal_types::ErrorClass;
 
 use super::Applier;

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Change, Relation, Transaction};
+use synapse_engine_context::joining::CopiedTables;
+use synapse_engine_context::policy_rows;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::{TableCatalog, TableIds};
 use synapse_engine_identity::{Origin, TxnId, VersionVector};
-use synapse_engine_local::joining::CopiedTables;
-use synapse_engine_local::policy_rows;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables::{TableCatalog, TableIds};
 use synapse_engine_plan::{DroppedTable, Mapping, PolicySet, Table, Tables};
 
 use super::Drops;

@@ -1,9 +1,9 @@
 //! Drops what this node keeps of members that were removed, once it needs nothing of them any more.
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
-use synapse_engine_local::stream::lock;
 
 use super::Applier;
 

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use synapse_engine_local::clock;
+use synapse_engine_context::clock;
 use synapse_engine_plan::Path;
 use synapse_engine_setup::Fingerprint;
 use tokio::time::Instant;

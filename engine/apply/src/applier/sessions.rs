@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_session::{Session, SynchronousCommit, Ways};
+use synapse_engine_statements::{Session, SynchronousCommit, Ways};
 
 /// Opens a session for every origin that was ever applied here. An old backend that is still writing holds its
 /// replication origin, and is waited for.

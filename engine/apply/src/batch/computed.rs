@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use synapse_engine_change::Value;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{ColumnId, RowId, Stamp, TableId, TxnId};
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Added, Exact, Past, Table, Text, Written, images};
 use synapse_engine_replication::Policy;
-use synapse_engine_session::{Texts, Transaction};
+use synapse_engine_statements::{Texts, Transaction};
 
 use super::exact::ExactRound;
 use super::failure::Failure;

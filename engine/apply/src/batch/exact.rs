@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::RowId;
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{
     Batch, Conflict, Constrained, Exact, ExactWrite, Mapping, Scope, Span, Tables, Unsent, Values, writes_of,
 };
 use synapse_engine_replication::{Action, Event, ExactPath, Kind};
-use synapse_engine_session::{Transaction, Written};
+use synapse_engine_statements::{Transaction, Written};
 use synapse_wal_types::Lsn;
 
 use super::failure::Failure;
@@ -184,7 +184,7 @@ impl Applier {
         let (mut apart, mut plain): (Vec<_>, Vec<_>) = exacts.into_iter().partition(apart);
         let mut missing = locked_rows::missing(&apart, &Values::default(), round, &stood);
         let written = match transaction.write(&plain, &Values::default(), round.scope).await {
-            Err(synapse_engine_session::Error::MissingValues { rows }) => {
+            Err(synapse_engine_statements::Error::MissingValues { rows }) => {
                 missing.extend(rows);
                 None
             }

@@ -4,13 +4,13 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use synapse_engine_context::stream::{NodeKernel, lock};
 use synapse_engine_identity::{Hlc, KeyHash, RowId, TxnId};
-use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_plan::{
     Batch, Conflict, DisplacedRow, Exact, ExclusionOutcome, ExclusionRow, ExclusionSet, Table, Values,
 };
 use synapse_engine_replication::{LastWrite, Met, Outcome, RowState};
-use synapse_engine_session::{StandingRow, Transaction, Which, Whole, Written};
+use synapse_engine_statements::{StandingRow, Transaction, Which, Whole, Written};
 use synapse_wal_types::Lsn;
 
 use super::exact::ExactRound;
@@ -41,7 +41,7 @@ impl Applier {
         for (table, _) in by_table(exacts) {
             let mut neighbours = ExclusionSet::default();
             for exact in exacts.iter().filter(|exact| exact.table.id == table.id) {
-                let missing = |lack| synapse_engine_session::Error::MissingValues { rows: vec![lack] };
+                let missing = |lack| synapse_engine_statements::Error::MissingValues { rows: vec![lack] };
                 let intended = intended(exact, values, round, stood).map_err(missing)?;
                 neighbours.intend(exact.row, intended);
             }

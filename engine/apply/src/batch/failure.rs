@@ -1,7 +1,7 @@
 use synapse_engine_change::Change;
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::error::Error;
-use synapse_engine_session::Remedy;
+use synapse_engine_statements::Remedy;
 
 use crate::feed::Next;
 
@@ -13,7 +13,7 @@ pub enum Failure {
     Plan(#[from] synapse_engine_plan::Error),
     /// The session could not write as asked.
     #[error(transparent)]
-    Apply(#[from] synapse_engine_session::Error),
+    Apply(#[from] synapse_engine_statements::Error),
     /// Rows kept changing during the exact path, or a local transaction did not reach the journal in time.
     #[error("rows kept changing while they were resolved")]
     GaveWay,
@@ -69,7 +69,7 @@ impl Failure {
 
     pub(crate) fn is_bug(&self) -> bool {
         match self {
-            Failure::Apply(error) => error.class() == synapse_engine_session::ErrorClass::Bug,
+            Failure::Apply(error) => error.class() == synapse_engine_statements::ErrorClass::Bug,
             Failure::Plan(_)
             | Failure::GaveWay
             | Failure::BarrierTimedOut
@@ -102,7 +102,7 @@ impl Failure {
     /// The table and the key concerned, as far as they are known. The server names the table; a transaction of one row
     /// gives its key.
     pub fn place(&self, next: &Next) -> (Option<String>, serde_json::Value) {
-        if matches!(self, Failure::Apply(synapse_engine_session::Error::Replay { .. })) {
+        if matches!(self, Failure::Apply(synapse_engine_statements::Error::Replay { .. })) {
             return (None, serde_json::json!({}));
         }
         let named = match self {

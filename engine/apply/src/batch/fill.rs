@@ -1,14 +1,14 @@
 //! Finds values of rows that are written whole and that no journal here holds: asks the nodes that may have them.
 
 use synapse_engine_change::Value;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{self, Answer, Request, RowBefore, TableShape};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{ColumnId, NodeId, RowId, TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{self, Answer, Request, RowBefore, TableShape};
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::search::{Before, KeyChanges, Next, Question, Reply, Search, seen_by};
 use synapse_engine_plan::{MissingValues, Row, Table};
-use synapse_engine_session::Texts;
+use synapse_engine_statements::Texts;
 use tokio::sync::OnceCell;
 
 use super::exact::ExactRound;

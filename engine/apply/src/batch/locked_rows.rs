@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{ColumnId, KeyHash, RowId, TableId};
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Batch, Constrained, Exact, ExclusionRow, MissingValues, RowTarget, Table, Values};
 use synapse_engine_replication::LastWrite;
-use synapse_engine_session::{Displaced, Transaction, Which, Whole};
+use synapse_engine_statements::{Displaced, Transaction, Which, Whole};
 
 use super::exact::ExactRound;
 use super::failure::Failure;

@@ -4,11 +4,11 @@ mod images;
 
 use std::collections::HashMap;
 
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{RowId, TableId};
-use synapse_engine_local::shared::Shared;
 use synapse_engine_plan::{Batch, Conflict, Row, Table};
 use synapse_engine_replication::Outcome;
-use synapse_engine_session::{Executed, Logged, LoggedConflict, Transaction};
+use synapse_engine_statements::{Executed, Logged, LoggedConflict, Transaction};
 
 use super::failure::Failure;
 use crate::applying::Applying;

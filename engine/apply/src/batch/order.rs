@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use synapse_engine_context::tables::TableCatalog;
 use synapse_engine_identity::{RowId, TableId};
-use synapse_engine_local::tables::TableCatalog;
 use synapse_engine_plan::Tables;
 
 use crate::feed::Next;

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use synapse_engine_change::{Change, Old, Value};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{ColumnId, KeyHash, Origin, RowId, Stamp};
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Referring, Table};
-use synapse_engine_session::{ForeignKey, Orphaned, REFERRING_MAX, Reference, Transaction};
+use synapse_engine_statements::{ForeignKey, Orphaned, REFERRING_MAX, Reference, Transaction};
 
 use super::failure::Failure;
 use super::removed_references::{References, RemovedReferences};

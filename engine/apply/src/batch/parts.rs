@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use synapse_engine_change::Part;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::stream::lock;
-use synapse_engine_local::tables::{TableCatalog, exclusions};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::stream::lock;
+use synapse_engine_context::tables::{TableCatalog, exclusions};
 use synapse_engine_plan::{Path, Span, Tables};
 use synapse_engine_replication::{Decided, MarkerKind};
-use synapse_engine_session::{Replayed, Session, Transaction};
+use synapse_engine_statements::{Replayed, Session, Transaction};
 use tokio_util::sync::CancellationToken;
 
 use super::pieces::{Cutter, Piece};

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Block, Change, ChangeSet, Part, Relation, Transaction, Value};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::schema;
+use synapse_engine_context::tables::TableIds;
 use synapse_engine_identity::TableId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::schema;
-use synapse_engine_local::tables::TableIds;
-use synapse_engine_session::Replayed;
 use synapse_engine_setup::{OUTBOX, SCHEMA};
+use synapse_engine_statements::Replayed;
 
 use crate::feed::Next;
 

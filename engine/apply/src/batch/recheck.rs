@@ -4,11 +4,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use synapse_engine_change::{Block, Change};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{RowId, Stamp, TxnId};
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Batch, Mapping, Scope, Span, Table, Tables, left_behind, rows_of, values_brought};
 use synapse_engine_replication::{Decided, Marker, MarkerKind, Recheck};
-use synapse_engine_session::{Begin, Session};
+use synapse_engine_statements::{Begin, Session};
 use synapse_wal_types::{PgTimestamp, Xid};
 
 use super::failure::Failure;

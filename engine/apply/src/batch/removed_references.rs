@@ -6,7 +6,7 @@ use std::sync::Arc;
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::{Batch, KeylessStep, Row, Step, Table};
-use synapse_engine_session::{Reference, Transaction, Whole};
+use synapse_engine_statements::{Reference, Transaction, Whole};
 
 use super::failure::Failure;
 use crate::applier::Applier;

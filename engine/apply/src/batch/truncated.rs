@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use synapse_engine_change::{Change, Old, Tuple};
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{RowId, TxnId};
-use synapse_engine_local::stream::lock;
 use synapse_engine_plan::{Batch, Mapping, Row, Tables, row_id, rows_of};
-use synapse_engine_session::Transaction;
+use synapse_engine_statements::Transaction;
 
 use super::failure::Failure;
 use super::log::Log;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use synapse_engine_identity::ColumnId;
 use synapse_engine_plan::Batch;
-use synapse_engine_session::Transaction;
+use synapse_engine_statements::Transaction;
 
 use super::failure::Failure;
 use super::removed_references::RemovedReferences;

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_engine_change::{Block, Change, Tuple, Value};
+use synapse_engine_context::damage;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::{NodeKernel, lock};
+use synapse_engine_context::tables::TableCatalog;
 use synapse_engine_identity::{ColumnId, Origin, RowId, Stamp, TxnId, VersionVector};
-use synapse_engine_local::damage;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::{NodeKernel, lock};
-use synapse_engine_local::tables::TableCatalog;
 use synapse_engine_plan::{Batch, MissingValues, Row, Values, Written, places_of};
-use synapse_engine_session::Texts;
+use synapse_engine_statements::Texts;
 use synapse_wal_types::Lsn;
 
 use super::failure::Failure;

@@ -3,8 +3,8 @@
 use futures_util::future::BoxFuture;
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
 
 use super::list::{Filter, connect, is_table, parameters, text};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_engine_change::Part;
+use synapse_engine_context::config::endpoint::Quorum;
+use synapse_engine_context::peer::SPARE_REST;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::lock;
 use synapse_engine_journal::{BlockHeader, Log};
-use synapse_engine_local::config::endpoint::Quorum;
-use synapse_engine_local::peer::SPARE_REST;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::lock;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

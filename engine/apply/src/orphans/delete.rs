@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_session::{ForeignKey, OnDelete};
+use synapse_engine_context::error::Error;
+use synapse_engine_statements::{ForeignKey, OnDelete};
 use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 

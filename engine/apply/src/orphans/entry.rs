@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_session::ForeignKey;
+use synapse_engine_context::error::Error;
+use synapse_engine_statements::ForeignKey;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, GenericClient, Transaction};
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_plan::Table;
-use synapse_engine_session::{ForeignKey, Marks, Related, foreign_key_marks, foreign_keys};
+use synapse_engine_statements::{ForeignKey, Marks, Related, foreign_key_marks, foreign_keys};
 use tokio_postgres::Client;
 
 use crate::applying::Applying;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::sql;
 use synapse_engine_replication::Outcome;
-use synapse_engine_session::{ForeignKey, Until, see_names};
+use synapse_engine_statements::{ForeignKey, Until, see_names};
 use synapse_wal_types::ErrorClass;
 use tokio::time::Instant;
 use tokio_postgres::error::SqlState;

@@ -1,9 +1,9 @@
 //! Logs an orphan in `synapse.conflict_log`, with each of its rows as it was when it was mended.
 
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::{Hlc, TxnId};
-use synapse_engine_local::error::Error;
 use synapse_engine_replication::Outcome;
-use synapse_engine_session::{ForeignKey, IMAGE_BYTES_MAX, ORIGIN_PREFIX, part_of_image};
+use synapse_engine_statements::{ForeignKey, IMAGE_BYTES_MAX, ORIGIN_PREFIX, part_of_image};
 use tokio_postgres::Transaction;
 use tokio_postgres::types::Type;
 

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_session::{ForeignKey, Related};
+use synapse_engine_context::error::Error;
+use synapse_engine_statements::{ForeignKey, Related};
 use tokio_postgres::Transaction;
 
 use super::entry::{Entry, Refs, Whereabouts, stands, whereabouts};

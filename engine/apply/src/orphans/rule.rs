@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio_postgres::GenericClient;
 
 /// The rule of a table with foreign keys.

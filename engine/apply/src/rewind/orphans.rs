@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use synapse_engine_change::Value;
 use synapse_engine_identity::{ColumnId, RowId};
 use synapse_engine_plan::undo::{Commit, Touched};
-use synapse_engine_session::{Orphaned, Reference, Transaction};
+use synapse_engine_statements::{Orphaned, Reference, Transaction};
 
 use crate::batch::Failure;
 use crate::orphans::{Keys, stamp_json};

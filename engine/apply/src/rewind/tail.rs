@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Change, Part};
+use synapse_engine_context::damage::{self, RESYNC};
+use synapse_engine_context::error::{AskError, Error};
+use synapse_engine_context::messages::{Answer, Request, StandingRows, TableShape};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::{NodeKernel, lock};
 use synapse_engine_identity::{ColumnId, NodeId, VersionVector};
 use synapse_engine_links::peer_rpc::ask;
-use synapse_engine_local::damage::{self, RESYNC};
-use synapse_engine_local::error::{AskError, Error};
-use synapse_engine_local::messages::{Answer, Request, StandingRows, TableShape};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_plan::Mapping;
 use synapse_engine_plan::undo::{Touched, Undo, Without};
-use synapse_engine_session::Whole;
 use synapse_engine_setup::{OF_CELLS, SCHEMA};
+use synapse_engine_statements::Whole;
 use synapse_wal_types::{Lsn, Xid};
 
 use crate::batch::Failure;

@@ -1,7 +1,7 @@
 //! Reads a carrier as the prepared transaction whose changes it has, and skips that one's own commit (decision 38).
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::parts;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::parts;
 use synapse_wal_pgoutput::{Assembler, Begin, InStream, Message, Step, decode};
 use synapse_wal_types::Xid;
 

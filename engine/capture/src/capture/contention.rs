@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use synapse_engine_change::{Column, Identity, Relation, Value};
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::tables::{TableCatalog, TableIds};
 use synapse_engine_identity::{KeyHash, RowId};
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::tables::{TableCatalog, TableIds};
 use synapse_engine_replication::DisplacementChange;
 use synapse_engine_setup::{DISPLACED, Generated, RIVALS, SCHEMA};
 use synapse_wal_pgoutput as pgoutput;

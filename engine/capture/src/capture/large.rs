@@ -1,9 +1,9 @@
 //! Writes transactions that were too large for memory from the spool into the journal.
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::stream::lock;
 use synapse_engine_journal::Parts;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::stream::lock;
 use synapse_wal_pgoutput::Committed;
 
 use super::{Capture, stream, transaction};

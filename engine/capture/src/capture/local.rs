@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use synapse_engine_change::{Change, ChangeSet};
+use synapse_engine_context::schema;
+use synapse_engine_context::stream::NodeKernel;
 use synapse_engine_identity::Stamp;
-use synapse_engine_local::schema;
-use synapse_engine_local::stream::NodeKernel;
 use synapse_engine_plan::writes_of;
 
 use super::relations::Relations;

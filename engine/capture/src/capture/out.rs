@@ -1,10 +1,10 @@
 //! The output of capture: blocks for the journal, and the stamper's state for the syncer.
 
 use synapse_engine_change::Block;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::stream::lock;
 use synapse_engine_journal::encode_block;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::stream::lock;
 use synapse_wal_types::Lsn;
 
 use super::Capture;

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use synapse_engine_local::clock;
+use synapse_engine_context::clock;
 use synapse_wal_types::PgTimestamp;
 
 /// The pause between two reads when nobody waits for the result.

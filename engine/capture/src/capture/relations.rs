@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use synapse_engine_change::{ChangeSet, Column, Identity, OpCode, Relation, Value};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables::{TableCatalog, from_relation};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::{TableCatalog, from_relation};
 use synapse_engine_plan::Mapping;
 use synapse_engine_setup::{Fingerprint, OF_CELLS, OUTBOX, POLICIES, Pattern, SCHEMA, VERSIONS, Versions, excluded};
 use synapse_wal_pgoutput as pgoutput;

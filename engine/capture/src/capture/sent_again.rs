@@ -1,8 +1,8 @@
 //! Transactions in which the daemon sends values again: they carry no other column, and count as no write.
 
 use synapse_engine_change::Transaction;
-use synapse_engine_local::sent_again::SentAgain;
-use synapse_engine_local::shared::Shared;
+use synapse_engine_context::sent_again::SentAgain;
+use synapse_engine_context::shared::Shared;
 use synapse_wal_pgoutput::{Change, Committed, First, Value};
 use synapse_wal_types::Xid;
 

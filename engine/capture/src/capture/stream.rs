@@ -4,11 +4,11 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use synapse_engine_change::ChangeSet;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::parts::CARRIED;
+use synapse_engine_context::provisional::MARK;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_journal::Spool;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::parts::CARRIED;
-use synapse_engine_local::provisional::MARK;
-use synapse_engine_local::shared::Shared;
 
 use super::carrier::Carrier;
 

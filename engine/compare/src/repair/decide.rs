@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use synapse_engine_context::messages::{Act, RowKey, WrittenAt};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{Act, RowKey, WrittenAt};
 use synapse_engine_replication::Policy;
 
 use super::policy::{Candidate, winner};

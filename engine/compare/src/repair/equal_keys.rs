@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Act, Answer, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Act, Answer, Request};
-use synapse_engine_local::shared::Shared;
 use synapse_engine_plan::KeyClass;
 
 use super::decide::Decision;

@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::future::try_join_all;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Act, Answer, RepairRows, RowKey, RowValues};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
+use synapse_engine_context::tables::catalog;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Act, Answer, RepairRows, RowKey, RowValues};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::tables::catalog;
-use synapse_engine_session::{Until, see_names};
 use synapse_engine_setup::Catalog;
+use synapse_engine_statements::{Until, see_names};
 use tokio_postgres::{Client, Transaction};
 
 use super::record::{Record, record};

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Act, Answer, RepairRows, Request, RowKey};
+use synapse_engine_context::policy_rows;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Act, Answer, RepairRows, Request, RowKey};
-use synapse_engine_local::policy_rows;
-use synapse_engine_local::shared::Shared;
 
 use super::decide::{self, Batch, Decision};
 use super::outcome::TableOutcome;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use synapse_engine_context::messages::{Act, TablePart};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{Act, TablePart};
 
 use super::Consent;
 use super::decide::Decision;

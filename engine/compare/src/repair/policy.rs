@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
+use synapse_engine_context::messages::WrittenAt;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::WrittenAt;
 use synapse_engine_replication::{Order, Policy};
 
 /// A row as one node has it.

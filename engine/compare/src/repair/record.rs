@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
+use synapse_engine_context::messages::{RowKey, RowValues, TablePart};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{RowKey, RowValues, TablePart};
 
 /// One log entry, as JSON text.
 #[derive(Clone, Debug, PartialEq, Eq)]

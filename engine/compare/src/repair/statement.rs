@@ -1,7 +1,7 @@
 //! The SQL of repairs. Keys are passed as in `verify`: `$1`, `$2`, …, one `text[]` for each key column.
 
 use postgres_protocol::escape::escape_identifier;
-use synapse_engine_local::messages::{Act, TablePart};
+use synapse_engine_context::messages::{Act, TablePart};
 use synapse_engine_setup::{Catalog, Column, Generated, IdentityColumn, Table};
 
 use crate::verify::statement::{from, key_texts, wanted_on, wanted_rows};

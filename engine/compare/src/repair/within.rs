@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Digest, RowKey, RowValues, TablePart};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Digest, RowKey, RowValues, TablePart};
 use synapse_engine_setup::Catalog;
 use tokio_postgres::Transaction;
 

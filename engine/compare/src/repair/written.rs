@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Request, RowKey, TablePart, WrittenAt};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Request, RowKey, TablePart, WrittenAt};
-use synapse_engine_local::shared::Shared;
 use tokio::sync::mpsc;
 use tokio_postgres::Row;
 

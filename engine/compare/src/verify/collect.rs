@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::messages::{Answer, Digest, Request, RowKey, RowValues, TablePart};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{Asked, ask};
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::messages::{Answer, Digest, Request, RowKey, RowValues, TablePart};
-use synapse_engine_local::shared::Shared;
 
 use super::compare::Readings;
 

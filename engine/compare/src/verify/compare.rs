@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synapse_engine_local::messages::{Digest, RowKey};
+use synapse_engine_context::messages::{Digest, RowKey};
 
 /// How many keys of each node are compared at once. They take about 50 MB of the daemon's memory per node.
 pub(crate) const KEYS_MAX: u64 = 200_000;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use futures_util::stream::{FuturesUnordered, TryStreamExt};
+use synapse_engine_context::messages::{Digest, RowKey};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{Digest, RowKey};
-use synapse_engine_local::shared::Shared;
 
 use super::compare::{self, KEYS_MAX, Readings};
 use super::plan::TablePlan;

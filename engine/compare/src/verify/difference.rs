@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use serde_json::value::RawValue;
+use synapse_engine_context::messages::{RowKey, RowValues};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{RowKey, RowValues};
-use synapse_engine_local::shared::Shared;
 
 use super::VerifyError;
 use super::collect;
@@ -85,7 +85,7 @@ fn differing(plan: &TablePlan, found: &[Option<&RowValues>]) -> BTreeSet<usize> 
 }
 
 fn counts(nodes: &[NodeId], readings: &Readings) -> BTreeMap<NodeId, Option<BTreeMap<String, Box<RawValue>>>> {
-    let count = |reading: &Option<synapse_engine_local::messages::Digest>| {
+    let count = |reading: &Option<synapse_engine_context::messages::Digest>| {
         reading.map(|digest| BTreeMap::from([("count".to_owned(), raw(&digest.rows.to_string()))]))
     };
     nodes.iter().copied().zip(readings.iter().map(count)).collect()

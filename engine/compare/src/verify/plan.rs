@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use synapse_engine_context::messages::{TablePart, TableShape};
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::{TablePart, TableShape};
 use synapse_engine_setup::SCHEMA;
 
 use super::{VerifyError, VerifyRequest};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, pin_mut};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Digest, RowKey, RowValues, TablePart};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::tables::{TableCatalog, fitting};
-use synapse_engine_session::{Until, see_names};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Digest, RowKey, RowValues, TablePart};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
+use synapse_engine_context::tables::{TableCatalog, fitting};
+use synapse_engine_statements::{Until, see_names};
 use tokio::sync::mpsc;
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{CancelToken, Client, Row, RowStream};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use synapse_engine_local::messages::RowKey;
-use synapse_engine_local::shared::Shared;
+use synapse_engine_context::messages::RowKey;
+use synapse_engine_context::shared::Shared;
 use tokio::time::Instant;
 
 use super::compare::{Between, Judged, Readings, Suspects, judge};

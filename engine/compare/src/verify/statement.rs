@@ -2,7 +2,7 @@
 //! settings.
 
 use postgres_protocol::escape::escape_identifier;
-use synapse_engine_local::messages::TablePart;
+use synapse_engine_context::messages::TablePart;
 use synapse_engine_setup::{Catalog, Column, TypeKind};
 
 /// Types with a lower OID are built in: their operators are found whatever the search path is.

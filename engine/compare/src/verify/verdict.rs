@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::value::RawValue;
+use synapse_engine_context::messages::Digest;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::Digest;
 
 use super::plan::TablePlan;
 

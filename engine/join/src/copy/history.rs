@@ -5,12 +5,12 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use serde::Deserialize;
+use synapse_engine_context::error::{AskError, Error};
+use synapse_engine_context::messages::{Answer, Request, UNKNOWN_REQUEST};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask;
-use synapse_engine_local::error::{AskError, Error};
-use synapse_engine_local::messages::{Answer, Request, UNKNOWN_REQUEST};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 

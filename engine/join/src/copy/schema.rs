@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use synapse_engine_context::error::{AskError, Error};
+use synapse_engine_context::messages::{Answer, Request, UNKNOWN_REQUEST};
+use synapse_engine_context::schema::Refresh;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{ask, ask_one};
-use synapse_engine_local::error::{AskError, Error};
-use synapse_engine_local::messages::{Answer, Request, UNKNOWN_REQUEST};
-use synapse_engine_local::schema::Refresh;
-use synapse_engine_local::shared::Shared;
 use tokio_postgres::Client;
 
 use super::dump;

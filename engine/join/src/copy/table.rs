@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt, stream};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Opened, Request, TableShape};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::state::{Copied, Join};
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::{Asked, ask};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Opened, Request, TableShape};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::state::{Copied, Join};
-use synapse_engine_session::{CopyTarget, DisplacedTable};
+use synapse_engine_statements::{CopyTarget, DisplacedTable};
 
 /// Copies one table, and records durably that it is complete and what it holds.
 pub(super) async fn fill(

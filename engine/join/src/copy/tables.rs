@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Request, TableShape};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Request, TableShape};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables::refresh;
 use tokio_postgres::Client;
 
 use super::history::History;

@@ -1,7 +1,7 @@
 //! Decides what a node begins with, from the state that every member reports.
 
+use synapse_engine_context::messages::MemberStatus;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::messages::MemberStatus;
 
 /// How the node goes on.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,8 +2,8 @@
 
 use futures_util::future::BoxFuture;
 use postgres_protocol::escape::escape_identifier;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_setup::{Pattern, SCHEMA};
 use tokio_postgres::Client;
 

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
+use synapse_engine_context::state::Join;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::VersionVector;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::state::Join;
-use synapse_engine_local::stream::lock;
 use tokio_util::sync::CancellationToken;
 
 /// The longest pause before the progress is checked again, or a failed attempt is repeated.

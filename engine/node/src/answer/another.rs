@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use synapse_engine_change::Change;
+use synapse_engine_context::damage;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::{NodeKernel, lock};
 use synapse_engine_identity::{ColumnId, RowId, VersionVector};
-use synapse_engine_local::damage;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::{NodeKernel, lock};
 use synapse_engine_plan::{Removal, replaces, take_away};
 
 /// Those of `rows` that were removed from their key by a transaction that is applied here and that the peer has not `seen`.

@@ -1,10 +1,10 @@
 use std::time::Duration;
 
+use synapse_engine_context::messages::Answer;
+use synapse_engine_context::peer::Peer;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
-use synapse_engine_local::messages::Answer;
-use synapse_engine_local::peer::Peer;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::lock;
 use tokio::time::{Instant, timeout_at};
 
 /// How often the state is checked even without a wake-up, because not everything that ends the wait causes one.

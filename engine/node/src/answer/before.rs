@@ -1,11 +1,11 @@
 //! Reads a row as an update has found it, for a node that cannot get its values from the update's origin.
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::RowBefore;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::RowBefore;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_plan::row_with_key;
-use synapse_engine_session::{Texts, Until, see_names};
+use synapse_engine_statements::{Texts, Until, see_names};
 
 use super::another::is_replaced;
 use super::applied::{missing, now};

@@ -1,11 +1,11 @@
 use std::sync::Arc;
 
 use synapse_engine_change::Part;
+use synapse_engine_context::damage;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::Answer;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::damage;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Answer;
-use synapse_engine_local::shared::Shared;
 use synapse_wal_types::Lsn;
 use tokio::sync::mpsc;
 

@@ -4,19 +4,19 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, TryStreamExt};
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, Opened, TableShape};
+use synapse_engine_context::provisional::Voided;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::sql;
+use synapse_engine_context::state::Join;
+use synapse_engine_context::stream::lock;
+use synapse_engine_context::tables::refresh;
 use synapse_engine_identity::Origin;
 use synapse_engine_join::copy::WORKERS;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, Opened, TableShape};
-use synapse_engine_local::provisional::Voided;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
-use synapse_engine_local::sql;
-use synapse_engine_local::state::Join;
-use synapse_engine_local::stream::lock;
-use synapse_engine_local::tables::refresh;
-use synapse_engine_session::{CopySource, DisplacedTable, SynchronousCommit};
 use synapse_engine_setup::{DISPLACED, Generated, OF_CELLS, RIVALS, SCHEMA};
+use synapse_engine_statements::{CopySource, DisplacedTable, SynchronousCommit};
 use synapse_wal_client::{Connection, Kind, LogicalSlot, Session, SlotLife, SlotSnapshot};
 use synapse_wal_types::{Lsn, SlotName};
 use tokio::sync::mpsc;
@@ -95,7 +95,7 @@ pub(super) async fn open(
     send_kinds(daemon, joiner, parts).await?;
     let id: u64 = rand::random();
     let voided = shared.state().voided.clone();
-    let (at, sources) = synapse_engine_local::parts::without_carrier(shared, snapshot(shared, id)).await?;
+    let (at, sources) = synapse_engine_context::parts::without_carrier(shared, snapshot(shared, id)).await?;
     daemon.copies.lock().expect(UNPOISONED).insert(
         id,
         Arc::new(OpenCopy {
@@ -281,7 +281,7 @@ impl OpenCopy {
 
 /// Sends rows in pieces. Returns false if the receiver no longer wants them.
 async fn pass_on(
-    rows: impl Stream<Item = Result<Bytes, synapse_engine_session::Error>>,
+    rows: impl Stream<Item = Result<Bytes, synapse_engine_statements::Error>>,
     parts: &mpsc::Sender<Answer>,
 ) -> Result<bool, Error> {
     let mut rows = std::pin::pin!(rows);

@@ -1,9 +1,9 @@
+use synapse_engine_context::error::Error;
+use synapse_engine_context::heard_drops;
+use synapse_engine_context::messages::{Answer, Dropped};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::heard_drops;
-use synapse_engine_local::messages::{Answer, Dropped};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
 use synapse_wal_types::Xid;
 
 /// The tables of the schema `synapse`, each with its columns for the name and the new name.

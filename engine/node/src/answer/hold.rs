@@ -1,7 +1,7 @@
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::Answer;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Answer;
-use synapse_engine_local::shared::Shared;
 
 use crate::daemon::Daemon;
 

@@ -3,10 +3,10 @@
 use std::process::Stdio;
 
 use bytes::Bytes;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::Answer;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::Answer;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use tokio::process::Command;
 use tokio::sync::mpsc;
 

@@ -6,21 +6,23 @@ use std::time::Duration;
 
 use synapse_engine_apply::batch;
 use synapse_engine_change::Value;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::messages::{Answer, StandingRows, TableShape};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
+use synapse_engine_context::state::Join;
+use synapse_engine_context::stream::{NodeKernel, lock};
+use synapse_engine_context::tables::{TableCatalog, fitting};
 use synapse_engine_identity::{ColumnId, KeyHash, RowId, VersionVector};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::messages::{Answer, StandingRows, TableShape};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
-use synapse_engine_local::state::Join;
-use synapse_engine_local::stream::{NodeKernel, lock};
-use synapse_engine_local::tables::{TableCatalog, fitting};
 use synapse_engine_plan::{Removal, Row, Table, row_with_key};
-use synapse_engine_session::{Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names};
+use synapse_engine_statements::{
+    Texts, Until, Whole, await_visible, displaced_texts, in_progress, row_texts, see_names,
+};
 use tokio::sync::mpsc;
 use tokio_postgres::Client;
 
 use super::another::{is_in_doubt, taken_away};
-use synapse_engine_local::captured;
+use synapse_engine_context::captured;
 
 /// How long to wait for capture. At the journal's limit capture is blocked, and may be waiting for the very peer that
 /// asks.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use synapse_engine_audit::{Audit, Head, Lines};
-use synapse_engine_local::config::ArchiveSection;
+use synapse_engine_context::config::ArchiveSection;
 use tokio::time::sleep;
 
 use super::reading;

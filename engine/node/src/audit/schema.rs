@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use synapse_engine_audit::{Act, Outcome, Seal};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 
 use super::Auditor;
 

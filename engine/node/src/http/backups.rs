@@ -9,7 +9,7 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use synapse_backup_base::Kind;
-use synapse_engine_local::config::ArchiveSection;
+use synapse_engine_context::config::ArchiveSection;
 
 use super::Api;
 use super::failure::Failure;

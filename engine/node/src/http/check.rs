@@ -7,7 +7,7 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use synapse_engine_policies::trial::{self, CheckError, Checked};
 use tokio_postgres::error::SqlState;
 

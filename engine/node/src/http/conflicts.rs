@@ -10,9 +10,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use synapse_engine_apply::applying::Applying;
 use synapse_engine_apply::conflicts::{self, Class, Filter, KINDS, Page, VERDICTS, policy_named};
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::tables::fitting;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::tables::fitting;
 use tokio_postgres::error::SqlState;
 
 use super::Api;
@@ -65,7 +65,7 @@ pub(crate) async fn list(
     query: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Json<List>, Failure> {
     let Query(query) = query.map_err(Failure::usage)?;
-    let mut asked = asked(&query, synapse_engine_local::clock::system())?;
+    let mut asked = asked(&query, synapse_engine_context::clock::system())?;
     in_full(&api.daemon.shared, &mut asked.filter).await?;
     let listed = conflicts::list(&api.daemon.shared, &asked.filter, asked.page).await;
     let listed = listed.map_err(not_read)?;
@@ -84,7 +84,7 @@ pub(crate) async fn stats(
     if let Some((name, _)) = query.iter().find(|(name, _)| name == "limit" || name == "before") {
         return Err(Failure::usage(format!("{name}: stats counts them all")));
     }
-    let mut asked = asked(&query, synapse_engine_local::clock::system())?;
+    let mut asked = asked(&query, synapse_engine_context::clock::system())?;
     in_full(&api.daemon.shared, &mut asked.filter).await?;
     let groups = conflicts::stats(&api.daemon.shared, &asked.filter).await;
     let groups = groups.map_err(not_read)?;

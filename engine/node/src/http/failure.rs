@@ -3,8 +3,8 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use schemars::JsonSchema;
 use serde::Serialize;
-use synapse_engine_local::error::AskError;
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::AskError;
+use synapse_engine_context::error::Error;
 
 /// The answer to a request that failed: `{"error": …, "hint": …}`.
 #[derive(Debug, PartialEq, Eq)]

@@ -7,10 +7,10 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::messages::Request;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::messages::Request;
-use synapse_engine_local::shared::Shared;
 
 use super::Api;
 use super::failure::Failure;

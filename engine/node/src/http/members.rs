@@ -10,9 +10,9 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_compare::wait;
+use synapse_engine_context::messages::Request;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::messages::Request;
 use synapse_engine_membership::{LogView, NotChanged, View};
 
 use super::Api;

@@ -8,12 +8,12 @@ use axum::extract::State;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use synapse_engine_apply::conflicts::{Class, Conflicts, Counts};
-use synapse_engine_local::telemetry::{self, Counters};
+use synapse_engine_context::telemetry::{self, Counters};
 use synapse_engine_membership::View;
 use synapse_engine_membership::presence::Health;
 use synapse_engine_transport::Keys;
+use synapse_shard_cells::Overview;
 use synapse_shard_endpoint::Endpoint;
-use synapse_shard_mover::Overview;
 
 use super::Api;
 use super::queries::built;

@@ -9,10 +9,10 @@ use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::{CellName, NodeId};
-use synapse_shard_mover::{
+use synapse_shard_cells::{
     Audit, BalanceChange, Cell, CellPlan, Moves, OpenPart, Plan, Rebalancing, RestorePoint, Waits,
 };
-use synapse_shard_span::{Decision, Id};
+use synapse_shard_twophase::{Decision, Id};
 
 use super::Api;
 use super::failure::Failure;

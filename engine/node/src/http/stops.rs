@@ -8,9 +8,9 @@ use axum::extract::State;
 use axum::extract::rejection::JsonRejection;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::peer::Stop;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{NodeId, TxnId};
-use synapse_engine_local::peer::Stop;
-use synapse_engine_local::shared::Shared;
 
 use super::Api;
 use super::failure::Failure;

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use synapse_engine_context::messages::Beat;
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::{Hlc, NodeId, Origin};
-use synapse_engine_local::messages::Beat;
-use synapse_engine_local::shared::Shared;
 use synapse_engine_replication::Heartbeat;
 use synapse_wal_types::Lsn;
 

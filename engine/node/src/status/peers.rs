@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use schemars::JsonSchema;
 use serde::Serialize;
+use synapse_engine_context::messages::Beat;
+use synapse_engine_context::peer::{Peer, Stop};
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{Hlc, NodeId, Origin, VersionVector};
-use synapse_engine_local::messages::Beat;
-use synapse_engine_local::peer::{Peer, Stop};
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::stream::lock;
 use synapse_engine_membership::presence::Health;
 use synapse_engine_replication::Members;
 use synapse_wal_types::ErrorClass;

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use synapse_engine_context::damage;
+use synapse_engine_context::peer::Peer;
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_identity::NodeId;
 use synapse_engine_journal::FREE_BYTES_MIN;
-use synapse_engine_local::damage;
-use synapse_engine_local::peer::Peer;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::shared::{Shared, UNPOISONED};
 use synapse_engine_membership::View;
 use synapse_engine_membership::presence::Health;
 

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use synapse_engine_context::messages::{Answer, Request};
+use synapse_engine_context::shared::Shared;
 use synapse_engine_identity::NodeId;
 use synapse_engine_links::peer_rpc::ask_one;
-use synapse_engine_local::messages::{Answer, Request};
-use synapse_engine_local::shared::Shared;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_local::error::Error;
-use synapse_engine_local::shared::Shared;
-use synapse_engine_local::sql;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::Shared;
+use synapse_engine_context::sql;
 use synapse_engine_setup::{SlotState, slot_state};
 use synapse_wal_types::Lsn;
 use tokio::sync::{Notify, watch};

@@ -1,6 +1,6 @@
 //! The laws, and how cases are tried against them.
 
-use synapse_engine_local::error::Error;
+use synapse_engine_context::error::Error;
 use tokio::time::Instant;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};

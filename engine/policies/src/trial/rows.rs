@@ -1,9 +1,9 @@
 //! The rows on which a function is tried: a sample of the table, and other values that its columns may have.
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
+use synapse_engine_context::clock;
+use synapse_engine_context::error::Error;
 use synapse_engine_identity::Hlc;
-use synapse_engine_local::clock;
-use synapse_engine_local::error::Error;
 use synapse_engine_setup::{Column, Generated, Table};
 use tokio_postgres::Transaction;
 

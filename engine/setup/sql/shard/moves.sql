@@ -1,4 +1,4 @@
--- The server's side of a move. shard/mover calls it, and what must keep out of a move's way.
+-- The server's side of a move. shard/cells calls it, and what must keep out of a move's way.
 
 -- Waits for the transactions that are open now, and may write one of p_shards. Without shards: for those that have read
 -- the placement. From now on none may begin to write these, or to change a sharded table, under an earlier version than

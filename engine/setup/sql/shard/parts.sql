@@ -1,4 +1,4 @@
--- The server's side of a commit in several cells (decision 29). shard/span has the rules.
+-- The server's side of a commit in several cells (decision 29). shard/twophase has the rules.
 
 -- Both tables are replicated within the cell. Each branch that has written leaves rows here in its own commit: the
 -- decider one for each other cell, and a part one for its decider.

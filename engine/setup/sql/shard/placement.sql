@@ -131,7 +131,7 @@ BEGIN
     END IF;
 END $$;
 
--- What an operator has said about rebalancing: `Balance` in shard/mover. It is replicated within main.
+-- What an operator has said about rebalancing: `Balance` in shard/cells. It is replicated within main.
 CREATE TABLE IF NOT EXISTS synapse.balance (
     only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
     settings jsonb NOT NULL

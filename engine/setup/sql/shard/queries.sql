@@ -1,4 +1,4 @@
--- The server's side of a statement in several cells (decision 33). shard/gather has the texts that call these.
+-- The server's side of a statement in several cells (decision 33). shard/planner has the texts that call these.
 
 -- What a snapshot shows of shards and commits: `Snapshot` in shard/map.
 -- It leaves the lock by which a move finds its readers.
@@ -94,7 +94,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- How a column of a part travels: `Form` in shard/gather. Only the type of the argument counts.
+-- How a column of a part travels: `Form` in shard/planner. Only the type of the argument counts.
 CREATE OR REPLACE FUNCTION synapse.form_of(p_column anyelement) RETURNS json
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -202,7 +202,7 @@ BEGIN
                                 AND has_schema_privilege(p_role, c.relnamespace, 'USAGE') AND NOT c.relrowsecurity)));
 END $$;
 
--- What names mean: `Facts` in shard/gather. The client's session has resolved the relations.
+-- What names mean: `Facts` in shard/planner. The client's session has resolved the relations.
 -- Any role can read all this in the catalogue.
 CREATE OR REPLACE FUNCTION synapse.meanings(p_relations regclass[], p_functions name[], p_prepared text, p_role name)
 RETURNS json

@@ -1,9 +1,9 @@
-//! An endpoint's connection to one cell, as `shard/span` sees it.
+//! An endpoint's connection to one cell, as `shard/twophase` sees it.
 
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_span::{Branch, Id, Kind, Outcome, Part, Vote};
+use synapse_shard_twophase::{Branch, Id, Kind, Outcome, Part, Vote};
 
 use super::cell::Term;
 use super::database::{Commit, Database, Role, Writes, bit};

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use synapse_engine_cluster::succession::majority;
 use synapse_engine_identity::CellName;
-use synapse_shard_span::Id;
+use synapse_shard_twophase::Id;
 
 use super::database::{Commit, Database, Ddl, Writes};
 use super::server::{Health, Mode, Node, Object, Session};

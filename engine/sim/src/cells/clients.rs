@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use synapse_shard_span::Id;
+use synapse_shard_twophase::Id;
 
 use super::cell::Late;
 use super::database::{ATTEMPTS_MAX, CELLS_MAX, Commit, Ddl, KEYS, Role, Set, Writes, shard_of};

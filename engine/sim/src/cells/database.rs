@@ -1,7 +1,7 @@
 //! What a cell replicates. A row is the set of the transactions that have written it, so a lost update shows as a missing bit.
 
 use synapse_shard_map::{Placement, Shard, ShardSet};
-use synapse_shard_span::Id;
+use synapse_shard_twophase::Id;
 
 pub(super) const CELLS_MAX: usize = 3;
 const SHARDS: u8 = 3;

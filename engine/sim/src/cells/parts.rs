@@ -1,10 +1,10 @@
-//! A cell's writer as `shard/span` sees it.
+//! A cell's writer as `shard/twophase` sees it.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_span::{Decision, Host, Id, Kind, Part, Question, Reply, answer};
+use synapse_shard_twophase::{Decision, Host, Id, Kind, Part, Question, Reply, answer};
 
 use super::cell::Term;
 use super::database::{Commit, Database, Ddl, REFERENCE, Role, Set, bit, ids};

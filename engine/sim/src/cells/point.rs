@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_map::ShardSet;
-use synapse_shard_span::{Id, Point, mark_all};
+use synapse_shard_twophase::{Id, Point, mark_all};
 
 use super::cell::Term;
 use super::database::{Database, Set, bit, ids, shards};

@@ -4,7 +4,7 @@ use std::cell::{Cell as Shared, RefCell};
 use std::rc::Rc;
 
 use synapse_shard_map::{Shard, Version};
-use synapse_shard_span::Id;
+use synapse_shard_twophase::Id;
 
 use super::database::{Commit, Set, bit, ids};
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use synapse_shard_span::{Backend, Graph, Id, Name, Outcome, Process, Wait, commit};
+use synapse_shard_twophase::{Backend, Graph, Id, Name, Outcome, Process, Wait, commit};
 
 use super::branch::Connection;
 use super::clients::{admits_write, read_twice};

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use synapse_shard_map::ShardSet;
-use synapse_shard_span::Outcome;
+use synapse_shard_twophase::Outcome;
 
 use super::database::{ATTEMPTS_MAX, CELLS_MAX, Database, Ddl, KEYS, REFERENCE, Set, keys_of, shard_of};
 use super::server::Health;

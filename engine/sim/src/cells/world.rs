@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Placement, ShardSet, Version};
-use synapse_shard_span::{Id, Name, Outcome, Part};
+use synapse_shard_twophase::{Id, Name, Outcome, Part};
 
 use super::cell::Cell;
 use super::database::{CELLS_MAX, Database, KEYS, Set, Writes, shards};

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Mover, ShardSet};
-use synapse_shard_span::{Settler, forget};
+use synapse_shard_twophase::{Settler, forget};
 
 use super::Mutant;
 use super::cell::{Cell, Gate, Term};

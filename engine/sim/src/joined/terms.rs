@@ -1,4 +1,4 @@
-//! What a node knows of provisional commits. It must decide as `engine/local/src/provisional.rs` does.
+//! What a node knows of provisional commits. It must decide as `engine/context/src/provisional.rs` does.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

@@ -5,8 +5,8 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::sql;
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::sql;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_postgres::Client;

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use synapse_shard_classify::{Sources, Use};
-use synapse_shard_cut::{Argument, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, UniqueKey};
+use synapse_shard_sql::{Argument, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, UniqueKey};
 use tokio_postgres::{Client, Row};
 
 use crate::catalog::reach;

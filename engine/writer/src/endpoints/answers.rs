@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use synapse_engine_local::config::endpoint::Writes;
-use synapse_engine_local::sql;
-use synapse_shard_gate::{Answer, NodeRequest, Signal};
+use synapse_engine_context::config::endpoint::Writes;
+use synapse_engine_context::sql;
+use synapse_shard_control::{Answer, NodeRequest, Signal};
 use tokio::sync::broadcast;
 
 use crate::branches::Branches;

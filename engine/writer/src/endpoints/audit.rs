@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_shard_gate::FromNode;
+use synapse_shard_control::FromNode;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 

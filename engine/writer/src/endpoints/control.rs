@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synapse_engine_failover::{DISK_TIMEOUT, GIVE_UP};
-use synapse_shard_gate::{FromNode, NodeRequest, receive, send};
+use synapse_shard_control::{FromNode, NodeRequest, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::split;
 use tokio::time::timeout;

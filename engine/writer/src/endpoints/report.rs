@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_engine_audit::Seal;
 use synapse_engine_failover::quorum;
-use synapse_shard_gate::{Appended, FromNode, GateState, Report};
+use synapse_shard_control::{Appended, FromNode, GateState, Report};
 
 use crate::branches::Branches;
 use crate::catalog::announce::Announcements;

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use synapse_engine_local::sql;
+use synapse_engine_context::sql;
 use tokio::time::sleep;
 
 use crate::error::Error;

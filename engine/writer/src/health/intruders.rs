@@ -6,7 +6,7 @@ use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_context::shared::UNPOISONED;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 

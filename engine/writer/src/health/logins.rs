@@ -3,11 +3,11 @@
 use std::io;
 use std::sync::Arc;
 
+use synapse_engine_context::error::Error;
+use synapse_engine_context::sql;
 use synapse_engine_failover::GIVE_UP;
-use synapse_engine_local::error::Error;
-use synapse_engine_local::sql;
-use synapse_engine_session::Error::Refused;
-use synapse_shard_gate::connect;
+use synapse_engine_statements::Error::Refused;
+use synapse_shard_control::connect;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};

@@ -4,10 +4,10 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use synapse_engine_context::server::Phase;
+use synapse_engine_context::sql;
+use synapse_engine_context::stream::lock;
 use synapse_engine_failover::GIVE_UP;
-use synapse_engine_local::server::Phase;
-use synapse_engine_local::sql;
-use synapse_engine_local::stream::lock;
 use synapse_engine_membership::Membership;
 use synapse_engine_setup::WAITS_FOR_ALL_STANDBYS;
 use synapse_wal_types::Lsn;

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use synapse_engine_local::sql::{Server, Tls};
+use synapse_engine_context::sql::{Server, Tls};
 use tokio::time::sleep;
 use tokio_postgres::Client;
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_shard_gate::Appended;
+use synapse_shard_control::Appended;
 use tokio::time::{sleep, timeout};
 
 use super::NAMED_MAX;

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_context::sql;
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_identity::NodeId;
-use synapse_engine_local::shared::UNPOISONED;
-use synapse_engine_local::sql;
 use synapse_engine_setup::{align_sequences, guard_tables, has_writer_sequences};
 use tokio::time::timeout;
 use tokio_postgres::Client;

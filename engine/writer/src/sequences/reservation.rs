@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::Error;
 use synapse_engine_failover::sequences::Reservation;
 use synapse_engine_identity::Incarnation;
-use synapse_engine_local::shared::UNPOISONED;
 
 #[derive(Serialize, Deserialize)]
 struct Stored<R> {

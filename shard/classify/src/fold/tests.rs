@@ -2,7 +2,7 @@ use std::ops::Range;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use synapse_shard_cut::{Token, TokenKind};
+use synapse_shard_sql::{Token, TokenKind};
 
 use super::{LITERAL, Lists, fold, literals};
 

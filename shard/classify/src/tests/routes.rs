@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use synapse_shard_cut::{Argument, Broadcast, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, Value};
+use synapse_shard_sql::{Argument, Broadcast, Distribution, ForeignKey, KeyType, Relation, Sharded, Tables, Value};
 
 use crate::{Cache, Catalog, Code, Freshness, Lexing, Sources, Use, literals};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
-use synapse_shard_span::PartRequest;
+use synapse_shard_twophase::PartRequest;
 
 use crate::branches::ask::{Asker, Failure, all_or_worst};
 use crate::branches::{Branches, turn_on};

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_relay::CommitId;
-use synapse_shard_span::{Kind, Outcome, Part, PartRequest};
+use synapse_shard_twophase::{Kind, Outcome, Part, PartRequest};
 
 use crate::branches::ask::Failure;
 use crate::commit::participant::{Participant, RETRY_DELAY, State};

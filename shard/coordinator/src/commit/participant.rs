@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_relay::{CommitId, Problem};
-use synapse_shard_span::{Branch, Id, Kind, Outcome, Part, PartRequest, Vote, deciding_cell};
+use synapse_shard_twophase::{Branch, Id, Kind, Outcome, Part, PartRequest, Vote, deciding_cell};
 
 use crate::branches::ask::Failure;
 use crate::commit::Commit;

@@ -8,7 +8,7 @@ use synapse_shard_relay::commit::id_query;
 use synapse_shard_relay::settings::{NOT_KEPT, from_hex, hex, literal};
 use synapse_shard_relay::{Row, Settings, Status, handover, inspect, one_node};
 use synapse_shard_router::Schema;
-use synapse_shard_span::Id;
+use synapse_shard_twophase::Id;
 
 use crate::dispatcher::Turn;
 use crate::routing::{Isolation, Routing};
@@ -182,7 +182,7 @@ pub(crate) fn catch_up(turn: &mut Turn<'_>) -> String {
     {
         *statement = format!(
             "SELECT synapse.try_constraints({})",
-            synapse_shard_cut::literal(statement)
+            synapse_shard_sql::literal(statement)
         );
         branch.tried.push(statement.clone());
     }

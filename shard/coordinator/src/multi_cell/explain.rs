@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
-use synapse_shard_gather::{CellPlans, Ending, Printed, Strays};
+use synapse_shard_planner::{CellPlans, Ending, Printed, Strays};
 use synapse_shard_relay::{Keep, Results};
 
 use crate::branches::Branches;

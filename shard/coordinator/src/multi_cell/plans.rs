@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use synapse_shard_classify::Catalog;
-use synapse_shard_gather::{Depth, Facts, Form, Gathered, Plan, Reading, Refusal, Spreads, Wanted};
+use synapse_shard_planner::{Depth, Facts, Form, Gathered, Plan, Reading, Refusal, Spreads, Wanted};
 use synapse_shard_relay::wire::{FromServer, Response, values};
 use synapse_shard_relay::{Bound, InternalExchange, Keep, Problem, Relay, Results, internal};
 

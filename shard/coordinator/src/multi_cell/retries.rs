@@ -5,7 +5,7 @@ use std::time::Duration;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::Discord;
 use synapse_shard_relay::Problem;
-use synapse_shard_span::PartRequest;
+use synapse_shard_twophase::PartRequest;
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;

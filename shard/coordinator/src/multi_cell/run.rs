@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::{SessionEffect, Verdict};
-use synapse_shard_cut::Crossing;
-use synapse_shard_gather::{Ending, Gathered, Plan, Printed, Reading, Strays};
+use synapse_shard_planner::{Ending, Gathered, Plan, Printed, Reading, Strays};
 use synapse_shard_relay::wire::{FromServer, Request, Response, values};
 use synapse_shard_relay::{Bound, InternalExchange, Keep, Problem, Relay, Results, Room, effects, sequences};
+use synapse_shard_sql::Crossing;
 
 use crate::answers::{WRONG_CELL, row_of_another_cell};
 use crate::branches::Branches;

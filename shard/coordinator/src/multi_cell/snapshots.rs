@@ -5,11 +5,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_identity::CellName;
-use synapse_shard_cut::Route;
-use synapse_shard_gather::{Ending, Fragment, Plan, Printed, Site, Strays};
 use synapse_shard_map::{Discord, Needs, Shard, ShardSet, Snapshot, Version, must_be_current};
+use synapse_shard_planner::{Ending, Fragment, Plan, Printed, Site, Strays};
 use synapse_shard_relay::{Bound, InternalExchange, Problem, Results, internal};
 use synapse_shard_router::Demand;
+use synapse_shard_sql::Route;
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Effect;
-use synapse_shard_gather::{FragmentColumn, Site, Strays};
+use synapse_shard_planner::{FragmentColumn, Site, Strays};
 use synapse_shard_relay::wire::{FromServer, values};
 use synapse_shard_relay::{Bound, Results, Room, internal};
 

@@ -7,7 +7,7 @@ use std::task::Poll;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Verdict;
-use synapse_shard_gather::{Ending, Header, Limit, Plan};
+use synapse_shard_planner::{Ending, Header, Limit, Plan};
 use synapse_shard_relay::wire::{FromServer, Response};
 use synapse_shard_relay::{InternalExchange, Keep, Results, Room, internal};
 

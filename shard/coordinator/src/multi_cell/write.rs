@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
-use synapse_shard_gather::Reading;
 use synapse_shard_map::{ShardSet, Snapshot};
+use synapse_shard_planner::Reading;
 use synapse_shard_relay::wire::{FromServer, Response, text, values};
 use synapse_shard_relay::{Bound, InternalExchange, Problem, Relay, Room, internal};
 

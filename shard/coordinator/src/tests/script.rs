@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
-use synapse_shard_cut::{Distribution, KeyType, Relation, Sharded, Tables};
 use synapse_shard_map::{Key, Map, Placement, ShardSet, Version};
 use synapse_shard_relay::{CommitId, Problem};
-use synapse_shard_span::{Backend, PartRequest};
+use synapse_shard_sql::{Distribution, KeyType, Relation, Sharded, Tables};
+use synapse_shard_twophase::{Backend, PartRequest};
 
 use crate::{Counted, Host, Limits, Node, Plans, WriterAnswer, lock};
 

@@ -1,7 +1,7 @@
 use futures_util::future::BoxFuture;
+use synapse_engine_context::config::endpoint::EndpointSection;
 use synapse_engine_identity::VersionVector;
-use synapse_engine_local::config::endpoint::EndpointSection;
-use synapse_shard_gate::{GateState, Report};
+use synapse_shard_control::{GateState, Report};
 
 use tokio::time::Instant;
 
@@ -45,19 +45,19 @@ fn hear(directory: &mut Directory, contact: &Arc<Contact>, at: Instant) -> Optio
         durable: VersionVector::new(),
         inherited: VersionVector::new(),
         catalog: 0,
-        code: synapse_shard_gate::Appended(0),
-        reserves: synapse_shard_gate::Appended(false),
-        announcement: synapse_shard_gate::Appended(None),
-        passes_signals: synapse_shard_gate::Appended(true),
-        prepared: synapse_shard_gate::Appended(None),
-        removed: synapse_shard_gate::Appended(Vec::new()),
-        cell: synapse_shard_gate::Appended::default(),
-        cells: synapse_shard_gate::Appended(None),
-        seal: synapse_shard_gate::Appended(None),
-        carries: synapse_shard_gate::Appended(false),
-        defaults: synapse_shard_gate::Appended::default(),
-        proves_order: synapse_shard_gate::Appended(false),
-        other_locale: synapse_shard_gate::Appended(None),
+        code: synapse_shard_control::Appended(0),
+        reserves: synapse_shard_control::Appended(false),
+        announcement: synapse_shard_control::Appended(None),
+        passes_signals: synapse_shard_control::Appended(true),
+        prepared: synapse_shard_control::Appended(None),
+        removed: synapse_shard_control::Appended(Vec::new()),
+        cell: synapse_shard_control::Appended::default(),
+        cells: synapse_shard_control::Appended(None),
+        seal: synapse_shard_control::Appended(None),
+        carries: synapse_shard_control::Appended(false),
+        defaults: synapse_shard_control::Appended::default(),
+        proves_order: synapse_shard_control::Appended(false),
+        other_locale: synapse_shard_control::Appended(None),
     };
     directory.hear(contact, report, at);
     directory.review();

@@ -2,8 +2,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use synapse_engine_change::{Identity, Part, Relation, Transaction};
+use synapse_engine_context::messages::Dropped;
 use synapse_engine_identity::{Epoch, Hlc, Incarnation, Origin, VersionVector};
-use synapse_engine_local::messages::Dropped;
 use synapse_engine_plan::DroppedTable;
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 

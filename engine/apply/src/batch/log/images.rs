@@ -7,7 +7,7 @@ use synapse_engine_change::{Change, Value};
 use synapse_engine_identity::{RowId, WriteOp};
 use synapse_engine_plan::{Batch, Conflict, Mapping, Row, Table, writes_of};
 use synapse_engine_replication::{Kind, Rules};
-use synapse_engine_session::IMAGE_BYTES_MAX;
+use synapse_engine_statements::IMAGE_BYTES_MAX;
 use synapse_wal_types::Lsn;
 
 use crate::feed::Next;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use synapse_engine_local::shared::UNPOISONED;
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_wal_pgoutput::{Change, Relation, Step};
 use synapse_wal_types::Xid;
 use tokio::sync::Notify;

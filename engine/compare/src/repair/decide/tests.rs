@@ -1,4 +1,4 @@
-use synapse_engine_local::messages::{Digest, TablePart};
+use synapse_engine_context::messages::{Digest, TablePart};
 
 use super::*;
 

@@ -1,4 +1,4 @@
-use synapse_engine_local::messages::TablePart;
+use synapse_engine_context::messages::TablePart;
 
 use super::*;
 

@@ -1,8 +1,8 @@
 use std::time::Instant;
 
+use synapse_engine_context::messages::Beat;
+use synapse_engine_context::peer::{Again, Peer, Stop};
 use synapse_engine_identity::{Incarnation, Origin, TxnId, VersionVector};
-use synapse_engine_local::messages::Beat;
-use synapse_engine_local::peer::{Again, Peer, Stop};
 use synapse_wal_types::ErrorClass;
 use synapse_wal_types::Lsn;
 

@@ -1,7 +1,7 @@
 use std::time::Instant;
 
+use synapse_engine_context::peer::Again;
 use synapse_engine_identity::{Incarnation, Origin, TxnId, VersionVector};
-use synapse_engine_local::peer::Again;
 use synapse_wal_types::Lsn;
 
 use super::*;

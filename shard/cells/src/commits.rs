@@ -1,0 +1,189 @@
+//! Gives the rules of distributed transactions (`shard/twophase`) this cell's server, for one term of its writer. Nothing is decided here.
+
+mod carrier;
+mod host;
+mod member;
+mod pause;
+mod reader;
+mod redo;
+mod store;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_writer::Tenure;
+use synapse_shard_control::{Answer, PartRequest};
+use synapse_shard_twophase::{Decision, Id, Part, Settler, forget};
+use tokio::time::{Instant, sleep};
+
+use crate::error::Error;
+use crate::node::Node;
+use pause::{Held, Pauses};
+use store::Store;
+
+pub(crate) use carrier::offer_carriers;
+pub(crate) use member::{admit_here, open_here};
+
+/// A branch that has lost its endpoint keeps its locks for up to twice this time.
+const SETTLE_EVERY: Duration = Duration::from_millis(500);
+/// Before the gate opens, clients wait for each attempt.
+const OPEN_EVERY: Duration = Duration::from_millis(50);
+/// Failures for a shorter time are no problem: the other cell may fail over.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// A writer gives way when its sessions have hung so often in turn, or a branch could not be written for so long.
+const HANGS_MAX: u32 = 3;
+const UNWRITTEN_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub(crate) struct Branches {
+    node: Arc<Node>,
+    tenure: Tenure,
+    store: Store,
+    pauses: Pauses,
+    settler: tokio::sync::Mutex<Settler>,
+    seen: Mutex<Seen>,
+}
+
+/// What the last attempt has left.
+#[derive(Debug, Default)]
+struct Seen {
+    is_open: bool,
+    /// Since when attempts fail, and why the last one has.
+    failing: Option<(Instant, String)>,
+    /// Since when a stored branch cannot be written here.
+    unwritten: Option<Instant>,
+}
+
+impl Branches {
+    pub(crate) fn new(node: Arc<Node>, tenure: Tenure) -> Self {
+        Branches {
+            store: Store::new(Arc::clone(&node), tenure.clone()),
+            pauses: Pauses::default(),
+            settler: tokio::sync::Mutex::default(),
+            seen: Mutex::default(),
+            node,
+            tenure,
+        }
+    }
+
+    pub(crate) async fn run(&self) {
+        // An inherited branch may need a carrier.
+        tokio::join!(self.open_and_settle(), self.store.run());
+    }
+
+    async fn open_and_settle(&self) {
+        while !self.attempt(self.inherit().await) {
+            sleep(OPEN_EVERY).await;
+        }
+        self.seen.lock().expect(UNPOISONED).is_open = true;
+        self.tenure.open();
+        while !self.is_installed().await.unwrap_or(false) {
+            sleep(PATIENCE).await;
+        }
+        let settling = async {
+            loop {
+                sleep(SETTLE_EVERY).await;
+                self.attempt(self.settle(None).await.map(|_| true));
+            }
+        };
+        let forgetting = async {
+            loop {
+                sleep(SETTLE_EVERY).await;
+                if let Err(error) = forget(self).await {
+                    tracing::debug!(%error, "cannot delete the decisions on another cell's parts; retrying");
+                }
+            }
+        };
+        tokio::join!(settling, forgetting, self.pauses.run(&self.node));
+    }
+
+    /// Returns whether no branch of an earlier term is left.
+    async fn inherit(&self) -> Result<bool, Error> {
+        Ok(!self.is_installed().await? || self.settle(None).await?.is_empty())
+    }
+
+    async fn settle(&self, urgent: Option<Id>) -> Result<BTreeSet<Part>, Error> {
+        self.settler.lock().await.settle(self, urgent).await
+    }
+
+    fn attempt(&self, outcome: Result<bool, Error>) -> bool {
+        if self.node.hangs() >= HANGS_MAX {
+            self.tenure.give_way("the processes of its server hang".to_owned());
+        }
+        let failing = &mut self.seen.lock().expect(UNPOISONED).failing;
+        let since = failing.take().map_or_else(Instant::now, |(since, _)| since);
+        outcome.unwrap_or_else(|error| {
+            *failing = Some((since, error.to_string()));
+            false
+        })
+    }
+
+    /// Another member may be able to write what this one cannot.
+    fn note_written(&self, branch: Part, is_written: bool) {
+        let unwritten = &mut self.seen.lock().expect(UNPOISONED).unwritten;
+        *unwritten = (!is_written).then(|| unwritten.unwrap_or_else(Instant::now));
+        if unwritten.is_some_and(|since| since.elapsed() > UNWRITTEN_MAX) {
+            self.tenure.give_way(format!("it cannot write {branch}"));
+        }
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        let seen = self.seen.lock().expect(UNPOISONED);
+        let (_, why) = seen.failing.as_ref().filter(|(since, _)| since.elapsed() > PATIENCE)?;
+        let effect = match seen.is_open {
+            true => "its rows stay locked",
+            false => "this cell takes no writes",
+        };
+        Some(format!(
+            "a transaction in several cells cannot end, so {effect}: {why}; hint: `synapsectl cell settle` shows it"
+        ))
+    }
+
+    pub(crate) async fn settle_by_hand(&self, id: Id, decision: Decision) -> Result<bool, Error> {
+        let was_there = self.settler.lock().await.settle_by_hand(self, id, decision).await?;
+        tracing::warn!(
+            id = id.0,
+            ?decision,
+            was_there,
+            "an operator has decided a transaction in several cells"
+        );
+        Ok(was_there)
+    }
+
+    pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
+        match request {
+            PartRequest::Ready => Ok(self.store.ready().await),
+            PartRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
+            PartRequest::Carry(branch) => match self.carry(branch).await? {
+                Some(stands) => Ok(Answer::Whether(stands)),
+                None => Err(Error::StillReading),
+            },
+            PartRequest::Stored(stream, id) => self.store.has(stream, id).await,
+            PartRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
+                .await
+                .map(|()| Answer::Whether(true)),
+            PartRequest::AdmitStored(digests) => {
+                member::admit(&self.node, digests).await.map(|()| Answer::Whether(true))
+            }
+            PartRequest::Pause(read) => {
+                self.pauses.begin(read, Held::Decisions).await;
+                Ok(Answer::Whether(true))
+            }
+            PartRequest::PauseAll(read) => {
+                self.pauses.begin(read, Held::All).await;
+                Ok(Answer::Whether(true))
+            }
+            PartRequest::Resume(read) => {
+                self.pauses.end(read);
+                Ok(Answer::Whether(true))
+            }
+            PartRequest::Even => Err(Error::NotMain),
+            PartRequest::Settle(id) => {
+                let left = self.settle(Some(id)).await?;
+                Ok(Answer::Whether(left.iter().all(|branch| branch.id != id)))
+            }
+        }
+    }
+}

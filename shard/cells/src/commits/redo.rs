@@ -1,0 +1,189 @@
+//! Commits a branch from its stored rows, on a server that has not prepared it.
+
+use synapse_engine_context::parts::{self, CARRIED};
+use synapse_shard_control::Answer;
+use synapse_shard_map::ShardSet;
+use synapse_shard_twophase::{Host, Id, Kind, Part};
+use synapse_wal_pgoutput::{InStream, Message, decode};
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+
+use crate::commits::{Branches, member};
+use crate::error::Error;
+use crate::node::Node;
+use crate::placement;
+use crate::tables::decoder::Decoder;
+use crate::tables::{Tables, rows};
+
+/// An earlier attempt may still commit. This one then waits for it, and finds nothing.
+const PIECES: &str = "SELECT piece FROM synapse.parts WHERE id = $1 ORDER BY piece FOR UPDATE";
+const TAKE: &str = "DELETE FROM synapse.parts WHERE (id, piece) = ($1, $2) RETURNING changes";
+/// Notes the commit as the prepared branch has, for the cell's digest.
+const NOTE: &str = "INSERT INTO synapse.commits VALUES ($1, $2, false) ON CONFLICT DO NOTHING";
+/// The schema of version 0.2.0 lacks the function.
+const CAN_PAUSE: &str = "SELECT WHERE to_regproc('synapse.pause_triggers') IS NOT NULL";
+const PAUSE: &str = "SELECT synapse.pause_triggers($1, $2::jsonb)::text";
+
+impl Branches {
+    /// Returns when a quorum has it.
+    pub(super) async fn redo(&self, branch: Part) -> Result<(), Error> {
+        let (node, ddl_lock) = (&*self.node, self.prepare_redo(branch).await?);
+        let session = node.session().await?;
+        session.batch_execute("BEGIN").await?;
+        if let Some(sql) = ddl_lock {
+            session
+                .execute_typed(sql, &[(&&node.shared.schema.key[..], Type::BYTEA)])
+                .await?;
+        }
+        if !write(node, &session, branch).await? {
+            return Ok(());
+        }
+        match branch.kind {
+            Kind::Rows => Ok(self.tenure.commit(&session).await?),
+            Kind::Carried => self.commit_with_carrier(&session).await,
+            Kind::Final => {
+                session.batch_execute("COMMIT").await?;
+                self.confirm().await
+            }
+        }
+    }
+
+    /// Returns the statement that gets the DDL lock, if it needs one.
+    async fn prepare_redo(&self, branch: Part) -> Result<Option<&'static str>, Error> {
+        if branch.kind == Kind::Rows {
+            return Ok(None);
+        }
+        member::admit_recorded(&self.node).await?;
+        if branch.kind == Kind::Final {
+            return Ok(Some("SELECT synapse.hold_schema($1)"));
+        }
+        for earlier in self
+            .prepared()
+            .await?
+            .into_iter()
+            .filter(|other| other.decider == self.cell())
+        {
+            self.end(earlier, true).await?;
+        }
+        Ok(Some("SELECT synapse.inherit_turn($1)"))
+    }
+
+    /// Commits as a deciding cell does.
+    async fn commit_with_carrier(&self, session: &Client) -> Result<(), Error> {
+        let (id, decider, kind) = (Id(rand::random()), self.cell(), Kind::Carried);
+        let (own, ready) = (Part { id, decider, kind }, self.store.ready_to_carry(id).await);
+        let Answer::Stream(stream) = ready else {
+            return Err(Error::Unreadable(Box::new(ready)));
+        };
+        let prepare = format!("SELECT pg_logical_emit_message(true, '{CARRIED}', ''); PREPARE TRANSACTION '{own}'");
+        session.batch_execute(&prepare).await?;
+        while matches!(self.store.has(stream, id).await?, Answer::Whether(false)) {}
+        let has_committed = self.commit_carried(own).await?;
+        has_committed.then_some(()).ok_or(Error::NoCarrier)
+    }
+}
+
+/// In the session's open transaction. Returns false if the branch has ended.
+async fn write(
+    node: &Node,
+    session: &Client,
+    Part {
+        id: Id(id), decider, ..
+    }: Part,
+) -> Result<bool, Error> {
+    let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
+    if pieces.is_empty() {
+        return Ok(false);
+    }
+    let decider = decider.as_str();
+    session
+        .execute_typed(NOTE, &[(&id, Type::INT8), (&decider, Type::TEXT)])
+        .await?;
+    let serves = placement::served(session).await?;
+    let mut redo = Redo {
+        node,
+        session,
+        serves,
+        can_pause: !session.query_typed(CAN_PAUSE, &[]).await?.is_empty(),
+        tables: None,
+        decoder: Decoder::new(serves),
+    };
+    for piece in &pieces {
+        let number: i32 = piece.try_get(0)?;
+        let row = session
+            .query_typed_one(TAKE, &[(&id, Type::INT8), (&number, Type::INT4)])
+            .await?;
+        for message in parts::messages(row.try_get(0)?) {
+            redo.take(&decode(message?, InStream::No)?).await?;
+        }
+        redo.flush().await?;
+    }
+    Ok(true)
+}
+
+struct Redo<'a> {
+    node: &'a Node,
+    session: &'a Client,
+    serves: ShardSet,
+    can_pause: bool,
+    /// `None` until rows come, and after each change of the schema.
+    tables: Option<Tables>,
+    decoder: Decoder,
+}
+
+impl Redo<'_> {
+    async fn take(&mut self, message: &Message<'_>) -> Result<(), Error> {
+        if let Message::Message(logical) = message {
+            self.flush().await?;
+            (self.tables, self.decoder) = (None, Decoder::new(self.serves));
+            let batch = str::from_utf8(logical.content).map_err(Error::value)?;
+            let parameters = [
+                (&batch as _, Type::TEXT),
+                (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
+            ];
+            self.session
+                .batch_execute("RESET enable_seqscan; RESET enable_hashjoin; RESET enable_mergejoin")
+                .await?;
+            self.session
+                .execute_typed("SELECT synapse.follow($1, $2)", &parameters)
+                .await?;
+            return Ok(());
+        }
+        let tables = match self.tables.take() {
+            Some(tables) => tables,
+            None => Tables::of_transaction(&self.node.shared, self.session).await?,
+        };
+        let is_known = self
+            .decoder
+            .take(self.tables.insert(tables), message)
+            .map_err(Error::Change)?;
+        is_known.then_some(()).ok_or(Error::TableGone)
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        if self.decoder.changes.has_others {
+            return Err(Error::ForeignRows);
+        }
+        let Some((changes, tables)) = self.decoder.changes.take().zip(self.tables.as_ref()) else {
+            return Ok(());
+        };
+        let paused = if self.can_pause {
+            self.pause_triggers(None).await?
+        } else {
+            None
+        };
+        rows::write(self.session, tables, changes).await?;
+        if paused.is_some() {
+            self.pause_triggers(paused.as_deref()).await?;
+        }
+        Ok(())
+    }
+
+    async fn pause_triggers(&self, paused: Option<&str>) -> Result<Option<String>, Error> {
+        let parameters = [
+            (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
+            (&paused as _, Type::TEXT),
+        ];
+        Ok(self.session.query_typed_one(PAUSE, &parameters).await?.try_get(0)?)
+    }
+}

@@ -1,0 +1,226 @@
+//! Restore points of all cells (decision 31). The writer of `main` makes them, by the steps of [`mark_all`].
+//!
+//! An archive lists only a point for which all steps have succeeded.
+
+pub(crate) mod archive;
+mod digests;
+pub(crate) mod hold;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use futures_util::future::{BoxFuture, try_join_all};
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
+use synapse_shard_map::{Placement, ShardSet};
+use synapse_shard_twophase::{Id, Point, mark_all};
+use tokio::time::sleep;
+
+use crate::adding::Roster;
+use crate::error::Error;
+use crate::messages::OfWriter;
+use crate::points::archive::{Archive, MemberStep};
+use crate::points::hold::WriterStep;
+use crate::writers::{PATIENCE, Writers, in_cell};
+
+const EVERY: Duration = Duration::from_secs(60);
+/// How long distributed transactions wait for a point.
+const HOLD_MAX: Duration = Duration::from_secs(1);
+/// An attempt fails if it meets a switch of shards, or a busy node.
+const ATTEMPTS: u32 = 3;
+/// How long making a point may take.
+pub const POINT_PATIENCE: Duration = Duration::from_secs(300);
+
+/// A restore point of all cells.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RestorePoint {
+    /// Its name in the WAL.
+    pub target: String,
+    /// When it was made, in microseconds since 1970.
+    pub unix_micros: i64,
+    /// The name that a user has given it.
+    pub name: Option<String>,
+    /// The nodes whose archives have it.
+    pub nodes: Vec<NodeId>,
+}
+
+/// What one term of the writer of `main` knows.
+#[derive(Debug, Default)]
+pub(crate) struct Points {
+    making: tokio::sync::Mutex<()>,
+    failure: Mutex<Option<String>>,
+}
+
+impl Points {
+    /// Why the last point has failed.
+    pub(crate) fn failure(&self) -> Option<String> {
+        self.failure.lock().expect(UNPOISONED).clone()
+    }
+}
+
+type Archivers = BTreeMap<CellName, Vec<Origin>>;
+
+/// Holds all cells, from the writer of `main`.
+#[derive(Clone, Copy)]
+pub(crate) struct PointMaker<'a> {
+    pub(crate) writers: &'a Writers,
+    pub(crate) roster: &'a Roster,
+    pub(crate) archive: &'a Archive,
+    pub(crate) points: &'a Points,
+}
+
+impl<'a> PointMaker<'a> {
+    pub(crate) async fn run(self) {
+        let mut has_made_one = false;
+        loop {
+            sleep(EVERY).await;
+            let why = match self.roster.added(false).await.is_ok_and(|added| added.len() == 1) {
+                true => None,
+                false => match self.make(None).await {
+                    Ok(None) => has_made_one.then_some(Error::NoArchive(CellName::MAIN)),
+                    outcome => {
+                        has_made_one |= outcome.is_ok();
+                        outcome.err()
+                    }
+                },
+            };
+            let why = why.map(|error| error.to_string());
+            if let Some(why) = &why {
+                tracing::warn!(why, "cannot make a restore point of all cells; retrying later");
+            }
+            *self.points.failure.lock().expect(UNPOISONED) = why;
+        }
+    }
+
+    /// `None` if no node of `main` has an archive. The other cells are not asked then.
+    pub(crate) fn make(self, name: Option<String>) -> BoxFuture<'a, Result<Option<RestorePoint>, Error>> {
+        Box::pin(async move {
+            let (_alone, mut attempts) = (self.points.making.lock().await, 0);
+            let members = Vec::from_iter(
+                self.writers
+                    .node
+                    .shared
+                    .members()
+                    .origins()
+                    .map(|member| (member, MemberStep::HasArchive)),
+            );
+            let (_, answers) = self.archive.on_some::<bool>(CellName::MAIN, members).await?;
+            if !answers.iter().any(|(_, has_archive)| *has_archive) {
+                return Ok(None);
+            }
+            let (mut point, marks) = loop {
+                let archivers = self.archivers(&self.roster.added(false).await?).await?;
+                let point = RestorePoint::now(name.clone())?;
+                attempts += 1;
+                let attempt = Attempt {
+                    maker: self,
+                    point: &point,
+                    archivers: &archivers,
+                };
+                match mark_all(&attempt, &Vec::from_iter(archivers.keys().copied())).await {
+                    Ok(marks) => break (point, marks),
+                    Err(error) if attempts == ATTEMPTS => return Err(error),
+                    Err(_) => sleep(HOLD_MAX).await,
+                }
+            };
+            let archived = marks.into_iter().map(|(cell, marks)| {
+                self.archive.on_some(
+                    cell,
+                    Vec::from_iter(
+                        marks
+                            .into_iter()
+                            .map(|(member, end)| (member, MemberStep::Archive(end))),
+                    ),
+                )
+            });
+            let archived: BTreeMap<_, Vec<(Origin, ())>> = try_join_all(archived).await?.into_iter().collect();
+            point.nodes = archived.values().flatten().map(|(member, ())| member.node).collect();
+            for (cell, nodes) in archived {
+                let notes = nodes
+                    .into_iter()
+                    .map(|(member, ())| (member, MemberStep::Note(point.clone())));
+                self.archive.on_some::<()>(cell, notes.collect()).await?;
+            }
+            *self.points.failure.lock().expect(UNPOISONED) = None;
+            Ok(Some(point))
+        })
+    }
+
+    /// The members that catch up now are the ones for which commits may wait.
+    async fn archivers(self, cells: &BTreeSet<CellName>) -> Result<Archivers, Error> {
+        let mut all = Archivers::new();
+        for &cell in cells {
+            let (position, members): (VersionVector, Vec<Origin>) =
+                self.step(cell, WriterStep::Position(None, Vec::new())).await?;
+            let steps = members
+                .into_iter()
+                .map(|member| (member, MemberStep::CatchUp(position.clone())));
+            let (_, answers) = self.archive.on_some::<bool>(cell, steps.collect()).await?;
+            let ready = Vec::from_iter(
+                answers
+                    .into_iter()
+                    .filter_map(|(member, is_ready)| is_ready.then_some(member)),
+            );
+            ready.first().ok_or(Error::NoArchive(cell))?;
+            all.insert(cell, ready);
+        }
+        Ok(all)
+    }
+
+    async fn step<T: DeserializeOwned>(self, cell: CellName, step: WriterStep) -> Result<T, Error> {
+        in_cell(cell, self.writers.ask(cell, OfWriter::OfPoint(step), PATIENCE).await)
+    }
+}
+
+struct Attempt<'a> {
+    maker: PointMaker<'a>,
+    point: &'a RestorePoint,
+    archivers: &'a Archivers,
+}
+
+impl Point for Attempt<'_> {
+    type Error = Error;
+    type Placement = Placement;
+    type Marks = (CellName, Vec<(Origin, u64)>);
+
+    async fn hold(&self, cell: CellName) -> Result<(Placement, Vec<Id>), Error> {
+        self.maker.step(cell, WriterStep::Hold(self.point.unix_micros)).await
+    }
+
+    async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
+        let served = placements
+            .iter()
+            .fold(ShardSet::EMPTY, |all, placement| all | placement.serves);
+        let are_all = served == ShardSet::ALL && self.maker.roster.added(false).await?.iter().eq(self.archivers.keys());
+        are_all.then_some(()).ok_or(Error::PointInTransit)
+    }
+
+    async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
+        let step = WriterStep::Position(Some(self.point.unix_micros), decided.to_vec());
+        let (position, _): (VersionVector, Vec<Origin>) = self.maker.step(cell, step).await?;
+        let mark = |member: &Origin| (*member, MemberStep::Mark(position.clone(), self.point.target.clone()));
+        let marks = self.archivers[&cell].iter().map(mark).collect();
+        self.maker.archive.on_some(cell, marks).await
+    }
+
+    async fn release(&self, cell: CellName) -> Result<(), Error> {
+        self.maker.step(cell, WriterStep::Release(self.point.unix_micros)).await
+    }
+}
+
+impl RestorePoint {
+    fn now(name: Option<String>) -> Result<Self, Error> {
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).map_err(Error::value)?;
+        let unix_micros = i64::try_from(since.as_micros()).map_err(Error::value)?;
+        Ok(RestorePoint {
+            target: format!("{}{unix_micros}", synapse_engine_setup::POINT),
+            unix_micros,
+            name,
+            nodes: Vec::new(),
+        })
+    }
+}

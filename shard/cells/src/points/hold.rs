@@ -1,0 +1,107 @@
+//! What each cell's writer does for a restore point: it holds its decisions and its placement still.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use synapse_engine_context::shared::UNPOISONED;
+use synapse_engine_identity::CellName;
+use synapse_shard_twophase::{Host, Id};
+use tokio::time::{Instant, sleep};
+use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+
+use super::HOLD_MAX;
+use crate::commits::Branches;
+use crate::error::Error;
+use crate::messages::Response;
+use crate::node::Node;
+use crate::placement;
+
+const UNFINISHED: &str = "SELECT FROM synapse.distributed_transactions WHERE id = ANY ($1) LIMIT 1";
+
+/// What the writer of each cell does. Each names the type of its answer.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum WriterStep {
+    /// `(VersionVector, Vec<Origin>)`: its position and its members, once the branches of these commits have ended. With a
+    /// time, only the writer answers that holds for it.
+    Position(Option<i64>, Vec<Id>),
+    /// `(Placement, Vec<Id>)`: its placement and its decisions, which stay as they are for the point of this time.
+    Hold(i64),
+    /// `()`, if they have stayed so, and no failover can take them back.
+    Release(i64),
+    /// `Vec<(CellName, Id)>`: its digests for the other cells.
+    Digests,
+    /// `()`, once its digest for that cell differs by these bits.
+    Even(CellName, Id),
+}
+
+/// The hold of one writer.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    node: Arc<Node>,
+    branches: Arc<Branches>,
+    /// The time of the point, and the session whose transaction holds for it.
+    held: Mutex<Option<(i64, Client)>>,
+}
+
+impl Hold {
+    pub(crate) fn new(node: Arc<Node>, branches: Arc<Branches>) -> Self {
+        Hold {
+            node,
+            branches,
+            held: Mutex::default(),
+        }
+    }
+
+    pub(crate) async fn step(&self, step: WriterStep) -> Result<Response, Error> {
+        let node = &self.node;
+        match step {
+            WriterStep::Position(time, decided) => {
+                let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(held, _)| *held);
+                if time.is_some() && time != held {
+                    return Err(Error::WriterChanged);
+                }
+                let (session, began) = (node.session().await?, Instant::now());
+                let ids = Vec::from_iter(decided.iter().map(|id| id.0));
+                while !session
+                    .query_typed(UNFINISHED, &[(&ids, Type::INT8_ARRAY)])
+                    .await?
+                    .is_empty()
+                {
+                    if began.elapsed() > HOLD_MAX {
+                        return Err(Error::BranchUncommitted);
+                    }
+                    sleep(Duration::from_millis(2)).await;
+                }
+                node.keep(session);
+                let position = node.writer.positions.committed().await?;
+                Ok(Response::of(&(
+                    position,
+                    Vec::from_iter(node.shared.members().origins()),
+                )))
+            }
+            WriterStep::Hold(time) => {
+                drop(self.held.lock().expect(UNPOISONED).take());
+                let session = node.session().await?;
+                let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", HOLD_MAX.as_millis());
+                session.batch_execute(&hold).await?;
+                *self.held.lock().expect(UNPOISONED) = Some((time, session));
+                let decided = Vec::from_iter(self.branches.decisions().await?.into_iter().map(|(_, id)| id));
+                Ok(Response::of(&(placement::read(node).await?, decided)))
+            }
+            WriterStep::Digests => self.branches.digests().await.map(|digests| Response::of(&digests)),
+            WriterStep::Even(other, difference) => {
+                self.branches.even(other, difference).await.map(|()| Response::of(&()))
+            }
+            WriterStep::Release(time) => {
+                let held = self.held.lock().expect(UNPOISONED).take_if(|(held, _)| *held == time);
+                let (_, session) = held.ok_or(Error::WriterChanged)?;
+                let late = |_| Error::HeldTooLong(HOLD_MAX);
+                session.batch_execute("COMMIT").await.map_err(late)?;
+                node.keep(session);
+                self.branches.confirm().await.map(|()| Response::of(&()))
+            }
+        }
+    }
+}

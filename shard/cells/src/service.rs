@@ -1,0 +1,198 @@
+//! A node's part in the work of cells: its tasks, its status, and the writer's work in each of its terms.
+
+use std::sync::{Arc, Mutex, Weak};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use synapse_engine_context::error::Error;
+use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_identity::CellName;
+use synapse_engine_membership::Membership;
+use synapse_engine_writer::Writer;
+use synapse_shard_map::Shard;
+use tokio::time::sleep;
+
+use crate::node::Node;
+use crate::points::archive::{Archive, Archiver};
+use crate::requests::Requests;
+use crate::status::{Cell, Overview};
+use crate::writers::Writers;
+use crate::writing::Writing;
+use crate::{commits, ids};
+
+/// How often a writer looks for a move that nobody runs.
+pub(crate) const RECOVER_EVERY: Duration = Duration::from_secs(1);
+/// How often a node asks the writers of all cells, for its status.
+const OVERVIEW_EVERY: Duration = Duration::from_secs(2);
+/// A warning. It is a problem if new sessions have hung too.
+const HUNG: &str = "a process of the server has not answered the daemon, and commits in several cells may have waited; \
+    hint: look for stopped processes named `synapsed move` or `synapsed parts` in pg_stat_activity";
+
+/// This node's part in the work of cells. What operators ask of it is in `operator`.
+#[derive(Debug)]
+pub struct Moves {
+    pub(crate) writers: Arc<Writers>,
+    archive: Arc<Archive>,
+    #[expect(dead_code, reason = "membership and the writer call it, through weak references")]
+    requests: Arc<Requests>,
+    overview: Mutex<Option<Overview>>,
+}
+
+impl Moves {
+    /// From now on the questions of other nodes are answered.
+    #[must_use]
+    pub fn new(shared: Arc<Shared>, membership: Arc<Membership>, writer: Arc<Writer>) -> Arc<Self> {
+        let node = Arc::new(Node::new(shared, membership, writer));
+        let (writers, archive) = (Arc::new(Writers::new(Arc::clone(&node))), Arc::new(Archive::new(&node)));
+        let requests = Arc::new(Requests::new(&writers, &archive));
+        node.membership.answered_by(&requests);
+        node.writer.branches.kept_by(Arc::downgrade(&requests) as _);
+        Arc::new(Moves {
+            writers,
+            archive,
+            requests,
+            overview: Mutex::default(),
+        })
+    }
+
+    /// From now on this node takes part in restore points.
+    pub fn archived_by(&self, archiver: Weak<dyn Archiver>) {
+        self.archive.archiver.get_or_init(|| archiver);
+    }
+
+    /// Why the last restore point has failed. Only the writer of `main` knows.
+    #[must_use]
+    pub fn point_failure(&self) -> Option<String> {
+        let why = self.writers.own().ok()?.points.failure()?;
+        Some(format!("no restore point of all cells can be made: {why}"))
+    }
+
+    /// Whether the cluster has ever had a second cell, or was restored from one that had.
+    #[must_use]
+    pub fn has_cells(&self) -> bool {
+        self.writers.has_cells()
+    }
+
+    /// Why this cell's move, or a prepared branch, does not end. Only its writer knows.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        let Ok(writing) = self.writers.own() else {
+            return Vec::new();
+        };
+        let alone = self.overview().filter(|overview| {
+            !self.writers.knows_cells()
+                && overview
+                    .cells
+                    .iter()
+                    .filter_map(Cell::counts)
+                    .any(|(served, _)| served < Shard::COUNT)
+        });
+        let alone =
+            alone.map(|_| "a cell with shards has not joined this restored cluster; hint: start its node".to_owned());
+        let why = writing.moves.problem();
+        let of_move =
+            why.map(|why| format!("a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"));
+        let hung = (self.writers.node.hangs() > 1).then(|| HUNG.to_owned());
+        of_move
+            .into_iter()
+            .chain(writing.branches.problem())
+            .chain(hung)
+            .chain(alone)
+            .collect()
+    }
+
+    /// Why commits have waited, why rebalancing does not go on, or why a cell lacks a policy. Only a writer knows.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let writing = self.writers.own().ok()?;
+        if self.writers.node.hangs() == 1 {
+            return Some(HUNG.to_owned());
+        }
+        if let Some(why) = writing.policies.failure() {
+            return Some(format!(
+                "this cell does not have a policy of main yet, and tries again: {why}"
+            ));
+        }
+        writing.balancer.failure()?;
+        Some("rebalancing has failed; hint: `synapsectl cell list` says why".to_owned())
+    }
+
+    /// What this node has last heard of all cells. `None` in a cluster that has never had a second cell.
+    #[must_use]
+    pub fn overview(&self) -> Option<Overview> {
+        self.overview.lock().expect(UNPOISONED).clone()
+    }
+
+    /// The cells that have members. It is empty in a cluster that has never had a second one.
+    #[must_use]
+    pub fn names(&self) -> Vec<CellName> {
+        self.writers.names()
+    }
+
+    /// Runs until the daemon stops. Without a second cell it does not ask the server anything.
+    ///
+    /// # Errors
+    /// None: failures are retried.
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, Result<(), Error>> {
+        Box::pin(async move {
+            let sessions = async {
+                loop {
+                    sleep(RECOVER_EVERY).await;
+                    self.writers.node.close_idle_sessions();
+                }
+            };
+            tokio::select! {
+                () = self.writers.node.shared.shutdown.cancelled() => {}
+                () = sessions => {}
+                () = self.keep_overview() => {}
+                () = ids::watch(&self.writers) => {}
+                () = self.offer_carriers() => {}
+                () = self.write() => {}
+            }
+            Ok(())
+        })
+    }
+
+    async fn keep_overview(&self) {
+        loop {
+            sleep(OVERVIEW_EVERY).await;
+            if self.has_cells() {
+                let (cell, (cells, rebalancing)) = (
+                    self.writers.node.shared.cell(),
+                    tokio::join!(self.cells(), self.rebalancing()),
+                );
+                let rebalancing = rebalancing.ok();
+                *self.overview.lock().expect(UNPOISONED) = Some(Overview {
+                    cell,
+                    cells,
+                    rebalancing,
+                    point_failed: self.point_failure().is_some(),
+                });
+            }
+        }
+    }
+
+    async fn offer_carriers(&self) {
+        loop {
+            sleep(RECOVER_EVERY / 4).await;
+            if self.writers.knows_cells()
+                && let Err(error) = commits::offer_carriers(&self.writers.node).await
+            {
+                tracing::debug!(%error, "cannot say that this node knows carriers; retrying");
+                sleep(RECOVER_EVERY * 5).await;
+            }
+        }
+    }
+
+    async fn write(&self) {
+        loop {
+            let tenure = self.writers.node.writer.tenure().await;
+            self.writers.node.forget_hangs();
+            let writing = Arc::new(Writing::new(&self.writers.node, &self.archive, tenure));
+            self.writers.set_own(Some(Arc::clone(&writing)));
+            let ended = writing.tenure.during(writing.run(&self.writers)).await;
+            tracing::debug!(?ended, "this node no longer runs the moves of its cell");
+            self.writers.set_own(None);
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! `INSERT … SELECT` into a sharded table. If the rows keep their shard key, each cell inserts its own. Otherwise a fragment reads
+//! them, and each cell picks those of its shards.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::InsertStmt;
+use pg_raw_parse::raw::OverridingKind;
+use synapse_shard_sql::tree::{inserted_position, offset};
+use synapse_shard_sql::{KeyType, Obstacle, literal, quoted};
+
+use crate::facts::{RelationFacts, Storage};
+use crate::model::{QueryId, STATEMENT, Trait};
+use crate::place::{Freedom, Needs, ShardKey, Site, is_sorted};
+use crate::plan::{Ending, Fragment, Strategy};
+use crate::planner::strays::is_served;
+use crate::planner::writes::{Target, in_each_cell};
+use crate::planner::{Planner, select_from};
+use crate::refusal::{Refusal, Result, require};
+use crate::sql::{Bit, column, sql};
+
+pub(super) fn apply(planner: &mut Planner<'_, '_>) -> Result<Option<Ending>> {
+    let target = Target::of(planner)?;
+    let (Node::InsertStmt(insert), Storage::Sharded { key, key_type }) =
+        (planner.model[STATEMENT].node, &target.table.storage)
+    else {
+        return Ok(None);
+    };
+    let meeting = target.meeting(planner)?;
+    plan_rows(planner, insert, target.table, (key, *key_type))?;
+    in_each_cell(planner, meeting)?;
+    Ok(Some(Ending::Write))
+}
+
+fn plan_rows(
+    planner: &mut Planner<'_, '_>,
+    insert: &InsertStmt,
+    table: &RelationFacts,
+    (key, key_type): (&str, KeyType),
+) -> Result<()> {
+    let rows = *planner.model[STATEMENT].arms.first().ok_or_else(Refusal::spelling)?;
+    let query = &planner.model[rows];
+    let in_table = table.columns.iter().position(|column| column.name == key);
+    let position = inserted_position(insert, key, in_table.filter(|at| *at < query.outputs.len()));
+    if position.is_none() && insert.cols().is_empty() {
+        return Err(Obstacle::Computed(table.name.clone(), key.to_owned()).into());
+    }
+    require(
+        insert.override_ != OverridingKind::OVERRIDING_USER_VALUE,
+        "the INSERT needs several cells, and overrides its values",
+    )?;
+    let together = planner.attempt(|planner| keep_key(planner, rows, position, key_type));
+    let Err(why) = together else { return Ok(()) };
+    planner.reasons.push(why.what);
+    require(
+        !query.is(Trait::Open),
+        "only the server knows the columns of the INSERT's query",
+    )
+    .map_err(|refusal| refusal.hint("Name them in the place of the *."))?;
+    let (mut fragment, mut outputs, span) = (planner.feed(rows)?, planner.outputs(rows)?, planner.span(rows)?);
+    let at = position.unwrap_or(query.outputs.len());
+    if position.is_none() {
+        let draw = format!(
+            "SELECT *, CAST(synapse.next_key({}) AS {}) FROM ",
+            literal(&table.sql()),
+            key_type.sql()
+        );
+        let drawn = Fragment::new(
+            sql![draw, Bit::Rows(fragment, None), " AS synapse_rows"],
+            Site::Session,
+            at + 1,
+            Strategy::Pushed,
+        );
+        fragment = planner.add_fragment(drawn, &Needs::default())?;
+        outputs.push(format!(", synapse_rows.{}", column(at)));
+        name_key(planner, insert, key)?;
+    }
+    planner.divides_rows = true;
+    let is_own = is_served(&format!("synapse_rows.{}", column(at)), key_type);
+    let own_rows = sql![select_from(outputs, fragment), " WHERE ", is_own];
+    planner.edits.replace(span, own_rows);
+    Ok(())
+}
+
+/// Each cell inserts its own rows, if their shard key is the column at this position.
+fn keep_key(planner: &mut Planner<'_, '_>, rows: QueryId, position: Option<usize>, key_type: KeyType) -> Result<()> {
+    let placed = planner.placer.unsorted(rows, Freedom::Write)?;
+    require(!planner.gathers(), "the rows have to be read before any is written")?;
+    let is_key = |(at, key): &(usize, ShardKey)| Some(*at) == position && !key.is_weak && key.key_type == key_type;
+    require(
+        placed.site == Site::Split && placed.keys.iter().any(is_key),
+        "the rows do not keep their shard key",
+    )?;
+    require(
+        !planner.model[rows].select().is_some_and(is_sorted) && placed.needs.ctes.is_empty(),
+        "the rows are sorted or limited",
+    )?;
+    planner.placer.keeps_distinct(rows, &placed)?;
+    planner.provide(&placed.needs)
+}
+
+/// Adds the shard key to the list of columns.
+fn name_key(planner: &mut Planner<'_, '_>, insert: &InsertStmt, key: &str) -> Result<()> {
+    let Some(Node::ResTarget(first)) = insert.cols().first() else {
+        return Err(Refusal::spelling());
+    };
+    let bracket = planner.text.before(offset(first.location), 1);
+    let end = bracket
+        .and_then(|bracket| planner.text.pieces_at(bracket.start).next())
+        .ok_or_else(Refusal::spelling)?
+        .end;
+    let overrides = insert.override_ == OverridingKind::OVERRIDING_SYSTEM_VALUE;
+    let clause = if overrides { "" } else { " OVERRIDING SYSTEM VALUE" };
+    planner
+        .edits
+        .replace(end - 1..end, format!(", {}){clause}", quoted(key)));
+    Ok(())
+}

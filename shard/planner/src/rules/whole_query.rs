@@ -1,0 +1,218 @@
+//! A query that the cells answer as a whole. The final query sorts and limits their rows once more.
+
+use pg_raw_parse::Node;
+use pg_raw_parse::nodes::{SelectStmt, SortBy};
+use pg_raw_parse::raw::{LimitOption, SortByDir, SortByNulls};
+use synapse_shard_sql::quoted;
+use synapse_shard_sql::tree::distinct_on;
+
+use super::Pushed;
+use crate::model::{QueryId, Role, Trait, integer};
+use crate::place::{Freedom, Site};
+use crate::plan::{Fragment, Strategy};
+use crate::planner::{Planner, has, has_collation};
+use crate::refusal::{Refusal, Result, require};
+use crate::sql::{Bit, Sql, column, sql};
+
+/// The columns of a fragment: those of its query, and what that is sorted by.
+struct Columns {
+    ids: Vec<String>,
+    further: Sql,
+}
+
+pub(super) fn apply(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<Pushed> {
+    push_down(planner, id).map(|()| Pushed::All)
+}
+
+pub(super) fn push_down(planner: &mut Planner<'_, '_>, id: QueryId) -> Result<()> {
+    let query = &planner.model[id];
+    let placed = planner.placer.query(id);
+    let unsorted = placed.clone().or_else(|_| planner.placer.unsorted(id, Freedom::None))?;
+    require(query.outer.is_empty(), "a subquery reads other cells for each row")?;
+    require(
+        !query.is(Trait::Open) && !query.outputs.is_empty(),
+        "only the server knows the columns of a query",
+    )?;
+    // From a fragment's column the collation would no longer win against the other side's.
+    let is_collated = query.outputs.iter().any(|output| has_collation(output.node));
+    let has_own_collation = matches!(query.role, Role::Arm) && (is_collated || has_collated_arm(planner, id));
+    require(!has_own_collation, "a side of a set operation has COLLATE")?;
+    planner.provide(&unsorted.needs)?;
+    let (span, select) = (planner.span(id)?, query.select().ok_or_else(Refusal::spelling)?);
+    let (own, columns, [before, after]) = match placed {
+        Ok(_) => (planner.piece(span.clone()), query.outputs.len(), Default::default()),
+        Err(why) if unsorted.site != Site::Split => return Err(why),
+        Err(_) => sorted_fragment(planner, id, select)?,
+    };
+    let fragment = planner.add_fragment(
+        Fragment::new(own, unsorted.site, columns, Strategy::Pushed),
+        &unsorted.needs,
+    )?;
+    let rows = match select.distinct_clause().first() {
+        Some(Node::None) if unsorted.site == Site::Split => {
+            sql![
+                "(SELECT DISTINCT * FROM ",
+                Bit::Rows(fragment, None),
+                " AS synapse_rows)"
+            ]
+        }
+        _ => Bit::Rows(fragment, None).into(),
+    };
+    let final_query = sql![
+        "SELECT ",
+        before,
+        planner.outputs(id)?,
+        " FROM ",
+        rows,
+        " AS synapse_rows",
+        after
+    ];
+    planner.edits.replace(span, final_query);
+    Ok(())
+}
+
+fn has_collated_arm(planner: &Planner<'_, '_>, id: QueryId) -> bool {
+    let is_collated = |arm: &QueryId| {
+        planner.model[*arm]
+            .outputs
+            .iter()
+            .any(|output| has_collation(output.node))
+    };
+    planner.model[id]
+        .arms
+        .iter()
+        .any(|arm| is_collated(arm) || has_collated_arm(planner, *arm))
+}
+
+/// The fragment of a query that is split but for its last clauses, the number of its columns, and what the final query has
+/// before and behind its own.
+fn sorted_fragment<'a>(
+    planner: &mut Planner<'_, 'a>,
+    id: QueryId,
+    select: &'a SelectStmt,
+) -> Result<(Sql, usize, [Sql; 2])> {
+    let (span, clauses) = (planner.span(id)?, planner.clauses(id)?);
+    let outputs = planner.model[id].outputs.iter();
+    let mut columns = Columns {
+        ids: outputs.map(|output| planner.model.term_of_output(output).id).collect(),
+        further: Sql::default(),
+    };
+    let (mut order, mut distinct) = (Vec::new(), Vec::new());
+    for by in select.sort_clause() {
+        order.push(column_of(planner, id, by.node(), &mut columns)? + &direction(by));
+    }
+    for node in distinct_on(select) {
+        distinct.push(column_of(planner, id, node, &mut columns)?);
+    }
+    let end = clauses
+        .first_of(&["order", "limit", "offset", "fetch", "for"])
+        .map_or(span.end, |clause| clause.before);
+    let targets = match planner.model[id].arms.is_empty() {
+        true => clauses.get("select")?.content.end,
+        false => end,
+    };
+    let mut fragment = sql![
+        planner.piece(span.start..targets),
+        columns.further,
+        " ",
+        planner.piece(targets..end)
+    ];
+    let [of_fragment, of_final] = limits(planner, select)?;
+    let locks = !select.locking_clause().is_empty();
+    if !order.is_empty() && (of_fragment != Sql::default() || !distinct.is_empty() || locks) {
+        fragment.push(sql![" ORDER ", planner.piece(clauses.get("order")?.content.clone())]);
+    }
+    if locks {
+        require(
+            of_final == Sql::default(),
+            "the statement sorts, limits and locks rows of several cells",
+        )
+        .map_err(|refusal| refusal.hint("Leave out ORDER BY, or read the keys first and then lock these."))?;
+        fragment.push(planner.piece(clauses.get("for")?.before..span.end));
+    }
+    let listed = |word: &str, all: &[String], end: &str| match all {
+        [] => String::new(),
+        all => format!("{word}{}{end}", all.join(", ")),
+    };
+    let around = [
+        listed("DISTINCT ON (", &distinct, ") ").into(),
+        sql![listed(" ORDER BY ", &order, ""), of_final],
+    ];
+    Ok((sql![fragment, of_fragment], columns.ids.len(), around))
+}
+
+/// The column of the fragment that has an entry of `ORDER BY` or `DISTINCT ON`.
+fn column_of<'a>(planner: &Planner<'_, 'a>, id: QueryId, node: Node<'a>, columns: &mut Columns) -> Result<String> {
+    let term = planner.model.entry(id, node);
+    let known = planner
+        .model
+        .output(node)
+        .or_else(|| columns.ids.iter().position(|id| *id == term.id));
+    let at = known.unwrap_or(columns.ids.len());
+    if known.is_none() {
+        require(
+            planner.model[id].arms.is_empty() && !planner.returns_set(node),
+            "a query is sorted by a set of values",
+        )?;
+        columns
+            .further
+            .push(sql![", ", planner.expression(node)?, " AS ", column(at)]);
+        columns.ids.push(term.id);
+    }
+    Ok(format!("synapse_rows.{}", column(at)))
+}
+
+/// Each cell gives all rows up to the end of the limit.
+fn limits(planner: &Planner<'_, '_>, select: &SelectStmt) -> Result<[Sql; 2]> {
+    let value = |node: Node<'_>| match node {
+        Node::None => Ok(None),
+        Node::A_Const(constant) if constant.isnull => Ok(None),
+        _ if let Some(number) = integer(node) => Ok(Some(format!("({number})").into())),
+        _ => {
+            require(
+                !has(node, |inner| matches!(inner, Node::SubLink(_))),
+                "a limit has a subquery",
+            )?;
+            planner.expression(node).map(Some)
+        }
+    };
+    let (count, offset) = (value(select.limit_count())?, value(select.limit_offset())?);
+    let clause = |count: Sql| match select.limit_option {
+        LimitOption::LIMIT_OPTION_WITH_TIES => sql![" FETCH FIRST ", count, " ROWS WITH TIES"],
+        _ => sql![" LIMIT ", count],
+    };
+    let number = |value: Sql| sql!["CAST(CAST(", value, " AS pg_catalog.int8) AS pg_catalog.numeric)"];
+    let of_fragment = count.clone().map(|count| match offset.clone() {
+        None => count,
+        Some(offset) => sql![
+            "(GREATEST(LEAST(",
+            number(count),
+            " OPERATOR(pg_catalog.+) COALESCE(",
+            number(offset),
+            format!(", 0), {}), 0))", i64::MAX)
+        ],
+    });
+    let of_final = sql![
+        offset.map(|offset| sql![" OFFSET ", offset]).unwrap_or_default(),
+        count.map(clause).unwrap_or_default()
+    ];
+    Ok([of_fragment.map(clause).unwrap_or_default(), of_final])
+}
+
+fn direction(by: &SortBy) -> String {
+    let mut operator = Vec::from_iter(by.use_op().iter().filter_map(Node::as_str).map(String::from));
+    for schema in operator.iter_mut().rev().skip(1) {
+        *schema = quoted(schema);
+    }
+    let direction = match by.sortby_dir {
+        SortByDir::SORTBY_DESC => " DESC".to_owned(),
+        SortByDir::SORTBY_USING => format!(" USING OPERATOR({})", operator.join(".")),
+        _ => String::new(),
+    };
+    let nulls = match by.sortby_nulls {
+        SortByNulls::SORTBY_NULLS_FIRST => " NULLS FIRST",
+        SortByNulls::SORTBY_NULLS_LAST => " NULLS LAST",
+        _ => "",
+    };
+    direction + nulls
+}

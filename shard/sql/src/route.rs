@@ -1,0 +1,206 @@
+//! The route of a text, from what its statements need.
+
+use std::cell::Cell;
+use std::collections::{BTreeSet, HashMap};
+use std::ops::Range;
+
+use pg_raw_parse::{Node, StmtList};
+
+use crate::broadcast::body;
+use crate::keys::Values;
+use crate::split::Split;
+use crate::statements::{Does, Router};
+use crate::tree::offset;
+use crate::{Broadcast, Key, Obstacle, Tables, Text, Value};
+
+/// `CURSOR_OPT_HOLD` of `parsenodes.h`.
+const WITH_HOLD: i32 = 0x20;
+
+/// What a text needs. Without keys, an obstacle and `main` it runs in any cell.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Route {
+    /// The values of the text's shard keys.
+    pub keys: Vec<Key>,
+    /// The tenants' tables that the text names.
+    pub tenants: Tenants,
+    /// Why the text needs all shards.
+    pub obstacle: Option<Obstacle>,
+    /// Why the text is refused if it needs several cells.
+    pub indivisible: Option<Obstacle>,
+    /// A name because of which the text needs the cell `main`.
+    pub main: Option<String>,
+    /// How the text's rows can be divided among the cells.
+    pub split: Option<Split>,
+    /// Whether `shard/planner` may plan the text, if it needs several cells.
+    pub crossing: Option<Crossing>,
+    /// What the text may change in all cells.
+    pub broadcast: Broadcast,
+    /// Of a text that changes all cells: the statements between a first `BEGIN` and a last `COMMIT`, where it has one of these.
+    pub body: Option<Range<usize>>,
+    /// Whether the text has a statement that each cell has to run by itself, outside of a transaction.
+    pub each_cell: bool,
+    /// Whether such a statement is `REINDEX`.
+    pub reindexes: bool,
+    /// Whether the text has one statement.
+    pub is_lone: bool,
+    /// Whether the text is a lone `EXPLAIN`.
+    pub is_explain: bool,
+    /// Whether the text only declares a cursor which ends with its transaction.
+    pub needs_block: bool,
+    /// Whether the text locks a sharded table for reading, as `pg_dump` does long before it reads any.
+    pub announces_reads: bool,
+    /// Whether the text locks rows. No guard sees that.
+    pub locks_rows: bool,
+    /// The reference tables on which it takes a lock that a foreign key has to wait for, in any cell.
+    pub locked_references: BTreeSet<String>,
+    /// The places in the text before which the cell has to check the route. None for a statement that must come first.
+    pub checks: Vec<usize>,
+    /// Whether the text ends a transaction or a part of one, and with that what a check has locked.
+    pub releases: bool,
+    /// Each use of a parameter, counted from 0.
+    pub parameters: Vec<usize>,
+    /// Whether a parameter is a key, and is used otherwise too.
+    pub shares_keys: bool,
+    /// Whether the text needs all shards because it has names, and the catalogue is outdated.
+    pub is_outdated: bool,
+    /// Whether a text with other literals or comments might have another route.
+    pub literals_matter: bool,
+}
+
+/// A lone statement that has a query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Crossing {
+    /// The cells take their snapshots when the statement is bound.
+    Statement,
+    /// `COPY TO`. The cells take their snapshots only when it runs, unless its transaction has one.
+    Copy,
+}
+
+impl Crossing {
+    fn of(statement: Node<'_>) -> Option<Self> {
+        match statement {
+            Node::CopyStmt(copy) => (!copy.is_from).then_some(Crossing::Copy),
+            Node::SelectStmt(_)
+            | Node::InsertStmt(_)
+            | Node::UpdateStmt(_)
+            | Node::DeleteStmt(_)
+            | Node::MergeStmt(_)
+            | Node::DeclareCursorStmt(_)
+            | Node::ExplainStmt(_)
+            | Node::CreateTableAsStmt(_)
+            | Node::ExecuteStmt(_) => Some(Crossing::Statement),
+            _ => None,
+        }
+    }
+}
+
+/// The tables of tenants that a text names. The cell resolves these names once more.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tenants {
+    /// As SQL.
+    pub names: BTreeSet<String>,
+    /// Whether one has no schema, so that the session's search path decides. Each of the others has given a key.
+    pub follows_path: bool,
+    /// Whether the text has other names too, whose meaning only the endpoint has looked up.
+    pub has_others: bool,
+}
+
+impl Route {
+    /// The route of a text that the grammar has read. `tables` is `None` while the catalogue is outdated.
+    #[must_use]
+    pub fn of(tree: &StmtList, text: Text<'_>, tables: Option<&Tables>) -> Self {
+        // The grammar has got other bytes than the server will, so its places are of no use.
+        if tree.len() > 1 && text.sql.contains(char::REPLACEMENT_CHARACTER) {
+            return Route::unparsed();
+        }
+        let (unknown, literals_matter) = (Tables::default(), Cell::new(tree.len() > 1));
+        let values = Values { text, literals_matter };
+        let mut router = Router {
+            tables: tables.unwrap_or(&unknown),
+            values: &values,
+            route: Route::default(),
+            has_names: false,
+            has_tenant: false,
+            sets_sequence: false,
+            needs_a_key: None,
+        };
+        let mut is_checked = false;
+        for statement in tree {
+            let keys = router.route.keys.len();
+            let before = std::mem::take(&mut router.route.broadcast);
+            let does = router.statement(statement.stmt());
+            let is_broadcast = router.route.broadcast > Broadcast::None;
+            router.route.broadcast = router.route.broadcast.max(before);
+            let has_tenant = std::mem::take(&mut router.has_tenant);
+            if std::mem::take(&mut router.sets_sequence) && !has_tenant {
+                router.needs_main("setval");
+            }
+            // An earlier statement may have changed the search path.
+            is_checked &= !has_tenant;
+            let code = router
+                .needs_a_key
+                .take()
+                .filter(|_| router.route.keys.len() == keys && !has_tenant);
+            router.needs_all(code.map(Obstacle::Code));
+            let has_names = std::mem::take(&mut router.has_names);
+            if has_names && tables.is_none() {
+                router.route.is_outdated = true;
+                router.utility();
+            }
+            match does {
+                Does::UsesRows | Does::Other
+                    if (is_broadcast || has_names && does == Does::UsesRows)
+                        && !std::mem::replace(&mut is_checked, true) =>
+                {
+                    let start = offset(statement.stmt_location);
+                    router.route.checks.push(if tree.len() == 1 { 0 } else { start });
+                }
+                Does::Releases => (is_checked, router.route.releases) = (false, true),
+                Does::UsesRows | Does::Other => {}
+            }
+        }
+        router.place_broadcast();
+        let only = tree.stmts().next().filter(|_| tree.len() == 1);
+        Route {
+            split: only.and_then(|statement| router.split(statement)),
+            crossing: only.and_then(Crossing::of),
+            is_explain: matches!(only, Some(Node::ExplainStmt(_))),
+            needs_block: matches!(only, Some(Node::DeclareCursorStmt(declare)) if declare.options & WITH_HOLD == 0),
+            body: body(tree, text.sql.len()).filter(|_| router.route.broadcast > Broadcast::Code),
+            is_lone: only.is_some(),
+            shares_keys: shares_keys(&router.route),
+            literals_matter: values.literals_matter.get(),
+            ..router.route
+        }
+    }
+
+    /// The route of a text that may do anything.
+    #[must_use]
+    pub fn unparsed() -> Self {
+        Route {
+            obstacle: Some(Obstacle::Unparsed),
+            main: Some("this statement".to_owned()),
+            checks: vec![0],
+            releases: true,
+            literals_matter: true,
+            ..Route::default()
+        }
+    }
+}
+
+fn shares_keys(route: &Route) -> bool {
+    let mut as_key = HashMap::<usize, usize>::new();
+    for key in &route.keys {
+        if let Value::Parameter(at) = key.value {
+            *as_key.entry(at).or_default() += 1;
+        }
+    }
+    route.parameters.iter().any(|at| match as_key.get_mut(at) {
+        Some(0) => true,
+        Some(left) => {
+            *left -= 1;
+            false
+        }
+        None => false,
+    })
+}
