@@ -46,7 +46,7 @@ pub enum Function {
     Stable,
     /// Volatile, and part of PostgreSQL.
     BuiltIn,
-    /// It is stable, and may read what only its node has.
+    /// The function is stable, and may read what only its node has.
     Local,
 }
 

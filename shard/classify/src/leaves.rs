@@ -41,46 +41,47 @@ pub struct Leaves(u32);
 impl Leaves {
     /// The empty set.
     pub const NOTHING: Self = Leaves(0);
-    /// It is the application's code. Its connection is cleaned, whatever its source says.
+    /// The code is the application's. Its connection is cleaned, whatever its source says.
     pub const USER_CODE: Self = Leaves(1);
-    /// It may change a setting.
+    /// The code may change a setting.
     pub(crate) const SETS: Self = Leaves(1 << 1);
-    /// It may take or release what only its connection can hold.
+    /// The code may take or release what only its connection can hold.
     pub(crate) const HOLDS: Self = Leaves(1 << 2);
-    /// It leaves state that the server cannot list.
+    /// The code leaves state that the server cannot list.
     pub(crate) const PINS: Self = Leaves(1 << 3);
-    /// It may draw from a sequence.
+    /// The code may draw from a sequence.
     pub(crate) const DRAWS: Self = Leaves(1 << 4);
-    /// It may read `currval` or `lastval`.
+    /// The code may read `currval` or `lastval`.
     pub(crate) const READS_LAST_VALUE: Self = Leaves(1 << 5);
-    /// Its result may depend on a setting or on the role.
+    /// The code's result may depend on a setting or on the role.
     pub(crate) const READS_SESSION: Self = Leaves(1 << 6);
-    /// It is marked `IMMUTABLE`, so a plan may keep its result.
+    /// The code is marked `IMMUTABLE`, so a plan may keep its result.
     pub const IMMUTABLE: Self = Leaves(1 << 7);
     /// No source shows what it does: dynamic SQL, or another language.
     pub const OPAQUE: Self =
         Leaves(1 << 8 | Self::USER_CODE.0 | Self::SETS.0 | Self::HOLDS.0 | Self::DRAWS.0 | Self::READS_SESSION.0);
     /// The statement is of a kind whose code is not looked up, as DDL is.
     pub(crate) const UNEXAMINED: Self = Leaves(1 << 9 | Self::USER_CODE.0);
-    /// It may be newer than the catalogue.
+    /// The code may be newer than the catalogue.
     pub(crate) const UNKNOWN: Self = Leaves(1 << 10 | Self::UNEXAMINED.0 | Self::IMMUTABLE.0 | Self::READS_SESSION.0);
-    /// It may change roles, or the settings and grants of the database.
+    /// The code may change roles, or the settings and grants of the database.
     pub(crate) const CHANGES_ROLES: Self = Leaves(1 << 11);
-    /// It may write a large object.
+    /// The code may write a large object.
     pub(crate) const WRITES_LARGE_OBJECT: Self = Leaves(1 << 12);
-    /// It may move a sequence otherwise than by a column's default.
+    /// The code may move a sequence otherwise than by a column's default.
     pub const MOVES_SEQUENCE: Self = Leaves(1 << 13);
-    /// It may change one of [`INTERPRETING`], also for its transaction only.
+    /// The code may change one of [`INTERPRETING`], also for its transaction only.
     pub(crate) const REINTERPRETS: Self = Leaves(1 << 14);
-    /// It may take a setting back to its default.
+    /// The code may take a setting back to its default.
     pub(crate) const RESETS: Self = Leaves(1 << 15);
-    /// It declares a variable of a type that differs between schemas. PL/pgSQL looks that up once for each connection.
+    /// The code declares a variable of a type that differs between schemas. PL/pgSQL looks that up once for each
+    /// connection.
     pub const BINDS_TYPES: Self = Leaves(1 << 16);
-    /// It gives `set_config` a value that may be NULL, which resets the setting.
+    /// The code gives `set_config` a value that may be NULL, which resets the setting.
     pub(crate) const MAY_RESET: Self = Leaves(1 << 17);
-    /// It may change a setting for its transaction.
+    /// The code may change a setting for its transaction.
     pub(crate) const SETS_LOCALLY: Self = Leaves(1 << 18);
-    /// The same for a setting whose name is computed.
+    /// The code may change a setting whose name is computed, for its transaction.
     pub(crate) const SETS_UNNAMED: Self = Leaves(1 << 19 | Self::SETS_LOCALLY.0);
 
     /// Whether it has all of these.

@@ -13,11 +13,11 @@ pub(crate) const NAME_BYTES_MAX: usize = 63;
 /// How a statement comes to run code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Use {
-    /// It calls a function.
+    /// The code calls a function.
     Call,
-    /// It reads a relation, or makes a value of a type.
+    /// The code reads a relation, or makes a value of a type.
     Read,
-    /// It changes a relation's rows. That includes reading them.
+    /// The code changes a relation's rows. That includes reading them.
     Write,
     /// Through an operator or a cast, which any query may have without naming it.
     Implicit,
@@ -31,7 +31,7 @@ pub struct Reach {
     pub(crate) names: HashMap<(Use, String), Leaves>,
     /// The custom settings that any code sets or reads.
     pub(crate) settings: Arc<BTreeSet<String>>,
-    /// Those that any code sets for its transaction.
+    /// The custom settings that any code sets for its transaction.
     pub(crate) local_settings: Arc<BTreeSet<String>>,
     /// The settings that any code may reset by a NULL.
     pub(crate) resettable: BTreeSet<Option<String>>,

@@ -9,94 +9,96 @@ use synapse_shard_sql::Route;
 /// What a text does to data and to its transaction. The first four are ordered: each needs more care than the one before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Effect {
-    /// It reads what every node has.
+    /// The text reads what every node has.
     Read,
-    /// It writes no data, and belongs to its session or its node: `SET`, `SAVEPOINT`, a look at the catalogue.
+    /// The text writes no data, and belongs to its session or its node: `SET`, `SAVEPOINT`, a look at the catalogue.
     Local,
     /// One statement that may write. It commits only when the client's message says so.
     Write,
-    /// It may write. Outside of a transaction block it may commit by itself: DDL, `CALL`, `COPY`, several statements.
+    /// The text may write. Outside of a transaction block it may commit by itself: DDL, `CALL`, `COPY`, several
+    /// statements.
     Utility,
-    /// It opens a transaction block.
+    /// The text opens a transaction block.
     Begin,
     /// `COMMIT`.
     Commit,
     /// `ROLLBACK`.
     Rollback,
-    /// It may commit at any point.
+    /// The text may commit at any point.
     Unknown,
 }
 
 /// What a text may leave in its session, or needs from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionEffect {
-    /// It changes this setting.
+    /// The statement changes this setting.
     Set(String),
-    /// It changes the setting whose name is this parameter, counted from 0.
+    /// The statement changes the setting whose name is this parameter, counted from 0.
     SetByParameter(usize),
     /// `RESET` of this setting.
     Reset(String),
     /// `RESET ALL`.
     ResetAll,
-    /// It resets this setting, or any, where the relay cannot put the client's own default back before more code runs.
+    /// The statement resets this setting, or any, where the relay cannot put the client's own default back before more
+    /// code runs.
     ResetsMidway(Option<String>),
-    /// The same if this parameter, counted from 0, is NULL.
+    /// The statement resets midway if this parameter, counted from 0, is NULL.
     ResetsIfNull(usize, Option<String>),
-    /// The same if a value that only the server knows is NULL.
+    /// The statement resets midway if a value that only the server knows is NULL.
     MayReset(Option<String>),
-    /// It reads this custom setting, which no code of the database names.
+    /// The statement reads this custom setting, which no code of the database names.
     ReadsSetting(String),
-    /// It may change how later statements of its transaction read their literals and names.
+    /// The statement may change how later statements of its transaction read their literals and names.
     Reinterprets,
-    /// It may run a function whose variables keep the types of the first caller's `search_path`.
+    /// The statement may run a function whose variables keep the types of the first caller's `search_path`.
     BindsTypes,
-    /// It may take what only its server connection can hold: a channel, a lock, a cursor, a temporary table.
+    /// The statement may take what only its server connection can hold: a channel, a lock, a cursor, a temporary table.
     Pins,
-    /// It may give up such a thing.
+    /// The statement may give up such a thing.
     Unpins,
-    /// It takes an advisory lock for the session.
+    /// The statement takes an advisory lock for the session.
     Locks,
-    /// It releases one.
+    /// The statement releases such a lock.
     Unlocks,
-    /// It may change roles, or the settings and grants of the database.
+    /// The statement may change roles, or the settings and grants of the database.
     ChangesRoles,
-    /// It may move a sequence otherwise than by a column's default.
+    /// The statement may move a sequence otherwise than by a column's default.
     MovesSequence,
-    /// It may write a large object.
+    /// The statement may write a large object.
     WritesLargeObject,
-    /// It exports or imports a snapshot. Both have to happen on one node.
+    /// The statement exports or imports a snapshot. Both have to happen on one node.
     SharesSnapshot,
     /// `DEALLOCATE` of this statement.
     Deallocate(String),
-    /// It drops all prepared statements.
+    /// The statement drops all prepared statements.
     DeallocateAll,
-    /// It opens a transaction block.
+    /// The statement opens a transaction block.
     Begins,
-    /// It may draw from a sequence.
+    /// The statement may draw from a sequence.
     Draws,
     /// `currval` and `lastval` must have no value of another client when it runs.
     LastValue,
-    /// It may tell the client the numbers of types.
+    /// The statement may tell the client the numbers of types.
     LooksUpTypes,
     /// This parameter, counted from 0, has the numbers of types.
     TypeByParameter(usize),
     /// `VACUUM`, `CLUSTER` or `REINDEX`: it changes no rows, and may lock the catalogue.
     Maintenance,
-    /// It may run the application's code. The connection is cleaned before another client gets it.
+    /// The statement may run the application's code. The connection is cleaned before another client gets it.
     Taint,
     /// A cached plan may keep a value of this session.
     TaintsPlans,
     /// The server is asked for the session's state afterwards, and for these custom settings.
     Inspect(Suspicion, Arc<BTreeSet<String>>),
-    /// It may run code that the catalogue lacks. The newest sources say which custom settings to ask for.
+    /// The statement may run code that the catalogue lacks. The newest sources say which custom settings to ask for.
     NewCode,
-    /// It calls this function, which may be such code.
+    /// The statement calls this function, which may be such code.
     CallsNew(String),
-    /// It changes which code other statements run, so the catalogue is outdated when it commits.
+    /// The statement changes which code other statements run, so the catalogue is outdated when it commits.
     DefinesCode,
-    /// It leaves what can be neither read nor cleaned.
+    /// The statement leaves what can be neither read nor cleaned.
     PinsForGood,
-    /// It was not parsed. Only the server's command tags tell what it did.
+    /// The statement was not parsed. Only the server's command tags tell what it did.
     Unparsed,
 }
 
@@ -113,13 +115,13 @@ pub enum Control {
     Constraints(String),
     /// The transaction ends.
     Ends,
-    /// It changes this setting, perhaps only for the transaction.
+    /// The statement changes this setting, perhaps only for the transaction.
     Sets(String),
-    /// The same for the setting whose name is this parameter, counted from 0.
+    /// The statement changes the setting whose name is this parameter, counted from 0.
     SetsByParameter(usize),
-    /// The same for a setting whose name only the server knows.
+    /// The statement changes a setting whose name only the server knows.
     SetsUnknown,
-    /// Its code may change these custom settings for the transaction, and any of the server's own.
+    /// The statement's code may change these custom settings for the transaction, and any of the server's own.
     SetsByCode(Arc<BTreeSet<String>>),
     /// `DECLARE` of this cursor.
     Declares(String),

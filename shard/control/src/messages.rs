@@ -29,7 +29,7 @@ pub enum Opening {
 /// What a node sends on a control connection. The endpoint sends numbered questions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum FromNode {
-    /// It comes at each change, and several times a second.
+    /// A report comes at each change, and several times a second.
     Report(Box<Report>),
     /// The answer to the question with this number, or why there is none.
     Answer(u64, Result<Answer, String>),
@@ -77,7 +77,7 @@ pub struct Report {
     pub synchronous: bool,
     /// How many nodes make a quorum.
     pub quorum: usize,
-    /// Its share of the readers.
+    /// The node's share of the readers.
     pub weight: u16,
     /// What a query there sees.
     pub applied: VersionVector,
@@ -99,7 +99,7 @@ pub struct Report {
     pub reserves: Appended<bool>,
     /// Not 0 while new code may commit on its server. The node waits for [`NodeRequest::Heard`] with this number.
     pub announcement: Appended<Option<u64>>,
-    /// Its cell. Peers, epoch and positions are that cell's.
+    /// The node's cell. Peers, epoch and positions are that cell's.
     pub cell: Appended<CellName>,
     /// `None` in a cluster that has never had a second cell. Otherwise the node wants [`NodeRequest::Routes`].
     pub cells: Appended<Option<CellsReport>>,
@@ -118,7 +118,7 @@ pub struct Report {
 /// What a node knows of a cluster of several cells.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CellsReport {
-    /// That of its own cell.
+    /// The placement of the node's own cell.
     pub placement: Placement,
     /// Where it reaches the members of the other cells.
     pub others: Vec<(CellName, NodeId, String)>,
@@ -198,7 +198,7 @@ pub enum Answer {
     Types(Types),
     Stream(u64),
     Waits(Vec<Wait>),
-    /// It will not succeed when it is asked again.
+    /// The request will not succeed when it is asked again.
     Refused(String),
 }
 
@@ -207,23 +207,23 @@ pub enum Answer {
 pub struct Role {
     /// `rolpassword`, unless it has expired.
     pub secret: Option<String>,
-    /// Its OID on this node.
+    /// The role's OID on this node.
     pub number: u32,
-    /// It has `LOGIN`.
+    /// The role has `LOGIN`.
     pub may_log_in: bool,
-    /// It has `CONNECT` on the database.
+    /// The role has `CONNECT` on the database.
     pub may_connect: bool,
-    /// It is a superuser.
+    /// The role is a superuser.
     pub superuser: bool,
-    /// It is a member of `pg_monitor`.
+    /// The role is a member of `pg_monitor`.
     pub monitors: bool,
-    /// It is a member of `pg_signal_backend`.
+    /// The role is a member of `pg_signal_backend`.
     pub signals: bool,
     /// Changes when its open connections are outdated.
     pub revision: String,
     /// The database has a `login` event trigger.
     pub has_login_trigger: Appended<bool>,
-    /// Its own `synchronous_commit`, or else the database's, is `remote_apply`.
+    /// The role's own `synchronous_commit`, or else the database's, is `remote_apply`.
     pub awaits_apply: Appended<bool>,
     /// The settings that `ALTER ROLE` and `ALTER DATABASE` give it, in lower case.
     pub own_settings: Appended<Vec<String>>,
@@ -246,16 +246,16 @@ pub struct Doubt {
     pub xid: u64,
     /// A position before the commit.
     pub after: Lsn,
-    /// Its term, if it is provisional.
+    /// The commit's term, if it is provisional.
     pub term: Option<u64>,
 }
 
 /// What one node knows of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It has happened, at this position of its node's stream or before.
+    /// The commit has happened, at this position of its node's stream or before.
     Committed(Lsn),
-    /// It never will, or it is void.
+    /// The commit will never happen, or it is void.
     Aborted,
     /// This node cannot tell, or not yet.
     Unknown,

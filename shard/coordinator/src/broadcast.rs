@@ -25,7 +25,7 @@ use crate::distributed::sync;
 use crate::port::Cells;
 use crate::{decide, one_cell};
 
-/// Takes the DDL lock, as `synapse.begin_broadcast` does.
+/// Takes the broadcast lock, as `synapse.begin_broadcast` does.
 pub(crate) const LOCK_BROADCASTS: &str = concat!(
     "SELECT pg_catalog.pg_advisory_xact_lock(",
     advisory!(lock broadcast),

@@ -66,9 +66,9 @@ pub(crate) struct Attempts<C: Cells> {
 pub enum Next {
     /// With the relay.
     Relay,
-    /// Its connection is to be closed. The relay knows what follows.
+    /// The turn's connection is to be closed. The relay knows what follows.
     Leave,
-    /// It ends as after this step of the relay.
+    /// The turn ends as after this step of the relay.
     Step(Step),
 }
 

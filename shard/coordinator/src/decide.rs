@@ -108,7 +108,7 @@ fn run(
 
 /// Why a statement does not go on in the present cell.
 pub(crate) enum Held {
-    /// It waits, and is tried again.
+    /// The statement waits, and is tried again.
     Stalled,
     /// The client gets this error.
     Refused(Problem),

@@ -90,7 +90,7 @@ struct BranchState {
     has_reference_locks: bool,
     /// The shards that it has entered and locked.
     checked: (ShardSet, ShardSet),
-    /// Its `SET CONSTRAINTS` whose constraints the next broadcast may create.
+    /// The transaction's `SET CONSTRAINTS` whose constraints the next broadcast may create.
     tried: Vec<String>,
 }
 

@@ -14,7 +14,8 @@
 //!
 //! *The laws.*
 //! - **The cell checks the route.** `synapse.enter` precedes a transaction's first use of a shard.
-//! - **Our locks come first.** A statement that changes all cells waits for the DDL lock before a server parses it, and locks its tables.
+//! - **Our locks come first.** A statement that changes all cells waits for the broadcast lock before a server parses it,
+//!   and locks its tables.
 //! - **The first branch keeps the session.** Statements that change settings or leave state run there. The others get its settings.
 //! - **One at a time.** The coordinator works only while the relay is stopped, and then no branch owes the relay an answer.
 //!

@@ -76,8 +76,8 @@ pub(crate) struct FinalQuery {
 pub(crate) enum Reads {
     #[default]
     Unknown,
-    /// It is that of `pg_dump`, which says so too late, or one of its session has failed for that. The coordinator has had
-    /// [`Task::Snapshots`], and may have left it undone.
+    /// The transaction is that of `pg_dump`, which says so too late, or one of its session has failed for that. The
+    /// coordinator has had [`Task::Snapshots`], and may have left it undone.
     Guessed,
     Announced,
     /// The coordinator has had [`Task::Snapshots`].

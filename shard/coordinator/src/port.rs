@@ -145,10 +145,10 @@ pub trait Connection: Send {
     /// What it was borrowed for.
     fn access(&self) -> Access;
 
-    /// Its process on the server.
+    /// The connection's process on the server.
     fn pid(&self) -> u32;
 
-    /// Its protocol state.
+    /// The connection's protocol state.
     fn backend(&mut self) -> &mut Backend;
 
     /// Sends what it can of [`Backend::output`]. If that is not all, the task is woken when it can send more.
@@ -172,7 +172,7 @@ pub trait Connection: Send {
 
 /// The daemon of a node, for as long as it keeps its role and its server.
 pub trait Node: Clone + Send + Sync {
-    /// Its cell.
+    /// The node's cell.
     fn cell(&self) -> CellName;
 
     /// Asks the writer. `None` if it has failed, or is gone.
@@ -218,7 +218,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// Its name for users.
+    /// The port's name for users.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -48,10 +48,10 @@ pub(crate) struct Client {
     pub(crate) who: Who,
     /// What it does, and since when.
     pub(crate) activity: Mutex<(Activity, Instant)>,
-    /// That of its task.
+    /// Wakes the client's task.
     pub(crate) waker: OnceLock<Waker>,
     pub(crate) killed: AtomicBool,
-    /// Its session is to look whether it is still connected.
+    /// The client's session is to look whether it is still connected.
     pub(crate) is_doubted: AtomicBool,
     cancel: AtomicBool,
     cancelled: Notify,
@@ -67,7 +67,7 @@ impl Client {
         self.wake();
     }
 
-    /// Its own task cancels, so its connection cannot change hands meanwhile. libpq waits for this to return.
+    /// The client's own task cancels, so its connection cannot change hands meanwhile. libpq waits for this to return.
     pub(crate) async fn cancel(&self) {
         let done = self.cancelled.notified();
         self.cancel.store(true, Ordering::Release);
@@ -134,7 +134,8 @@ impl Clients {
         all
     }
 
-    /// Those that have a server connection, up to a moment ago. Thousands of clients may time out at once, and each asks.
+    /// The clients that have a server connection, up to a moment ago. Thousands of clients may time out at once, and
+    /// each asks.
     pub(crate) fn holders(&self) -> Vec<Seen> {
         let mut holders = lock(&self.holders);
         holders.take_if(|(at, _)| at.elapsed() > Duration::from_millis(200));

@@ -232,7 +232,7 @@ impl Console<'_> {
         });
     }
 
-    /// It gives up before the clients that it holds back do.
+    /// A pause gives up before the clients that it holds back do.
     async fn pause(&self) -> Result<(), Problem> {
         let began = Instant::now();
         self.hold();

@@ -46,7 +46,7 @@ const TOLD_FOR: Duration = Duration::from_secs(300);
 
 /// How an endpoint reaches the nodes.
 pub struct Cluster {
-    /// Its certificate of the cluster.
+    /// The endpoint's certificate of the cluster.
     pub keys: Arc<Keys>,
     /// Link addresses to begin with.
     pub addresses: Vec<String>,

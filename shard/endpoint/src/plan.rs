@@ -13,7 +13,7 @@ pub(crate) enum Plan {
     Write,
     /// On any node that is current.
     Read,
-    /// It only reads, but what the writer alone has.
+    /// The transaction only reads, but what the writer alone has.
     ReadOnWriter,
 }
 

@@ -53,7 +53,7 @@ fn of_line(line: &[u8]) -> Option<Option<SocketAddr>> {
     }
 }
 
-/// It has both addresses, and then both ports.
+/// The body has both addresses, and then both ports.
 fn of_body<const BYTES: usize>(body: &[u8]) -> Option<SocketAddr>
 where
     IpAddr: From<[u8; BYTES]>,

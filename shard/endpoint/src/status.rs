@@ -13,13 +13,13 @@ impl Endpoint {
         self.why_not_served(Access::Write)
     }
 
-    /// The same for the reader port.
+    /// Why the reader port does not serve, if it does not.
     #[must_use]
     pub fn why_no_reads(&self) -> Option<String> {
         self.why_not_served(Access::Read)
     }
 
-    /// Its ports and pools as they are now.
+    /// The endpoint's ports and pools as they are now.
     #[must_use]
     pub fn status(&self) -> EndpointStatus {
         let paused = lock(&self.cells).paused;

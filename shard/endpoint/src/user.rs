@@ -15,7 +15,7 @@ use crate::{Endpoint, lock};
 /// What the sessions of one role share.
 #[derive(Default)]
 pub(crate) struct User {
-    /// That of its latest login.
+    /// The key of the role's latest login.
     pub(crate) key: Mutex<Option<Key>>,
     /// What that login has found, and on which node.
     found: Mutex<Option<(Role, Origin)>>,

@@ -19,9 +19,9 @@ const OVERLOAD: u128 = 5;
 /// What a shard costs its cell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Its size.
+    /// The shard's size.
     pub bytes: u64,
-    /// Its transactions, in the same time for all shards.
+    /// The shard's transactions, in the same time for all shards.
     pub transactions: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The shard of a key, as a server computes it: `hashint8extended(key, 1) & 255`, or the like for `text` and `uuid`.
 //!
-//! Those are Bob Jenkins' lookup3, with the start and the tail of PostgreSQL's `src/common/hashfn.c`. Hash partitions depend on
-//! them, so no version can change them. A big-endian server has other values for texts and UUIDs.
+//! The functions are Bob Jenkins' lookup3, with the start and the tail of PostgreSQL's `src/common/hashfn.c`. Hash
+//! partitions depend on them, so no version can change them. A big-endian server has other values for texts and UUIDs.
 
 use crate::Shard;
 

@@ -21,10 +21,11 @@ pub trait Host {
     /// Has [`answer`](crate::answer) run at most once, on a present or former writer of that cell.
     fn ask(&self, cell: CellName, request: Request<Self::Rows>) -> impl Future<Output = Result<Reply, Error>>;
 
-    /// Returns when this writer has ended the parts of transactions that it has inherited. These hold no locks, so no other wait
-    /// finds them. It fails soon: such a part may itself wait until [`Mover::recover`](crate::Mover::recover) has run.
+    /// Returns when this writer has ended the prepared branches that it has inherited. These hold no locks, so no other
+    /// wait finds them. It fails soon: such a branch may itself wait until [`Mover::recover`](crate::Mover::recover)
+    /// has run.
     fn await_inherited_parts(&self) -> impl Future<Output = Result<(), Error>>;
-    /// Returns when the parts have ended that this cell has now. It fails soon.
+    /// Returns when the prepared branches have ended that this cell has now. It fails soon.
     fn await_open_parts(&self) -> impl Future<Output = Result<(), Error>>;
     /// Returns when each member has applied the placement, and has ended the transactions that saw an earlier one.
     fn await_readers(&self) -> impl Future<Output = Result<(), Error>>;
@@ -38,7 +39,7 @@ pub trait Host {
     fn read(&self, stream: &mut Self::Stream) -> impl Future<Output = Result<Option<Self::Rows>, Error>>;
     /// Moves the stream's end behind all that has committed.
     fn extend(&self, stream: &mut Self::Stream) -> impl Future<Output = Result<(), Error>>;
-    /// The same, and returns the digest of its shards exactly there.
+    /// Extends the stream, and returns the digest of its shards exactly there.
     fn extend_with_digest(&self, stream: &mut Self::Stream) -> impl Future<Output = Result<u128, Error>>;
 
     /// Writes rows, in a transaction that keeps the placement at this version. Returns when a quorum has them.

@@ -15,8 +15,8 @@
 //! *The laws.* **One owner**: at most one cell serves a shard. **Nothing is left behind**: the target has every write before
 //! it serves. **The last copy stays**: a cell deletes rows only when the other cell no longer names the move. **A reader's rows
 //! stay**: rows come or go only when the transactions that saw an earlier placement have ended. **Moves end**: after any crash,
-//! [`Mover::recover`] alone ends or undoes a move. **Parts come first**: a writer begins no move before it has ended the parts of
-//! transactions that it has inherited. **Ids never meet**: see [`IdWatch`].
+//! [`Mover::recover`] alone ends or undoes a move. **Prepared branches come first**: a writer begins no move before it
+//! has ended the branches of transactions that it has inherited. **Ids never meet**: see [`IdWatch`].
 //! `engine/sim/src/cells` shows that each promise of [`Host`] is needed.
 //!
 //! *What it is not.* It has no SQL, reads no statement, and stores no progress: a copy is never resumed.

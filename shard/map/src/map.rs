@@ -61,7 +61,7 @@ impl Map {
         self.0.values()
     }
 
-    /// That of a cell's placement.
+    /// The version of a cell's placement.
     #[must_use]
     pub fn version(&self, cell: CellName) -> Option<Version> {
         self.0.get(&cell).map(|it| it.version)

@@ -14,14 +14,14 @@ pub struct Version(pub u64);
 pub struct MoveId {
     /// The cell that gives the shards.
     pub source: CellName,
-    /// Its placement before the move.
+    /// The source's placement before the move.
     pub after: Version,
 }
 
 /// Shards on their way from one cell to another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
-    /// Its id, with its source.
+    /// The move's id, with its source.
     pub id: MoveId,
     /// The cell that takes the shards.
     pub target: CellName,
@@ -50,7 +50,7 @@ pub enum Stage {
 }
 
 impl Stage {
-    /// Its name in `synapse.placement`, and for users.
+    /// The stage's name in `synapse.placement`, and for users.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -43,7 +43,7 @@ impl ShardSet {
         self.0[shard.index() / 64] >> (shard.0 % 64) & 1 == 1
     }
 
-    /// Its shards, from the lowest on.
+    /// The set's shards, from the lowest on.
     pub fn iter(self) -> impl Iterator<Item = Shard> {
         (0..=u8::MAX).map(Shard).filter(move |shard| self.contains(*shard))
     }

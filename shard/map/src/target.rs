@@ -27,7 +27,7 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
             if host.digest(receiving(id)?).await? != digest {
                 return Err(Error::Differs(now.cell));
             }
-            // A part that cannot end would hold up `take`, when the move can no longer be undone.
+            // A prepared branch that cannot end would hold up `take`, when the move can no longer be undone.
             host.await_open_parts().await?;
         }
         Request::Take(id) if receiving(id).is_ok() => return take(host, &now).await.map(|()| None),
@@ -40,7 +40,8 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
     Ok(Some(Stage::Receiving))
 }
 
-/// Serves the shards that the source has given. Their rows may have half of a transaction whose other half is a part here.
+/// Serves the shards that the source has given. Their rows may have half of a transaction whose other half is a
+/// prepared branch here.
 pub(crate) async fn take(host: &impl Host, now: &Placement) -> Result<(), Error> {
     host.await_open_parts().await?;
     step(host, now, None).await.map(drop)

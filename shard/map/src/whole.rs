@@ -1,11 +1,13 @@
 //! The law **whole or not at all**: a read of several cells sees each transaction in all its cells or in none, and each shard once.
 //!
-//! Each branch of a commit in several cells notes the commit's random id: the decider once for each part, and a part once for its
-//! decider. A cell's *digest* for another cell is the XOR of all that it has ever noted for that one. So two snapshots have the
-//! same common commits if their digests for each other are equal.
+//! Each branch of a commit in several cells notes the commit's random id: the deciding branch once for each prepared
+//! branch, and a prepared branch once for its deciding cell. A cell's *digest* for another cell is the XOR of all that
+//! it has ever noted for that one. So two snapshots have the same common commits if their digests for each other are
+//! equal.
 //!
-//! Rows move without their notes. So both cells of a move note it too, when the one gives and the other takes. Two parts know
-//! nothing of each other, and a cell may have had the rows, or get them next. So a read of two cells asks all.
+//! Rows move without their notes. So both cells of a move note it too, when the one gives and the other takes. Two
+//! prepared branches know nothing of each other, and a cell may have had the rows, or get them next. So a read of two
+//! cells asks all.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,13 +20,13 @@ use crate::{ShardSet, Version};
 pub struct Snapshot {
     /// Whose it is.
     pub cell: CellName,
-    /// That of its placement.
+    /// The version of the cell's placement.
     pub version: Version,
     /// The shards that it serves.
     pub serves: ShardSet,
-    /// Those of them that take writes.
+    /// The served shards that take writes.
     pub writes: ShardSet,
-    /// Those that it may have rows of.
+    /// The shards that the cell may have rows of.
     pub holds: ShardSet,
     /// For each other cell. One that is missing is 0.
     pub digests: BTreeMap<CellName, i64>,
@@ -46,7 +48,7 @@ pub enum Discord {
 }
 
 impl Snapshot {
-    /// Its digest for another cell.
+    /// The cell's digest for another cell.
     #[must_use]
     pub fn digest(&self, other: CellName) -> i64 {
         self.digests.get(&other).copied().unwrap_or(0)

@@ -41,7 +41,7 @@ pub struct Backend {
     /// What was set since it was opened.
     pub(crate) settings: Settings,
     pub(crate) prepared: HashMap<Box<[u8]>, Prepared>,
-    /// Those of them that only occupy a name of a client.
+    /// The prepared statements that only occupy a name of a client.
     pub(crate) stand_ins: Vec<Box<[u8]>>,
     /// Counts uses of statements.
     pub(crate) uses: u64,
@@ -118,11 +118,11 @@ pub(crate) struct Expected {
 /// What to do with the answer to one message.
 #[derive(Debug)]
 pub(crate) enum Answer {
-    /// It goes to the client.
+    /// The answer goes to the client.
     Passed,
     /// Only an error goes to the client.
     Hidden,
-    /// The same, for `DISCARD SEQUENCES`.
+    /// The answer to `DISCARD SEQUENCES`. Only an error goes to the client.
     Discarded,
     /// The description of a statement, with what has come so far.
     Shape(Shape, Box<Description>),
@@ -134,7 +134,7 @@ pub(crate) enum Answer {
     Columns,
     /// Its rows. The command tag waits for the commit.
     Rows,
-    /// It goes to [`Driver::take_answer`](crate::Driver::take_answer).
+    /// The answer goes to [`Driver::take_answer`](crate::Driver::take_answer).
     ForDriver,
     /// The transaction's id.
     CommitId,

@@ -9,7 +9,7 @@ const INTEGERS: [u32; 3] = [21, 23, 20];
 /// A statement with the values of its parameters.
 #[derive(Clone, Debug, Default)]
 pub struct Bound {
-    /// Its text.
+    /// The statement's text.
     pub sql: Vec<u8>,
     /// The types of its first parameters, by the numbers that the client knows.
     pub types: Vec<u32>,
@@ -105,7 +105,7 @@ impl Bound {
         u64::try_from(number).ok()
     }
 
-    /// Its text, types and values.
+    /// The statement's text, types and values.
     #[must_use]
     pub fn arguments(&self) -> Arguments<'_> {
         Arguments {

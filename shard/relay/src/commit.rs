@@ -16,7 +16,7 @@ const WARNED: &str = " WHERE pg_catalog.current_setting('client_min_messages') O
 /// By this a transaction is found again after its connection is lost. A server that has crashed may give the id to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CommitId {
-    /// Its id, with the epoch.
+    /// The transaction's id, with the epoch.
     pub xid: u64,
     /// A position in the WAL before its commit.
     pub lsn: u64,

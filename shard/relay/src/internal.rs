@@ -12,7 +12,7 @@ use crate::{Backend, Binding, Problem, types};
 /// The values of a row, in text.
 pub type Row = Vec<Option<String>>;
 
-/// What a server has answered so far to such queries.
+/// What a server has answered so far to the endpoint's own queries.
 #[derive(Debug, Default)]
 pub struct InternalExchange {
     /// The rows of all statements.

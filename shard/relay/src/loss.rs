@@ -22,11 +22,12 @@ pub enum Loss {
     RolledBack,
     /// The commit was sent: [`Relay::committed`], [`Relay::repeat`] or [`Relay::fail`].
     InDoubt(CommitId),
-    /// The same, for a transaction that has changed the session's state. That was not read back, so the session goes on only by a repeat.
+    /// The commit was sent, and the transaction has changed the session's state. That was not read back, so the session
+    /// goes on only by a repeat.
     InDoubtWithState(CommitId),
-    /// It has committed, and the client lacks only its answers: [`Relay::committed`].
+    /// The transaction has committed, and the client lacks only its answers: [`Relay::committed`].
     Committed,
-    /// It may have committed, and nobody can be asked: [`Relay::fail`].
+    /// The transaction may have committed, and nobody can be asked: [`Relay::fail`].
     Unknown,
     /// The connection held state that no other one has: [`Relay::end`].
     State,

@@ -28,9 +28,9 @@ pub struct Description {
 /// A statement that a client has prepared.
 #[derive(Clone, Debug)]
 pub struct Named {
-    /// Its text and its verdict.
+    /// The statement's text and its verdict.
     pub statement: Arc<Statement>,
-    /// Its description.
+    /// The statement's description.
     pub shape: Shape,
     /// Whether the client has asked for the description. It then decodes rows by what it was told.
     pub(crate) described: bool,
@@ -55,8 +55,9 @@ impl Named {
         self.shape.get().is_some_and(|shape| shape.digest & USER_TYPE == 0)
     }
 
-    /// Its definition with the inferred parameter types made explicit; `None` if that changes nothing. PostgreSQL keeps these
-    /// types when a table changes, and the client encodes its values by them. User-defined types are left out: they may no longer exist.
+    /// The statement's definition with the inferred parameter types made explicit; `None` if that changes nothing.
+    /// PostgreSQL keeps these types when a table changes, and the client encodes its values by them. User-defined types
+    /// are left out: they may no longer exist.
     pub(crate) fn typed(&self) -> Option<Vec<u8>> {
         let (sql, list) = text(&self.statement.definition);
         let given = || numbers(list).chain(std::iter::repeat(0));

@@ -11,9 +11,9 @@ use crate::{Binding, Problem, Sent, Stalled};
 pub(crate) enum RoleWatch {
     #[default]
     Off,
-    /// It has last looked before the message at this place of the input.
+    /// The relay has last looked before the message at this place of the input.
     Since(usize),
-    /// It could not, so the statement must not run.
+    /// The relay could not look, so the statement must not run.
     Failed(Box<Problem>),
 }
 

@@ -18,13 +18,13 @@ pub(crate) const OWN: &[u8] = b"synapse_own\0";
 /// How a driver has ended a transaction.
 #[derive(Debug)]
 pub enum End {
-    /// It has committed.
+    /// The transaction has committed.
     Committed,
     /// As the client has asked, or after an error that it has got.
     RolledBack,
-    /// Its commit has failed.
+    /// The transaction's commit has failed.
     Failed(Problem),
-    /// It may have committed.
+    /// The transaction may have committed.
     Unknown(Problem),
 }
 

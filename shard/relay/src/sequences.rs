@@ -12,14 +12,14 @@ pub(crate) const NO_CLIENT: (u64, u64) = (0, 0);
 /// What a client's `currval` and `lastval` need.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LastValues {
-    /// It has not asked for them.
+    /// The client has not asked for them.
     #[default]
     Unread,
-    /// The same, and another client's values may have replaced its earlier ones.
+    /// The client has not asked for them, and another client's values may have replaced its earlier ones.
     Mixed,
     /// They were mixed, and have been discarded together with what its transaction had drawn.
     Discarded,
-    /// It draws only on a connection without other clients' values.
+    /// The client draws only on a connection without other clients' values.
     Own,
 }
 

@@ -84,7 +84,7 @@ impl Settings {
         }
     }
 
-    /// Those that `other` lacks, or has with another value.
+    /// The settings that `other` lacks, or has with another value.
     pub(crate) fn beyond<'a>(&'a self, other: &'a Settings) -> impl Iterator<Item = (&'a str, &'a [u8])> {
         self.iter().filter(|(name, value)| other.get(name) != Some(value))
     }
@@ -105,7 +105,7 @@ impl Settings {
         self.calls_for(false)
     }
 
-    /// The same until the end of the transaction.
+    /// Calls that apply the settings until the end of the transaction.
     #[must_use]
     pub fn local_calls(&self) -> String {
         self.calls_for(true)
@@ -176,7 +176,7 @@ pub fn literal(text: &[u8]) -> String {
     encoded(text)
 }
 
-/// The same without any character of the text.
+/// An SQL expression for a text, without any character of the text.
 fn encoded(text: &[u8]) -> String {
     let hex: String = text.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("pg_catalog.convert_from(pg_catalog.decode('{hex}', 'hex'), 'UTF8')")
@@ -188,7 +188,7 @@ pub fn hex(text: &str) -> String {
     format!("pg_catalog.encode(pg_catalog.convert_to({text}, 'UTF8'), 'hex')")
 }
 
-/// The same for the value of a setting.
+/// An SQL expression for the value of a setting, in hex.
 pub(crate) fn as_hex(name: &str) -> String {
     hex(&format!(
         "pg_catalog.current_setting({}, true)",
@@ -196,7 +196,7 @@ pub(crate) fn as_hex(name: &str) -> String {
     ))
 }
 
-/// The same, but NULL if the value is not the session's own. `pg_settings` leaves out the roles.
+/// A setting's value in hex, or NULL if the value is not the session's own. `pg_settings` leaves out the roles.
 pub(crate) fn as_hex_if_set(name: &str) -> String {
     format!(
         "CASE WHEN NOT EXISTS (SELECT FROM pg_catalog.pg_settings WHERE pg_catalog.lower(name) = {} AND source <> 'session') THEN {} END",

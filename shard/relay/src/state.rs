@@ -159,9 +159,9 @@ pub enum Phase {
     None,
     /// More messages of the client belong to it.
     Open,
-    /// It has failed. Messages are dropped up to its end.
+    /// The exchange has failed. Messages are dropped up to its end.
     Skipping,
-    /// Its last message is sent.
+    /// The exchange's last message is sent.
     Closed,
     /// The transaction is over, and the session's state is being read.
     Settling,
@@ -187,7 +187,7 @@ pub(crate) enum SimpleQuery {
     NotBegun,
     /// An error now is its own.
     Begun,
-    /// It has been sent in the extended form, and lacks only its `Sync`.
+    /// The query has been sent in the extended form, and lacks only its `Sync`.
     Converted,
 }
 
@@ -197,11 +197,11 @@ pub(crate) enum Outcome {
     /// An error would undo all.
     #[default]
     Open,
-    /// It has passed a commit or a savepoint.
+    /// The exchange has passed a commit or a savepoint.
     PartKept,
-    /// It has failed before that.
+    /// The exchange has failed before that.
     Undone,
-    /// It has failed after that.
+    /// The exchange has failed after that.
     PartUndone,
 }
 

@@ -21,7 +21,7 @@ pub type Response<'a> = Message<'a, FromServer>;
 /// One whole message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Message<'a, K> {
-    /// Its kind.
+    /// The message's kind.
     pub tag: K,
     /// What follows the length.
     pub body: &'a [u8],
@@ -43,7 +43,7 @@ impl<'a, K: Copy + From<u8>> Message<'a, K> {
         std::iter::from_fn(move || Self::first(bytes).inspect(|message| bytes = &bytes[message.size()..]))
     }
 
-    /// Its bytes, with the header.
+    /// The message's bytes, with the header.
     #[must_use]
     pub fn size(self) -> usize {
         HEADER + self.body.len()
@@ -202,7 +202,7 @@ impl Problem {
             .with(Field::Routine, &field(Field::Routine))
     }
 
-    /// The same with all its fields, but for a position in a text of ours.
+    /// A server's error with all its fields, but for a position in a text of ours.
     pub(crate) fn whole(error: Response<'_>) -> Self {
         let is_further = |field: &&[u8]| field.first().is_some_and(|kind| !b"SVCMP".contains(kind));
         let further = error.body.split(|byte| *byte == 0).filter(is_further);

@@ -10,7 +10,7 @@ pub trait Branch {
     /// Why a step has failed.
     type Error;
 
-    /// Its cell.
+    /// The branch's cell.
     fn cell(&self) -> CellName;
     /// Runs what the transaction has deferred, and says what its commit would be. From now on its server finds it open by
     /// this id.
@@ -19,9 +19,9 @@ pub trait Branch {
     fn carries(&self) -> bool;
     /// Prepares it. Returns when a quorum of its cell has its rows.
     fn prepare(&mut self, part: Part) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Commits it, together with the decision for the parts of these cells.
+    /// Commits it, together with the decision for the prepared branches of these cells.
     fn decide(&mut self, parts: Part, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
-    /// Commits the prepared part. Returns when clients of its cell see it.
+    /// Commits the prepared branch. Returns when clients of its cell see it.
     fn finish(&mut self, part: Part) -> impl Future<Output = ()>;
     /// Commits a branch that has only read.
     fn release(&mut self) -> impl Future<Output = ()>;
@@ -32,11 +32,11 @@ pub trait Branch {
 /// What a branch's commit would be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Vote {
-    /// It has only read.
+    /// The branch has only read.
     Nothing,
-    /// It is void unless it reaches a quorum.
+    /// The commit is void unless it reaches a quorum.
     Provisional,
-    /// It cannot be undone, as a schema change cannot.
+    /// The commit cannot be undone, as a schema change cannot.
     Final,
 }
 

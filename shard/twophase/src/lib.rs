@@ -7,17 +7,18 @@
 //! *The picture.* Floor 2. It is pure.
 //!
 //! ```text
-//! decider   vote ------------------------------------> decision, COMMIT, quorum
+//! deciding  vote ------------------------------------> decision, COMMIT, quorum
 //! others    vote -> PREPARE -> rows stored, quorum --^                         `-> COMMIT PREPARED -> the client is told
 //! ```
 //!
 //! *The laws.*
-//! - **One commit decides.** A transaction commits if and only if its decider's commit stands. A quorum has each part before.
-//! - **Settle before opening.** A new writer ends all stored parts before it takes a client.
+//! - **One commit decides.** A transaction commits if and only if its deciding branch's commit stands. A quorum has
+//!   each prepared branch before.
+//! - **Settle before opening.** A new writer ends all stored branches before it takes a client.
 //! - **Only the present writer answers.** It proves that by a commit with a quorum, after it has read its answer.
 //! - **Peers first.** What cannot be undone commits after a quorum has its changes. See [`Kind::Carried`].
 //! - **A late commit is known.** Before a writer says that a final commit has not happened, it hears each member that may have made it.
-//! - **A decision outlives its parts.** It is forgotten when no part of it is stored any more.
+//! - **A decision outlives its prepared branches.** It is forgotten when none of them is stored any more.
 //! - **Whole at the point.** A restore point of all cells has a transaction in each of its cells, or in none. See [`mark_all`].
 //!
 //! *What it is not.* It knows no SQL, and does not choose a statement's cell.

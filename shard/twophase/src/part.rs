@@ -1,4 +1,4 @@
-//! The name of a prepared part.
+//! The name of a prepared branch.
 
 use std::fmt;
 
@@ -10,10 +10,10 @@ use synapse_engine_identity::CellName;
 pub struct Id(pub i64);
 
 /// What a transaction has written in a cell that does not decide. It is shown as the name for `PREPARE TRANSACTION`. One that is
-/// prepared in its decider's own cell is to commit, and is not stored.
+/// prepared in the deciding cell itself is to commit, and is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Part {
-    /// Its commit.
+    /// The branch's commit.
     pub id: Id,
     /// The cell whose commit decides.
     pub decider: CellName,
@@ -21,15 +21,16 @@ pub struct Part {
     pub kind: Kind,
 }
 
-/// How the parts of a transaction commit.
+/// How the prepared branches of a transaction commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Kind {
     /// Provisionally. A former writer undoes the rows of a void commit.
     Rows,
-    /// A branch has voted [`Vote::Final`](crate::Vote::Final). The writer sends a part's changes to its peers in a provisional
-    /// commit, the *carrier*, and the part commits when that stands. The decider is prepared too, if it can be.
+    /// A branch has voted [`Vote::Final`](crate::Vote::Final). The writer sends a branch's changes to its peers in a
+    /// provisional commit, the *carrier*, and the branch commits when that stands. The deciding branch is prepared too,
+    /// if it can be.
     Carried,
-    /// The same vote, with a node of version 0.2.0. A commit may reach its cell late.
+    /// A branch cannot be undone, and a node has version 0.2.0. A commit may reach its cell late.
     Final,
 }
 

@@ -14,12 +14,14 @@ pub trait Point {
     /// Where a cell's archives have the point.
     type Marks;
 
-    /// From now on, for a limited time, the cell keeps its placement, decides no commit and prepares no final part. Returns the
-    /// commits that it has decided. It fails while a final part is open, whose decision may arrive at any moment.
+    /// From now on, for a limited time, the cell keeps its placement, decides no commit and prepares no final branch.
+    /// Returns the commits that it has decided. It fails while a final branch is open, whose decision may arrive at any
+    /// moment.
     fn hold(&self, cell: CellName) -> impl Future<Output = Result<(Self::Placement, Vec<Id>), Self::Error>>;
     /// Fails unless these cells serve every shard.
     fn require_all(&self, placements: Vec<Self::Placement>) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Waits until the writer that holds has committed its parts of these, and then marks the cell's archives.
+    /// Waits until the writer that holds has committed its prepared branches of these, and then marks the cell's
+    /// archives.
     fn mark(&self, cell: CellName, decided: &[Id]) -> impl Future<Output = Result<Self::Marks, Self::Error>>;
     /// Ends the hold. It succeeds only if that has lasted, and a quorum has all that was marked.
     fn release(&self, cell: CellName) -> impl Future<Output = Result<(), Self::Error>>;

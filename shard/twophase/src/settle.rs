@@ -1,4 +1,4 @@
-//! The rules by which a cell's writer ends the parts that no endpoint ends, and forgets its decisions.
+//! The rules by which a cell's writer ends the prepared branches that no endpoint ends, and forgets its decisions.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,37 +7,37 @@ use synapse_engine_identity::CellName;
 
 use crate::{Id, Kind, Part};
 
-/// A cell's writer in one term. It has all that stands of earlier terms, and none of their prepared parts.
+/// A cell's writer in one term. It has all that stands of earlier terms, and none of their prepared branches.
 ///
-/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional, but that of a part of
-/// [`Kind::Final`].
+/// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional, but that of a
+/// prepared branch of [`Kind::Final`].
 pub trait Host {
     /// Why a call has failed.
     type Error;
 
-    /// Its cell.
+    /// The writer's cell.
     fn cell(&self) -> CellName;
-    /// The parts whose rows this cell stores.
+    /// The prepared branches whose rows this cell stores.
     fn stored(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
-    /// The parts that this server has prepared.
+    /// The branches that this server has prepared.
     fn prepared(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
-    /// Deletes the stored rows of the parts that have committed here, and returns those.
+    /// Deletes the stored rows of the branches that have committed here, and returns those.
     fn sweep(&self) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
-    /// Commits a prepared part, or rolls it back, unless it has ended. One that this cell decides is rolled back if it will never
-    /// have a carrier.
+    /// Commits a prepared branch, or rolls it back, unless it has ended. One that this cell decides is rolled back if
+    /// it will never have a carrier.
     fn end(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
-    /// Deletes a part's stored rows. If it commits, the same transaction writes them into their tables. For a part of
-    /// [`Kind::Final`] it first has every member's transactions, and keeps other such commits out.
+    /// Deletes a branch's stored rows. If it commits, the same transaction writes them into their tables. For a branch
+    /// of [`Kind::Final`] it first has every member's transactions, and keeps other such commits out.
     fn take(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
 
-    /// Those of these transactions that have voted on this server, and have not ended.
+    /// Which of these transactions have voted on this server, and have not ended.
     fn open(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
-    /// The same on any member, prepared ones too. Afterwards this writer has all that these have committed, and those that were
-    /// removed.
+    /// Which of these transactions are open or prepared on any member. Afterwards this writer has all that the members
+    /// have committed, removed members included.
     fn open_anywhere(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
     /// Fails while a former writer has asked to make a commit that cannot become void, and its outcome is not applied here.
     fn require_no_late_commit(&self) -> impl Future<Output = Result<(), Self::Error>>;
-    /// The commits that this cell has decided, for each other cell that has a part of them.
+    /// The commits that this cell has decided, for each other cell that has a prepared branch of them.
     fn decisions(&self) -> impl Future<Output = Result<BTreeSet<(CellName, Id)>, Self::Error>>;
     /// Deletes these decisions.
     fn forget(&self, cell: CellName, ids: &[Id]) -> impl Future<Output = Result<(), Self::Error>>;
@@ -53,24 +53,24 @@ pub trait Host {
 pub enum Question {
     /// What has it decided?
     Decisions(Vec<Id>),
-    /// Does it still store its parts?
+    /// Does it still store its prepared branches?
     Parts(Vec<Id>),
     /// What has it decided of commits of [`Kind::Final`]?
     FinalDecisions(Vec<Id>),
-    /// The same for [`Kind::Carried`].
+    /// What has it decided of commits of [`Kind::Carried`]?
     CarriedDecisions(Vec<Id>),
 }
 
-/// What a decider knows of a commit.
+/// What a deciding cell knows of a commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Decision {
-    /// It stands.
+    /// The commit stands.
     Committed,
-    /// It never will, or the asker's part of it has ended long ago.
+    /// The commit will never happen, or the asker's prepared branch of it has ended long ago.
     Aborted,
 }
 
-/// What a cell says of its part.
+/// What a cell says of its prepared branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stored {
     /// A later writer may still ask for the decision.
@@ -79,7 +79,7 @@ pub enum Stored {
     No,
 }
 
-/// It has an entry for each commit of the question, but for those that are still open.
+/// An answer to a question. It has an entry for each commit of the question, but for those that are still open.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Reply {
     /// For all questions but [`Question::Parts`].
@@ -136,7 +136,7 @@ async fn decisions<H: Host>(
     Ok(ids.into_iter().filter(|id| !open.contains(id)).map(of).collect())
 }
 
-/// The law **a decision outlives its parts**. A writer calls it regularly.
+/// The law **a decision outlives its prepared branches**. A writer calls it regularly.
 ///
 /// # Errors
 /// The first failure. It has tried the other cells all the same.
@@ -156,19 +156,19 @@ pub async fn forget<H: Host>(host: &H) -> Result<(), H::Error> {
     outcome
 }
 
-/// Ends a cell's parts. A term has one.
+/// Ends a cell's prepared branches. A term has one.
 #[derive(Debug, Default)]
 pub struct Settler {
-    /// The parts that were prepared at its last look. The others most likely have their endpoint.
+    /// The branches that were prepared at its last look. The others most likely have their endpoint.
     seen: BTreeSet<Part>,
 }
 
 impl Settler {
-    /// Asks for the decisions on the parts that nobody else ends, and on this one, and ends them. Returns those that are left.
-    /// A writer takes no client before there have once been none.
+    /// Asks for the decisions on the prepared branches that nobody else ends, and on this one, and ends them. Returns
+    /// those that are left. A writer takes no client before there have once been none.
     ///
     /// # Errors
-    /// The first failure. It has tried the parts of other deciders all the same.
+    /// The first failure. It has tried the prepared branches of other deciding cells all the same.
     pub async fn settle<H: Host>(&mut self, host: &H, urgent: Option<Id>) -> Result<BTreeSet<Part>, H::Error> {
         let (mut left, prepared) = Self::look(host).await?;
         let seen = std::mem::replace(&mut self.seen, prepared.clone());
@@ -178,7 +178,7 @@ impl Settler {
         for ((decider, kind), ids) in grouped(due) {
             let ended = async {
                 let decisions = match kind {
-                    // Its endpoint has prepared it after all other parts were stored.
+                    // The endpoint has prepared it after all other branches were stored.
                     Kind::Carried if decider == host.cell() => {
                         ids.into_iter().map(|id| (id, Decision::Committed)).collect()
                     }
@@ -199,7 +199,7 @@ impl Settler {
         outcome.map(|()| left)
     }
 
-    /// Ends a part as an operator says, whose decider is lost. Returns whether it has.
+    /// Ends a prepared branch whose deciding cell is lost, as an operator says. Returns whether it has.
     ///
     /// # Errors
     /// When the host fails.
@@ -211,9 +211,9 @@ impl Settler {
         }
     }
 
-    /// The parts that have not committed here, and those of them that are prepared.
+    /// The branches that have not committed here, and those of them that are prepared.
     async fn look<H: Host>(host: &H) -> Result<(BTreeSet<Part>, BTreeSet<Part>), H::Error> {
-        // In this order: a part is prepared before it is stored, and has committed before it ceases to be prepared.
+        // In this order: a branch is prepared before it is stored, and has committed before it ceases to be prepared.
         let (stored, prepared, committed) = (host.stored().await?, host.prepared().await?, host.sweep().await?);
         let left = stored.union(&prepared).filter(|it| !committed.contains(&it.id));
         Ok((left.copied().collect(), prepared))

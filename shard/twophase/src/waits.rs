@@ -15,11 +15,12 @@ pub struct Name {
 }
 
 impl Name {
-    /// A change of all cells that is on its way: its prepared parts, and the applier that is to write its late decision. It is older
-    /// than all others, so it is never the victim.
+    /// A change of all cells that is on its way: its prepared branches, and the applier that is to write its late
+    /// decision. It is older than all others, so it is never the victim.
     pub const LATE: Name = Name { began: 0, number: 0 };
 
-    /// Its name during a statement that can be undone, and run in another way. That is the victim of each cycle that it is in.
+    /// The transaction's name during a statement that can be undone, and run in another way. That is the victim of each
+    /// cycle that it is in.
     #[must_use]
     pub const fn yielding(self) -> Name {
         Name {
@@ -32,7 +33,7 @@ impl Name {
 /// A server process in one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Backend {
-    /// Its process id.
+    /// The process id.
     pub pid: u32,
     /// When that transaction began, in microseconds since 1970.
     pub began: i64,
@@ -52,11 +53,11 @@ pub struct Process {
 pub struct Wait {
     /// The cell of both.
     pub cell: CellName,
-    /// It waits.
+    /// The process that waits.
     pub waiter: Process,
     /// Since when, in microseconds since 1970.
     pub since: i64,
-    /// It holds the lock, or is ahead in its queue.
+    /// The process that holds the lock, or is ahead in its queue.
     pub blocker: Process,
 }
 

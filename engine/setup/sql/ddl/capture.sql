@@ -181,7 +181,7 @@ BEGIN
     END IF;
 END $$;
 
--- Takes the turn and the fences that the start has not foreseen.
+-- Takes the DDL lock and the fences that the start has not foreseen.
 -- The locks of this transaction say which tables it may have changed.
 CREATE OR REPLACE FUNCTION synapse.secure(p_tag text, s synapse.statement, p_objects oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

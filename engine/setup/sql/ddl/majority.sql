@@ -1,8 +1,8 @@
--- What a transaction may do whose turn leaves nodes out (decision 34).
+-- What a transaction may do whose DDL lock was granted without some nodes (decision 34).
 
--- The daemon's notes of each peer's turns. While `asked` equals `settled`, all of them are over and applied here, and
--- `last` is the peer's last transaction at that time.
--- `missed` is the local transaction whose turn has left that peer out.
+-- The daemon's notes of each peer's DDL locks. While `asked` equals `settled`, all of them are over and applied here,
+-- and `last` is the peer's last transaction at that time. `missed` is the local transaction whose DDL lock has left
+-- that peer out.
 CREATE TABLE IF NOT EXISTS synapse.ddl_turns (
     origin  text PRIMARY KEY,
     asked   bigint NOT NULL DEFAULT 0,

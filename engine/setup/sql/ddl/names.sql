@@ -68,7 +68,7 @@ AS $$
 $$;
 
 -- Whether a statement is likely to change nothing that travels.
--- It then begins without a turn, also while a peer is down.
+-- Such a statement begins without the DDL lock, also while a peer is down.
 CREATE OR REPLACE FUNCTION synapse.seems_local(p_tag text, s synapse.statement) RETURNS boolean
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$

@@ -54,7 +54,7 @@ BEGIN
 END $$;
 
 -- A statement of a function's string.
--- Its row of ddl_places goes with the last statement, or with an error: none is ever committed.
+-- The function's row of ddl_places goes with the last statement, or with an error: none is ever committed.
 CREATE OR REPLACE FUNCTION synapse.ddl_of_function(p_text text, p_escapes boolean, p_pass boolean)
 RETURNS synapse.statement
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

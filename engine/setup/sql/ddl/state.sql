@@ -3,7 +3,7 @@
 -- Small functions in LANGUAGE sql set no search path, so that they are inlined. Only functions that set one call them.
 
 -- The daemon writes this. `fresh`: no earlier version has set up this database. `claim`: the local transaction that had
--- the turn last. `accepted`: a change whose result may differ here, by an operator's word.
+-- the DDL lock last. `accepted`: a change whose result may differ here, by an operator's word.
 CREATE TABLE IF NOT EXISTS synapse.ddl_state (
     only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
     fresh    boolean NOT NULL,

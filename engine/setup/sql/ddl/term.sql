@@ -1,6 +1,6 @@
--- A writer's turn ends with its term, unless it has asked to commit (decision 38).
+-- A writer's DDL lock ends with its term, unless its holder has asked to commit (decision 38).
 
--- The transaction whose turn the daemon has recorded in the metadata log. Every snapshot sees a sequence at once.
+-- The transaction whose DDL lock the daemon has recorded in the metadata log. Every snapshot sees a sequence at once.
 CREATE SEQUENCE IF NOT EXISTS synapse.ddl_recorded MINVALUE 0 START 0;
 
 CREATE OR REPLACE FUNCTION synapse.ends_with_term() RETURNS boolean

@@ -41,7 +41,7 @@ AS $$
 $$;
 
 -- Functions that give their caller no more than a value.
--- Those of PostgreSQL that run a query are volatile, or have "xml" in their name.
+-- PostgreSQL's own functions that run a query are volatile, or have "xml" in their name.
 CREATE OR REPLACE FUNCTION synapse.is_harmless(p_function oid) RETURNS boolean
 LANGUAGE sql STABLE SET search_path = pg_catalog, pg_temp
 AS $$

@@ -1,4 +1,4 @@
--- How a transaction asks the daemon for the turn, and for fences on the peers.
+-- How a transaction asks the daemon for the DDL lock, and for fences on the peers.
 --
 -- Nothing that it writes is visible yet, so it spells its request in advisory locks. An item of the request is a class
 -- and a key in one bigint. The classes go from `wants_ddl_lock` to `needed_role`, and count from the class `cluster`.

@@ -15,7 +15,7 @@ BEGIN
     RETURN new;
 END $$;
 
--- It comes before the build, whose lock would keep it out. The wait outlasts autovacuum.
+-- The fence comes before the build, whose lock would keep it out. The wait outlasts autovacuum.
 CREATE OR REPLACE FUNCTION synapse.fence_until_unique(p_table regclass) RETURNS void
 LANGUAGE plpgsql STRICT SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
 SET session_replication_role = replica SET lock_timeout = '3s'

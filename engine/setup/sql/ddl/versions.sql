@@ -1,5 +1,5 @@
--- The migrations that `synapsectl schema apply` has run. The table is replicated, and written only under the turn, so
--- its order is the same on all nodes.
+-- The migrations that `synapsectl schema apply` has run. The table is replicated, and written only under the DDL lock,
+-- so its order is the same on all nodes.
 CREATE TABLE IF NOT EXISTS synapse.schema_versions (
     version    bigint      PRIMARY KEY,
     position   bigint      NOT NULL,
@@ -10,7 +10,7 @@ CREATE TABLE IF NOT EXISTS synapse.schema_versions (
     applied_at timestamptz NOT NULL DEFAULT now()
 );
 
--- Takes the turn. What the transaction then reads in the table stays true until it ends.
+-- Takes the DDL lock. What the transaction then reads in the table stays true until it ends.
 CREATE OR REPLACE FUNCTION synapse.lock_versions() RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -1,7 +1,7 @@
 -- How a change of the schema, of roles or of a reference table reaches the other cells (decision 30). The cell main
 -- keeps each as an item. The transaction's endpoint takes these, and has the other cells follow (follow.sql).
 
--- It is replicated within the cell. In main it names the cells that were added, and in those it names main.
+-- This table is replicated within the cell. In main it names the cells that were added, and in those it names main.
 CREATE TABLE IF NOT EXISTS synapse.cells (
     only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
     others   text[] NOT NULL
@@ -51,7 +51,8 @@ BEGIN
     RETURN synapse.other_cells() <> '{}';
 END $$;
 
--- The same, and an error if it cannot. One such transaction runs at a time, so all cells get them in one order.
+-- Whether the change has to reach other cells, and an error if it cannot. One such transaction runs at a time, so all
+-- cells get them in one order.
 CREATE OR REPLACE FUNCTION synapse.must_broadcast(p_what text) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -119,7 +120,7 @@ LANGUAGE plpgsql
 AS $$ BEGIN EXECUTE p_sql; EXCEPTION WHEN undefined_object OR invalid_schema_name THEN END $$;
 
 -- The other cells get all present rows of a table in the place of theirs.
--- Its owner plans the query, and no code runs in a FETCH.
+-- The table's owner plans the query, and no code runs in a FETCH.
 CREATE OR REPLACE FUNCTION synapse.keep_rows(p_table regclass) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET DateStyle = 'ISO, MDY' SET IntervalStyle = postgres
 SET TimeZone = 'UTC' SET extra_float_digits = 3 SET bytea_output = hex SET lc_monetary = 'C'
@@ -161,7 +162,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- Its caller can take the items too, so they have no password that another session has set.
+-- The caller can take the items too, so they have no password that another session has set.
 CREATE OR REPLACE FUNCTION synapse.keep_roles(p_changes jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

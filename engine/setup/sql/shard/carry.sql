@@ -47,8 +47,8 @@ AS $$
                                       FROM pg_trigger JOIN pg_locks ON relation = tgrelid AND pid = pg_backend_pid())))
 $$;
 
--- For the decider of a change of all cells that cannot be prepared. It asks to commit, and takes the turn for that.
--- True if it has only written rows and temporary objects, and its commit is provisional instead.
+-- For the deciding branch of a change of all cells that cannot be prepared. It asks to commit, and takes the DDL lock
+-- for that. True if it has only written rows and temporary objects, and its commit is provisional instead.
 CREATE OR REPLACE FUNCTION synapse.decide_unprepared() RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -71,7 +71,8 @@ BEGIN
     RAISE serialization_failure USING MESSAGE = 'this node is no longer the writer', HINT = 'Retry the transaction.';
 END $$;
 
--- For a writer that makes a part again. The turn and the fences of its predecessor last until that part has ended.
+-- For a writer that makes a prepared branch again. The DDL lock and the fences of its predecessor last until that
+-- branch has ended.
 CREATE OR REPLACE FUNCTION synapse.inherit_turn(p_key bytea) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -84,9 +85,9 @@ CREATE OR REPLACE FUNCTION synapse.has_inherited_turn() RETURNS boolean
 LANGUAGE sql
 AS $$ SELECT synapse.noted('inherited', NULL) IS NOT NULL AND synapse.is_following() $$;
 
--- A stored part has what the triggers of the application have done. This turns off those that would fire for the
+-- A stored branch has what the triggers of the application have done. This turns off those that would fire for the
 -- daemon, and returns them. With that result it turns them on again.
--- The same goes for the checks of domains that are NOT VALID.
+-- Checks of domains that are NOT VALID are paused too.
 CREATE OR REPLACE FUNCTION synapse.pause_triggers(p_key bytea, p_paused jsonb) RETURNS jsonb
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -3,7 +3,8 @@
 -- An item runs as the role that it names.
 -- So a batch needs the word of the daemon, which has it from an endpoint or from main.
 
--- With `pid` for the transaction that is open there. Without it for the daemon, which may have to write a stored part.
+-- With `pid` for the transaction that is open there. Without it for the daemon, which may have to write a stored
+-- branch.
 CREATE TABLE IF NOT EXISTS synapse.admitted (
     digest bytea       NOT NULL,
     pid    integer     NOT NULL,
@@ -147,7 +148,7 @@ BEGIN
     PERFORM synapse.set_triggers(t.triggers, t.states) WHERE t.triggers IS NOT NULL;
 END $$;
 
--- It is this cell's own schema change, with its turn and its fences.
+-- The statement is this cell's own schema change, with its DDL lock and its fences.
 CREATE OR REPLACE FUNCTION synapse.follow_statement(p_body jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
 AS $$
@@ -215,7 +216,7 @@ BEGIN
 END $$;
 
 -- p_batch is what take_broadcast has returned. No trigger of the application fires: what those of main have done is
--- among the items. The two messages tell the writer which changes of a prepared part come from this batch.
+-- among the items. The two messages tell the writer which changes of a prepared branch come from this batch.
 CREATE OR REPLACE FUNCTION synapse.follow(p_batch text, p_key bytea DEFAULT NULL) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 SET synapse.ddl_following = 'on' SET synapse.ddl = 'ignore'

@@ -70,8 +70,9 @@ END $$;
 -- Gives a trigger a function of its own, whose queries are planned once.
 -- The second is rare: the row may be gone or replaced.
 --
--- It runs as its table's owner, because planning runs that role's functions. Forced row security may hide all rows from
--- the owner, so there it runs as the role that writes, and takes a row that it cannot see for a wrong one.
+-- The generated function runs as its table's owner, because planning runs that role's functions. Forced row security
+-- may hide all rows from the owner, so there it runs as the role that writes, and takes a row that it cannot see for a
+-- wrong one.
 CREATE OR REPLACE FUNCTION synapse.write_match(u synapse.unpaired) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET check_function_bodies = off
 SET plan_cache_mode = force_generic_plan SET enable_seqscan = off

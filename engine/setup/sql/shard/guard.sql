@@ -77,7 +77,7 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.shard_triggers', $view$
       FROM synapse.unpaired
 $view$); END $$;
 
--- p_changed: the tables whose names, columns or kinds may have changed, or null for all.
+-- p_changed: the tables whose names, columns or distributions may have changed, or null for all.
 CREATE OR REPLACE FUNCTION synapse.guard_shards(p_changed oid[]) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp SET synapse.ddl = 'ignore'
 SET synapse.adopting = 'on' SET session_replication_role = replica SET jit = off SET enable_nestloop = off

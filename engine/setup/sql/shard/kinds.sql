@@ -1,7 +1,7 @@
 -- Which tables are sharded or reference tables. A change of that is a schema change.
 
--- Each partition has a row of its own, so it keeps its kind when it is detached. `key` is a column's number. A table
--- that is sharded by its schema has that schema's name as `tenant` instead (tenants.sql).
+-- Each partition has a row of its own, so it keeps its distribution when it is detached. `key` is a column's number. A
+-- table that is sharded by its schema has that schema's name as `tenant` instead (tenants.sql).
 CREATE TABLE IF NOT EXISTS synapse.kinds (
     relation regclass PRIMARY KEY,
     kind     text     NOT NULL CHECK (kind IN ('sharded', 'reference')),
@@ -76,7 +76,7 @@ AS $$
     UNION SELECT relation FROM jsonb_to_recordset(p_tables) AS t (schema name) JOIN synapse.schema_tables USING (schema)
 $$;
 
--- Notes the kinds in this database, and nothing else. p_tables is like synapse.declared.
+-- Notes the distributions in this database, and nothing else. p_tables is like synapse.declared.
 CREATE OR REPLACE FUNCTION synapse.write_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -133,7 +133,7 @@ BEGIN
     PERFORM synapse.at_commit('announce_code') WHERE p_tables <> '[]';
 END $$;
 
--- For a node that joins: it gets these kinds, and no others. It may have had the placement of another cell.
+-- For a node that joins: it gets these distributions, and no others. It may have had the placement of another cell.
 CREATE OR REPLACE FUNCTION synapse.copy_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -143,7 +143,7 @@ BEGIN
     PERFORM synapse.set_kinds(p_tables), setval('synapse.drained', 0), setval('synapse.awaited', 0);
 END $$;
 
--- Changes the kinds on all nodes.
+-- Changes the distributions on all nodes.
 -- The obstacles count at the commit, so tables that refer to each other can come one by one.
 CREATE OR REPLACE FUNCTION synapse.change_kinds(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -184,7 +184,7 @@ BEGIN
     END IF;
 END $$;
 
--- It concerns a table, or else a schema.
+-- The change concerns a table, or else a schema.
 CREATE OR REPLACE FUNCTION synapse.change_own_kind(p_table regclass, p_schema regnamespace,
                                                    p_kind text, p_key name, p_per_cell boolean)
 RETURNS void

@@ -3,7 +3,7 @@
 -- Waits for the transactions that are open now, and may write one of p_shards. Without shards: for those that have read
 -- the placement. From now on none may begin to write these, or to change a sharded table, under an earlier version than
 -- p_version. Names a transaction that has outlasted the limit.
--- It takes none of their locks, so nobody queues behind it.
+-- The wait takes none of their locks, so nobody queues behind it.
 CREATE OR REPLACE FUNCTION synapse.await_transactions(p_shards bit(256), p_version bigint, p_limit_ms bigint)
 RETURNS text
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
@@ -41,7 +41,7 @@ END $$;
 
 -- A copy has one definition of its tables, and strays would miss what a migration does to the rows. A move waits for a
 -- transaction that has passed this.
--- So none has come further for a part that is made again, and its undo could need the lost node.
+-- So none has come further for a prepared branch that is made again, and its undo could need the lost node.
 CREATE OR REPLACE FUNCTION synapse.refuse_during_move() RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -54,7 +54,7 @@ BEGIN
     END IF;
 END $$;
 
--- No change of a kind moves a row.
+-- No change of a distribution moves a row.
 -- So where other cells serve shards, only an empty table can be sharded, and none can cease to be.
 CREATE OR REPLACE FUNCTION synapse.refuse_misplaced(p_tables jsonb) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

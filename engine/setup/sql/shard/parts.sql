@@ -1,7 +1,7 @@
 -- The server's side of a commit in several cells (decision 29). shard/twophase has the rules.
 
 -- Both tables are replicated within the cell. Each branch that has written leaves rows here in its own commit: the
--- decider one for each other cell, and a part one for its decider.
+-- deciding branch one for each other cell, and a prepared branch one for its deciding cell.
 CREATE TABLE IF NOT EXISTS synapse.commits (
     id      bigint  NOT NULL,
     cell    text    NOT NULL,
@@ -24,8 +24,8 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.digests', $view$
      WHERE cell ~ '^[^ |]+$' GROUP BY cell
 $view$); END $$;
 
--- What a prepared part has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its
--- transaction cannot be undone. A part that commits through a carrier has an empty piece -1.
+-- What a prepared branch has changed, as messages of pgoutput, each behind its length. `is_final`: a commit of its
+-- transaction cannot be undone. A prepared branch that commits through a carrier has an empty piece -1.
 CREATE TABLE IF NOT EXISTS synapse.parts (
     id       bigint  NOT NULL,
     piece    integer NOT NULL,
@@ -46,9 +46,10 @@ DO $$ BEGIN PERFORM synapse.define_view('synapse.distributed_transactions', $vie
      WHERE NOT EXISTS (SELECT FROM synapse.commits c WHERE c.id = coalesce(p.id, s.id))
 $view$); END $$;
 
--- The decider's commit is visible before that of a part. So a part has a lock for each shard that it has written, or
--- one for all, and statements that come to these shards wait for it. Any statement may read reference rows, so all wait
--- for a part that has some. Its key is the commit's id with some bits changed. Main is never a part.
+-- The deciding branch's commit is visible before that of a prepared branch. So a branch has a lock for each shard that
+-- it has written, or one for all, and statements that come to these shards wait for it. Any statement may read
+-- reference rows, so all wait for a branch that has some. Its key is the commit's id with some bits changed. Main is
+-- never a prepared branch.
 CREATE OR REPLACE FUNCTION synapse.hold_readers(p_id bigint) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -95,8 +96,8 @@ BEGIN
       WHERE current_setting('transaction_isolation') LIKE 'read %';
 END $$;
 
--- The locks of the parts that this snapshot shows as stored, but not as committed. Only their deciders may have
--- committed before it. A part that has ended since may have had any lock.
+-- The locks of the branches that this snapshot shows as stored, but not as committed. Only their deciding cells may
+-- have committed before it. A branch that has ended since may have had any lock.
 CREATE OR REPLACE FUNCTION synapse.locks_of_open_parts() RETURNS integer[]
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -119,8 +120,8 @@ BEGIN
 END $$;
 
 -- A transaction with one snapshot has taken it before it can wait. So it fails after the wait, and its endpoint repeats
--- it if it has locked no row (shard/relay/src/misrouted.rs). The repeat names the locks of the error's detail: a part
--- that has one by then is later than the client's transaction.
+-- it if it has locked no row (shard/coordinator/src/answers.rs). The repeat names the locks of the error's detail: a
+-- prepared branch that has one by then is later than the client's transaction.
 CREATE OR REPLACE FUNCTION synapse.check_snapshot(p_shards integer[], p_awaited integer[]) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$

@@ -1,6 +1,7 @@
 -- Which shards this node's cell reads and writes (decision 27). `Placement` in shard/map has the same rules.
 
--- It is replicated within the cell, and only the writer's daemon changes it. It is empty until the cell's first move.
+-- This table is replicated within the cell, and only the writer's daemon changes it. It is empty until the cell's first
+-- move.
 CREATE TABLE IF NOT EXISTS synapse.placement (
     only_row boolean  PRIMARY KEY DEFAULT true CHECK (only_row),
     cell     text     NOT NULL,
@@ -76,7 +77,7 @@ CREATE OR REPLACE FUNCTION synapse.keeps_shard(shard integer) RETURNS boolean
 LANGUAGE sql RETURN CASE pg_catalog.substr(pg_catalog.current_setting(synapse.writable_setting(), true), shard + 1, 1)
                     WHEN '1' THEN true ELSE synapse.lock_shard(shard) END;
 
--- The same, for everybody.
+-- synapse.keeps_shard, for every role.
 CREATE OR REPLACE FUNCTION synapse.may_write(shard integer) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER AS 'BEGIN RETURN synapse.keeps_shard(shard); END';
 
@@ -94,7 +95,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- Its read leaves a lock on the placement, by which a move finds the transaction.
+-- This function's read leaves a lock on the placement, by which a move finds the transaction.
 -- With `alone`, the cell must hold no rows that it does not serve.
 CREATE OR REPLACE FUNCTION synapse.enter(shards integer[], alone boolean DEFAULT false) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp

@@ -1,6 +1,6 @@
 -- Restore points of all cells (decision 31), and what a server that was restored to one takes into its new cluster.
 
--- Until its transaction ends, this cell decides no commit in several cells, prepares no final part, and keeps its
+-- Until its transaction ends, this cell decides no commit in several cells, prepares no final branch, and keeps its
 -- placement. The server ends a session that takes too long, and then no COMMIT can succeed.
 CREATE OR REPLACE FUNCTION synapse.hold_for_point(p_limit_ms integer) RETURNS void
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET lock_timeout = '250ms'

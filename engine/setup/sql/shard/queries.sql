@@ -1,7 +1,7 @@
 -- The server's side of a statement in several cells (decision 33). shard/planner has the texts that call these.
 
 -- What a snapshot shows of shards and commits: `Snapshot` in shard/map.
--- It leaves the lock by which a move finds its readers.
+-- This function leaves the lock by which a move finds its readers.
 CREATE OR REPLACE FUNCTION synapse.snapshot() RETURNS text
 LANGUAGE plpgsql STABLE SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
@@ -72,9 +72,9 @@ CREATE OR REPLACE FUNCTION synapse.rows_of(p_setting text) RETURNS text
 LANGUAGE plpgsql STABLE PARALLEL UNSAFE
 AS $$ BEGIN RETURN pg_catalog.current_setting(p_setting); END $$;
 
--- Arrays have no statistics, so the planner takes a few conditions to leave one row, and joins large parts by a nested
--- loop. It is called before and after a statement is planned.
--- Up to version 17 a nested loop that is needed all the same would turn JIT on.
+-- Arrays have no statistics, so the planner takes a few conditions to leave one row, and joins large fragments by a
+-- nested loop. It is called before and after a statement is planned. Up to version 17 a nested loop that is needed all
+-- the same would turn JIT on.
 CREATE OR REPLACE FUNCTION synapse.plan_for_rows(p_begins boolean) RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -94,7 +94,7 @@ BEGIN
     END LOOP;
 END $$;
 
--- How a column of a part travels: `Form` in shard/planner. Only the type of the argument counts.
+-- How a column of a fragment travels: `Form` in shard/planner. Only the type of the argument counts.
 CREATE OR REPLACE FUNCTION synapse.form_of(p_column anyelement) RETURNS json
 LANGUAGE plpgsql STABLE SET search_path = pg_catalog, pg_temp
 AS $$
@@ -122,7 +122,7 @@ BEGIN
 END $$;
 
 -- A value of a MERGE's source that is compared with a text key.
--- It must equal no key with other bytes: that could be in another cell.
+-- The value must equal no key with other bytes: that could be in another cell.
 CREATE OR REPLACE FUNCTION synapse.compared_text(p_value anyelement) RETURNS text
 LANGUAGE plpgsql STABLE STRICT SET search_path = pg_catalog, pg_temp
 AS $$

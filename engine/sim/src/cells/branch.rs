@@ -24,7 +24,7 @@ pub(super) struct Connection {
     id: Id,
     /// Whether its commit can reach the next writer late.
     is_final: bool,
-    /// False if the client is warned that the cell does not show its part yet.
+    /// False if the client is warned that the cell does not show its prepared branch yet.
     pub(super) is_seen: bool,
 }
 
@@ -100,7 +100,7 @@ impl Connection {
         self.run(finish).await.is_ok()
     }
 
-    /// The decider's answer was lost.
+    /// The deciding branch's answer was lost.
     async fn ask_outcome(&mut self, others: &[CellName]) -> Outcome<()> {
         let (world, number, id) = (Rc::clone(&self.world), self.number, self.id);
         self.session = None;
@@ -117,7 +117,7 @@ impl Connection {
         }
     }
 
-    /// What the nodes can say of the decider's commit.
+    /// What the nodes can say of the deciding branch's commit.
     fn outcome(&self) -> Option<bool> {
         let (term, has) = (&self.term, |database: Rc<Database>| {
             database.written & bit(self.id) != 0

@@ -14,19 +14,19 @@ use crate::tasks::Waiting;
 /// How far a term has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gate {
-    /// Its writer ends the parts that it has inherited.
+    /// The cell's writer ends the prepared branches that it has inherited.
     Settling,
     Open,
-    /// Its writer runs no statement any more.
+    /// The cell's writer runs no statement any more.
     Shut,
-    /// It has rolled back its parts too, and a successor can inherit all its commits.
+    /// The writer has rolled back its prepared branches too, and a successor can inherit all its commits.
     Closed,
 }
 
 pub(super) struct Term {
     pub(super) number: usize,
     pub(super) node: Rc<Node>,
-    /// It begins with all that stands of earlier terms.
+    /// The log begins with all that stands of earlier terms.
     log: RefCell<Vec<Rc<Database>>>,
     /// The last commit that a quorum has.
     pub(super) certain: Shared<usize>,
@@ -34,12 +34,12 @@ pub(super) struct Term {
     pub(super) is_lost: Shared<bool>,
     /// The last commit that the next writer has inherited.
     pub(super) ended: Shared<Option<usize>>,
-    /// Its last commit before that. Its lease had lapsed by then, so no reader sees a later one.
+    /// The writer's last commit before that. Its lease had lapsed by then, so no reader sees a later one.
     leased: Shared<Option<usize>>,
     pub(super) gate: Shared<Gate>,
     /// The commits that no failover makes void, with their places in the log.
     lasting: RefCell<Vec<(usize, Late)>>,
-    /// The part that an endpoint waits for.
+    /// The prepared branch that an endpoint waits for.
     pub(super) urgent: Shared<Option<Id>>,
     /// The attempt at a restore point for which it was held last, and the hold while that lasts.
     pub(super) held: RefCell<(usize, Option<Session>)>,
@@ -66,7 +66,7 @@ pub(super) struct Cell {
     pub(super) id: CellName,
     pub(super) members: RefCell<Vec<Rc<Node>>>,
     pub(super) terms: RefCell<Vec<Rc<Term>>>,
-    /// Those that the present writer lacks.
+    /// The late commits that the present writer lacks.
     pub(super) late: RefCell<Vec<Late>>,
     turn: RefCell<Option<Turn>>,
     /// Woken when its writer is lost.
@@ -248,7 +248,8 @@ impl Cell {
         term.is_some_and(|it| !self.terms.borrow()[it].is_present())
     }
 
-    /// A turn ends when its commit stands, when its node says that there is none, or with its term. A stored part keeps it.
+    /// A DDL lock ends when its commit stands, when its node says that there is none, or with its term. A stored branch
+    /// keeps it.
     pub(super) fn has_turn(&self) -> bool {
         let (term, mut turn) = (self.term(), self.turn.borrow_mut());
         let is_over = |it: &mut Turn| {
@@ -264,7 +265,7 @@ impl Cell {
         turn.is_some() || stores_carried
     }
 
-    /// The node of a turn that has asked to commit, and whose outcome is not known.
+    /// The node of a holder of the DDL lock that has asked to commit, with an outcome that is not known.
     pub(super) fn late_turn(&self) -> Option<u32> {
         let turn = self.has_turn().then(|| self.turn.borrow())?;
         turn.as_ref().filter(|it| it.asked.is_some()).map(|it| it.node.number)

@@ -9,13 +9,13 @@ pub enum Event {
     /// A transaction has committed in several cells.
     #[error("commits in several cells")]
     Committed,
-    /// It has changed the schema.
+    /// A transaction has changed the schema.
     #[error("schema changes")]
     SchemaChanged,
-    /// It has written a reference row.
+    /// A transaction has written a reference row.
     #[error("changes of reference rows")]
     ReferenceWritten,
-    /// A writer has committed a part from its stored rows.
+    /// A writer has committed a branch from its stored rows.
     #[error("redone parts")]
     Redone,
     /// A client's commit was behind the end of its term.
@@ -36,7 +36,7 @@ pub enum Event {
     /// A target has discarded its copy.
     #[error("moves that were undone")]
     Undone,
-    /// A move had to wait for a part.
+    /// A move had to wait for a prepared branch.
     #[error("moves that met an open part")]
     MoveMetPart,
     /// A term has ended.

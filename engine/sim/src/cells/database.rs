@@ -43,9 +43,9 @@ pub(super) fn keys_of(shards: ShardSet) -> impl Iterator<Item = usize> {
 /// A schema change. No server can undo it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ddl {
-    /// It creates a table, for which a majority suffices.
+    /// The change creates a table, for which a majority suffices.
     Adds,
-    /// It sets its bit in each sharded row, and needs fences. No move's stream carries that.
+    /// The change sets its bit in each sharded row, and needs fences. No move's stream carries that.
     Rewrites,
 }
 
@@ -70,11 +70,11 @@ impl Writes {
 /// What a commit is to the other cells, by their numbers.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
-    /// For those that have a part.
+    /// Decides for the cells that have a prepared branch.
     Decides([bool; CELLS_MAX]),
-    /// Of this decider.
+    /// A prepared branch with this deciding cell.
     Part(usize),
-    /// The same, from its stored rows.
+    /// Such a branch, written from its stored rows.
     Redone(usize),
 }
 
@@ -103,9 +103,9 @@ pub(super) struct Database {
     pub(super) turn: u32,
     /// `synapse.parts`.
     pub(super) stored: Set,
-    /// Those that were ever stored with a carrier.
+    /// The branches that were ever stored with a carrier.
     pub(super) carried: Set,
-    /// `synapse.commits`: the parts that have committed, and the decisions for each other cell.
+    /// `synapse.commits`: the prepared branches that have committed, and the decisions for each other cell.
     pub(super) committed: Set,
     pub(super) decisions: [Set; CELLS_MAX],
     /// `synapse.digests`. They are sums, so that a mutant can count.

@@ -78,7 +78,8 @@ pub(super) async fn elect(world: Rc<World>, number: usize) {
     }
 }
 
-/// A node is heard again. A former writer closes its term, rolls back its parts, and undoes its void commits.
+/// A node is heard again. A former writer closes its term, rolls back its prepared branches, and undoes its void
+/// commits.
 pub(super) async fn come_back(world: &World, cell: usize, node: &Node) {
     world.trace(cell, format_args!("node {} is back", node.number));
     node.health.set(Health::Up);

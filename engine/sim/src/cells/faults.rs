@@ -123,7 +123,7 @@ fn is_well(cell: &Cell, node: &Node) -> bool {
             .is_none_or(|it| it == term.number && !term.is_lost.get())
 }
 
-/// Its machine crashes, or its daemon does, or it is cut off from its cell.
+/// The node's machine crashes, or its daemon does, or it is cut off from its cell.
 fn lose(world: &World, cell: usize, node: &Node) {
     let (health, term) = (
         [Health::Down, Health::CutOff][world.choose(2)],
@@ -146,7 +146,7 @@ fn lose(world: &World, cell: usize, node: &Node) {
     world.changed.wake();
 }
 
-/// It comes back. Or it is removed, with the commits that only it has, and another node joins.
+/// The node comes back. Or it is removed, with the commits that only it has, and another node joins.
 async fn recover(world: Rc<World>, number: usize, node: Rc<Node>) {
     world.pause([20, 300, 2_000][world.choose(3)]).await;
     let cell = &world.cells[number];

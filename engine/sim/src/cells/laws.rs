@@ -12,10 +12,10 @@ pub enum Law {
     /// Checked whenever a quorum has a commit.
     #[error("some cell holds each shard")]
     LastCopyStays,
-    /// It covers the parts that are written from their stored rows.
+    /// This law covers the branches that are written from their stored rows.
     #[error("a transaction commits in each of its cells once, or in none")]
     AllOrNothing,
-    /// It covers lost updates.
+    /// This law covers lost updates.
     #[error("the cell that serves a row has each committed write of it and no other, and no other cell has the row")]
     NothingIsLost,
     /// An outcome that is unknown says nothing.
@@ -27,7 +27,7 @@ pub enum Law {
     /// Checked by each read of one cell.
     #[error("no move changes which rows an open transaction reads")]
     ReadersRowsStay,
-    /// It covers reference rows.
+    /// This law covers reference rows.
     #[error("a change of all cells has reached all cells and rows, or none")]
     OneSchema,
     /// Checked by each accepted read.

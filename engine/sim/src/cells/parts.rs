@@ -37,9 +37,10 @@ pub(super) async fn carry(world: &World, cell: usize, term: &Term, id: Id) -> Op
     world.soon(stands).await.then_some(true)
 }
 
-/// Ends a prepared part, and returns whether it was one. With `careless`, a former writer's commit is not void.
+/// Ends a prepared branch, and returns whether it was one. With `careless`, a former writer's commit is not void.
 pub(super) fn end(world: &World, cell: usize, term: &Term, (id, commits): (Id, bool), careless: Mutant) -> bool {
-    // A former writer may hear of an abort, because the decision was forgotten when its successor had the part.
+    // A former writer may hear of an abort, because the decision was forgotten when its successor had the prepared
+    // branch.
     let may_end = commits || term.node.carrier(id).is_none() || world.has(Mutant::RolledBackWithCarrier);
     let Some(commit) = (may_end && !term.is_shut())
         .then(|| term.node.take_prepared(id, commits))
@@ -91,7 +92,7 @@ impl Writer {
             world.with_attempt(id, |it| it.writes[self.number]),
         );
         let is_admitted = term.node.admitted.get() & bit(id) != 0 || !world.has(Mutant::PartNotAdmitted);
-        // It lowers the fences of the turn that it inherits.
+        // It lowers the fences of the DDL lock that it inherits.
         let is_fenced =
             kind != Kind::Carried && writes.keys().any(|key| key != REFERENCE) && cell.is_fenced(&term.node);
         let meets_move = (kind == Kind::Final || world.has(Mutant::RedoWaitsForMove))

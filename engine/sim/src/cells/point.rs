@@ -41,7 +41,7 @@ pub(super) async fn keep(world: Rc<World>) {
     }
 }
 
-/// The parts that `synapse.distributed_transactions` shows.
+/// The prepared branches that `synapse.distributed_transactions` shows.
 fn unfinished(term: &Term) -> Set {
     let now = term.newest();
     (now.stored | term.node.prepared()) & !now.committed

@@ -20,7 +20,7 @@ pub(super) enum Object {
     Reader,
     /// The row of the placement.
     Placement,
-    /// Deciders and final parts share it. A restore point or a read takes it from them.
+    /// Deciding branches and final branches share it. A restore point or a read takes it from them.
     Decisions,
     /// One change of all cells runs at a time.
     Broadcast,
@@ -28,7 +28,7 @@ pub(super) enum Object {
     Vote(Id),
     /// `synapse.hold_readers`.
     Part(Id),
-    /// The rows of a part in `synapse.parts`.
+    /// The rows of a prepared branch in `synapse.parts`.
     Stored(Id),
     /// A final commit has passed the gate. Nothing waits for it when the term is closed.
     Committing,
@@ -59,7 +59,7 @@ impl Lock {
 pub(super) enum Health {
     #[default]
     Up,
-    /// Its cell does not hear it. Its server runs, and its daemon may still reach other cells.
+    /// The node's cell does not hear it. Its server runs, and its daemon may still reach other cells.
     CutOff,
     Down,
     Removed,
@@ -77,12 +77,12 @@ pub(super) struct Carrier {
 
 #[derive(Default)]
 pub(super) struct Node {
-    /// It is unique among all cells.
+    /// The number is unique among all cells.
     pub(super) number: u32,
     pub(super) health: Shared<Health>,
     /// The last commit of its cell that it has applied as a peer.
     pub(super) applied: Shared<usize>,
-    /// Its term as the writer, until it has undone its void commits.
+    /// The node's term as the writer, until it has undone its void commits.
     pub(super) own_term: Shared<Option<usize>>,
     /// `synapse.drained`.
     pub(super) drained: Shared<Version>,
@@ -90,7 +90,7 @@ pub(super) struct Node {
     pub(super) admitted: Shared<Set>,
     /// `synapse.carried`, in its own term.
     pub(super) carriers: RefCell<Vec<Carrier>>,
-    /// It grows when all sessions end.
+    /// This count grows when all sessions end.
     run: Shared<usize>,
     /// Waits have no queue, so a later request can get a lock first.
     locks: RefCell<Vec<Lock>>,

@@ -12,21 +12,21 @@ pub struct Setup {
 /// A promise that a host breaks. The mutants are in the hosts, so the protocols have no switch for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
-    /// A part counts as prepared before a quorum has its rows.
+    /// A branch counts as prepared before a quorum has its rows.
     PreparedWithoutQuorum,
-    /// The decider's commit counts before a quorum has it.
+    /// The deciding branch's commit counts before a quorum has it.
     SecondPhaseEarly,
-    /// A new writer takes clients before it has ended the stored parts.
+    /// A new writer takes clients before it has ended the stored branches.
     GateOpensFirst,
     /// An endpoint's `COMMIT PREPARED` on a former writer reaches the next one.
     LateCommitStands,
-    /// A former writer commits its prepared parts itself, and that reaches the next one.
+    /// A former writer commits its prepared branches itself, and that reaches the next one.
     OldWriterCommits,
-    /// A writer overlooks parts that were stored before the term of its predecessor.
+    /// A writer overlooks branches that were stored before the term of its predecessor.
     LastTermOnly,
     /// A former writer tells its decisions.
     AnyWriterAnswers,
-    /// A decider that is still open counts as aborted.
+    /// A deciding branch that is still open counts as aborted.
     DeciderStillOpen,
     /// A decision is told before a quorum has it.
     UncertainRowAnswers,
@@ -38,34 +38,35 @@ pub enum Mutant {
     UnknownIsAbort,
     /// A client is told although its `COMMIT PREPARED` has failed.
     ToldBeforeFinished,
-    /// The end of a part is told before a quorum has it.
+    /// The end of a prepared branch is told before a quorum has it.
     ForgottenBeforeCertain,
-    /// A former writer says that it stores no part.
+    /// A former writer says that it stores no prepared branch.
     ForgottenOnOldWord,
     /// No endpoint looks for deadlocks.
     DeadlocksUnseen,
     /// A branch that has only taken an advisory lock votes as a reader, as in version 0.2.0.
     LockLostWithBranch,
-    /// No statement waits for a prepared part, as in that version. The decider's commit frees a lock before the part is visible.
+    /// No statement waits for a prepared branch, as in that version. The deciding branch's commit frees a lock before
+    /// the branch is visible.
     LockFreedBeforePart,
 
     /// A prepared schema change commits before its carrier stands.
     CommittedBeforeCarrier,
     /// A former writer rolls it back before it knows the fate of that carrier.
     RolledBackInDoubt,
-    /// It does so when the decider no longer knows the commit.
+    /// A former writer rolls such a branch back when the deciding cell no longer knows the commit.
     RolledBackWithCarrier,
-    /// A turn may ask to commit after its term has ended.
+    /// The holder of the DDL lock may ask to commit after its term has ended.
     AskedAfterTerm,
-    /// The next writer does not fence the tables of a turn that has asked. Its late rows lose against newer ones.
+    /// The next writer does not fence the tables of a holder that has asked. Its late rows lose against newer ones.
     LateRowsConflict,
-    /// A writer says that a commit has not happened, although its turn has asked.
+    /// A writer says that a commit has not happened, although the holder of the DDL lock has asked.
     LateCommitDenied,
     /// Only the members that were up can write a stored schema change, as in version 0.2.0.
     PartNotAdmitted,
-    /// It is not written before a move is undone, which needs every member.
+    /// A stored schema change is not written before a move is undone, which needs every member.
     RedoWaitsForMove,
-    /// No edge leads from a prepared part to the applier of its late decision, as in that version.
+    /// No edge leads from a prepared branch to the applier of its late decision, as in that version.
     LateCommitDeadlocks,
     /// A writer hears every member before it says that a schema change has not committed, as in that version.
     DecisionNeedsEveryNode,
@@ -73,9 +74,9 @@ pub enum Mutant {
     FenceOutlivesTerm,
     /// A writer looks for a final transaction on its own server only.
     OwnServerOnly,
-    /// It hears all members, and does not wait for their commits.
+    /// A writer hears all members, and does not wait for their commits.
     LateCommitNotAwaited,
-    /// It writes a final part from its stored rows without the turn.
+    /// A writer writes a final branch from its stored rows without the DDL lock.
     RedoneWithoutTurn,
     /// `main` commits a change of all cells that some cell has not followed.
     OutboxLeft,
@@ -86,11 +87,11 @@ pub enum Mutant {
     UndoneAfterGiving,
     /// The writer does not wait for its open writes.
     NotDrained,
-    /// It does not wait for those of its peers.
+    /// A writer does not wait for the open writes of its peers.
     PeerNotDrained,
-    /// It does not wait for its prepared parts.
+    /// A writer does not wait for its prepared branches.
     PartsNotDrained,
-    /// It moves shards before it has ended the parts that it has inherited, as version 0.2.0 does.
+    /// A writer moves shards before it has ended the prepared branches that it has inherited, as version 0.2.0 does.
     MovedBeforeParts,
     /// A target serves rows with half of a transaction, while its own half is only prepared, as in that version.
     HalfMeetsMovedHalf,
@@ -115,19 +116,19 @@ pub enum Mutant {
     /// A sequence looks at the rows of its own cell only.
     OwnCellAsked,
 
-    /// A cell is marked although it lacks its part of a decided commit.
+    /// A cell is marked although it lacks its branch of a decided commit.
     MarkedWithoutPart,
-    /// It waits until as many parts have ended, whichever these are.
+    /// A writer waits until as many prepared branches have ended, whichever these are.
     AnyPartsAwaited,
     /// A cell decides commits while it is held.
     DecidedWhileHeld,
-    /// Its placement changes meanwhile.
+    /// A held cell's placement changes meanwhile.
     MovedWhileHeld,
     /// A writer releases a hold that has lapsed, or that its predecessor has had.
     LapseUnseen,
-    /// It releases without a quorum.
+    /// A writer releases a hold without a quorum.
     ReleasedWithoutQuorum,
-    /// A point is made while a final part is open.
+    /// A point is made while a final branch is open.
     FinalPartAtPoint,
 
     /// A commit in several cells leaves no note for the digests.
@@ -136,15 +137,15 @@ pub enum Mutant {
     CountForDigest,
     /// A read takes no snapshot after that of its statement.
     NoSecondSnapshot,
-    /// A part that is written from its stored rows leaves no note.
+    /// A branch that is written from its stored rows leaves no note.
     RedoNotesNothing,
-    /// The notes of parts leave the digest when they are swept.
+    /// The notes of prepared branches leave the digest when they are swept.
     SweepDropsDigest,
-    /// Those of decisions leave it when they are forgotten.
+    /// The notes of decisions leave the digest when they are forgotten.
     ForgetDropsDigest,
     /// A read accepts a shard that two of its snapshots serve. A move leaves no note either, which would reject that read too.
     OverlapAccepted,
-    /// It accepts one that none of them serves.
+    /// A read accepts a shard that none of its snapshots serves.
     GapAccepted,
     /// A move leaves no note.
     MoveNotesNothing,

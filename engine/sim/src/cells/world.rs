@@ -59,7 +59,7 @@ pub(super) struct World {
     /// The names that endpoints have given to processes.
     pub(super) names: RefCell<BTreeMap<u32, Name>>,
     pub(super) points: RefCell<Vec<Seen>>,
-    /// Those that were accepted.
+    /// The reads that were accepted.
     pub(super) reads: RefCell<Vec<Seen>>,
     /// Where the sequence of [`ids`](super::ids) stands, and how often its node has heard all cells.
     pub(super) sequence: Shared<u32>,

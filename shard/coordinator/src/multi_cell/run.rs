@@ -48,7 +48,7 @@ impl Run {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Touch {
     Reads,
-    /// It writes or locks rows.
+    /// The statement writes or locks rows.
     Changes,
 }
 

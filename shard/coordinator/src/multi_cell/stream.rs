@@ -29,7 +29,7 @@ const COPY_DONE: u8 = b'c';
 pub(crate) struct Stream {
     ending: Ending,
     pub(super) verdict: Arc<Verdict>,
-    /// Its name in the cells.
+    /// The portal's name in the cells.
     pub(super) portal: Vec<u8>,
     /// The cells that may have more rows.
     pub(super) cells: VecDeque<CellName>,
@@ -39,7 +39,7 @@ pub(crate) struct Stream {
     left: u64,
     /// Rows that have come before the client has asked for them, and their memory.
     pub(super) waiting: (VecDeque<Vec<u8>>, Arc<Room>),
-    /// Its command tag, up to the number.
+    /// The statement's command tag, up to the number.
     pub(super) verb: String,
     /// That number, unless it is how many rows the client has got last.
     pub(super) number: Number,

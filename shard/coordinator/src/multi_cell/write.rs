@@ -45,7 +45,7 @@ enum Tried {
     Proven,
     /// A commit has come between the snapshots of its cells.
     Overtaken,
-    /// It was in a circle of waits.
+    /// The statement was in a circle of waits.
     Yielded,
 }
 

@@ -6,7 +6,7 @@ use ring::{digest, hmac};
 
 /// The mechanism's name.
 pub(crate) const MECHANISM: &str = "SCRAM-SHA-256";
-/// Its name when it is bound to the TLS channel.
+/// The mechanism's name when it is bound to the TLS channel.
 pub(crate) const BOUND: &str = "SCRAM-SHA-256-PLUS";
 
 /// What the server stores of a password.

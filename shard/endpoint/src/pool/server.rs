@@ -39,7 +39,7 @@ impl From<Problem> for Error {
 
 /// A connection that has signed in.
 pub(crate) struct Server {
-    /// Its socket.
+    /// The connection's socket.
     pub(crate) socket: Box<dyn Duplex>,
     /// What it has.
     pub(crate) backend: Backend,
