@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_engine_setup::parts_in_doubt;
-use synapse_shard_twophase::{Kind, Part};
+use synapse_shard_twophase::{CommitKind, PreparedBranch};
 use synapse_wal_types::Xid;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
@@ -65,7 +65,8 @@ async fn rows_if_installed(client: &Client, table: &str, sql: &str) -> Result<Ve
     }
 }
 
-/// Whether the database has a part of [`Kind::Carried`] that has not ended. It keeps the turn and the fences of its transaction.
+/// Whether the database has a prepared branch of [`CommitKind::Carried`] that has not ended. Such a branch keeps the
+/// DDL lock and the fences of its transaction.
 pub async fn stores_carried(client: &Client) -> Result<bool, Error> {
     Ok(!rows_if_installed(client, "synapse.parts", STORES_CARRIED)
         .await?
@@ -92,9 +93,12 @@ pub async fn without_carrier<T>(shared: &Shared, work: impl Future<Output = Resu
 }
 
 /// All that there are.
-pub async fn prepared(client: &Client) -> Result<BTreeSet<Part>, Error> {
+pub async fn prepared(client: &Client) -> Result<BTreeSet<PreparedBranch>, Error> {
     let rows = client.query_typed(PREPARED, &[]).await?;
-    Ok(rows.iter().filter_map(|row| Part::named(row.get(0))).collect())
+    Ok(rows
+        .iter()
+        .filter_map(|row| PreparedBranch::named(row.get(0)))
+        .collect())
 }
 
 /// For a node that does not write. Whatever was decided: the next writer has their rows. Those with a carrier stay until its fate
@@ -124,12 +128,12 @@ pub async fn end_carried(shared: &Shared, client: &Client, void: &BTreeSet<Xid>)
 }
 
 /// The next writer may make the change again, and without a turn. So a fence takes the place of the part's locks.
-async fn give_up(shared: &Shared, client: &Client, part: Part) -> Result<(), Error> {
+async fn give_up(shared: &Shared, client: &Client, part: PreparedBranch) -> Result<(), Error> {
     let locked = client
         .query_typed_opt(LOCKED, &[(&part.to_string(), Type::TEXT)])
         .await?;
     end(shared, part, false).await?;
-    if let Some(row) = locked.filter(|_| part.kind == Kind::Carried)
+    if let Some(row) = locked.filter(|_| part.kind == CommitKind::Carried)
         && stores_carried(client).await?
     {
         let (holder, xid, tables): (_, _, Vec<String>) = (shared.me, row.try_get(0)?, row.try_get(1)?);
@@ -139,7 +143,7 @@ async fn give_up(shared: &Shared, client: &Client, part: Part) -> Result<(), Err
 }
 
 /// Commits one, or rolls it back, unless it has ended. It fails while another session ends it.
-pub async fn end(shared: &Shared, part: Part, commits: bool) -> Result<(), Error> {
+pub async fn end(shared: &Shared, part: PreparedBranch, commits: bool) -> Result<(), Error> {
     let (session, name) = (sql::connect(shared, "part").await?, part.to_string());
     let ended = async {
         let parameters = [(&&shared.schema.key[..] as _, Type::BYTEA), (&name as _, Type::TEXT)];

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, Weak};
 
 use futures_util::future::BoxFuture;
 use synapse_engine_context::shared::UNPOISONED;
-use synapse_shard_control::{Answer, Gate, GateState, PartRequest};
+use synapse_shard_control::{Answer, Gate, GateState, WriterRequest};
 
 use crate::error::Error;
 
@@ -13,7 +13,7 @@ pub trait BranchKeeper: Send + Sync {
     /// Answers an endpoint.
     fn answer(
         self: Arc<Self>,
-        request: PartRequest,
+        request: WriterRequest,
     ) -> BoxFuture<'static, Result<Answer, Box<dyn std::error::Error + Send + Sync>>>;
 }
 
@@ -31,7 +31,7 @@ impl Branches {
         *self.keeper.lock().expect(UNPOISONED) = Some(keeper);
     }
 
-    pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
+    pub(crate) async fn answer(&self, request: WriterRequest) -> Result<Answer, Error> {
         let keeper = self.keeper.lock().expect(UNPOISONED).as_ref().and_then(Weak::upgrade);
         keeper
             .ok_or(Error::Stopping)?

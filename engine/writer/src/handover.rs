@@ -7,7 +7,7 @@ use synapse_engine_identity::NodeId;
 use synapse_shard_control::Gate;
 use tokio::time::{Instant, timeout_at};
 
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::writer::Writer;
 
 /// Why the writer has not moved.
@@ -40,11 +40,7 @@ impl Writer {
                 return Err(NotMoved::Silent(holder.node));
             }
             let limit = wanted.patience + 12 * DISK_TIMEOUT;
-            Ok(self
-                .host
-                .peers()
-                .ask(holder, &WriterRequest::Move(wanted), limit)
-                .await?)
+            Ok(self.host.peers().ask(holder, &PeerRequest::Move(wanted), limit).await?)
         })
     }
 

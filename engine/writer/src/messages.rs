@@ -15,7 +15,7 @@ use crate::Move;
 
 /// Each names the type of its answer. An answer begins with the latest epoch that its sender knows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum WriterRequest {
+pub(crate) enum PeerRequest {
     /// [`NodeStatus`].
     NodeStatus,
     /// `()`. The asker holds the lease, and needs it for longer.
@@ -52,11 +52,11 @@ pub(crate) enum WriterRequest {
     Job(VersionVector),
 }
 
-impl synapse_engine_membership::Request for WriterRequest {
+impl synapse_engine_membership::Request for PeerRequest {
     const SUBJECT: Subject = Subject::Writer;
 }
 
-pub(crate) type Response = synapse_engine_membership::Response<WriterRequest>;
+pub(crate) type Response = synapse_engine_membership::Response<PeerRequest>;
 
 /// What a node says of itself.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

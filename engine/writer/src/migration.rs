@@ -14,7 +14,7 @@ use tokio_postgres::types::Type;
 
 use crate::error::Error;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::peers::Peers;
 use crate::positions::Positions;
 
@@ -73,7 +73,7 @@ impl Migrations<'_> {
     }
 
     async fn job_of_successor(&self, peers: Peers<'_>, to: Option<NodeId>) -> Option<(NodeId, Job)> {
-        let request = &WriterRequest::Job(timeout(ANSWER_TIMEOUT, self.positions.committed()).await.ok()?.ok()?);
+        let request = &PeerRequest::Job(timeout(ANSWER_TIMEOUT, self.positions.committed()).await.ok()?.ok()?);
         let ask = |peer: Origin| async move {
             let job: Option<Job> = peers.ask(peer, request, 2 * ANSWER_TIMEOUT).await.ok()?;
             Some((peer.node, job?))

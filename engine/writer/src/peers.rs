@@ -12,7 +12,7 @@ use synapse_shard_control::Appended;
 use tokio::time::timeout;
 
 use crate::host::{FailoverHost, failed};
-use crate::messages::{NodeStatus, Response, WriterRequest};
+use crate::messages::{NodeStatus, PeerRequest, Response};
 
 /// The members of this node's cell. A request to this node itself is answered without a link.
 #[derive(Clone, Copy)]
@@ -28,17 +28,17 @@ impl<'a> Peers<'a> {
     /// Sends a request of the protocol.
     pub(crate) async fn request(self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         let question = match request.clone() {
-            Request::Candidate => WriterRequest::NodeStatus,
-            Request::Renew { epoch, valid } => WriterRequest::Renew { epoch, valid },
-            Request::Resign => WriterRequest::Resign,
-            Request::Seal(epoch) => WriterRequest::Seal { epoch },
-            Request::Hold(until) => WriterRequest::Hold {
+            Request::Candidate => PeerRequest::NodeStatus,
+            Request::Renew { epoch, valid } => PeerRequest::Renew { epoch, valid },
+            Request::Resign => PeerRequest::Resign,
+            Request::Seal(epoch) => PeerRequest::Seal { epoch },
+            Request::Hold(until) => PeerRequest::Hold {
                 server_run: self.host.local.server_run(),
                 until,
             },
-            Request::Keep(txn) => WriterRequest::Keep(txn),
-            Request::Reserve(reservation) => WriterRequest::Reserve(Arc::unwrap_or_clone(reservation)),
-            Request::CatchUp(wanted) => WriterRequest::CatchUp(wanted),
+            Request::Keep(txn) => PeerRequest::Keep(txn),
+            Request::Reserve(reservation) => PeerRequest::Reserve(Arc::unwrap_or_clone(reservation)),
+            Request::CatchUp(wanted) => PeerRequest::CatchUp(wanted),
         };
         let response = self.exchange(to, &question, limit).await?;
         let (epoch, ()) = read(to, &response)?;
@@ -72,7 +72,7 @@ impl<'a> Peers<'a> {
     pub(crate) async fn ask<T: DeserializeOwned>(
         self,
         to: Origin,
-        question: &WriterRequest,
+        question: &PeerRequest,
         limit: Duration,
     ) -> Result<T, Error> {
         let (epoch, answer) = read(to, &self.exchange(to, question, limit).await?)?;
@@ -83,7 +83,7 @@ impl<'a> Peers<'a> {
     /// Asks all members at once. Returns the answers that have come in time.
     pub(crate) async fn ask_all<T: DeserializeOwned>(
         self,
-        question: &WriterRequest,
+        question: &PeerRequest,
         limit: Duration,
     ) -> BTreeMap<NodeId, T> {
         gather(
@@ -94,7 +94,7 @@ impl<'a> Peers<'a> {
         .await
     }
 
-    async fn exchange(self, to: Origin, question: &WriterRequest, limit: Duration) -> Result<Response, Error> {
+    async fn exchange(self, to: Origin, question: &PeerRequest, limit: Duration) -> Result<Response, Error> {
         if to == self.host.local.shared.me {
             let answer = timeout(limit, self.host.witness(to, question.clone())).await;
             return answer.map_err(|_| Error::NoAnswer(to.node))?;

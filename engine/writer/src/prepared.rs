@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use synapse_engine_context::provisional::committing;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Unfinished, handover};
-use synapse_shard_twophase::Part;
+use synapse_shard_twophase::PreparedBranch;
 
 use crate::error::Error;
 use crate::local::Local;
@@ -36,7 +36,7 @@ impl Prepared {
     }
 
     pub(crate) fn note(&self, names: &[String]) {
-        let is_applications = |name: &&String| Part::named(name).is_none();
+        let is_applications = |name: &&String| PreparedBranch::named(name).is_none();
         let names = Vec::from_iter(names.iter().filter(is_applications).cloned());
         *self.names.lock().expect(UNPOISONED) = (names.len() <= PREPARED_MAX).then_some(names);
     }
@@ -47,7 +47,9 @@ impl Prepared {
         let is_committing = committing(&session).await?.is_some();
         let names: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;
         // The next writer has the rows of a branch.
-        let (branches, prepared): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| Part::named(name).is_some());
+        let (branches, prepared): (Vec<_>, Vec<_>) = names
+            .into_iter()
+            .partition(|name| PreparedBranch::named(name).is_some());
         // The endpoints hear of them before the next writer begins.
         self.note(&prepared);
         Ok(Unfinished {

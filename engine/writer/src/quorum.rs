@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::failing::Failing;
 use crate::host::FailoverHost;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 
 /// Questions that are open to one peer. A commit need not wait for the answer about an earlier one.
 const OPEN_MAX: usize = 8;
@@ -120,7 +120,7 @@ impl QuorumCount {
             if is_provisional && held.wait_for(|held| *held > applied).await.is_err() {
                 return;
             }
-            let question = WriterRequest::Applied(Lsn(applied.0 + 1), self.host.terms.certain(self.local.shared.me));
+            let question = PeerRequest::Applied(Lsn(applied.0 + 1), self.host.terms.certain(self.local.shared.me));
             let answer = self.host.peers().ask(peer, &question, DISK_TIMEOUT).await;
             applied = applied.max(answer.clone().unwrap_or_default());
             count(&*self.host, |count| count.applied(peer, applied));

@@ -19,7 +19,7 @@ use crate::error::Error;
 use crate::failing::Failing;
 use crate::gates::Gates;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::peers::Peers;
 
 /// How many roles a warning names.
@@ -152,7 +152,7 @@ impl Roles {
         }
         let (own, _) = self.passwords().await?;
         let theirs: Option<Passwords> = peers
-            .ask(writer, &WriterRequest::Passwords(digest(&own)), DISK_TIMEOUT)
+            .ask(writer, &PeerRequest::Passwords(digest(&own)), DISK_TIMEOUT)
             .await
             .map_err(Error::Protocol)?;
         self.set_passwords(&own, theirs.unwrap_or_default(), writer).await
@@ -162,7 +162,7 @@ impl Roles {
     pub(crate) async fn inherit_passwords(&self, peers: Peers<'_>, from: Origin) -> Result<(), Error> {
         let asked = peers.ask(
             from,
-            &WriterRequest::DatedPasswords,
+            &PeerRequest::DatedPasswords,
             self.local.config.failover_after.min(DISK_TIMEOUT),
         );
         let (mut theirs, their_times): (Passwords, Changed) = asked.await.map_err(Error::Protocol)?;

@@ -14,7 +14,7 @@ use synapse_engine_identity::NodeId;
 use crate::health::logins::NO_LOGINS;
 use crate::health::read_only::READ_ONLY;
 use crate::health::{FROZEN, LACKS_STANDBY, NOT_SYNCHRONOUS};
-use crate::messages::{NodeStatus, WriterRequest};
+use crate::messages::{NodeStatus, PeerRequest};
 use crate::writer::Writer;
 
 /// A shorter wait is no problem, and a node answers within this time.
@@ -82,7 +82,7 @@ impl Writer {
     /// Asks all members.
     pub fn overview(&self) -> BoxFuture<'_, Overview> {
         Box::pin(async move {
-            let mut answers = self.host.peers().ask_all(&WriterRequest::NodeStatus, USUAL).await;
+            let mut answers = self.host.peers().ask_all(&PeerRequest::NodeStatus, USUAL).await;
             Overview {
                 writer: self.status(),
                 nodes: self

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::error::Error;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::peers::Peers;
 use crate::positions::Positions;
 
@@ -68,7 +68,7 @@ impl Terms {
                 .map(|term| term.writer)
                 .filter(|writer| self.positions.applied().get(*writer) < holds.get(*writer))
             {
-                let words = peers.ask_all(&WriterRequest::Certain(writer), POLL_INTERVAL * 4).await;
+                let words = peers.ask_all(&PeerRequest::Certain(writer), POLL_INTERVAL * 4).await;
                 for certain in words.into_values() {
                     self.local.shared.hear_certain(writer, certain);
                 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_membership::Membership;
-use synapse_shard_twophase::{Backend, Name, Process, Wait};
+use synapse_shard_twophase::{Name, Process, ServerProcess, Wait};
 use tokio::time::Instant;
 
 use crate::error::Error;
@@ -32,7 +32,7 @@ pub struct LockWaits {
     local: Arc<Local>,
     membership: Arc<Membership>,
     /// The transactions of the processes that endpoints have named, and when they last did.
-    names: Mutex<BTreeMap<Backend, (Name, Instant)>>,
+    names: Mutex<BTreeMap<ServerProcess, (Name, Instant)>>,
     deadlocks: Mutex<VecDeque<(Instant, Vec<Wait>)>>,
 }
 
@@ -63,7 +63,7 @@ impl LockWaits {
     ///
     /// # Errors
     /// When the server cannot be read.
-    pub async fn read(&self, named: Vec<(Backend, Name)>) -> Result<Vec<Wait>, Error> {
+    pub async fn read(&self, named: Vec<(ServerProcess, Name)>) -> Result<Vec<Wait>, Error> {
         {
             let (mut names, now) = (self.names.lock().expect(UNPOISONED), Instant::now());
             names.retain(|_, (_, heard)| now - *heard < NAMED_FOR);
@@ -76,7 +76,7 @@ impl LockWaits {
         let wait = |row: &tokio_postgres::Row| {
             let process = |at: usize, is_of_late_commit: bool| {
                 let (pid, began) = (row.try_get(at)?, row.try_get(at + 1)?);
-                let backend = Backend { pid, began };
+                let backend = ServerProcess { pid, began };
                 let of = names.get(&backend).map(|(name, _)| *name);
                 let of = of.or(is_of_late_commit.then_some(Name::LATE));
                 Ok::<_, Error>(Process { backend, of })

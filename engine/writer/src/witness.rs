@@ -12,16 +12,16 @@ use synapse_engine_membership::{Malformed, Respondent};
 use synapse_shard_control::Appended;
 
 use crate::host::{FailoverHost, failed};
-use crate::messages::{NodeStatus, Response, WriterRequest};
+use crate::messages::{NodeStatus, PeerRequest, Response};
 
 impl Respondent for FailoverHost {
-    type Request = WriterRequest;
+    type Request = PeerRequest;
     type Error = Error;
 
     fn answer(
         self: Arc<Self>,
         from: Origin,
-        request: Result<WriterRequest, Malformed>,
+        request: Result<PeerRequest, Malformed>,
     ) -> BoxFuture<'static, Result<Response, Error>> {
         Box::pin(async move {
             let request = request.map_err(|_| failed("it runs an older program"))?;
@@ -32,43 +32,43 @@ impl Respondent for FailoverHost {
 
 impl FailoverHost {
     /// The future is boxed because some answers ask other nodes.
-    pub(crate) fn witness(&self, from: Origin, question: WriterRequest) -> BoxFuture<'_, Result<Response, Error>> {
+    pub(crate) fn witness(&self, from: Origin, question: PeerRequest) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(async move {
             witness::admit(self, from)?;
             let request = match question {
-                WriterRequest::NodeStatus => Request::Candidate,
-                WriterRequest::Renew { epoch, valid } => Request::Renew { epoch, valid },
-                WriterRequest::Resign => Request::Resign,
-                WriterRequest::Seal { epoch } => Request::Seal(epoch),
-                WriterRequest::Keep(txn) => Request::Keep(txn),
-                WriterRequest::Hold { server_run, until } => {
+                PeerRequest::NodeStatus => Request::Candidate,
+                PeerRequest::Renew { epoch, valid } => Request::Renew { epoch, valid },
+                PeerRequest::Resign => Request::Resign,
+                PeerRequest::Seal { epoch } => Request::Seal(epoch),
+                PeerRequest::Keep(txn) => Request::Keep(txn),
+                PeerRequest::Hold { server_run, until } => {
                     self.outcomes.vouch(from, server_run, until);
                     Request::Hold(until)
                 }
-                WriterRequest::CatchUp(wanted) => {
+                PeerRequest::CatchUp(wanted) => {
                     // A failure shows in the next regular comparison.
                     self.roles.take_passwords(self.peers(), from).await.ok();
                     Request::CatchUp(wanted)
                 }
-                WriterRequest::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
-                WriterRequest::Drawn(known) => {
+                PeerRequest::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
+                PeerRequest::Drawn(known) => {
                     return Ok(self.with_epoch(self.sequences.draws.own_unless(known).await.map_err(failed)?));
                 }
-                WriterRequest::LeaveSequences => {
+                PeerRequest::LeaveSequences => {
                     return Ok(self.with_epoch(self.sequences.draws.leave_to_writers().await.map_err(failed)?));
                 }
-                WriterRequest::Job(after) => {
+                PeerRequest::Job(after) => {
                     return Ok(self.with_epoch(self.migrations().job(&after).await.map_err(failed)?));
                 }
-                WriterRequest::Certain(writer) => return Ok(self.with_epoch(self.terms.certain(writer))),
-                WriterRequest::Applied(until, certain) => {
+                PeerRequest::Certain(writer) => return Ok(self.with_epoch(self.terms.certain(writer))),
+                PeerRequest::Applied(until, certain) => {
                     self.local.shared.hear_certain(from, certain);
                     self.positions
                         .has_applied(&VersionVector::from_iter([(from, until)]), POLL_TIMEOUT)
                         .await;
                     return Ok(self.with_epoch(self.positions.applied().get(from)));
                 }
-                WriterRequest::Move(wanted) => {
+                PeerRequest::Move(wanted) => {
                     let wanted = self
                         .migrations()
                         .until_ended(self.peers(), wanted)
@@ -76,16 +76,16 @@ impl FailoverHost {
                         .map_err(failed)?;
                     return Ok(self.with_epoch(hand_over(self, wanted).await?));
                 }
-                WriterRequest::DatedPasswords if self.health.is_silent() || !self.local.has_endpoint() => {
+                PeerRequest::DatedPasswords if self.health.is_silent() || !self.local.has_endpoint() => {
                     return Err(failed("it has no passwords to give"));
                 }
-                WriterRequest::DatedPasswords => {
+                PeerRequest::DatedPasswords => {
                     return Ok(self.with_epoch(self.roles.passwords().await.map_err(failed)?));
                 }
-                WriterRequest::Profile(known) => {
+                PeerRequest::Profile(known) => {
                     return Ok(self.with_epoch(self.profiles.own_unless(known).await.map_err(failed)?));
                 }
-                WriterRequest::Passwords(known) => {
+                PeerRequest::Passwords(known) => {
                     return Ok(self.with_epoch(self.roles.passwords_unless(known).await.map_err(failed)?));
                 }
             };

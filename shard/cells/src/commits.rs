@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_writer::Tenure;
-use synapse_shard_control::{Answer, PartRequest};
-use synapse_shard_twophase::{Decision, Id, Part, Settler, forget};
+use synapse_shard_control::{Answer, WriterRequest};
+use synapse_shard_twophase::{Decision, Id, PreparedBranch, Settler, forget};
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
@@ -104,7 +104,7 @@ impl Branches {
         Ok(!self.is_installed().await? || self.settle(None).await?.is_empty())
     }
 
-    async fn settle(&self, urgent: Option<Id>) -> Result<BTreeSet<Part>, Error> {
+    async fn settle(&self, urgent: Option<Id>) -> Result<BTreeSet<PreparedBranch>, Error> {
         self.settler.lock().await.settle(self, urgent).await
     }
 
@@ -121,7 +121,7 @@ impl Branches {
     }
 
     /// Another member may be able to write what this one cannot.
-    fn note_written(&self, branch: Part, is_written: bool) {
+    fn note_written(&self, branch: PreparedBranch, is_written: bool) {
         let unwritten = &mut self.seen.lock().expect(UNPOISONED).unwritten;
         *unwritten = (!is_written).then(|| unwritten.unwrap_or_else(Instant::now));
         if unwritten.is_some_and(|since| since.elapsed() > UNWRITTEN_MAX) {
@@ -152,35 +152,35 @@ impl Branches {
         Ok(was_there)
     }
 
-    pub(crate) async fn answer(&self, request: PartRequest) -> Result<Answer, Error> {
+    pub(crate) async fn answer(&self, request: WriterRequest) -> Result<Answer, Error> {
         match request {
-            PartRequest::Ready => Ok(self.store.ready().await),
-            PartRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
-            PartRequest::Carry(branch) => match self.carry(branch).await? {
+            WriterRequest::Ready => Ok(self.store.ready().await),
+            WriterRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
+            WriterRequest::Carry(branch) => match self.carry(branch).await? {
                 Some(stands) => Ok(Answer::Whether(stands)),
                 None => Err(Error::StillReading),
             },
-            PartRequest::Stored(stream, id) => self.store.has(stream, id).await,
-            PartRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
+            WriterRequest::Stored(stream, id) => self.store.has(stream, id).await,
+            WriterRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
                 .await
                 .map(|()| Answer::Whether(true)),
-            PartRequest::AdmitStored(digests) => {
+            WriterRequest::AdmitStored(digests) => {
                 member::admit(&self.node, digests).await.map(|()| Answer::Whether(true))
             }
-            PartRequest::Pause(read) => {
+            WriterRequest::Pause(read) => {
                 self.pauses.begin(read, Held::Decisions).await;
                 Ok(Answer::Whether(true))
             }
-            PartRequest::PauseAll(read) => {
+            WriterRequest::PauseAll(read) => {
                 self.pauses.begin(read, Held::All).await;
                 Ok(Answer::Whether(true))
             }
-            PartRequest::Resume(read) => {
+            WriterRequest::Resume(read) => {
                 self.pauses.end(read);
                 Ok(Answer::Whether(true))
             }
-            PartRequest::Even => Err(Error::NotMain),
-            PartRequest::Settle(id) => {
+            WriterRequest::Even => Err(Error::NotMain),
+            WriterRequest::Settle(id) => {
                 let left = self.settle(Some(id)).await?;
                 Ok(Answer::Whether(left.iter().all(|branch| branch.id != id)))
             }

@@ -7,7 +7,7 @@ use synapse_engine_membership::{Malformed, Unanswered};
 use synapse_engine_policies::set::SetError;
 use synapse_shard_control::Answer;
 use synapse_shard_map::{Error as MoveError, ShardSet};
-use synapse_shard_twophase::Part;
+use synapse_shard_twophase::PreparedBranch;
 use synapse_wal_types::ErrorClass;
 
 use crate::points::archive::ArchiveError;
@@ -121,7 +121,7 @@ pub enum Error {
     #[error("cell {0} does not answer: {1}")]
     CellSilent(CellName, Box<Error>),
     #[error("{0} cannot be written: {1}")]
-    NotWritten(Part, Box<Error>),
+    NotWritten(PreparedBranch, Box<Error>),
     #[error("cell {0} has a writer, and decides this transaction itself")]
     DecidesItself(CellName),
     #[error("the last transactions of {0} have not arrived")]
@@ -147,7 +147,7 @@ pub enum Error {
     #[error("it has lost its carrier")]
     CarrierLost,
     #[error("the peers may have {0} already, so it can only commit")]
-    Carried(Part),
+    Carried(PreparedBranch),
     #[error("it has got no carrier")]
     NoCarrier,
     #[error("its changes cannot be read: {0:?}")]

@@ -9,7 +9,7 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{NodeId, Origin};
 use synapse_engine_membership::{Malformed, Respondent};
 use synapse_engine_writer::BranchKeeper;
-use synapse_shard_control::{Answer, PartRequest};
+use synapse_shard_control::{Answer, WriterRequest};
 
 use crate::error::Error;
 use crate::messages::{Question, Response};
@@ -101,12 +101,12 @@ impl Respondent for Requests {
 impl BranchKeeper for Requests {
     fn answer(
         self: Arc<Self>,
-        request: PartRequest,
+        request: WriterRequest,
     ) -> BoxFuture<'static, Result<Answer, Box<dyn std::error::Error + Send + Sync>>> {
         Box::pin(async move {
             let writing = self.writers.own()?;
             let answer = async {
-                if matches!(request, PartRequest::Even) && self.node.shared.cell().is_main() {
+                if matches!(request, WriterRequest::Even) && self.node.shared.cell().is_main() {
                     return writing
                         .point_maker(&self.writers)
                         .even_digests()

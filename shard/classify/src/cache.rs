@@ -216,7 +216,7 @@ fn reads_clock(text: &[u8]) -> bool {
     memchr::memchr_iter(b'\'', text).any(|quote| {
         let begins_with = |word: &str| {
             text.get(quote + 1..=quote + word.len())
-                .is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
+                .is_some_and(|start| start.eq_ignore_ascii_case(word.as_bytes()))
         };
         ["now", "today", "tomorrow", "yesterday"].into_iter().any(begins_with)
     })

@@ -335,7 +335,7 @@ impl Judge<'_> {
         self.code |= known.unwrap_or_default();
         if known.is_none() || self.freshness == Freshness::Outdated {
             self.code |= match how {
-                Use::Call if known.is_none_or(|it| it.has(Leaves::USER_CODE)) => {
+                Use::Call if known.is_none_or(|leaves| leaves.has(Leaves::USER_CODE)) => {
                     self.verdict
                         .session_effects
                         .push(SessionEffect::CallsNew(name.to_owned()));
@@ -353,8 +353,9 @@ impl Judge<'_> {
     }
 
     pub(crate) fn creates(&mut self, relation: Option<&RangeVar>) -> Effect {
-        let is_temporary =
-            |it: &RangeVar| it.relpersistence.to_ne_bytes() == *b"t" || it.schemaname() == Some("pg_temp");
+        let is_temporary = |relation: &RangeVar| {
+            relation.relpersistence.to_ne_bytes() == *b"t" || relation.schemaname() == Some("pg_temp")
+        };
         self.leaves(
             relation.is_some_and(is_temporary).then_some(SessionEffect::Pins),
             Effect::Utility,

@@ -107,7 +107,7 @@ impl Leaves {
             "setseed" | "dblink_connect" | "dblink_connect_u" => Self::PINS,
             "execute_with_quorum" | "query_to_xml" | "query_to_xml_and_xmlschema" | "ts_stat" => Self::OPAQUE,
             _ if name.starts_with("pg_") && name.contains("_advisory_") && !name.contains("_xact_") => Self::HOLDS,
-            _ if LARGE_OBJECT_WRITERS.iter().any(|(it, _)| *it == name) => Self::WRITES_LARGE_OBJECT,
+            _ if LARGE_OBJECT_WRITERS.iter().any(|(writer, _)| *writer == name) => Self::WRITES_LARGE_OBJECT,
             _ => Self::NOTHING,
         }
     }

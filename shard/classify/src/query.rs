@@ -115,7 +115,7 @@ impl Judge<'_> {
                 of.names()
                     .iter()
                     .next_back()
-                    .and_then(|it| it.sval())
+                    .and_then(|word| word.sval())
                     .unwrap_or_default(),
             ),
             Node::CommonTableExpr(with) => named.own.extend(with.ctename()),
@@ -212,8 +212,8 @@ impl Judge<'_> {
         self.verdict.literals_matter = true;
         self.changes(name.as_deref());
         self.controls(Some(match argument(0) {
-            Some(Node::ParamRef(it)) => {
-                usize::try_from(it.number - 1).map_or(Control::SetsUnknown, Control::SetsByParameter)
+            Some(Node::ParamRef(parameter)) => {
+                usize::try_from(parameter.number - 1).map_or(Control::SetsUnknown, Control::SetsByParameter)
             }
             _ => name.clone().map_or(Control::SetsUnknown, Control::Sets),
         }));
@@ -225,7 +225,7 @@ impl Judge<'_> {
             }
             _ => Some(SessionEffect::MayReset(name.clone())),
         });
-        if matches!(argument(2), Some(Node::A_Const(local)) if local.val().and_then(|it| it.bool_value()) == Some(true))
+        if matches!(argument(2), Some(Node::A_Const(local)) if local.val().and_then(|value| value.bool_value()) == Some(true))
         {
             return Effect::Local;
         }
@@ -265,19 +265,23 @@ fn setting_by_row(root: Node<'_>) -> Option<(&FuncCall, String)> {
         return None;
     };
     let is = |words: &NodeList, word| words.iter().map(Node::as_str).eq([Some(word)]);
-    let is_name = |it| matches!(it, Node::ColumnRef(it) if is(it.fields(), "name"));
+    let is_name = |node| matches!(node, Node::ColumnRef(column) if is(column.fields(), "name"));
     let others = [select.group_clause(), select.distinct_clause(), select.window_clause()];
     let tests = [select.having_clause(), select.limit_count(), select.limit_offset()];
     let fits = select.target_list().len() + select.from_clause().len() == 2
-        && others.iter().all(|it| it.is_empty())
-        && tests.iter().all(|it| matches!(it, Node::None))
+        && others.iter().all(|clause| clause.is_empty())
+        && tests.iter().all(|test| matches!(test, Node::None))
         && select.sort_clause().is_empty()
         && select.with_clause().is_none()
         && select.into_clause().is_none()
         && is(call.funcname(), "set_config")
         && table.relname() == Some("pg_settings")
         && is_name(call.args().first()?)
-        && call.args().iter().skip(1).all(|it| matches!(it, Node::A_Const(_)))
+        && call
+            .args()
+            .iter()
+            .skip(1)
+            .all(|argument| matches!(argument, Node::A_Const(_)))
         && test.kind == A_Expr_Kind::AEXPR_OP
         && is(test.name(), "=")
         && is_name(test.lexpr());

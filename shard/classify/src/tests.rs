@@ -406,7 +406,7 @@ const PIECES: [&str; 17] = [
 fn variables_that_another_language_shares_pin_the_session() {
     let sources = ["GD['tenant'] = t", "$_SHARED{tenant} = shift", "return GDP"];
     assert_eq!(
-        sources.map(|it| Code::scan_other_language(it).pins()),
+        sources.map(|source| Code::scan_other_language(source).pins()),
         [true, true, false]
     );
 }

@@ -26,4 +26,4 @@ pub use gate::{Gate, Node, connect};
 pub use messages::{
     Answer, CellsReport, Doubt, FromNode, GateState, NodeRequest, Opening, Outcome, Report, Role, Signal,
 };
-pub use synapse_shard_twophase::PartRequest;
+pub use synapse_shard_twophase::WriterRequest;

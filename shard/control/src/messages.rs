@@ -5,7 +5,7 @@ use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_classify::Catalog;
 use synapse_shard_map::Placement;
 use synapse_shard_oids::Types;
-use synapse_shard_twophase::{Backend, Name, PartRequest, Wait};
+use synapse_shard_twophase::{Name, ServerProcess, Wait, WriterRequest};
 use synapse_wal_types::Lsn;
 
 use crate::Appended;
@@ -109,7 +109,7 @@ pub struct Report {
     pub carries: Appended<bool>,
     /// The settings in which the server of `main` differs from its own, with the values there.
     pub defaults: Appended<Vec<(String, String)>>,
-    /// Whether its server can prove the order of commits, and it takes [`PartRequest::PauseAll`].
+    /// Whether its server can prove the order of commits, and it takes [`WriterRequest::PauseAll`].
     pub proves_order: Appended<bool>,
     /// How its database compares or stores texts otherwise than that of `main`.
     pub other_locale: Appended<Option<String>>,
@@ -173,9 +173,9 @@ pub enum NodeRequest {
     /// The node is to read its placement. The report of that comes before the answer.
     Placement,
     /// For the writer of a cluster of several cells.
-    Part(PartRequest),
+    Part(WriterRequest),
     /// Who waits for a lock there? These processes are branches of the endpoint's transactions that wait in some cell.
-    Waits(Vec<(Backend, Name)>),
+    Waits(Vec<(ServerProcess, Name)>),
     /// The endpoint ends this deadlock. The first wait is the victim's, in this node's cell. It gets no answer.
     Deadlock(Vec<Wait>),
     /// For the writer of `main`: each shard has had so many more transactions. It gets no answer.

@@ -105,7 +105,7 @@ fn note_begin(host: &impl Host, branch: &impl Connection, rows: &[Row]) {
     if let Some(began) = began {
         host.add_branch(
             branch.node().cell(),
-            synapse_shard_twophase::Backend {
+            synapse_shard_twophase::ServerProcess {
                 pid: branch.pid(),
                 began,
             },

@@ -10,7 +10,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
 use synapse_shard_planner::Strategy;
 use synapse_shard_relay::{Backend, CommitId, InternalExchange, Problem, Relay, Settings};
-use synapse_shard_twophase::PartRequest;
+use synapse_shard_twophase::WriterRequest;
 
 use crate::dispatcher::Dispatcher;
 use crate::multi_cell::plans::Plans;
@@ -122,7 +122,7 @@ pub trait Host: Send + Sync {
     fn wake(&self);
 
     /// The transaction has a branch in this cell. The first one gives it its age.
-    fn add_branch(&self, cell: CellName, process: synapse_shard_twophase::Backend);
+    fn add_branch(&self, cell: CellName, process: synapse_shard_twophase::ServerProcess);
 
     /// Whether the transaction waits for a server.
     fn waits(&self, waits: bool);
@@ -176,10 +176,10 @@ pub trait Node: Clone + Send + Sync {
     fn cell(&self) -> CellName;
 
     /// Asks the writer. `None` if it has failed, or is gone.
-    fn ask(&self, request: PartRequest) -> impl Future<Output = Option<WriterAnswer>> + Send;
+    fn ask(&self, request: WriterRequest) -> impl Future<Output = Option<WriterAnswer>> + Send;
 
     /// Sends the writer a request that needs no answer.
-    fn tell(&self, request: PartRequest);
+    fn tell(&self, request: WriterRequest);
 
     /// Whether it has lost its role or its server.
     fn is_gone(&self) -> bool;
@@ -197,7 +197,7 @@ pub trait Node: Clone + Send + Sync {
     fn other_locale(&self) -> Option<String>;
 }
 
-/// What a writer answers to a [`PartRequest`].
+/// What a writer answers to a [`WriterRequest`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriterAnswer {
     /// Yes or no.

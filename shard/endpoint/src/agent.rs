@@ -37,7 +37,7 @@ pub(crate) async fn run(audit: &Audit, socket: &mut Box<dyn Duplex>, client: Act
 async fn record(audit: &Audit, client: &Act, command: &str) -> Result<(), Problem> {
     let call = command
         .strip_prefix("RECORD ")
-        .and_then(|it| serde_json::from_str(it).ok());
+        .and_then(|json| serde_json::from_str(json).ok());
     let expected = || {
         Problem::new(
             "22023",

@@ -29,13 +29,13 @@ pub(crate) fn choose(balance: Balance, candidates: &[Candidate], turn: usize, ke
             .take(candidates.len())
     };
     let chosen = match balance {
-        Balance::LeastConnections => in_turn().min_by_key(|it| it.readers),
+        Balance::LeastConnections => in_turn().min_by_key(|candidate| candidate.readers),
         Balance::RoundRobin => in_turn().next(),
         Balance::Weighted => {
             let shares = || {
                 candidates
                     .iter()
-                    .flat_map(|it| std::iter::repeat_n(it, it.weight.into()))
+                    .flat_map(|candidate| std::iter::repeat_n(candidate, candidate.weight.into()))
             };
             // A large prime as the stride mixes the nodes, and still visits every share.
             shares().nth(turn.wrapping_mul(1_000_003).checked_rem(shares().count())?)
@@ -43,9 +43,9 @@ pub(crate) fn choose(balance: Balance, candidates: &[Candidate], turn: usize, ke
         // Rendezvous hashing: only the clients of a node that leaves move.
         Balance::ConsistentHash => candidates
             .iter()
-            .max_by_key(|it| *blake3::hash(format!("{} {key}", it.node).as_bytes()).as_bytes()),
+            .max_by_key(|candidate| *blake3::hash(format!("{} {key}", candidate.node).as_bytes()).as_bytes()),
     };
-    chosen.map(|it| it.node)
+    chosen.map(|candidate| candidate.node)
 }
 
 /// A circuit breaker.

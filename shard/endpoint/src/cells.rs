@@ -56,7 +56,7 @@ impl Cells {
         self.config.clone_from(config);
         self.directories
             .values_mut()
-            .for_each(|it| it.config.clone_from(config));
+            .for_each(|directory| directory.config.clone_from(config));
     }
 
     /// The node to ask about roles and the catalogue.
@@ -75,9 +75,15 @@ impl Cells {
             self.main_seen = Instant::now();
         }
         // A cell without shards may not have been added, or no longer follows the others.
-        let added = self.map.iter().flat_map(|it| it.placements());
-        let added = added.filter(|it| it.serves != ShardSet::EMPTY).map(|it| it.cell);
-        let able = added.filter(|cell| self.directories.get(cell).is_some_and(|it| it.writer.is_some()));
+        let added = self.map.iter().flat_map(|map| map.placements());
+        let added = added
+            .filter(|placement| placement.serves != ShardSet::EMPTY)
+            .map(|placement| placement.cell);
+        let able = added.filter(|cell| {
+            self.directories
+                .get(cell)
+                .is_some_and(|directory| directory.writer.is_some())
+        });
         let any = match self.is_main_away() {
             true => able.min_by_key(|cell| *cell != self.any).unwrap_or(self.any),
             false => CellName::MAIN,
@@ -90,7 +96,7 @@ impl Cells {
     }
 
     fn nodes(&self) -> impl Iterator<Item = &Known> {
-        self.all().flat_map(|it| it.nodes.values())
+        self.all().flat_map(|directory| directory.nodes.values())
     }
 
     fn own(&self) -> Option<&Known> {
@@ -100,14 +106,16 @@ impl Cells {
     /// Whether a node knows this cell.
     pub(crate) fn has(&self, cell: CellName) -> bool {
         let knows = |known: &Known| {
-            let mut others = known.report.cells.0.iter().flat_map(|it| &it.others);
+            let mut others = known.report.cells.0.iter().flat_map(|cells| &cells.others);
             known.report.cell.0 == cell || others.any(|(other, ..)| *other == cell)
         };
         self.nodes().any(knows)
     }
 
     pub(crate) fn lose(&mut self, contact: &Contact, error: &std::io::Error) {
-        self.directories.values_mut().for_each(|it| it.forget(contact));
+        self.directories
+            .values_mut()
+            .for_each(|directory| directory.forget(contact));
         if let Some(address) = contact.address()
             && self.unreachable.insert(address.to_owned(), error.to_string()).is_none()
         {
@@ -119,13 +127,13 @@ impl Cells {
     pub(crate) fn missing(&self) -> Vec<String> {
         let informants = self
             .nodes()
-            .filter(|it| self.own().is_none() || it.contact.address().is_none());
+            .filter(|known| self.own().is_none() || known.contact.address().is_none());
         let members = informants.flat_map(|Known { report, .. }| {
-            let others = report.cells.0.iter().flat_map(|it| &it.others);
+            let others = report.cells.0.iter().flat_map(|cells| &cells.others);
             let peers = report.peers.iter().map(|(node, address)| (node, address));
             peers.chain(others.map(|(_, node, address)| (node, address)))
         });
-        let is_known = |node: &NodeId| self.all().any(|it| it.nodes.contains_key(node));
+        let is_known = |node: &NodeId| self.all().any(|directory| directory.nodes.contains_key(node));
         let missing = members.filter(|(node, _)| !is_known(node));
         missing.map(|(_, address)| address.clone()).collect()
     }
@@ -145,13 +153,13 @@ impl Cells {
         let placements = Vec::from_iter(self.all().filter_map(|directory| {
             let of = |known: &Known| Some((directory.writes(known), known.report.cells.0.as_ref()?.placement));
             let reported = directory.nodes.values().filter_map(of);
-            reported.max_by_key(|(writes, it)| (*writes, it.version))
+            reported.max_by_key(|(writes, placement)| (*writes, placement.version))
         }));
         if placements.is_empty() {
             return false;
         }
         let mut map = self.map.as_deref().cloned().unwrap_or_default();
-        placements.into_iter().for_each(|(_, it)| map.hear(it));
+        placements.into_iter().for_each(|(_, placement)| map.hear(placement));
         self.map.replace(Arc::new(map)) != self.map
     }
 
@@ -164,7 +172,9 @@ impl Cells {
     }
 
     pub(crate) fn close_pools(&mut self, which: impl Fn(&PoolName) -> bool) {
-        self.directories.values_mut().for_each(|it| it.close_pools(&which));
+        self.directories
+            .values_mut()
+            .for_each(|directory| directory.close_pools(&which));
     }
 
     /// Each node in a sentence, for a client that has waited in vain.

@@ -138,10 +138,10 @@ pub(crate) async fn run(
 fn act(client: &Act, words: &[&str]) -> Option<Act> {
     let word = words
         .first()
-        .filter(|word| HELP.split([',', ' ']).any(|it| it == **word))?;
+        .filter(|word| HELP.split([',', ' ']).any(|known| known == **word))?;
     Some(Act {
         what: format!("console.{}", word.to_lowercase()),
-        detail: json!({ "client": words.get(1).and_then(|it| it.parse::<u64>().ok()) }),
+        detail: json!({ "client": words.get(1).and_then(|word| word.parse::<u64>().ok()) }),
         ..client.ended(Outcome::Begun)
     })
 }

@@ -180,7 +180,7 @@ impl Contact {
                         .or(report.writer)
                         .map(|_| (report.cell.0, report.origin, report.catalog));
                     catalog.send_if_modified(|before| std::mem::replace(before, now) != now);
-                    let announcement = report.announcement.0.filter(|it| Some(*it) != confirmed);
+                    let announcement = report.announcement.0.filter(|announced| Some(*announced) != confirmed);
                     let tell = |name| self.tell(NodeRequest::KeepsLog(name, endpoint.number));
                     untold.take_if(|name| report.seal.0.is_some() && tell(*name));
                     let has_cells = report.cells.0.is_some();

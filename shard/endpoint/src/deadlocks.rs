@@ -11,7 +11,7 @@ use synapse_engine_identity::CellName;
 use synapse_shard_control::{Answer, NodeRequest};
 use synapse_shard_coordinator::YIELDED;
 use synapse_shard_relay::Problem;
-use synapse_shard_twophase::{Backend, Graph, Name, Wait};
+use synapse_shard_twophase::{Graph, Name, ServerProcess, Wait};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -42,7 +42,7 @@ struct Watched {
 #[derive(Clone, Default)]
 struct State {
     name: Option<Name>,
-    backends: Vec<(CellName, Backend)>,
+    backends: Vec<(CellName, ServerProcess)>,
     /// Since when it waits for a server.
     since: Option<Instant>,
     /// The error for the statement that waits.
@@ -73,7 +73,7 @@ impl Watch {
     }
 
     /// The first branch gives the transaction its age.
-    pub(crate) fn add(&self, cell: CellName, backend: Backend) {
+    pub(crate) fn add(&self, cell: CellName, backend: ServerProcess) {
         let mut state = lock(&self.watched.state);
         let (began, number) = (backend.began, rand::random());
         state.name.get_or_insert(Name { began, number });

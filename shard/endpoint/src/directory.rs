@@ -146,9 +146,9 @@ impl Directory {
     /// The nodes in contact that another one reports as removed. After the loss of a majority they may not know it, and choose a
     /// writer among themselves. Those that the endpoint's own node has removed have no say.
     fn removed(&self) -> Vec<Origin> {
-        let has_say = |it: &&Known| {
+        let has_say = |known: &&Known| {
             self.own()
-                .is_none_or(|own| !own.report.removed.0.contains(&it.report.origin))
+                .is_none_or(|own| !own.report.removed.0.contains(&known.report.origin))
         };
         let is_removed = |origin: &Origin| {
             self.nodes
@@ -168,8 +168,8 @@ impl Directory {
         let removed = self.removed();
         let reports = self.nodes.values().map(|known| &known.report);
         let epoch = reports
-            .filter(|it| !removed.contains(&it.origin))
-            .map(|it| it.epoch)
+            .filter(|report| !removed.contains(&report.origin))
+            .map(|report| report.epoch)
             .max();
         for known in self.nodes.values_mut() {
             let (report, is_member) = (&known.report, !removed.contains(&known.report.origin));

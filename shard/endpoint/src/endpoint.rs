@@ -206,8 +206,8 @@ impl Endpoint {
 
     /// Counts that find no writer are lost. They only weigh the shards.
     fn tell_load(&self) {
-        let counts = Vec::from_iter(self.load.iter().map(|it| it.swap(0, Ordering::Relaxed)));
-        if counts.iter().any(|it| *it > 0)
+        let counts = Vec::from_iter(self.load.iter().map(|counter| counter.swap(0, Ordering::Relaxed)));
+        if counts.iter().any(|count| *count > 0)
             && let Some(writer) = lock(&self.cells).of(CellName::MAIN).writing()
         {
             writer.contact.tell(NodeRequest::Load(counts));
@@ -273,7 +273,7 @@ impl Endpoint {
         let paused = lock(&self.cells)
             .paused
             .then(|| "the endpoint is paused; hint: RESUME on its console".to_owned());
-        let any = Some(lock(&self.cells).any).filter(|it| !it.is_main());
+        let any = Some(lock(&self.cells).any).filter(|cell| !cell.is_main());
         let away = any.map(|cell| {
             format!("the endpoint reaches no writer of cell main, and cell {cell} takes its logins; hint: start the nodes of main")
         });

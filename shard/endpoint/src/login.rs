@@ -58,7 +58,12 @@ pub(crate) async fn admit(
     port: Access,
     max: usize,
 ) -> io::Result<Option<Box<Session>>> {
-    if endpoint.config().proxy_from.iter().any(|it| it.contains(address.ip())) {
+    if endpoint
+        .config()
+        .proxy_from
+        .iter()
+        .any(|network| network.contains(address.ip()))
+    {
         let client = timeout(LOGIN_MAX, proxy::client_of(&mut socket)).await?.inspect_err(|error| {
             if error.kind() == io::ErrorKind::InvalidData {
                 endpoint.note_refusal(format!("the endpoint has refused {address}: {error}; hint: turn that on in the load balancer, or see [endpoint] proxy-from"));
@@ -82,7 +87,7 @@ pub(crate) async fn admit(
         certified,
         address,
     };
-    let attempt = startup.as_ref().ok().map(|it| login.attempt(it));
+    let attempt = startup.as_ref().ok().map(|startup| login.attempt(startup));
     match login.enter(startup, port, max).await {
         Ok(None) => Ok(None),
         Ok(Some((client, user, startup))) => {
@@ -224,9 +229,9 @@ impl Login<'_> {
         };
         // The server knows who may use its other databases.
         let is_other = !is_console && startup.database != *database;
-        let role = role.map(|it| Role {
-            may_connect: it.may_connect || is_other,
-            ..it
+        let role = role.map(|role| Role {
+            may_connect: role.may_connect || is_other,
+            ..role
         });
         let role = permitted(name, role, database)?;
         if role.superuser && !config.superusers && !self.address.ip().to_canonical().is_loopback() {

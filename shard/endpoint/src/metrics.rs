@@ -126,8 +126,8 @@ impl Endpoint {
         let cells = lock(&self.cells);
         let placements = cells.map.iter().flat_map(|map| map.placements());
         // Both cells of a move name its shards.
-        let moves = placements.filter_map(|it| it.moving);
-        let moving = moves.fold(ShardSet::EMPTY, |all, (it, _)| all | it.shards);
+        let moves = placements.filter_map(|placement| placement.moving);
+        let moving = moves.fold(ShardSet::EMPTY, |all, (shard_move, _)| all | shard_move.shards);
         [
             (
                 names::ENDPOINT_PAUSED,
@@ -145,9 +145,9 @@ impl Endpoint {
 
     fn of_routes(&self) -> Family {
         let ways = [Strategy::Spread, Strategy::Pushed, Strategy::Gathered]
-            .map(|it| (it.name(), &self.metrics.ways[it as usize]));
+            .map(|strategy| (strategy.name(), &self.metrics.ways[strategy as usize]));
         let routes = [("one_cell", &self.metrics.one_cell)].into_iter().chain(ways);
-        let samples = routes.map(|(route, it)| format!("{{route=\"{route}\"}} {}", it.get()));
+        let samples = routes.map(|(route, counter)| format!("{{route=\"{route}\"}} {}", counter.get()));
         (
             names::ENDPOINT_STATEMENTS,
             "counter",
@@ -157,27 +157,27 @@ impl Endpoint {
     }
 
     fn of_cells(&self) -> [Family; 4] {
-        let it = &self.metrics;
+        let metrics = &self.metrics;
         [
             (
                 names::ENDPOINT_REROUTED,
                 "Transactions that were repeated to reach their shards",
-                &it.rerouted,
+                &metrics.rerouted,
             ),
             (
                 names::ENDPOINT_DISTRIBUTED,
                 "Transactions that have written in several cells, and committed",
-                &it.distributed,
+                &metrics.distributed,
             ),
             (
                 names::ENDPOINT_DEADLOCKS,
                 "Deadlocks between cells that it has ended",
-                &it.deadlocks,
+                &metrics.deadlocks,
             ),
             (
                 names::ENDPOINT_SNAPSHOTS_REPEATED,
                 "Snapshots of several cells that were taken again, because a commit or a move was under way",
-                &it.snapshots_repeated,
+                &metrics.snapshots_repeated,
             ),
         ]
         .map(|(name, help, counter)| (name, "counter", help, vec![format!(" {}", counter.get())]))
@@ -194,7 +194,7 @@ impl Endpoint {
             let count = |state| {
                 clients
                     .iter()
-                    .filter(|(client, it, _)| client.who.port == port && it.name() == state)
+                    .filter(|(client, activity, _)| client.who.port == port && activity.name() == state)
                     .count()
             };
             ["idle", "waiting", "active", "pinned"]
@@ -202,14 +202,14 @@ impl Endpoint {
                 .into()
         });
         let servers = each(&|port, _, label| vec![format!("{{{label}}} {}", self.server_count(port))]);
-        let bytes = each(&|_, it, label| {
-            [("received", &it.received), ("sent", &it.sent)]
+        let bytes = each(&|_, counters, label| {
+            [("received", &counters.received), ("sent", &counters.sent)]
                 .map(|(way, count)| format!("{{{label},direction=\"{way}\"}} {}", count.get()))
                 .into()
         });
-        let queries = each(&|_, it, label| vec![format!("{{{label}}} {}", it.queries.get())]);
-        let times = each(&|_, it, label| it.transactions.samples(label));
-        let waits = each(&|_, it, label| it.waits.samples(label));
+        let queries = each(&|_, counters, label| vec![format!("{{{label}}} {}", counters.queries.get())]);
+        let times = each(&|_, counters, label| counters.transactions.samples(label));
+        let waits = each(&|_, counters, label| counters.waits.samples(label));
         [
             (names::ENDPOINT_CLIENTS, "gauge", "Clients", by_state),
             (names::ENDPOINT_SERVERS, "gauge", "Server connections", servers),
@@ -221,13 +221,13 @@ impl Endpoint {
     }
 
     fn of_all(&self) -> [Family; 5] {
-        let (it, one) = (&self.metrics, |value: u64| vec![format!(" {value}")]);
+        let (metrics, one) = (&self.metrics, |value: u64| vec![format!(" {value}")]);
         let outcomes = [
-            ("repeated", &it.repeated),
-            ("committed", &it.committed),
-            ("committed_late", &it.late),
-            ("rolled_back", &it.rolled_back),
-            ("unknown", &it.unknown),
+            ("repeated", &metrics.repeated),
+            ("committed", &metrics.committed),
+            ("committed_late", &metrics.late),
+            ("rolled_back", &metrics.rolled_back),
+            ("unknown", &metrics.unknown),
         ];
         let outcomes = outcomes.map(|(outcome, count)| format!("{{outcome=\"{outcome}\"}} {}", count.get()));
         [
@@ -247,19 +247,19 @@ impl Endpoint {
                 names::ENDPOINT_TIMEOUTS,
                 "counter",
                 "Clients that waited in vain",
-                one(it.timeouts.get()),
+                one(metrics.timeouts.get()),
             ),
             (
                 names::ENDPOINT_REFUSED,
                 "counter",
                 "Logins that were refused",
-                one(it.refused.get()),
+                one(metrics.refused.get()),
             ),
             (
                 names::ENDPOINT_PARSED,
                 "counter",
                 "Texts that the grammar has read",
-                one(it.parsed.get()),
+                one(metrics.parsed.get()),
             ),
         ]
     }

@@ -36,7 +36,7 @@ pub(crate) async fn watch(endpoint: Arc<Endpoint>) {
             format!("[endpoint.roles] names roles that do not exist: {names}; hint: correct these names, or create the roles")
         });
         let before = std::mem::replace(&mut *lock(&endpoint.unknown_roles), warning.clone());
-        if let Some(warning) = warning.filter(|it| Some(it) != before.as_ref()) {
+        if let Some(warning) = warning.filter(|text| Some(text) != before.as_ref()) {
             tracing::warn!("{warning}");
         }
     }

@@ -57,12 +57,12 @@ pub(crate) async fn run(
     write_all(socket, &greeting(&node, &server, client, &startup.database)).await?;
     let (request, waker) = (
         server.cancel_request(),
-        poll_fn(|it| Poll::Ready(it.waker().clone())).await,
+        poll_fn(|context| Poll::Ready(context.waker().clone())).await,
     );
     client.waker.get_or_init(|| waker);
     let has_moved = |cells: &mut Cells| {
-        let writer = cells.of(cell).writing().map(|it| it.report.origin);
-        (writer.is_some_and(|it| it != node.origin) || cells.is_leaving()).then_some(())
+        let writer = cells.of(cell).writing().map(|known| known.report.origin);
+        (writer.is_some_and(|origin| origin != node.origin) || cells.is_leaving()).then_some(())
     };
     tokio::select! {
         passed = copy_bidirectional(socket, &mut server.socket) => tracing::debug!(?passed, "a session of another database has ended"),

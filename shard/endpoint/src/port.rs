@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_classify::Catalog;
-use synapse_shard_control::{Answer, NodeRequest, PartRequest};
+use synapse_shard_control::{Answer, NodeRequest, WriterRequest};
 use synapse_shard_coordinator::{
     Cells, Connection, Counted, Dispatcher, Freshness, Host, Limits, Lost, Node, Plans, WriterAnswer,
 };
@@ -216,7 +216,7 @@ impl Host for Services {
         self.client.wake();
     }
 
-    fn add_branch(&self, cell: CellName, process: synapse_shard_twophase::Backend) {
+    fn add_branch(&self, cell: CellName, process: synapse_shard_twophase::ServerProcess) {
         self.watch.add(cell, process);
     }
 
@@ -286,7 +286,7 @@ impl Node for Gate {
         self.cell
     }
 
-    async fn ask(&self, request: PartRequest) -> Option<WriterAnswer> {
+    async fn ask(&self, request: WriterRequest) -> Option<WriterAnswer> {
         let asked = self.contact.ask(NodeRequest::Part(request));
         match self.gone.run_until_cancelled(asked).await?.ok()? {
             Answer::Whether(whether) => Some(WriterAnswer::Whether(whether)),
@@ -301,7 +301,7 @@ impl Node for Gate {
         }
     }
 
-    fn tell(&self, request: PartRequest) {
+    fn tell(&self, request: WriterRequest) {
         self.contact.tell(NodeRequest::Part(request));
     }
 

@@ -43,7 +43,9 @@ impl Endpoint {
         let Some(file) = &self.cluster.file else {
             return Ok(Vec::new());
         };
-        let read = file.reload().and_then(|it| Ok((Tls::load(&it.endpoint)?, it)));
+        let read = file
+            .reload()
+            .and_then(|reloaded| Ok((Tls::load(&reloaded.endpoint)?, reloaded)));
         let (tls, Reloaded { endpoint: new, pending }) = read.inspect_err(|_| {
             // The reason may quote a line with a password.
             let warning = "the configuration is wrong, and was not reloaded; hint: `synapsed --check` says why";
@@ -89,8 +91,8 @@ impl Endpoint {
             let all_pools = lock(&self.cells).all_pools();
             let pools = all_pools
                 .iter()
-                .filter(|it| it.origin.node == node)
-                .flat_map(|it| it.pools());
+                .filter(|node_pools| node_pools.origin.node == node)
+                .flat_map(|node_pools| node_pools.pools());
             let idle = pools.filter_map(|(_, pool)| Some((pool.idle_since()?, pool)));
             idle.min_by_key(|(since, _)| *since)
                 .inspect(|(_, pool)| pool.close_oldest());

@@ -40,7 +40,7 @@ impl Endpoint {
     }
 
     fn port_status(&self, port: Access, clients: &[Seen]) -> PortStatus {
-        let mut it = PortStatus {
+        let mut status = PortStatus {
             port: port.name(),
             serves: self.why_not_served(port).is_none(),
             clients: 0,
@@ -50,17 +50,17 @@ impl Endpoint {
             servers: self.server_count(port),
         };
         for (_, activity, time) in clients.iter().filter(|(client, ..)| client.who.port == port) {
-            it.clients += 1;
+            status.clients += 1;
             match activity {
                 Activity::Idle => {}
-                Activity::Active { .. } => it.active += 1,
+                Activity::Active { .. } => status.active += 1,
                 Activity::Waiting(_) => {
-                    it.waiting += 1;
-                    it.longest_wait_seconds = it.longest_wait_seconds.max(time.as_secs_f64());
+                    status.waiting += 1;
+                    status.longest_wait_seconds = status.longest_wait_seconds.max(time.as_secs_f64());
                 }
             }
         }
-        it
+        status
     }
 
     /// Only the cell that takes logins counts: one that is down is down for all endpoints, and the rest can still be used.

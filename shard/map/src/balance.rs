@@ -110,8 +110,8 @@ impl Layout {
             self.shards
                 .iter()
                 .zip(weights)
-                .filter(|((it, _), _)| it == cell)
-                .map(|(_, it)| it)
+                .filter(|((owner, _), _)| owner == cell)
+                .map(|(_, weight)| weight)
                 .sum()
         };
         let with_room = self.capacities.iter().filter(|(_, capacity)| **capacity > 0);
@@ -127,9 +127,9 @@ impl Layout {
         let shares = |of: fn(Usage) -> u64| {
             let all = self.shards.map(|(_, usage)| u128::from(of(usage)));
             let total = all.iter().sum::<u128>().max(1);
-            all.map(|it| it * WHOLE / total)
+            all.map(|amount| amount * WHOLE / total)
         };
-        let (bytes, transactions) = (shares(|it| it.bytes), shares(|it| it.transactions));
+        let (bytes, transactions) = (shares(|usage| usage.bytes), shares(|usage| usage.transactions));
         std::array::from_fn(|at| bytes[at].max(transactions[at]).max(WEIGHT_MIN))
     }
 
@@ -190,7 +190,7 @@ impl Draft {
     /// The shard that should leave the fullest cell that can give one. Each lowers the sum of weight² / capacity, so this ends.
     fn improvement(&self, heaviest_first: &[Shard]) -> Option<(Shard, CellName)> {
         let sum = |of: fn(&Load) -> u128| self.loads.values().map(of).sum::<u128>();
-        let (total, room) = (sum(|it| it.weight), sum(|it| it.capacity));
+        let (total, room) = (sum(|load| load.weight), sum(|load| load.capacity));
         let share = |load: &Load| total * load.capacity / room;
         if self
             .loads

@@ -58,7 +58,7 @@ impl<S: Sequences + ?Sized> IdWatch<S> {
                 names.extend(written);
             }));
         }
-        for &cell in cells.iter().filter(|it| **it != own) {
+        for &cell in cells.iter().filter(|other| **other != own) {
             let due = self.due.entry(cell).or_default();
             due.extend(names.iter().cloned());
             if !due.is_empty() {

@@ -64,7 +64,7 @@ impl Map {
     /// The version of a cell's placement.
     #[must_use]
     pub fn version(&self, cell: CellName) -> Option<Version> {
-        self.0.get(&cell).map(|it| it.version)
+        self.0.get(&cell).map(|placement| placement.version)
     }
 
     /// The cell for a transaction.
@@ -73,19 +73,22 @@ impl Map {
         if needs.shards == ShardSet::EMPTY {
             return Found::Cell(CellName::MAIN);
         }
-        let may_run =
-            |it: &&Placement| needs.shards - it.serves == ShardSet::EMPTY && (it.cell.is_main() || !needs.main);
+        let may_run = |placement: &&Placement| {
+            needs.shards - placement.serves == ShardSet::EMPTY && (placement.cell.is_main() || !needs.main)
+        };
         // If two claim a shard, the source of its move is the stale one.
-        let sends = |it: &&Placement| {
-            it.moving
+        let sends = |placement: &&Placement| {
+            placement
+                .moving
                 .is_some_and(|(of, _)| of.shards & needs.shards != ShardSet::EMPTY)
         };
         if let Some(only) = self.0.values().filter(may_run).min_by_key(sends) {
             return Found::Cell(only.cell);
         }
-        let is_needed =
-            |it: &&Placement| needs.shards & it.serves != ShardSet::EMPTY && !(needs.main && it.cell.is_main());
-        let needed = self.0.values().filter(is_needed).map(|it| it.cell);
+        let is_needed = |placement: &&Placement| {
+            needs.shards & placement.serves != ShardSet::EMPTY && !(needs.main && placement.cell.is_main())
+        };
+        let needed = self.0.values().filter(is_needed).map(|placement| placement.cell);
         let mut needed = needs.main.then_some(CellName::MAIN).into_iter().chain(needed);
         let both = needed.next().zip(needed.next());
         both.map_or(Found::Unknown, |(one, other)| Found::Several(one, other))
@@ -95,7 +98,10 @@ impl Map {
     #[must_use]
     pub fn is_switching(&self, needs: Needs) -> bool {
         match self.find(needs) {
-            Found::Cell(cell) => matches!(self.0.get(&cell).and_then(|it| it.moving), Some((_, Stage::Closed))),
+            Found::Cell(cell) => matches!(
+                self.0.get(&cell).and_then(|placement| placement.moving),
+                Some((_, Stage::Closed))
+            ),
             Found::Several(..) => false,
             Found::Unknown => true,
         }

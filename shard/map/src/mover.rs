@@ -36,23 +36,23 @@ impl<'h, H: Host> Mover<'h, H> {
             source: before.cell,
             after: before.version,
         };
-        let it = Move { id, target, shards };
-        let mut now = before.begin(it)?;
+        let shard_move = Move { id, target, shards };
+        let mut now = before.begin(shard_move)?;
         host.replace(before.version, &now).await?;
-        host.ask(target, Request::Begin(it)).await?;
+        host.ask(target, Request::Begin(shard_move)).await?;
 
         let mut stream = host.open(shards).await?;
-        self.forward(&it, &mut stream).await?;
+        self.forward(&shard_move, &mut stream).await?;
         let digest = host.extend_with_digest(&mut stream).await?;
-        self.forward(&it, &mut stream).await?;
+        self.forward(&shard_move, &mut stream).await?;
         host.ask(target, Request::Verify(id, digest)).await?;
 
         for _ in 0..PAUSES_MAX {
-            self.catch_up(&it, &mut stream).await?;
+            self.catch_up(&shard_move, &mut stream).await?;
             now = step(host, &now, Some(Stage::Closed)).await?;
             if host.drain(now.version, shards).await? {
                 host.extend(&mut stream).await?;
-                self.forward(&it, &mut stream).await?;
+                self.forward(&shard_move, &mut stream).await?;
                 step(host, &now, Some(Stage::Given)).await?;
                 return host.ask(target, Request::Take(id)).await.map(drop);
             }
@@ -67,14 +67,16 @@ impl<'h, H: Host> Mover<'h, H> {
     /// When a host fails. The next call goes on.
     pub async fn recover(&mut self) -> Result<(), Error> {
         let (host, now) = (self.host, self.host.placement().await?);
-        let Some((it, stage)) = now.moving else { return Ok(()) };
+        let Some((shard_move, stage)) = now.moving else {
+            return Ok(());
+        };
         match stage {
             Stage::Sending | Stage::Closed => step(host, &now, None).await.map(drop),
-            Stage::Given => match host.ask(it.target, Request::Stage(it.id)).await? {
+            Stage::Given => match host.ask(shard_move.target, Request::Stage(shard_move.id)).await? {
                 None => self.delete(&now).await,
                 Some(_) => Ok(()),
             },
-            Stage::Receiving => match host.ask(it.id.source, Request::Stage(it.id)).await? {
+            Stage::Receiving => match host.ask(shard_move.id.source, Request::Stage(shard_move.id)).await? {
                 Some(Stage::Given) => crate::target::take(host, &now).await,
                 // The source may also have ended the move after a `Take`. The placement has another version then.
                 None => self.delete(&step(host, &now, Some(Stage::Discarding)).await?).await,
@@ -85,25 +87,25 @@ impl<'h, H: Host> Mover<'h, H> {
     }
 
     /// Sends the stream up to its end. Returns how many transactions that took.
-    async fn forward(&self, it: &Move, stream: &mut H::Stream) -> Result<usize, Error> {
+    async fn forward(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<usize, Error> {
         let (mut next, mut count) = (self.host.read(stream).await?, 0);
         while let Some(rows) = next {
             // The source reads on while the target writes.
-            let written = self.host.ask(it.target, Request::Write(it.id, rows));
+            let written = self.host.ask(shard_move.target, Request::Write(shard_move.id, rows));
             (_, next) = try_join(written, self.host.read(stream)).await?;
             count += 1;
         }
         Ok(count)
     }
 
-    async fn catch_up(&self, it: &Move, stream: &mut H::Stream) -> Result<(), Error> {
+    async fn catch_up(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<(), Error> {
         for _ in 0..ROUNDS_MAX {
             self.host.extend(stream).await?;
-            if self.forward(it, stream).await? <= BACKLOG_MAX {
+            if self.forward(shard_move, stream).await? <= BACKLOG_MAX {
                 return Ok(());
             }
         }
-        Err(Error::Behind(it.target))
+        Err(Error::Behind(shard_move.target))
     }
 
     /// Deletes the rows that the cell holds and does not serve, and ends the move.

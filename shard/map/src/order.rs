@@ -14,6 +14,6 @@ use synapse_engine_identity::CellName;
 /// The cells of a read that must have missed no commit, if those of `newer` may show one that has begun after the first snapshot.
 #[must_use]
 pub fn must_be_current(cells: &BTreeSet<CellName>, newer: &BTreeSet<CellName>) -> BTreeSet<CellName> {
-    let may_miss = |cell: &&CellName| newer.iter().any(|it| it != *cell);
+    let may_miss = |cell: &&CellName| newer.iter().any(|other| other != *cell);
     cells.iter().filter(may_miss).copied().collect()
 }

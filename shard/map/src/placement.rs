@@ -68,7 +68,7 @@ impl Stage {
         use Stage::{Closed, Discarding, Given, Receiving, Sending};
         [Sending, Closed, Given, Receiving, Discarding]
             .into_iter()
-            .find(|it| it.name() == name)
+            .find(|stage| stage.name() == name)
     }
 }
 
@@ -90,13 +90,14 @@ impl Placement {
     #[must_use]
     pub fn writes(&self) -> ShardSet {
         let closed = self.moving.filter(|(_, stage)| *stage == Stage::Closed);
-        closed.map_or(self.serves, |(it, _)| self.serves - it.shards)
+        closed.map_or(self.serves, |(shard_move, _)| self.serves - shard_move.shards)
     }
 
     /// The shards of which it may have rows. Reads must leave out those that it does not serve.
     #[must_use]
     pub fn holds(&self) -> ShardSet {
-        self.moving.map_or(self.serves, |(it, _)| self.serves | it.shards)
+        self.moving
+            .map_or(self.serves, |(shard_move, _)| self.serves | shard_move.shards)
     }
 
     /// Whether a transaction that sees this placement may write a shard. `drained` is the last version that its server has
@@ -109,7 +110,9 @@ impl Placement {
     /// `None` if it does not name this move.
     #[must_use]
     pub fn stage_of(&self, id: MoveId) -> Option<Stage> {
-        self.moving.filter(|(it, _)| it.id == id).map(|(_, stage)| stage)
+        self.moving
+            .filter(|(shard_move, _)| shard_move.id == id)
+            .map(|(_, stage)| stage)
     }
 
     /// With a new move, as its source or its target.
@@ -129,17 +132,17 @@ impl Placement {
     /// With its move at the next stage, or ended.
     pub(crate) fn step(&self, next: Option<Stage>) -> Self {
         use Stage::{Closed, Discarding, Given, Receiving, Sending};
-        let (it, stage) = self.moving.expect("only a move has steps");
+        let (shard_move, stage) = self.moving.expect("only a move has steps");
         let serves = match (stage, next) {
-            (Closed, Some(Given)) => self.serves - it.shards,
-            (Receiving, None) => self.serves | it.shards,
+            (Closed, Some(Given)) => self.serves - shard_move.shards,
+            (Receiving, None) => self.serves | shard_move.shards,
             (Sending, Some(Closed))
             | (Closed, Some(Sending))
             | (Receiving, Some(Discarding))
             | (Sending | Closed | Given | Discarding, None) => self.serves,
             (_, Some(next)) => panic!("one owner: no move goes from {stage:?} to {next:?}"),
         };
-        self.with(serves, next.map(|stage| (it, stage)))
+        self.with(serves, next.map(|stage| (shard_move, stage)))
     }
 
     fn with(&self, serves: ShardSet, moving: Option<(Move, Stage)>) -> Self {

@@ -10,7 +10,7 @@ use crate::{Error, Host, Placement, Reply, Request, Stage};
 pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Reply, Error> {
     let now = host.placement().await?;
     let receiving = |id| match now.moving {
-        Some((it, Stage::Receiving)) if it.id == id => Ok(it.shards),
+        Some((shard_move, Stage::Receiving)) if shard_move.id == id => Ok(shard_move.shards),
         Some(_) | None => Err(Error::Over(now.cell)),
     };
     match request {

@@ -69,17 +69,23 @@ impl Snapshot {
             }
             served = served | after.serves;
         }
-        let (is_alone, mut named) = (cells.len() == 1, cells.iter().flatten().flat_map(|it| &it.others));
-        if let Some(other) = named.find(|it| !is_alone && cells.iter().all(|[asked, _]| asked.cell != **it)) {
+        let (is_alone, mut named) = (
+            cells.len() == 1,
+            cells.iter().flatten().flat_map(|snapshot| &snapshot.others),
+        );
+        if let Some(other) = named.find(|cell| !is_alone && cells.iter().all(|[asked, _]| asked.cell != **cell)) {
             return Err(Discord::Unasked(*other));
         }
         if if is_alone { needed } else { ShardSet::ALL } - served != ShardSet::EMPTY {
             return Err(Discord::Shards);
         }
         for [before, after] in cells.iter().filter(|_| !is_alone) {
-            for [_, other] in cells.iter().filter(|[it, _]| it.cell != after.cell) {
+            for [_, other] in cells.iter().filter(|[earlier, _]| earlier.cell != after.cell) {
                 let theirs = other.digest(after.cell);
-                if [before, after].iter().any(|it| it.digest(other.cell) != theirs) {
+                if [before, after]
+                    .iter()
+                    .any(|snapshot| snapshot.digest(other.cell) != theirs)
+                {
                     return Err(Discord::Commits(after.cell, other.cell));
                 }
             }

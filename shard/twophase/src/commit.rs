@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use synapse_engine_identity::CellName;
 
-use crate::{Id, Kind, Part};
+use crate::{CommitKind, Id, PreparedBranch};
 
 /// The open transaction in one cell, on a connection that can be lost at any moment.
 pub trait Branch {
@@ -18,11 +18,11 @@ pub trait Branch {
     /// Whether all members of its cell know carriers.
     fn carries(&self) -> bool;
     /// Prepares it. Returns when a quorum of its cell has its rows.
-    fn prepare(&mut self, part: Part) -> impl Future<Output = Result<(), Self::Error>>;
+    fn prepare(&mut self, part: PreparedBranch) -> impl Future<Output = Result<(), Self::Error>>;
     /// Commits it, together with the decision for the prepared branches of these cells.
-    fn decide(&mut self, parts: Part, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
+    fn decide(&mut self, parts: PreparedBranch, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
     /// Commits the prepared branch. Returns when clients of its cell see it.
-    fn finish(&mut self, part: Part) -> impl Future<Output = ()>;
+    fn finish(&mut self, part: PreparedBranch) -> impl Future<Output = ()>;
     /// Commits a branch that has only read.
     fn release(&mut self) -> impl Future<Output = ()>;
     /// Rolls back what is open or prepared, as far as it can.
@@ -59,7 +59,7 @@ pub fn deciding_cell(writers: impl Iterator<Item = CellName>) -> Option<CellName
 
 /// Commits a transaction.
 pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> {
-    let votes = join_all(branches.iter_mut().map(|it| it.vote(id))).await;
+    let votes = join_all(branches.iter_mut().map(|branch| branch.vote(id))).await;
     let votes: Vec<Vote> = match votes.into_iter().collect() {
         Ok(votes) => votes,
         Err(why) => {
@@ -77,15 +77,15 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
         }
         .push(branch);
     }
-    let kind = match (is_final, writers.iter().all(|it| it.carries())) {
-        (false, _) => Kind::Rows,
-        (true, true) => Kind::Carried,
-        (true, false) => Kind::Final,
+    let kind = match (is_final, writers.iter().all(|branch| branch.carries())) {
+        (false, _) => CommitKind::Rows,
+        (true, true) => CommitKind::Carried,
+        (true, false) => CommitKind::Final,
     };
     let deciding = deciding_cell(writers.iter().map(|branch| branch.cell()));
     writers.sort_by_key(|branch| Some(branch.cell()) != deciding);
     let outcome = match writers.split_first_mut() {
-        Some((decider, others)) => two_phases(id, kind, *decider, others).await,
+        Some((deciding_branch, others)) => two_phases(id, kind, *deciding_branch, others).await,
         None => Outcome::Committed,
     };
     // They end last. Otherwise an advisory lock would be free before the rows that it guards are visible.
@@ -97,20 +97,25 @@ pub async fn commit<B: Branch>(id: Id, branches: &mut [B]) -> Outcome<B::Error> 
     outcome
 }
 
-async fn two_phases<B: Branch>(id: Id, kind: Kind, decider: &mut B, others: &mut [&mut B]) -> Outcome<B::Error> {
-    let part = Part {
+async fn two_phases<B: Branch>(
+    id: Id,
+    kind: CommitKind,
+    deciding_branch: &mut B,
+    others: &mut [&mut B],
+) -> Outcome<B::Error> {
+    let part = PreparedBranch {
         id,
-        decider: decider.cell(),
+        deciding_cell: deciding_branch.cell(),
         kind,
     };
-    let prepared = join_all(others.iter_mut().map(|it| it.prepare(part))).await;
+    let prepared = join_all(others.iter_mut().map(|branch| branch.prepare(part))).await;
     if let Some(why) = prepared.into_iter().find_map(Result::err) {
         return Outcome::Aborted(why);
     }
-    let cells = Vec::from_iter(others.iter().map(|it| it.cell()));
-    let outcome = decider.decide(part, &cells).await;
+    let cells = Vec::from_iter(others.iter().map(|branch| branch.cell()));
+    let outcome = deciding_branch.decide(part, &cells).await;
     if matches!(outcome, Outcome::Committed) {
-        join_all(others.iter_mut().map(|it| it.finish(part))).await;
+        join_all(others.iter_mut().map(|branch| branch.finish(part))).await;
     }
     outcome
 }

@@ -12,18 +12,19 @@ pub struct Id(pub i64);
 /// What a transaction has written in a cell that does not decide. It is shown as the name for `PREPARE TRANSACTION`. One that is
 /// prepared in the deciding cell itself is to commit, and is not stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Part {
+pub struct PreparedBranch {
     /// The branch's commit.
     pub id: Id,
     /// The cell whose commit decides.
-    pub decider: CellName,
+    #[serde(rename = "decider")]
+    pub deciding_cell: CellName,
     /// What its commit is.
-    pub kind: Kind,
+    pub kind: CommitKind,
 }
 
 /// How the prepared branches of a transaction commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Kind {
+pub enum CommitKind {
     /// Provisionally. A former writer undoes the rows of a void commit.
     Rows,
     /// A branch has voted [`Vote::Final`](crate::Vote::Final). The writer sends a branch's changes to its peers in a
@@ -34,41 +35,48 @@ pub enum Kind {
     Final,
 }
 
-impl Kind {
+impl CommitKind {
     /// Whether a server cannot undo the commit.
     #[must_use]
     pub const fn is_final(self) -> bool {
-        !matches!(self, Kind::Rows)
+        !matches!(self, CommitKind::Rows)
     }
 
     const fn suffix(self) -> &'static str {
         match self {
-            Kind::Rows => "",
-            Kind::Carried => " carried",
-            Kind::Final => " final",
+            CommitKind::Rows => "",
+            CommitKind::Carried => " carried",
+            CommitKind::Final => " final",
         }
     }
 }
 
-impl Part {
+impl PreparedBranch {
     /// `None` for the name of an application's own prepared transaction.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         let (id, rest) = name.strip_prefix("synapse part ")?.split_once(" for ")?;
-        let spelled = |kind: Kind| Some((rest.strip_suffix(kind.suffix())?, kind));
-        let (decider, kind) = [Kind::Carried, Kind::Final, Kind::Rows].into_iter().find_map(spelled)?;
-        let (id, decider) = (Id(id.parse().ok()?), decider.parse().ok()?);
-        Some(Part { id, decider, kind }).filter(|part| part.to_string() == name)
+        let spelled = |kind: CommitKind| Some((rest.strip_suffix(kind.suffix())?, kind));
+        let (deciding_cell, kind) = [CommitKind::Carried, CommitKind::Final, CommitKind::Rows]
+            .into_iter()
+            .find_map(spelled)?;
+        let (id, deciding_cell) = (Id(id.parse().ok()?), deciding_cell.parse().ok()?);
+        Some(PreparedBranch {
+            id,
+            deciding_cell,
+            kind,
+        })
+        .filter(|part| part.to_string() == name)
     }
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for PreparedBranch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
             "synapse part {} for {}{}",
             self.id.0,
-            self.decider,
+            self.deciding_cell,
             self.kind.suffix()
         )
     }

@@ -34,14 +34,14 @@ pub trait Point {
 pub async fn mark_all<P: Point>(point: &P, cells: &[CellName]) -> Result<Vec<P::Marks>, P::Error> {
     let marks = async {
         // Each hold has ended before its release is sent.
-        let held = join_all(cells.iter().map(|it| point.hold(*it))).await;
+        let held = join_all(cells.iter().map(|cell| point.hold(*cell))).await;
         let (placements, decided): (Vec<_>, Vec<_>) = held.into_iter().collect::<Result<_, _>>()?;
         point.require_all(placements).await?;
         let decided = decided.concat();
-        try_join_all(cells.iter().map(|it| point.mark(*it, &decided))).await
+        try_join_all(cells.iter().map(|cell| point.mark(*cell, &decided))).await
     };
     let marks = marks.await;
-    let released = join_all(cells.iter().map(|it| point.release(*it))).await;
+    let released = join_all(cells.iter().map(|cell| point.release(*cell))).await;
     let marks = marks?;
-    released.into_iter().try_for_each(|it| it).map(|()| marks)
+    released.into_iter().try_for_each(|outcome| outcome).map(|()| marks)
 }

@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Id, Part};
+use crate::{Id, PreparedBranch};
 
 /// What an endpoint asks of a cell's writer about the branches of its commits.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum PartRequest {
+pub enum WriterRequest {
     /// The writer is to store the branches that are prepared from now on. It answers with the number of the stream that
     /// reads them.
     Ready,
@@ -24,10 +24,10 @@ pub enum PartRequest {
     Resume(u64),
     /// The writer of `main` is to find the digests that differ for good, and to make them equal.
     Even,
-    /// As [`PartRequest::Ready`], and the writer is to write a carrier for the next prepared branch with this id.
+    /// As [`WriterRequest::Ready`], and the writer is to write a carrier for the next prepared branch with this id.
     ReadyToCarry(Id),
     /// The writer is to commit that carrier. Does it stand? Otherwise it never will.
-    Carry(Part),
-    /// As [`PartRequest::Pause`], and the commits of one cell wait too.
+    Carry(PreparedBranch),
+    /// As [`WriterRequest::Pause`], and the commits of one cell wait too.
     PauseAll(u64),
 }

@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 
-use crate::{Id, Kind, Part};
+use crate::{CommitKind, Id, PreparedBranch};
 
 /// A cell's writer in one term. It has all that stands of earlier terms, and none of their prepared branches.
 ///
 /// Any call may fail. A commit may then have happened, or may still happen. Each commit is provisional, but that of a
-/// prepared branch of [`Kind::Final`].
+/// prepared branch of [`CommitKind::Final`].
 pub trait Host {
     /// Why a call has failed.
     type Error;
@@ -18,17 +18,17 @@ pub trait Host {
     /// The writer's cell.
     fn cell(&self) -> CellName;
     /// The prepared branches whose rows this cell stores.
-    fn stored(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
+    fn stored(&self) -> impl Future<Output = Result<BTreeSet<PreparedBranch>, Self::Error>>;
     /// The branches that this server has prepared.
-    fn prepared(&self) -> impl Future<Output = Result<BTreeSet<Part>, Self::Error>>;
+    fn prepared(&self) -> impl Future<Output = Result<BTreeSet<PreparedBranch>, Self::Error>>;
     /// Deletes the stored rows of the branches that have committed here, and returns those.
     fn sweep(&self) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
     /// Commits a prepared branch, or rolls it back, unless it has ended. One that this cell decides is rolled back if
     /// it will never have a carrier.
-    fn end(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
+    fn end(&self, part: PreparedBranch, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
     /// Deletes a branch's stored rows. If it commits, the same transaction writes them into their tables. For a branch
-    /// of [`Kind::Final`] it first has every member's transactions, and keeps other such commits out.
-    fn take(&self, part: Part, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
+    /// of [`CommitKind::Final`] it first has every member's transactions, and keeps other such commits out.
+    fn take(&self, part: PreparedBranch, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
 
     /// Which of these transactions have voted on this server, and have not ended.
     fn open(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
@@ -55,9 +55,9 @@ pub enum Question {
     Decisions(Vec<Id>),
     /// Does it still store its prepared branches?
     Parts(Vec<Id>),
-    /// What has it decided of commits of [`Kind::Final`]?
+    /// What has it decided of commits of [`CommitKind::Final`]?
     FinalDecisions(Vec<Id>),
-    /// What has it decided of commits of [`Kind::Carried`]?
+    /// What has it decided of commits of [`CommitKind::Carried`]?
     CarriedDecisions(Vec<Id>),
 }
 
@@ -113,7 +113,7 @@ pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> R
             reply.decisions = decisions(host, asker, ids, &open).await?;
         }
         Question::Parts(ids) => {
-            let stored = BTreeSet::from_iter(host.stored().await?.iter().map(|it| it.id));
+            let stored = BTreeSet::from_iter(host.stored().await?.iter().map(|branch| branch.id));
             let of = |id| (id, if stored.contains(&id) { Stored::Yes } else { Stored::No });
             reply.parts = ids.into_iter().map(of).collect();
         }
@@ -160,7 +160,7 @@ pub async fn forget<H: Host>(host: &H) -> Result<(), H::Error> {
 #[derive(Debug, Default)]
 pub struct Settler {
     /// The branches that were prepared at its last look. The others most likely have their endpoint.
-    seen: BTreeSet<Part>,
+    seen: BTreeSet<PreparedBranch>,
 }
 
 impl Settler {
@@ -169,25 +169,41 @@ impl Settler {
     ///
     /// # Errors
     /// The first failure. It has tried the prepared branches of other deciding cells all the same.
-    pub async fn settle<H: Host>(&mut self, host: &H, urgent: Option<Id>) -> Result<BTreeSet<Part>, H::Error> {
+    pub async fn settle<H: Host>(
+        &mut self,
+        host: &H,
+        urgent: Option<Id>,
+    ) -> Result<BTreeSet<PreparedBranch>, H::Error> {
         let (mut left, prepared) = Self::look(host).await?;
         let seen = std::mem::replace(&mut self.seen, prepared.clone());
-        let is_due = |it: &&Part| !prepared.contains(it) || seen.contains(it) || Some(it.id) == urgent;
+        let is_due =
+            |branch: &&PreparedBranch| !prepared.contains(branch) || seen.contains(branch) || Some(branch.id) == urgent;
         let mut outcome = Ok(());
-        let due = left.iter().filter(is_due).map(|it| ((it.decider, it.kind), it.id));
-        for ((decider, kind), ids) in grouped(due) {
+        let due = left
+            .iter()
+            .filter(is_due)
+            .map(|branch| ((branch.deciding_cell, branch.kind), branch.id));
+        for ((deciding_cell, kind), ids) in grouped(due) {
             let ended = async {
                 let decisions = match kind {
                     // The endpoint has prepared it after all other branches were stored.
-                    Kind::Carried if decider == host.cell() => {
+                    CommitKind::Carried if deciding_cell == host.cell() => {
                         ids.into_iter().map(|id| (id, Decision::Committed)).collect()
                     }
-                    Kind::Carried => host.ask(decider, Question::CarriedDecisions(ids)).await?.decisions,
-                    Kind::Final => host.ask(decider, Question::FinalDecisions(ids)).await?.decisions,
-                    Kind::Rows => host.ask(decider, Question::Decisions(ids)).await?.decisions,
+                    CommitKind::Carried => {
+                        host.ask(deciding_cell, Question::CarriedDecisions(ids))
+                            .await?
+                            .decisions
+                    }
+                    CommitKind::Final => host.ask(deciding_cell, Question::FinalDecisions(ids)).await?.decisions,
+                    CommitKind::Rows => host.ask(deciding_cell, Question::Decisions(ids)).await?.decisions,
                 };
                 for (id, decision) in decisions {
-                    let part = Part { id, decider, kind };
+                    let part = PreparedBranch {
+                        id,
+                        deciding_cell,
+                        kind,
+                    };
                     if Self::end(host, part, prepared.contains(&part), decision).await? {
                         left.remove(&part);
                     }
@@ -205,29 +221,34 @@ impl Settler {
     /// When the host fails.
     pub async fn settle_by_hand<H: Host>(&mut self, host: &H, id: Id, decision: Decision) -> Result<bool, H::Error> {
         let (left, prepared) = Self::look(host).await?;
-        match left.into_iter().find(|it| it.id == id) {
+        match left.into_iter().find(|branch| branch.id == id) {
             Some(part) => Self::end(host, part, prepared.contains(&part), decision).await,
             None => Ok(false),
         }
     }
 
     /// The branches that have not committed here, and those of them that are prepared.
-    async fn look<H: Host>(host: &H) -> Result<(BTreeSet<Part>, BTreeSet<Part>), H::Error> {
+    async fn look<H: Host>(host: &H) -> Result<(BTreeSet<PreparedBranch>, BTreeSet<PreparedBranch>), H::Error> {
         // In this order: a branch is prepared before it is stored, and has committed before it ceases to be prepared.
         let (stored, prepared, committed) = (host.stored().await?, host.prepared().await?, host.sweep().await?);
-        let left = stored.union(&prepared).filter(|it| !committed.contains(&it.id));
+        let left = stored.union(&prepared).filter(|branch| !committed.contains(&branch.id));
         Ok((left.copied().collect(), prepared))
     }
 
     /// Returns false while a former writer has it prepared. That one rolls it back, unless its endpoint comes first.
-    async fn end<H: Host>(host: &H, part: Part, is_prepared: bool, decision: Decision) -> Result<bool, H::Error> {
+    async fn end<H: Host>(
+        host: &H,
+        part: PreparedBranch,
+        is_prepared: bool,
+        decision: Decision,
+    ) -> Result<bool, H::Error> {
         match (is_prepared, decision) {
             (true, Decision::Committed) => host.end(part, true).await?,
             (true, Decision::Aborted) => {
                 host.end(part, false).await?;
                 host.take(part, false).await?;
             }
-            (false, Decision::Committed) if part.kind == Kind::Final => {
+            (false, Decision::Committed) if part.kind == CommitKind::Final => {
                 if !host.open_anywhere(&[part.id]).await?.is_empty() {
                     return Ok(false);
                 } else if !host.sweep().await?.contains(&part.id) {

@@ -32,7 +32,7 @@ impl Name {
 
 /// A server process in one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Backend {
+pub struct ServerProcess {
     /// The process id.
     pub pid: u32,
     /// When that transaction began, in microseconds since 1970.
@@ -43,7 +43,7 @@ pub struct Backend {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Process {
     /// The process.
-    pub backend: Backend,
+    pub backend: ServerProcess,
     /// `None` if no endpoint has named it.
     pub of: Option<Name>,
 }
@@ -64,7 +64,7 @@ pub struct Wait {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Node {
     Named(Name),
-    Alone(CellName, Backend),
+    Alone(CellName, ServerProcess),
 }
 
 impl Wait {
@@ -72,7 +72,7 @@ impl Wait {
         process.of.map_or(Node::Alone(self.cell, process.backend), Node::Named)
     }
 
-    fn identity(&self) -> (CellName, Backend, i64, Backend) {
+    fn identity(&self) -> (CellName, ServerProcess, i64, ServerProcess) {
         (self.cell, self.waiter.backend, self.since, self.blocker.backend)
     }
 }
@@ -97,7 +97,7 @@ impl Graph {
     pub fn lasting_since(self, earlier: &Graph) -> Graph {
         let before = BTreeSet::from_iter(earlier.0.values().flatten().map(Wait::identity));
         let waits = self.0.into_values().flatten();
-        waits.filter(|it| before.contains(&it.identity())).collect()
+        waits.filter(|wait| before.contains(&wait.identity())).collect()
     }
 
     /// A cycle through several cells in which this is the youngest of the named transactions. So each cycle has one victim, and

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_twophase::{Branch, Id, Kind, Outcome, Part, Vote};
+use synapse_shard_twophase::{Branch, CommitKind, Id, Outcome, PreparedBranch, Vote};
 
 use super::cell::Term;
 use super::database::{Commit, Database, Role, Writes, bit};
@@ -162,16 +162,16 @@ impl Branch for Connection {
         !self.world.runs(Workload::MixedVersions)
     }
 
-    async fn prepare(&mut self, part @ Part { id, kind, .. }: Part) -> Result<(), ()> {
+    async fn prepare(&mut self, part @ PreparedBranch { id, kind, .. }: PreparedBranch) -> Result<(), ()> {
         let (world, number) = (Rc::clone(&self.world), self.number);
-        if kind == Kind::Final && self.writes.ddl.is_some() {
+        if kind == CommitKind::Final && self.writes.ddl.is_some() {
             self.ask_to_commit().await?;
         }
         world.with_attempt(id, |it| it.part = Some(part));
         for node in world.cells[number].members.borrow().iter().filter(|it| it.is_up()) {
             node.admitted.update(|before| before | bit(id));
         }
-        let commit = self.commit_as(Role::Part(world.number(part.decider)));
+        let commit = self.commit_as(Role::Part(world.number(part.deciding_cell)));
         let prepare = async move |world: &World, _: &Term, session: &Session| {
             if kind.is_final() && !world.has(Mutant::FinalPartAtPoint) {
                 pass_hold(world, session).await?;
@@ -185,7 +185,7 @@ impl Branch for Connection {
         let term = Rc::clone(&self.term);
         let store = move |database: &mut Database| {
             database.stored |= bit(id);
-            database.carried |= if kind == Kind::Carried { bit(id) } else { 0 };
+            database.carried |= if kind == CommitKind::Carried { bit(id) } else { 0 };
         };
         let store = async move { (!term.is_shut()).then(|| term.commit(store)) };
         let commit = world.elsewhere(store).await.flatten().ok_or(())?;
@@ -193,12 +193,12 @@ impl Branch for Connection {
         world.soon(is_certain).await.then_some(()).ok_or(())
     }
 
-    async fn decide(&mut self, parts: Part, others: &[CellName]) -> Outcome<()> {
+    async fn decide(&mut self, parts: PreparedBranch, others: &[CellName]) -> Outcome<()> {
         let (world, number, id) = (Rc::clone(&self.world), self.number, self.id);
         let has_part = std::array::from_fn(|at| world.cells.get(at).is_some_and(|it| others.contains(&it.id)));
         let commit = self.commit_as(Role::Decides(has_part));
         let notifies = world.runs(Workload::Notifications) && world.choose(3) > 0;
-        let is_carried = parts.kind == Kind::Carried && !others.is_empty() && !notifies;
+        let is_carried = parts.kind == CommitKind::Carried && !others.is_empty() && !notifies;
         if commit.writes.ddl.is_some() && !is_carried && self.ask_to_commit().await.is_err() {
             return Outcome::Aborted(());
         }
@@ -231,10 +231,10 @@ impl Branch for Connection {
         }
     }
 
-    async fn finish(&mut self, Part { id, kind, .. }: Part) {
+    async fn finish(&mut self, PreparedBranch { id, kind, .. }: PreparedBranch) {
         let is_done = match kind {
-            Kind::Carried => self.commit_carried().await,
-            Kind::Rows | Kind::Final => self.commit_prepared().await,
+            CommitKind::Carried => self.commit_carried().await,
+            CommitKind::Rows | CommitKind::Final => self.commit_prepared().await,
         };
         if is_done || self.world.has(Mutant::ToldBeforeFinished) {
             return;

@@ -177,9 +177,9 @@ impl Database {
                     self.note(cell, commit.note);
                 }
             }
-            Role::Part(decider) | Role::Redone(decider) => {
+            Role::Part(deciding_cell) | Role::Redone(deciding_cell) => {
                 self.committed |= bit;
-                self.note(decider, commit.note);
+                self.note(deciding_cell, commit.note);
             }
         }
         if let Role::Redone(_) = commit.role {

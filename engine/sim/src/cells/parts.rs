@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
-use synapse_shard_twophase::{Decision, Host, Id, Kind, Part, Question, Reply, answer};
+use synapse_shard_twophase::{CommitKind, Decision, Host, Id, PreparedBranch, Question, Reply, answer};
 
 use super::cell::Term;
 use super::database::{Commit, Database, Ddl, REFERENCE, Role, Set, bit, ids};
@@ -67,7 +67,7 @@ impl Writer {
         (!self.term.is_shut()).then(|| look(&self.term)).ok_or(())
     }
 
-    fn parts(&self, set: Set) -> BTreeSet<Part> {
+    fn parts(&self, set: Set) -> BTreeSet<PreparedBranch> {
         ids(set)
             .filter_map(|id| self.world.with_attempt(id, |it| it.part))
             .collect()
@@ -85,7 +85,14 @@ impl Writer {
     }
 
     /// Runs on the writer's server, and returns the place of its commit. It passes no guard of shards.
-    async fn redo(&self, Part { id, decider, kind }: Part) -> Option<usize> {
+    async fn redo(
+        &self,
+        PreparedBranch {
+            id,
+            deciding_cell,
+            kind,
+        }: PreparedBranch,
+    ) -> Option<usize> {
         let (world, term, cell) = (&self.world, &self.term, self.cell());
         let (session, writes) = (
             world.connect(&term.node),
@@ -94,8 +101,8 @@ impl Writer {
         let is_admitted = term.node.admitted.get() & bit(id) != 0 || !world.has(Mutant::PartNotAdmitted);
         // It lowers the fences of the DDL lock that it inherits.
         let is_fenced =
-            kind != Kind::Carried && writes.keys().any(|key| key != REFERENCE) && cell.is_fenced(&term.node);
-        let meets_move = (kind == Kind::Final || world.has(Mutant::RedoWaitsForMove))
+            kind != CommitKind::Carried && writes.keys().any(|key| key != REFERENCE) && cell.is_fenced(&term.node);
+        let meets_move = (kind == CommitKind::Final || world.has(Mutant::RedoWaitsForMove))
             && writes.ddl == Some(Ddl::Rewrites)
             && term.newest().placement.moving.is_some();
         if term.is_shut() || kind.is_final() && !is_admitted || is_fenced || meets_move {
@@ -103,7 +110,7 @@ impl Writer {
         }
         let has_turn = |ddl| {
             session.try_lock(Object::Broadcast, Mode::Exclusive)
-                && (kind == Kind::Carried
+                && (kind == CommitKind::Carried
                     || cell.take_turn(term, &session, ddl, true) && cell.ask_to_commit(term, &session, false))
         };
         (world.has(Mutant::RedoneWithoutTurn) || writes.ddl.is_none_or(has_turn)).then_some(())?;
@@ -113,7 +120,7 @@ impl Writer {
             return Some(term.end());
         }
         world.aim.note(Step::Redid, self.number);
-        if kind == Kind::Final {
+        if kind == CommitKind::Final {
             world.begin_final_commit(&session).await?;
         }
         world.trace(self.number, format_args!("term {} redoes {id:?}", term.number));
@@ -122,7 +129,7 @@ impl Writer {
             id,
             pid: session.pid,
             writes,
-            role: Role::Redone(world.number(decider)),
+            role: Role::Redone(world.number(deciding_cell)),
             note: if world.has(Mutant::RedoNotesNothing) {
                 0
             } else {
@@ -130,8 +137,8 @@ impl Writer {
             },
         };
         match kind {
-            Kind::Carried => Some(term.commit(|database| database.apply(&commit))),
-            Kind::Rows | Kind::Final => Some(cell.commit(term, commit)),
+            CommitKind::Carried => Some(term.commit(|database| database.apply(&commit))),
+            CommitKind::Rows | CommitKind::Final => Some(cell.commit(term, commit)),
         }
     }
 
@@ -157,7 +164,7 @@ impl Host for Writer {
         Writer::cell(self).id
     }
 
-    async fn stored(&self) -> Result<BTreeSet<Part>, ()> {
+    async fn stored(&self) -> Result<BTreeSet<PreparedBranch>, ()> {
         let before = self
             .term
             .number
@@ -168,7 +175,7 @@ impl Host for Writer {
         self.look(|term| self.parts(term.newest().stored & !overlooked)).await
     }
 
-    async fn prepared(&self) -> Result<BTreeSet<Part>, ()> {
+    async fn prepared(&self) -> Result<BTreeSet<PreparedBranch>, ()> {
         self.look(|term| self.parts(term.node.prepared())).await
     }
 
@@ -184,8 +191,8 @@ impl Host for Writer {
         let sweep = move |database: &mut Database| {
             let (world, ended) = (&writer.world, database.committed & !writer.term.node.prepared());
             if world.has(Mutant::SweepDropsDigest) {
-                for Part { id, decider, .. } in writer.parts(ended) {
-                    database.note(world.number(decider), world.note(id).wrapping_neg());
+                for PreparedBranch { id, deciding_cell, .. } in writer.parts(ended) {
+                    database.note(world.number(deciding_cell), world.note(id).wrapping_neg());
                 }
             }
             (database.stored, database.committed) = (database.stored & !ended, database.committed & !ended);
@@ -194,19 +201,20 @@ impl Host for Writer {
         self.change(sweep).await
     }
 
-    async fn end(&self, part: Part, commits: bool) -> Result<(), ()> {
+    async fn end(&self, part: PreparedBranch, commits: bool) -> Result<(), ()> {
         let Writer {
             world, term, number, ..
         } = self.clone();
         let ended = async move {
-            let commits = commits && (part.kind != Kind::Carried || carry(&world, number, &term, part.id).await?);
+            let commits =
+                commits && (part.kind != CommitKind::Carried || carry(&world, number, &term, part.id).await?);
             end(&world, number, &term, (part.id, commits), Mutant::OldWriterCommits);
             (!term.is_shut()).then_some(())
         };
         self.world.elsewhere(ended).await.flatten().ok_or(())
     }
 
-    async fn take(&self, part: Part, commits: bool) -> Result<(), ()> {
+    async fn take(&self, part: PreparedBranch, commits: bool) -> Result<(), ()> {
         if !commits {
             self.world.trace(
                 self.number,

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use synapse_shard_twophase::{Backend, Graph, Id, Name, Outcome, Process, Wait, commit};
+use synapse_shard_twophase::{Graph, Id, Name, Outcome, Process, ServerProcess, Wait, commit};
 
 use super::branch::Connection;
 use super::clients::{admits_write, read_twice};
@@ -240,7 +240,7 @@ async fn graph(world: &World) -> Graph {
                     .is_some()
         };
         let process = |pid| Process {
-            backend: Backend { pid, began: 0 },
+            backend: ServerProcess { pid, began: 0 },
             of: match node.is_prepared(pid) || pid == APPLIER {
                 true => (is_late(pid) && has_edges).then_some(Name::LATE),
                 false => world.names.borrow().get(&pid).copied(),

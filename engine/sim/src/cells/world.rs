@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Placement, ShardSet, Version};
-use synapse_shard_twophase::{Id, Name, Outcome, Part};
+use synapse_shard_twophase::{Id, Name, Outcome, PreparedBranch};
 
 use super::cell::Cell;
 use super::database::{CELLS_MAX, Database, KEYS, Set, Writes, shards};
@@ -39,7 +39,7 @@ pub(super) enum Workload {
 pub(super) struct Attempt {
     /// For each cell.
     pub(super) writes: [Writes; CELLS_MAX],
-    pub(super) part: Option<Part>,
+    pub(super) part: Option<PreparedBranch>,
     pub(super) told: Option<Outcome<()>>,
     /// What clients had been told when it began to commit.
     pub(super) follows: [Set; KEYS + 1],

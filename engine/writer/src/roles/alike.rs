@@ -17,7 +17,7 @@ use crate::digest::digest;
 use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::peers::Peers;
 use crate::roles::Roles;
 
@@ -102,7 +102,7 @@ impl Profiles {
             sleep(POLL_INTERVAL).await;
             if let Some(own) = failing.note("compare roles and settings with the other nodes", self.profile().await) {
                 let others: BTreeMap<NodeId, Option<Profile>> =
-                    peers.ask_all(&WriterRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
+                    peers.ask_all(&PeerRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
                 let differing = others
                     .iter()
                     .filter_map(|(node, theirs)| Some((*node, theirs.as_ref()?)));

@@ -15,7 +15,7 @@ use tokio_postgres::Client;
 use crate::digest::digest;
 use crate::error::Error;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::peers::Peers;
 
 /// The place of the writers in `synapse.drawn`.
@@ -119,7 +119,7 @@ impl Draws {
     pub(crate) async fn all_leave_to_writers(&self, peers: Peers<'_>, patience: Duration) -> Result<bool, Error> {
         let (members, able) = (
             self.local.shared.members(),
-            peers.ask_all::<Option<Drawn>>(&WriterRequest::Drawn(0), patience).await,
+            peers.ask_all::<Option<Drawn>>(&PeerRequest::Drawn(0), patience).await,
         );
         let mut missing = Vec::from_iter(
             members
@@ -131,7 +131,7 @@ impl Draws {
             .origins()
             .filter(|peer| *peer != self.local.shared.me && missing.is_empty());
         for peer in Vec::from_iter(asked) {
-            match peers.ask(peer, &WriterRequest::LeaveSequences, DISK_TIMEOUT).await {
+            match peers.ask(peer, &PeerRequest::LeaveSequences, DISK_TIMEOUT).await {
                 Ok(drawn) => note(&*self.local.session().await?, drawn, false).await?,
                 Err(error) => {
                     tracing::debug!(%peer, %error, "a node has not left its sequences to the writer yet");

@@ -13,7 +13,7 @@ use crate::digest::digest;
 use crate::error::Error;
 use crate::failing::Failing;
 use crate::local::Local;
-use crate::messages::WriterRequest;
+use crate::messages::PeerRequest;
 use crate::peers::Peers;
 use crate::sequences::drawn::{Drawn, know_of_writers, note, note_reserved};
 use crate::sequences::reservation::ReservationFile;
@@ -86,7 +86,7 @@ impl Follower<'_> {
             // A peer that is down, or has version 0.1.0, is no failure of this node.
             if let Ok(Some(mut drawn)) = self
                 .peers
-                .ask::<Option<Drawn>>(peer, &WriterRequest::Drawn(*known), POLL_INTERVAL)
+                .ask::<Option<Drawn>>(peer, &PeerRequest::Drawn(*known), POLL_INTERVAL)
                 .await
             {
                 let now = digest(&drawn);

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use synapse_engine_cluster::State;
 use synapse_engine_context::parts;
 use synapse_engine_setup::parts_in_doubt;
-use synapse_shard_twophase::{Host, Id, Part};
+use synapse_shard_twophase::{Host, Id, PreparedBranch};
 use synapse_wal_types::Oid;
 use tokio::sync::Mutex;
 use tokio_postgres::Client;
@@ -135,7 +135,7 @@ impl Carriers {
 
 impl Branches {
     /// Commits a branch's carrier. Returns whether that stands, or never will. `None` while it is being written.
-    pub(super) async fn carry(&self, branch: Part) -> Result<Option<bool>, Error> {
+    pub(super) async fn carry(&self, branch: PreparedBranch) -> Result<Option<bool>, Error> {
         let (mut carrier, node, name) = (self.store.carriers.0.lock().await, &self.node, branch.to_string());
         if matches!(*carrier, Some((id, Stage::Wanted(stream))) if id == branch.id && self.store.touch() == Some(stream))
         {
@@ -178,7 +178,7 @@ impl Branches {
     }
 
     /// Returns whether it has committed.
-    pub(super) async fn commit_carried(&self, branch: Part) -> Result<bool, Error> {
+    pub(super) async fn commit_carried(&self, branch: PreparedBranch) -> Result<bool, Error> {
         let shared = &self.node.shared;
         match self.carry(branch).await? {
             None => return Ok(false),
@@ -187,7 +187,7 @@ impl Branches {
                 shared.schema.changed.store(true, Ordering::Release);
                 return Ok(true);
             }
-            Some(false) if branch.decider == shared.cell() => parts::end(shared, branch, false).await?,
+            Some(false) if branch.deciding_cell == shared.cell() => parts::end(shared, branch, false).await?,
             // Its locks have to last for as long as clients can write here.
             Some(false) if self.prepared().await?.contains(&branch) => {
                 self.tenure
@@ -199,7 +199,7 @@ impl Branches {
         Ok(false)
     }
 
-    pub(super) async fn roll_back_carried(&self, branch: Part) -> Result<(), Error> {
+    pub(super) async fn roll_back_carried(&self, branch: PreparedBranch) -> Result<(), Error> {
         self.store.carriers.forget(branch.id).await;
         if self.has_carrier(&branch.to_string()).await? {
             return Err(Error::Carried(branch));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use synapse_engine_context::parts;
 use synapse_engine_identity::CellName;
-use synapse_shard_twophase::{Host, Id, Kind, Part, Question, Reply, Stored};
+use synapse_shard_twophase::{CommitKind, Host, Id, PreparedBranch, Question, Reply, Stored};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
@@ -102,23 +102,23 @@ impl Host for Branches {
         self.node.shared.cell()
     }
 
-    async fn stored(&self) -> Result<BTreeSet<Part>, Error> {
+    async fn stored(&self) -> Result<BTreeSet<PreparedBranch>, Error> {
         let rows = self.node.read(STORED, &[]).await?;
         let branch = |row: &Row| {
-            Some(Part {
+            Some(PreparedBranch {
                 id: Id(row.get(0)),
-                decider: row.get::<_, &str>(1).parse().ok()?,
+                deciding_cell: row.get::<_, &str>(1).parse().ok()?,
                 kind: match (row.get(2), row.get(3)) {
-                    (false, _) => Kind::Rows,
-                    (true, true) => Kind::Carried,
-                    (true, false) => Kind::Final,
+                    (false, _) => CommitKind::Rows,
+                    (true, true) => CommitKind::Carried,
+                    (true, false) => CommitKind::Final,
                 },
             })
         };
         Ok(rows.iter().filter_map(branch).collect())
     }
 
-    async fn prepared(&self) -> Result<BTreeSet<Part>, Error> {
+    async fn prepared(&self) -> Result<BTreeSet<PreparedBranch>, Error> {
         let prepared = async {
             let session = self.node.session().await?;
             let prepared = parts::prepared(&session).await?;
@@ -132,16 +132,16 @@ impl Host for Branches {
         ids(&self.write(&[SWEEP, KEEP_DIGESTS].concat(), &[]).await?)
     }
 
-    async fn end(&self, branch: Part, commits: bool) -> Result<(), Error> {
+    async fn end(&self, branch: PreparedBranch, commits: bool) -> Result<(), Error> {
         tracing::info!(part = %branch, commits, "the writer ends a prepared part that its endpoint has left");
         match (branch.kind, commits) {
-            (Kind::Carried, true) => self.commit_carried(branch).await.map(drop),
-            (Kind::Carried, false) => self.roll_back_carried(branch).await,
-            (Kind::Rows | Kind::Final, _) => Ok(parts::end(&self.node.shared, branch, commits).await?),
+            (CommitKind::Carried, true) => self.commit_carried(branch).await.map(drop),
+            (CommitKind::Carried, false) => self.roll_back_carried(branch).await,
+            (CommitKind::Rows | CommitKind::Final, _) => Ok(parts::end(&self.node.shared, branch, commits).await?),
         }
     }
 
-    async fn take(&self, branch: Part, commits: bool) -> Result<(), Error> {
+    async fn take(&self, branch: PreparedBranch, commits: bool) -> Result<(), Error> {
         if !commits {
             self.store.carriers.forget(branch.id).await;
             let discard = "DELETE FROM synapse.parts WHERE id = $1 RETURNING id";

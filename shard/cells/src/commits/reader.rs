@@ -7,7 +7,7 @@ use bytes::Bytes;
 use synapse_engine_context::clock;
 use synapse_engine_context::parts::{self, CARRIED};
 use synapse_engine_setup::{COMMITS, SCHEMA};
-use synapse_shard_twophase::{Kind, Part};
+use synapse_shard_twophase::{CommitKind, PreparedBranch};
 use synapse_wal_client::{Event, Feedback, Reply, Stream};
 use synapse_wal_pgoutput::{InStream, Message, decode};
 use synapse_wal_types::{Lsn, Oid};
@@ -35,7 +35,7 @@ const HAS_KIND: &str = "SELECT FROM synapse.kinds WHERE relation = $1 \
 
 /// The next changes of a branch.
 pub(super) struct Piece {
-    pub(super) branch: Part,
+    pub(super) branch: PreparedBranch,
     pub(super) number: i32,
     pub(super) changes: Vec<u8>,
     /// Only the last one has it.
@@ -153,7 +153,9 @@ impl<'a> Reader<'a> {
             }
             Message::Prepare(_) => return self.end().await,
             Message::RollbackPrepared(rollback) => {
-                if let Some(branch) = Part::named(rollback.gid).filter(|branch| branch.kind == Kind::Carried) {
+                if let Some(branch) =
+                    PreparedBranch::named(rollback.gid).filter(|branch| branch.kind == CommitKind::Carried)
+                {
                     self.carriers.forget(branch.id).await;
                 }
                 return Ok(None);
@@ -180,15 +182,17 @@ impl<'a> Reader<'a> {
     /// A branch with a carrier begins with an empty piece, by which later writers know it.
     async fn begin(&mut self, name: &str, data: &[u8]) -> Result<Option<Piece>, Error> {
         self.open = None;
-        let Some(branch) = Part::named(name) else {
+        let Some(branch) = PreparedBranch::named(name) else {
             return Ok(None);
         };
         let carrier = match branch.kind {
-            Kind::Carried if self.carriers.is_wanted(branch.id).await => Some(Carrier::begin(self.node, data).await?),
-            Kind::Carried => {
+            CommitKind::Carried if self.carriers.is_wanted(branch.id).await => {
+                Some(Carrier::begin(self.node, data).await?)
+            }
+            CommitKind::Carried => {
                 return Ok(Some(Piece::last(branch, 0, Err(Refusal::Unexpected))));
             }
-            Kind::Rows | Kind::Final => None,
+            CommitKind::Rows | CommitKind::Final => None,
         };
         let mark = carrier.as_ref().map(|_| Piece::empty(branch, -1));
         self.open = Some(Open {
@@ -221,7 +225,7 @@ impl<'a> Reader<'a> {
 
     /// Whether the present change belongs into the pieces.
     fn stores(&self) -> bool {
-        let is_stored = |open: &Open| !open.follows && open.piece.branch.decider != self.node.shared.cell();
+        let is_stored = |open: &Open| !open.follows && open.piece.branch.deciding_cell != self.node.shared.cell();
         self.open.as_ref().is_some_and(is_stored)
     }
 
@@ -242,7 +246,7 @@ impl<'a> Reader<'a> {
         if let Some(carrier) = &mut open.carrier {
             carrier.is_marked |= prefix == CARRIED;
         }
-        if prefix != FOLLOW || open.piece.branch.decider == self.node.shared.cell() {
+        if prefix != FOLLOW || open.piece.branch.deciding_cell == self.node.shared.cell() {
             return None;
         }
         open.follows = !content.is_empty();
@@ -303,14 +307,14 @@ impl Piece {
         (self.changes.len() >= PIECE_BYTES).then(|| std::mem::replace(self, next))
     }
 
-    fn last(branch: Part, number: i32, outcome: Result<(), Refusal>) -> Self {
+    fn last(branch: PreparedBranch, number: i32, outcome: Result<(), Refusal>) -> Self {
         Piece {
             outcome: Some(outcome),
             ..Piece::empty(branch, number)
         }
     }
 
-    fn empty(branch: Part, number: i32) -> Self {
+    fn empty(branch: PreparedBranch, number: i32) -> Self {
         Piece {
             branch,
             number,

@@ -3,7 +3,7 @@
 use synapse_engine_context::parts::{self, CARRIED};
 use synapse_shard_control::Answer;
 use synapse_shard_map::ShardSet;
-use synapse_shard_twophase::{Host, Id, Kind, Part};
+use synapse_shard_twophase::{CommitKind, Host, Id, PreparedBranch};
 use synapse_wal_pgoutput::{InStream, Message, decode};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
@@ -26,7 +26,7 @@ const PAUSE: &str = "SELECT synapse.pause_triggers($1, $2::jsonb)::text";
 
 impl Branches {
     /// Returns when a quorum has it.
-    pub(super) async fn redo(&self, branch: Part) -> Result<(), Error> {
+    pub(super) async fn redo(&self, branch: PreparedBranch) -> Result<(), Error> {
         let (node, ddl_lock) = (&*self.node, self.prepare_redo(branch).await?);
         let session = node.session().await?;
         session.batch_execute("BEGIN").await?;
@@ -39,9 +39,9 @@ impl Branches {
             return Ok(());
         }
         match branch.kind {
-            Kind::Rows => Ok(self.tenure.commit(&session).await?),
-            Kind::Carried => self.commit_with_carrier(&session).await,
-            Kind::Final => {
+            CommitKind::Rows => Ok(self.tenure.commit(&session).await?),
+            CommitKind::Carried => self.commit_with_carrier(&session).await,
+            CommitKind::Final => {
                 session.batch_execute("COMMIT").await?;
                 self.confirm().await
             }
@@ -49,19 +49,19 @@ impl Branches {
     }
 
     /// Returns the statement that gets the DDL lock, if it needs one.
-    async fn prepare_redo(&self, branch: Part) -> Result<Option<&'static str>, Error> {
-        if branch.kind == Kind::Rows {
+    async fn prepare_redo(&self, branch: PreparedBranch) -> Result<Option<&'static str>, Error> {
+        if branch.kind == CommitKind::Rows {
             return Ok(None);
         }
         member::admit_recorded(&self.node).await?;
-        if branch.kind == Kind::Final {
+        if branch.kind == CommitKind::Final {
             return Ok(Some("SELECT synapse.hold_schema($1)"));
         }
         for earlier in self
             .prepared()
             .await?
             .into_iter()
-            .filter(|other| other.decider == self.cell())
+            .filter(|other| other.deciding_cell == self.cell())
         {
             self.end(earlier, true).await?;
         }
@@ -70,8 +70,15 @@ impl Branches {
 
     /// Commits as a deciding cell does.
     async fn commit_with_carrier(&self, session: &Client) -> Result<(), Error> {
-        let (id, decider, kind) = (Id(rand::random()), self.cell(), Kind::Carried);
-        let (own, ready) = (Part { id, decider, kind }, self.store.ready_to_carry(id).await);
+        let (id, deciding_cell, kind) = (Id(rand::random()), self.cell(), CommitKind::Carried);
+        let (own, ready) = (
+            PreparedBranch {
+                id,
+                deciding_cell,
+                kind,
+            },
+            self.store.ready_to_carry(id).await,
+        );
         let Answer::Stream(stream) = ready else {
             return Err(Error::Unreadable(Box::new(ready)));
         };
@@ -87,17 +94,19 @@ impl Branches {
 async fn write(
     node: &Node,
     session: &Client,
-    Part {
-        id: Id(id), decider, ..
-    }: Part,
+    PreparedBranch {
+        id: Id(id),
+        deciding_cell,
+        ..
+    }: PreparedBranch,
 ) -> Result<bool, Error> {
     let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
     if pieces.is_empty() {
         return Ok(false);
     }
-    let decider = decider.as_str();
+    let deciding_cell = deciding_cell.as_str();
     session
-        .execute_typed(NOTE, &[(&id, Type::INT8), (&decider, Type::TEXT)])
+        .execute_typed(NOTE, &[(&id, Type::INT8), (&deciding_cell, Type::TEXT)])
         .await?;
     let serves = placement::served(session).await?;
     let mut redo = Redo {

@@ -216,20 +216,20 @@ impl Store {
         let pieces = Vec::from_iter(
             pieces
                 .iter()
-                .filter(|piece| piece.branch.decider != self.node.shared.cell()),
+                .filter(|piece| piece.branch.deciding_cell != self.node.shared.cell()),
         );
         if pieces.is_empty() {
             return Ok(());
         }
         let ids = Vec::from_iter(pieces.iter().map(|piece| piece.branch.id.0));
         let numbers = Vec::from_iter(pieces.iter().map(|piece| piece.number));
-        let deciders = Vec::from_iter(pieces.iter().map(|piece| piece.branch.decider.as_str()));
+        let deciding_cells = Vec::from_iter(pieces.iter().map(|piece| piece.branch.deciding_cell.as_str()));
         let finals = Vec::from_iter(pieces.iter().map(|piece| piece.branch.kind.is_final()));
         let changes = Vec::from_iter(pieces.iter().map(|piece| &piece.changes[..]));
         let columns = [
             (&ids as _, Type::INT8_ARRAY),
             (&numbers as _, Type::INT4_ARRAY),
-            (&deciders as _, Type::TEXT_ARRAY),
+            (&deciding_cells as _, Type::TEXT_ARRAY),
             (&finals as _, Type::BOOL_ARRAY),
             (&changes as _, Type::BYTEA_ARRAY),
         ];

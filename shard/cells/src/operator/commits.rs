@@ -85,10 +85,10 @@ impl Moves {
             let mut parts = self.open_parts().await;
             parts.retain(|part| part.id == id.0.to_string());
             for part in &parts {
-                if let Ok(decider) = part.decider.parse()
-                    && self.writers.status(decider).await.is_ok()
+                if let Ok(deciding_cell) = part.decider.parse()
+                    && self.writers.status(deciding_cell).await.is_ok()
                 {
-                    return Err(Error::DecidesItself(decider));
+                    return Err(Error::DecidesItself(deciding_cell));
                 }
                 let settled = self
                     .writers

@@ -70,7 +70,9 @@ fn cache(freshness: Freshness) -> Cache {
         position: 1,
         key_type: KeyType::Integer,
     };
-    tables.arguments = ["keyed", "mistyped"].map(|it| (it.to_owned(), argument.clone())).into();
+    tables.arguments = ["keyed", "mistyped"]
+        .map(|name| (name.to_owned(), argument.clone()))
+        .into();
     tables.row_functions.insert("counts".to_owned());
     sources.note_footprints(&mut tables);
     let (mut catalog, mut cache) = (Catalog::default(), Cache::default());
@@ -94,7 +96,7 @@ fn route(cache: &mut Cache, sql: &str) -> String {
         route.main.as_ref().map(|_| "main".to_owned()),
         (route.broadcast > Broadcast::None).then(|| format!("{:?}", route.broadcast)),
         route.each_cell.then(|| "each".to_owned()),
-        route.body.clone().map(|it| format!("[{}]", sql[it].trim())),
+        route.body.clone().map(|range| format!("[{}]", sql[range].trim())),
     ];
     Vec::from_iter(all.into_iter().flatten().chain(keys)).join(" ")
 }
@@ -104,7 +106,7 @@ fn a_statement_has_the_keys_that_its_conditions_prove() {
     let (mut cache, mut wrong) = (cache(Freshness::Current), Vec::new());
     for line in include_str!("routes.txt")
         .lines()
-        .filter(|it| it.contains("=>") && !it.starts_with('#'))
+        .filter(|line| line.contains("=>") && !line.starts_with('#'))
     {
         let (sql, wanted) = line.rsplit_once("=>").unwrap();
         let got = route(&mut cache, &sql.replace("\\n", "\n"));
@@ -175,9 +177,9 @@ proptest! {
     #[test]
     fn a_shared_route_has_the_keys_of_the_grammar(values in prop::collection::vec("(0|5|05|''|'5'|'a'|_|x|\\.|e|-|\n| |--\n){1,4}", 2..12)) {
         let mut shared = cache(Freshness::Current);
-        for sql in values.iter().flat_map(|it| ["a", "s"].map(|table| format!("SELECT FROM {table} WHERE k = {it}"))) {
-            let [got, wanted] = [&mut shared, &mut cache(Freshness::Current)].map(|it| route(it, &sql));
-            let is_no_key = |it: &str| matches!(it, "Unrestricted" | "Unparsed");
+        for sql in values.iter().flat_map(|value| ["a", "s"].map(|table| format!("SELECT FROM {table} WHERE k = {value}"))) {
+            let [got, wanted] = [&mut shared, &mut cache(Freshness::Current)].map(|cache| route(cache, &sql));
+            let is_no_key = |route: &str| matches!(route, "Unrestricted" | "Unparsed");
             let is_equal = got == wanted || got.parse::<i64>().is_ok() && got.parse::<i64>() == wanted.parse();
             // The server refuses a number for a text, and so does the relay.
             prop_assert!(is_equal || is_no_key(&got) || is_no_key(&wanted) && !sql.contains('\''), "{sql:?}: {got}, not {wanted}");
@@ -218,7 +220,7 @@ proptest! {
         }
         // No other text makes it panic.
         for length in 0..sql.len() {
-            split.rows(&sql.as_bytes()[..length]).inspect(|it| drop(it.only(&[(0, None)])));
+            split.rows(&sql.as_bytes()[..length]).inspect(|rows| drop(rows.only(&[(0, None)])));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join_all;
 use ring::digest::{SHA256, digest};
 use synapse_engine_identity::CellName;
-use synapse_shard_twophase::PartRequest;
+use synapse_shard_twophase::WriterRequest;
 
 use crate::branches::ask::{Asker, Failure, all_or_worst};
 use crate::branches::{Branches, turn_on};
@@ -100,7 +100,7 @@ async fn follow_in(
     sql: String,
     sum: [u8; 32],
 ) -> Result<(), Failure> {
-    if branch.node().ask(PartRequest::Admit(sum, branch.pid())).await != Some(WriterAnswer::Whether(true)) {
+    if branch.node().ask(WriterRequest::Admit(sum, branch.pid())).await != Some(WriterAnswer::Whether(true)) {
         return Err(Failure::Lost);
     }
     let followed = asker.ask_or_cancel(branch, &[&sql]).await;

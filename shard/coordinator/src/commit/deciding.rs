@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use synapse_engine_identity::CellName;
 use synapse_shard_relay::CommitId;
-use synapse_shard_twophase::{Kind, Outcome, Part, PartRequest};
+use synapse_shard_twophase::{CommitKind, Outcome, PreparedBranch, WriterRequest};
 
 use crate::branches::ask::Failure;
 use crate::commit::participant::{Participant, RETRY_DELAY, State};
@@ -18,18 +18,22 @@ const UNPREPARABLE: [&str; 2] = ["0A000", "53200"];
 
 impl<H: Host, T: Connection<Node = H::Node>> Participant<'_, H, T> {
     /// Returns the stream that will write its carrier, if it is to have one.
-    pub(super) async fn make_ready(&mut self, parts: Part, others: &[CellName]) -> Result<Option<u64>, Failure> {
+    pub(super) async fn make_ready(
+        &mut self,
+        parts: PreparedBranch,
+        others: &[CellName],
+    ) -> Result<Option<u64>, Failure> {
         if !others.is_empty() {
             self.require_provisional()?;
             self.commit.has_two_phases.store(true, Relaxed);
         }
-        if parts.kind != Kind::Carried || others.is_empty() {
+        if parts.kind != CommitKind::Carried || others.is_empty() {
             return self.go_without_carrier().await.map(|()| None);
         } else if self.commit_id.is_some_and(|id| id.provisional) {
             return Ok(None);
         }
         if !self.commit.is_unpreparable.load(Relaxed) && self.is_true("SELECT synapse.may_prepare()").await? {
-            match self.connection.node().ask(PartRequest::ReadyToCarry(parts.id)).await {
+            match self.connection.node().ask(WriterRequest::ReadyToCarry(parts.id)).await {
                 Some(WriterAnswer::Stream(stream)) => return Ok(Some(stream)),
                 Some(WriterAnswer::Refused(why)) => {
                     tracing::warn!(why, "a change of all cells commits without a carrier")
@@ -58,11 +62,11 @@ impl<H: Host, T: Connection<Node = H::Node>> Participant<'_, H, T> {
     }
 
     /// Takes as long as a commit of that size would wait for its quorum. `None` if the writer is gone.
-    async fn ask_until_carried(&mut self, own: Part, stream: u64) -> Option<WriterAnswer> {
+    async fn ask_until_carried(&mut self, own: PreparedBranch, stream: u64) -> Option<WriterAnswer> {
         let read = self.ask_until_read(stream, own.id).await;
         tracing::debug!(%own, ?read, "the decider's carrier is to commit");
         while !self.connection.node().is_gone() {
-            if let answer @ Some(_) = self.connection.node().ask(PartRequest::Carry(own)).await {
+            if let answer @ Some(_) = self.connection.node().ask(WriterRequest::Carry(own)).await {
                 return answer;
             }
             self.commit.host.sleep(RETRY_DELAY).await;
@@ -71,7 +75,12 @@ impl<H: Host, T: Connection<Node = H::Node>> Participant<'_, H, T> {
     }
 
     /// Once the branch is prepared, its writer commits it if it can. So only the writer's word ends it.
-    pub(super) async fn decide_with_carrier(&mut self, own: Part, note: &str, stream: u64) -> Outcome<Failure> {
+    pub(super) async fn decide_with_carrier(
+        &mut self,
+        own: PreparedBranch,
+        note: &str,
+        stream: u64,
+    ) -> Outcome<Failure> {
         let answer = match self.send_prepare(own, note).await {
             Ok(()) => self.ask_until_carried(own, stream).await,
             Err(Failure::Refused(problem)) if UNPREPARABLE.contains(&&*problem.code) => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use synapse_engine_identity::{CellName, advisory};
 use synapse_shard_relay::{CommitId, Problem};
-use synapse_shard_twophase::{Branch, Id, Kind, Outcome, Part, PartRequest, Vote, deciding_cell};
+use synapse_shard_twophase::{Branch, CommitKind, Id, Outcome, PreparedBranch, Vote, WriterRequest, deciding_cell};
 
 use crate::branches::ask::Failure;
 use crate::commit::Commit;
@@ -36,7 +36,7 @@ pub(super) struct Participant<'a, H, T> {
 #[derive(Clone, Copy)]
 pub(super) enum State {
     Open,
-    Prepared(Part),
+    Prepared(PreparedBranch),
     Ended,
 }
 
@@ -81,12 +81,16 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
         }
     }
 
-    pub(super) async fn send_prepare(&mut self, part: Part, note: &str) -> Result<(), Failure> {
+    pub(super) async fn send_prepare(&mut self, part: PreparedBranch, note: &str) -> Result<(), Failure> {
         // The store waits for the quorum instead.
         let sql = format!(
             "{note}{}{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
             if part.kind.is_final() { BARS_POINTS } else { "" },
-            if part.kind == Kind::Carried { HAS_CARRIER } else { "" },
+            if part.kind == CommitKind::Carried {
+                HAS_CARRIER
+            } else {
+                ""
+            },
             self.commit.role
         );
         // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
@@ -97,9 +101,9 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
         Ok(())
     }
 
-    pub(super) async fn commit_prepared(&mut self, part: Part, may_commit: bool) {
+    pub(super) async fn commit_prepared(&mut self, part: PreparedBranch, may_commit: bool) {
         let sql = format!("COMMIT PREPARED '{part}'");
-        let queries = match self.commit.is_quick && part.kind != Kind::Final {
+        let queries = match self.commit.is_quick && part.kind != CommitKind::Final {
             true => &["SET synchronous_commit = local", &sql, "RESET synchronous_commit"][..],
             false => &[&*sql],
         };
@@ -124,7 +128,7 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
     /// The writer's answer, once that stream has read a prepared branch.
     pub(super) async fn ask_until_read(&mut self, stream: u64, id: Id) -> Option<WriterAnswer> {
         loop {
-            match self.connection.node().ask(PartRequest::Stored(stream, id)).await {
+            match self.connection.node().ask(WriterRequest::Stored(stream, id)).await {
                 Some(WriterAnswer::Whether(false)) => {}
                 answer => return answer,
             }
@@ -146,7 +150,8 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
     async fn until_settled(&mut self, id: Id) -> bool {
         let (host, cell) = (self.commit.host, self.cell());
         let settled = async {
-            while host.await_writer(cell).await.ask(PartRequest::Settle(id)).await != Some(WriterAnswer::Whether(true))
+            while host.await_writer(cell).await.ask(WriterRequest::Settle(id)).await
+                != Some(WriterAnswer::Whether(true))
             {
                 host.sleep(RETRY_DELAY).await;
             }
@@ -170,7 +175,7 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         }
         let may_have_written = writers.contains(&node.cell());
         let may_prepare = may_have_written && deciding_cell(writers.iter().copied()) != Some(node.cell());
-        let ready = async { Some(may_prepare.then(|| node.ask(PartRequest::Ready))?.await) };
+        let ready = async { Some(may_prepare.then(|| node.ask(WriterRequest::Ready))?.await) };
         let queries = [&*self.vote];
         let (rows, ready) =
             futures_util::future::join(self.commit.asker.ask_or_cancel(self.connection, &queries), ready).await;
@@ -188,30 +193,30 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         self.connection.node().carries()
     }
 
-    async fn prepare(&mut self, part: Part) -> Result<(), Failure> {
+    async fn prepare(&mut self, part: PreparedBranch) -> Result<(), Failure> {
         let mut stream = self.stream.take().unwrap_or(Err(Failure::Lost))?;
         self.require_provisional()?;
         if part.kind.is_final() {
             let admitted = self
                 .connection
                 .node()
-                .ask(PartRequest::AdmitStored(self.commit.batches.clone()));
+                .ask(WriterRequest::AdmitStored(self.commit.batches.clone()));
             admitted.await.ok_or(Failure::Lost)?;
         }
         match part.kind {
-            Kind::Rows => {}
-            Kind::Carried => {
-                let ready = self.connection.node().ask(PartRequest::ReadyToCarry(part.id)).await;
+            CommitKind::Rows => {}
+            CommitKind::Carried => {
+                let ready = self.connection.node().ask(WriterRequest::ReadyToCarry(part.id)).await;
                 stream = self.stream_of(ready)?;
             }
-            Kind::Final => self.go_without_carrier().await?,
+            CommitKind::Final => self.go_without_carrier().await?,
         }
-        self.send_prepare(part, &self.commit.note(&[part.decider], false))
+        self.send_prepare(part, &self.commit.note(&[part.deciding_cell], false))
             .await?;
         self.until_stored(stream, part.id).await
     }
 
-    async fn decide(&mut self, parts: Part, others: &[CellName]) -> Outcome<Failure> {
+    async fn decide(&mut self, parts: PreparedBranch, others: &[CellName]) -> Outcome<Failure> {
         let note = self.commit.note(others, true);
         match self.make_ready(parts, others).await {
             Ok(Some(stream)) => return self.decide_with_carrier(parts, &note, stream).await,
@@ -231,13 +236,13 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         }
     }
 
-    async fn finish(&mut self, part: Part) {
+    async fn finish(&mut self, part: PreparedBranch) {
         let may_commit = match part.kind {
-            Kind::Carried => matches!(
-                self.connection.node().ask(PartRequest::Carry(part)).await,
+            CommitKind::Carried => matches!(
+                self.connection.node().ask(WriterRequest::Carry(part)).await,
                 Some(WriterAnswer::Whether(true))
             ),
-            Kind::Rows | Kind::Final => true,
+            CommitKind::Rows | CommitKind::Final => true,
         };
         self.commit_prepared(part, may_commit).await;
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::Discord;
 use synapse_shard_relay::Problem;
-use synapse_shard_twophase::PartRequest;
+use synapse_shard_twophase::WriterRequest;
 
 use crate::branches::Branches;
 use crate::branches::ask::Failure;
@@ -41,7 +41,7 @@ struct Pause<N: Node> {
 impl<N: Node> Drop for Pause<N> {
     fn drop(&mut self) {
         for writer in &self.writers {
-            writer.tell(PartRequest::Resume(self.read));
+            writer.tell(WriterRequest::Resume(self.read));
         }
     }
 }
@@ -99,7 +99,7 @@ pub(super) async fn wait_for(branches: &mut Branches<'_, impl Cells>, discord: D
             drop(pause);
             host.sleep(PAUSE_MAX).await;
             if !holds_all && now - retries.evened > EVEN_EVERY {
-                ask_writer(host, CellName::MAIN, PartRequest::Even).await;
+                ask_writer(host, CellName::MAIN, WriterRequest::Even).await;
                 retries.evened = host.now();
             }
         }
@@ -121,8 +121,8 @@ async fn pause<H: Host>(host: &H, cells: impl Iterator<Item = CellName>, holds_a
     };
     for cell in cells {
         let request = match holds_all && host.writer(cell).is_some_and(|writer| writer.proves_order()) {
-            true => PartRequest::PauseAll(read),
-            false => PartRequest::Pause(read),
+            true => WriterRequest::PauseAll(read),
+            false => WriterRequest::Pause(read),
         };
         pause.writers.extend(ask_writer(host, cell, request).await);
     }
@@ -131,7 +131,7 @@ async fn pause<H: Host>(host: &H, cells: impl Iterator<Item = CellName>, holds_a
 }
 
 /// Nothing depends on the answer. Returns the writer that was asked.
-async fn ask_writer<H: Host>(host: &H, cell: CellName, request: PartRequest) -> Option<H::Node> {
+async fn ask_writer<H: Host>(host: &H, cell: CellName, request: WriterRequest) -> Option<H::Node> {
     let writer = host.writer(cell)?;
     let answer = unless(host.sleep(PAUSE_PATIENCE), writer.ask(request)).await;
     tracing::trace!(%cell, ?answer, "a read of several cells has asked a writer for help");

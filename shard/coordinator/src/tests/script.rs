@@ -11,7 +11,7 @@ use synapse_shard_classify::Catalog;
 use synapse_shard_map::{Key, Map, Placement, ShardSet, Version};
 use synapse_shard_relay::{CommitId, Problem};
 use synapse_shard_sql::{Distribution, KeyType, Relation, Sharded, Tables};
-use synapse_shard_twophase::{Backend, PartRequest};
+use synapse_shard_twophase::{ServerProcess, WriterRequest};
 
 use crate::{Counted, Host, Limits, Node, Plans, WriterAnswer, lock};
 
@@ -216,7 +216,7 @@ impl Host for World {
 
     fn wake(&self) {}
 
-    fn add_branch(&self, _: CellName, _: Backend) {}
+    fn add_branch(&self, _: CellName, _: ServerProcess) {}
 
     fn waits(&self, _: bool) {}
 
@@ -235,7 +235,7 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    fn hear(&self, request: &PartRequest) -> Option<String> {
+    fn hear(&self, request: &WriterRequest) -> Option<String> {
         let request = format!("{request:?}");
         let name = request.split('(').next().unwrap();
         let (rule, line) = (
@@ -253,9 +253,9 @@ impl Node for Writer {
         self.cell
     }
 
-    async fn ask(&self, request: PartRequest) -> Option<WriterAnswer> {
+    async fn ask(&self, request: WriterRequest) -> Option<WriterAnswer> {
         match (self.hear(&request).as_deref(), request) {
-            (None, PartRequest::Ready | PartRequest::ReadyToCarry(_)) => Some(WriterAnswer::Stream(1)),
+            (None, WriterRequest::Ready | WriterRequest::ReadyToCarry(_)) => Some(WriterAnswer::Stream(1)),
             (None, _) => Some(WriterAnswer::Whether(true)),
             (Some("refuses"), _) => Some(WriterAnswer::Refused("the script says so".to_owned())),
             (Some("is silent"), _) => pending().await,
@@ -264,7 +264,7 @@ impl Node for Writer {
         }
     }
 
-    fn tell(&self, request: PartRequest) {
+    fn tell(&self, request: WriterRequest) {
         self.hear(&request);
     }
 

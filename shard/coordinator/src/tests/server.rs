@@ -243,7 +243,7 @@ fn brief(sql: &str) -> Option<String> {
         ("pg_current_wal_insert_lsn", "commit id"),
         ("transaction_timestamp()", "settings"),
         ("pg_current_xact_id() END", "advisory locks"),
-        ("pg_advisory_xact_lock(", "DDL lock"),
+        ("pg_advisory_xact_lock(", "broadcast lock"),
         ("AS named (n)", "values of settings"),
         ("synapse.began", "take settings"),
     ];

@@ -15,9 +15,9 @@ fn each_way_gives_its_shares() {
         (Balance::RoundRobin, [20; 3]),
         (Balance::Weighted, [10, 20, 30]),
     ] {
-        let share = |it: Candidate| {
+        let share = |candidate: Candidate| {
             (0..60)
-                .filter(|turn| choose(balance, &nodes(), *turn, "") == Some(it.node))
+                .filter(|turn| choose(balance, &nodes(), *turn, "") == Some(candidate.node))
                 .count()
         };
         assert_eq!(nodes().map(share), shares, "{balance:?}");

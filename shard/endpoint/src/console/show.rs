@@ -87,13 +87,15 @@ impl Console<'_> {
             pools.entry(name).or_default().idle += pool.idle_pids().len();
         }
         for (client, activity, time) in self.endpoint.clients.all() {
-            let it = pools.entry((client.who.port, client.who.role.clone())).or_default();
-            it.clients += 1;
+            let usage = pools.entry((client.who.port, client.who.role.clone())).or_default();
+            usage.clients += 1;
             match activity {
                 Activity::Idle => {}
-                Activity::Waiting(_) => (it.waiting, it.longest_wait) = (it.waiting + 1, it.longest_wait.max(time)),
+                Activity::Waiting(_) => {
+                    (usage.waiting, usage.longest_wait) = (usage.waiting + 1, usage.longest_wait.max(time))
+                }
                 Activity::Active { pinned, .. } => {
-                    (it.active, it.pinned) = (it.active + 1, it.pinned + usize::from(pinned))
+                    (usage.active, usage.pinned) = (usage.active + 1, usage.pinned + usize::from(pinned))
                 }
             }
         }
@@ -110,18 +112,18 @@ impl Console<'_> {
 
     fn pools(&self) -> Table {
         let config = self.endpoint.config();
-        let rows = self.uses().into_iter().map(|((port, role), it)| {
+        let rows = self.uses().into_iter().map(|((port, role), usage)| {
             row![
                 self.database_of(&[port]),
                 role,
                 port.name(),
-                it.clients - it.waiting,
-                it.waiting,
-                it.active,
-                it.pinned,
-                it.idle,
-                it.longest_wait.as_secs(),
-                it.longest_wait.subsec_micros(),
+                usage.clients - usage.waiting,
+                usage.waiting,
+                usage.active,
+                usage.pinned,
+                usage.idle,
+                usage.longest_wait.as_secs(),
+                usage.longest_wait.subsec_micros(),
                 word(config.pool_of(&role))
             ]
         });
@@ -196,17 +198,20 @@ impl Console<'_> {
                     .map(|port| of(self.endpoint.metrics.port(*port)))
                     .sum::<u64>()
             };
-            let (queries, time) = (sum(|it| it.queries.get()), sum(|it| it.transactions.micros.get()));
+            let (queries, time) = (
+                sum(|counters| counters.queries.get()),
+                sum(|counters| counters.transactions.micros.get()),
+            );
             let name = if let [port] = ports { port.name() } else { "both" };
             row![
                 self.database_of(ports),
                 name,
-                sum(|it| it.transactions.count()),
+                sum(|counters| counters.transactions.count()),
                 queries,
-                sum(|it| it.received.get()),
-                sum(|it| it.sent.get()),
+                sum(|counters| counters.received.get()),
+                sum(|counters| counters.sent.get()),
                 time,
-                sum(|it| it.waits.micros.get()),
+                sum(|counters| counters.waits.micros.get()),
                 time,
                 queries
             ]
@@ -216,7 +221,7 @@ impl Console<'_> {
 
     fn databases(&self) -> Table {
         let (config, paused) = (self.endpoint.config(), lock(&self.endpoint.cells).paused);
-        let connections: usize = self.uses().values().map(|it| it.active + it.idle).sum();
+        let connections: usize = self.uses().values().map(|usage| usage.active + usage.idle).sum();
         (
             "name host #port database force_user #pool_size #reserve_pool pool_mode #max_connections #current_connections #paused #disabled",
             vec![row![
@@ -228,7 +233,7 @@ impl Console<'_> {
                 config.pool_size,
                 0,
                 word(config.pool),
-                config.max_connections.map_or(0, |it| it.get()),
+                config.max_connections.map_or(0, |limit| limit.get()),
                 connections,
                 u8::from(paused),
                 0
@@ -243,8 +248,8 @@ impl Console<'_> {
             row!["databases", 1],
             row!["users", lock(&self.endpoint.users).len()],
             row!["pools", pools.len()],
-            row!["used_clients", sum(|it| it.clients)],
-            row!["used_servers", sum(|it| it.active + it.idle)],
+            row!["used_clients", sum(|usage| usage.clients)],
+            row!["used_servers", sum(|usage| usage.active + usage.idle)],
             row!["client_memory_bytes", self.endpoint.memory.used()],
         ];
         // Exporters need these rows. The endpoint keeps no such lists.
@@ -255,7 +260,9 @@ impl Console<'_> {
 
     fn nodes(&self) -> Table {
         let cells = lock(&self.endpoint.cells);
-        let nodes = cells.all().flat_map(|it| it.nodes.iter().map(move |node| (it, node)));
+        let nodes = cells
+            .all()
+            .flat_map(|directory| directory.nodes.iter().map(move |node| (directory, node)));
         let rows = nodes.map(|(directory, (node, known))| {
             let state = if directory.writes(known) {
                 "writer"
@@ -283,23 +290,23 @@ impl Console<'_> {
     }
 
     fn config(&self) -> Table {
-        let it = self.endpoint.config();
+        let config = self.endpoint.config();
         let rows = vec![
             row!["paused", lock(&self.endpoint.cells).paused],
-            row!["pool", word(it.pool)],
-            row!["pool-size", it.pool_size],
-            row!["max-connections", it.max_connections.map_or(0, |it| it.get())],
-            row!["max-clients", it.max_clients],
-            row!["wait-timeout", word(it.wait_timeout)],
-            row!["writes", word(it.writes)],
-            row!["quorum", word(it.quorum)],
-            row!["failover-after", word(it.failover_after)],
-            row!["split", it.split],
-            row!["balance", word(it.balance)],
-            row!["max-lag", word(it.max_lag)],
-            row!["read-your-writes", it.read_your_writes],
-            row!["client-memory", it.client_memory.0],
-            row!["gather-limit", it.gather_limit.0],
+            row!["pool", word(config.pool)],
+            row!["pool-size", config.pool_size],
+            row!["max-connections", config.max_connections.map_or(0, |limit| limit.get())],
+            row!["max-clients", config.max_clients],
+            row!["wait-timeout", word(config.wait_timeout)],
+            row!["writes", word(config.writes)],
+            row!["quorum", word(config.quorum)],
+            row!["failover-after", word(config.failover_after)],
+            row!["split", config.split],
+            row!["balance", word(config.balance)],
+            row!["max-lag", word(config.max_lag)],
+            row!["read-your-writes", config.read_your_writes],
+            row!["client-memory", config.client_memory.0],
+            row!["gather-limit", config.gather_limit.0],
             row!["catalogue", word(self.endpoint.catalog.freshness())],
         ];
         ("key value", rows)

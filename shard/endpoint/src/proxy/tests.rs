@@ -29,7 +29,7 @@ fn both_versions_name_the_client_and_leave_the_rest() {
         let (found, rest) = read(&[&header[..], b"rest"].concat());
         assert_eq!(
             (found.unwrap(), &rest[..]),
-            (client.map(|it| it.parse().unwrap()), &b"rest"[..])
+            (client.map(|address| address.parse().unwrap()), &b"rest"[..])
         );
     }
     for wrong in [
@@ -47,6 +47,6 @@ proptest! {
         let line = [&b"PROXY "[..], &tail].concat();
         prop_assert!(line.len() - read(&line).1.len() <= LINE_BYTES_MAX);
         let binary = [&SIGNATURE[..], &[0x21, 0x11, 0], &tail].concat();
-        prop_assert_eq!(read(&binary).0.is_ok(), tail.first().is_some_and(|it| (10..tail.len()).contains(&usize::from(*it))));
+        prop_assert_eq!(read(&binary).0.is_ok(), tail.first().is_some_and(|length| (10..tail.len()).contains(&usize::from(*length))));
     }
 }

@@ -20,13 +20,13 @@ fn one_cell() -> Layout {
 /// Also checks that each shard moves once, and that nothing is left to do.
 fn carry_out(layout: &mut Layout) -> Vec<Planned> {
     let (plan, mut moved) = (layout.plan().unwrap(), ShardSet::EMPTY);
-    for it in &plan {
-        assert!((1..=Move::SHARDS_MAX).contains(&it.shards.count()) && it.shards & moved == ShardSet::EMPTY);
-        moved = moved | it.shards;
-        for shard in it.shards.iter() {
+    for planned in &plan {
+        assert!((1..=Move::SHARDS_MAX).contains(&planned.shards.count()) && planned.shards & moved == ShardSet::EMPTY);
+        moved = moved | planned.shards;
+        for shard in planned.shards.iter() {
             assert_eq!(
-                std::mem::replace(&mut layout.shards[shard.index()].0, it.target),
-                it.source
+                std::mem::replace(&mut layout.shards[shard.index()].0, planned.target),
+                planned.source
             );
         }
     }
@@ -43,11 +43,11 @@ fn a_new_cell_takes_its_share_and_no_other_shard_moves() {
     let mut layout = one_cell();
     for new in 1..10 {
         layout.capacities.insert(cell(new), 1);
-        assert!(carry_out(&mut layout).iter().all(|it| it.target == cell(new)));
-        assert!((0..=new).all(|it| (count(&layout, it) * (new + 1)).abs_diff(256) <= 256 / 20));
+        assert!(carry_out(&mut layout).iter().all(|planned| planned.target == cell(new)));
+        assert!((0..=new).all(|number| (count(&layout, number) * (new + 1)).abs_diff(256) <= 256 / 20));
     }
     layout.capacities.insert(cell(3), 0);
-    assert!(carry_out(&mut layout).iter().all(|it| it.source == cell(3)));
+    assert!(carry_out(&mut layout).iter().all(|planned| planned.source == cell(3)));
     assert_eq!(count(&layout, 3), 0);
 }
 
@@ -58,7 +58,7 @@ fn a_busy_shard_gets_a_cell_to_itself_and_the_others_are_even() {
     layout.shards[7].1.transactions = u64::MAX;
     layout.capacities.extend([(cell(1), 1), (cell(2), 1)]);
     carry_out(&mut layout);
-    let mut counts = [0, 1, 2].map(|it| count(&layout, it));
+    let mut counts = [0, 1, 2].map(|number| count(&layout, number));
     counts.sort_unstable();
     assert_eq!(counts, [1, 127, 128]);
 }
@@ -104,8 +104,8 @@ proptest! {
         for (shard, (owner, _)) in ShardSet::ALL.iter().zip(shards) {
             prop_assert!(pins.get(&shard).map_or(capacities[owner] > 0, |pin| pin == owner));
         }
-        let bytes = |of: &CellName| shards.iter().filter(|(it, _)| it == of).map(|(_, it)| it.bytes).sum::<u64>();
-        let levels = Vec::from_iter(capacities.iter().filter_map(|(of, it)| bytes(of).checked_div((*it).into())));
+        let bytes = |of: &CellName| shards.iter().filter(|(cell, _)| cell == of).map(|(_, usage)| usage.bytes).sum::<u64>();
+        let levels = Vec::from_iter(capacities.iter().filter_map(|(of, capacity)| bytes(of).checked_div((*capacity).into())));
         prop_assert!(levels.iter().max().unwrap() * 94 <= levels.iter().min().unwrap() * 105, "{levels:?}");
     }
 }

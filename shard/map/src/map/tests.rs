@@ -35,7 +35,7 @@ fn a_shard_is_found_at_each_step_of_its_move_whichever_cell_is_heard_first() {
         ([given, taken], Needs::default(), Found::Cell(main), false),
     ] {
         let mut map = Map::default();
-        placements.into_iter().for_each(|it| map.hear(it));
+        placements.into_iter().for_each(|placement| map.hear(placement));
         assert_eq!(
             (map.find(needs), map.is_switching(needs)),
             (found, is_switching),

@@ -17,7 +17,7 @@ fn a_list_is_printed_as_its_ranges() {
         ("", None),
     ] {
         assert_eq!(
-            text.parse::<ShardSet>().ok().map(|it| it.to_string()).as_deref(),
+            text.parse::<ShardSet>().ok().map(|set| set.to_string()).as_deref(),
             printed,
             "{text}"
         );
@@ -33,7 +33,7 @@ proptest! {
 
     #[test]
     fn it_is_a_set_and_reads_its_own_text(one in shards(), other in shards()) {
-        let [a, b] = [&one, &other].map(|it| ShardSet::from_iter(it.iter().copied()));
+        let [a, b] = [&one, &other].map(|shards| ShardSet::from_iter(shards.iter().copied()));
         for (set, wanted) in [(a | b, &one | &other), (a & b, &one & &other), (a - b, &one - &other)] {
             prop_assert_eq!(set.count(), wanted.len());
             prop_assert!(set.iter().eq(wanted));

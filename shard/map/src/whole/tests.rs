@@ -74,7 +74,7 @@ fn all_four_digests_of_two_cells_must_be_equal() {
     ] {
         let mut cells = [still("main", "0-127", &[]), still("b", "128-255", &[])];
         for ((snapshot, other), digest) in cells.iter_mut().flatten().zip(["b", "b", "main", "main"]).zip(digests) {
-            snapshot.digests.extend(digest.map(|it| (name(other), it)));
+            snapshot.digests.extend(digest.map(|value| (name(other), value)));
         }
         assert_eq!(Snapshot::agree(&cells, ShardSet::ALL).is_ok(), agrees, "{digests:?}");
     }

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::{Backend, Graph, Name, Process, Wait};
+use super::{Graph, Name, Process, ServerProcess, Wait};
 
 /// Transactions below this number have several cells, and a greater one is younger.
 const NAMED: u32 = 5;
@@ -14,7 +14,7 @@ fn name(number: u32) -> Name {
 
 fn wait(cell: u8, waiter: u32, blocker: u32) -> Wait {
     let process = |pid| Process {
-        backend: Backend { pid, began: 0 },
+        backend: ServerProcess { pid, began: 0 },
         of: (pid < NAMED).then(|| name(pid)),
     };
     Wait {
@@ -26,7 +26,7 @@ fn wait(cell: u8, waiter: u32, blocker: u32) -> Wait {
 }
 
 fn victims(graph: &Graph) -> Vec<u32> {
-    let is_victim = |it: &u32| graph.cycle_of_victim(name(*it)).is_some();
+    let is_victim = |number: &u32| graph.cycle_of_victim(name(*number)).is_some();
     (0..NAMED).filter(is_victim).collect()
 }
 
