@@ -20,15 +20,7 @@ const EXCEPTIONS: &[(&str, &str, usize)] = &[
     ("engine/statements/src/transaction.rs", "Transaction", 19),
     ("engine/sim/src/postgres/server.rs", "Server", 10),
     ("engine/sim/src/world.rs", "World", 33),
-    ("engine/writer/src/writer.rs", "Writer", 30),
     ("shard/endpoint/src/endpoint.rs", "Endpoint", 9),
-    ("shard/endpoint/src/session.rs", "Session", 16),
-    ("shard/endpoint/src/span/across.rs", "Branches", 9),
-    ("shard/planner/src/cut.rs", "Cutter", 7),
-    ("shard/cells/src/moves.rs", "Moves", 10),
-    ("shard/cells/src/writing.rs", "Writing", 8),
-    ("shard/relay/src/relay.rs", "Binding", 22),
-    ("shard/relay/src/relay.rs", "Relay", 15),
 ];
 
 /// The file that defines a type, or the package's folder if none does, and the type's name.

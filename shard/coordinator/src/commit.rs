@@ -1,6 +1,6 @@
 //! Commits a distributed transaction. `shard/twophase` has the steps, and `participant` takes them on the branches.
 
-mod deciding;
+mod carrier;
 mod participant;
 
 use std::sync::Mutex;

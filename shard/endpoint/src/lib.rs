@@ -41,7 +41,7 @@ mod other_database;
 mod plan;
 mod pool;
 mod port;
-mod prepared;
+mod prepared_transactions;
 mod proxy;
 mod pump;
 mod recover;

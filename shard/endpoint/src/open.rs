@@ -13,7 +13,7 @@ use crate::balance::Breaker;
 use crate::borrow::{FULL, RETRY_DELAY};
 use crate::node_pools::{Access, NodePools};
 use crate::pool::{Error, Server};
-use crate::prepared::OtherNodes;
+use crate::prepared_transactions::OtherNodes;
 use crate::user::User;
 use crate::{Endpoint, lock};
 
