@@ -32,9 +32,7 @@ fn mask_of(token: Token, text: &str) -> Option<(usize, Option<&'static str>)> {
         TokenKind::String if text.contains('\\') => return None,
         TokenKind::String => (text.len(), Some("?")),
         TokenKind::Comment => (text.len(), Some(" ")),
-        // Further digits are hidden as a number.
-        TokenKind::Parameter => (2, None),
-        TokenKind::Space | TokenKind::QuotedName | TokenKind::Sign => (text.len(), None),
+        TokenKind::Parameter | TokenKind::Space | TokenKind::QuotedName | TokenKind::Sign => (text.len(), None),
     })
 }
 

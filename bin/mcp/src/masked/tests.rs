@@ -11,6 +11,7 @@ fn names_stay_and_values_go() {
             "SELECT a1, \"it's\" FROM t WHERE b = ? AND c > ?.? AND d = $1",
         ),
         ("SELECT 'it''s', 0xff", "SELECT ??, ?"),
+        ("SELECT $12, 12", "SELECT $12, ?"),
         (r"SELECT E'a\'secret'", "SELECT E..."),
         ("SELECT $a$secret$a$", "SELECT ..."),
         ("SELECT 1 -- secret", "SELECT ?"),
