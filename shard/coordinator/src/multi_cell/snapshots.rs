@@ -98,18 +98,18 @@ pub(super) fn believe_map(branches: &mut Branches<'_, impl Cells>) -> Believed {
         .collect()
 }
 
+/// The cells that are believed to serve any of these shards.
+fn serving(believed: &Believed, shards: ShardSet) -> Vec<CellName> {
+    let serving = believed
+        .iter()
+        .filter(|(_, (serves, _))| *serves & shards != ShardSet::EMPTY);
+    serving.map(|(cell, _)| *cell).collect()
+}
+
 fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believed: Believed) -> Assignment {
     let (plan, first_cell, limit) = (&run.plan, branches.first(), branches.host.limits().gather_bytes);
     let values = values_of(branches.relay(), &run.query.bound.arguments());
     let shards = |route: &Route| Demand::of(route, &values, Needs::default()).needs.shards;
-    let serving = |shards: ShardSet| {
-        Vec::from_iter(
-            believed
-                .iter()
-                .filter(|(_, belief)| belief.0 & shards != ShardSet::EMPTY)
-                .map(|(cell, _)| *cell),
-        )
-    };
     let stream = if plan.ending == Ending::Statement {
         ShardSet::EMPTY
     } else {
@@ -123,13 +123,13 @@ fn assign(branches: &mut Branches<'_, impl Cells>, run: &Run, believed: Believed
     let needed = Vec::from_iter(plan.fragments.iter().map(of_fragment));
     let all = needed.iter().fold(stream, |all, shards| all | *shards);
     let needs_main = plan.fragments.iter().any(|fragment| fragment.site == Site::Main);
-    let any = serving(all)
+    let any = serving(&believed, all)
         .first()
         .copied()
         .filter(|_| !needs_main)
         .unwrap_or(CellName::MAIN);
     let or_any = |shards| {
-        Some(serving(shards))
+        Some(serving(&believed, shards))
             .filter(|cells| !cells.is_empty())
             .unwrap_or_else(|| vec![any])
     };
