@@ -1,6 +1,7 @@
+use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::GenericClient;
 
-use crate::{Error, Result, sql};
+use crate::{Error, Result};
 
 /// An act that only a table's owner may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +60,7 @@ pub async fn act_on<C: GenericClient>(
     }
     let quoted: Vec<String> = tables
         .iter()
-        .map(|(schema, name)| format!("{}.{}", sql::identifier(schema), sql::identifier(name)))
+        .map(|(schema, name)| format!("{}.{}", escape_identifier(schema), escape_identifier(name)))
         .collect();
     match act {
         // Tables that refer to each other can only be emptied in one statement.

@@ -1,3 +1,4 @@
+use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
 
 use crate::session::{begin, run};
@@ -65,7 +66,7 @@ pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Insta
 /// What an administrator runs once, as superuser and in the node's database, so that `role` can do the rest.
 #[must_use]
 pub fn admin_script(role: &str) -> String {
-    let role = sql::identifier(role);
+    let role = escape_identifier(role);
     format!(
         "SET client_min_messages = warning;\nSET synapse.ddl = 'ignore';\nBEGIN;\n{}\nGRANT USAGE ON SCHEMA synapse TO {role};\n\
          GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA synapse TO {role};\n\

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-pub(crate) use postgres_protocol::escape::escape_identifier as identifier;
 use synapse_engine_identity::fill_in_locks;
 
 /// The daemon's role.

@@ -1,7 +1,8 @@
+use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
 
 use crate::advice::LARGE_OBJECTS;
-use crate::{Catalog, Error, Finding, Reason, Result, SetupOptions, Table, catalog, sql};
+use crate::{Catalog, Error, Finding, Reason, Result, SetupOptions, Table, catalog};
 
 /// How many names a finding lists.
 const NAMES_MAX: usize = 10;
@@ -82,7 +83,7 @@ async fn judge_code(client: &Client, findings: &mut Vec<Finding>) -> Result<()> 
     let rows = client.query(sql, &[]).await;
     let rows = rows.map_err(Error::doing("look whose functions tables call"))?;
     if let Some(first) = rows.first() {
-        let owners: Vec<String> = rows.iter().map(|row| sql::identifier(row.get(0))).collect();
+        let owners: Vec<String> = rows.iter().map(|row| escape_identifier(row.get(0))).collect();
         let (name, superuser): (&str, bool) = (first.get(1), first.get(2));
         let reach = match superuser {
             true => "they may do anything on this server",
@@ -91,7 +92,7 @@ async fn judge_code(client: &Client, findings: &mut Vec<Finding>) -> Result<()> 
         findings.push(Finding::warning(format!(
             "tables call functions of {}, which run in sessions of {} when rows of other nodes come, and can take its role: {reach}",
             listed(&owners),
-            sql::identifier(name)
+            escape_identifier(name)
         )));
     }
     Ok(())
@@ -179,7 +180,7 @@ fn left_out(catalog: &Catalog, reason: &Reason) -> Vec<String> {
 }
 
 fn qualified(schema: &str, name: &str) -> String {
-    format!("{}.{}", sql::identifier(schema), sql::identifier(name))
+    format!("{}.{}", escape_identifier(schema), escape_identifier(name))
 }
 
 fn listed(names: &[String]) -> String {

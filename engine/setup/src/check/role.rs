@@ -1,7 +1,8 @@
+use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
 
 use super::server::Server;
-use crate::{Error, Finding, Result, admin_script, sql};
+use crate::{Error, Finding, Result, admin_script};
 
 /// Reports what the role may not do. A superuser may do everything.
 pub(crate) async fn judge(client: &Client, server: &Server, findings: &mut Vec<Finding>) -> Result<()> {
@@ -9,7 +10,7 @@ pub(crate) async fn judge(client: &Client, server: &Server, findings: &mut Vec<F
         return Ok(());
     }
     let name = server.text("role");
-    let role = sql::identifier(name);
+    let role = escape_identifier(name);
     if !server.flag("replication") {
         findings.push(
             Finding::unmet(format!("role {name} may not open replication connections"))
@@ -39,7 +40,7 @@ pub(crate) async fn judge(client: &Client, server: &Server, findings: &mut Vec<F
         findings.push(Finding::unmet(format!("role {name} may not set session_replication_role")).fix(fix));
     }
     if !server.flag("may_create") {
-        let database = sql::identifier(server.text("database"));
+        let database = escape_identifier(server.text("database"));
         findings.push(
             Finding::unmet(format!("role {name} may not create a schema in this database"))
                 .fix(format!("GRANT CREATE ON DATABASE {database} TO {role};")),
@@ -52,7 +53,7 @@ pub(crate) async fn judge(client: &Client, server: &Server, findings: &mut Vec<F
 /// Reports tables and functions that the application has closed to everybody, and so to this role.
 async fn judge_tables(client: &Client, name: &str, findings: &mut Vec<Finding>) -> Result<()> {
     let doing = || Error::doing("read the tables' privileges");
-    let role = sql::identifier(name);
+    let role = escape_identifier(name);
     let hidden = "SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
                    WHERE c.relrowsecurity AND n.nspname !~ '^pg_' AND n.nspname <> 'synapse' \
                      AND NOT (SELECT rolbypassrls FROM pg_roles WHERE rolname = current_user)";
