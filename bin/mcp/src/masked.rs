@@ -20,7 +20,7 @@ pub(crate) fn masked(sql: &str) -> String {
 /// How many bytes of a token to take, and what stands for them if they are hidden. `None` if a value could hide there.
 fn mask_of(token: Token, text: &str) -> Option<(usize, Option<&'static str>)> {
     Some(match token.kind {
-        // What follows the letters is read anew, so that no `$` or quote shows as a part of a name.
+        // What follows the letters is read again, so that no `$` or quote shows as a part of a name.
         TokenKind::Word | TokenKind::EscapeString => {
             let first = text.chars().next()?;
             let letters = text.find(|letter: char| !letter.is_alphanumeric() && letter != '_');

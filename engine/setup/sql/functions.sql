@@ -21,8 +21,8 @@ AS $$ BEGIN RETURN QUERY
       JOIN pg_depend d ON d.classid = o.class AND d.objid = o.oid AND d.refclassid = 'pg_proc'::regclass;
 END $$;
 
--- Lets the daemon's role run them, and act as the table's owner when it does: whoever was given this
--- schema's functions.
+-- Lets the daemon's role run a table's functions, and act as the table's owner when it does. That is each role that
+-- was granted this schema's functions.
 CREATE OR REPLACE FUNCTION synapse.grant_functions(p_table oid) RETURNS void
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$

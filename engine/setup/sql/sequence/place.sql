@@ -55,7 +55,7 @@ AS $$
       FROM (SELECT p_of.sign * p_at::numeric) AS position (at)
 $$;
 
--- Has a sequence leave the writers' numbers, if it stands there and this node is not the writer.
+-- Moves a sequence out of the writers' numbers, if its position is among them and this node is not the writer.
 -- False if that needs p_lock.
 CREATE OR REPLACE FUNCTION synapse.leave_to_writer(p_sequence oid, p_lock boolean) RETURNS boolean
 LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

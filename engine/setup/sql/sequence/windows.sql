@@ -6,7 +6,7 @@ DROP FUNCTION IF EXISTS synapse.stride(bigint, bigint, bigint, bigint, boolean, 
 DROP FUNCTION IF EXISTS synapse.taken(synapse.counting, numeric, numeric);
 
 -- Which columns take their numbers from which sequence: its owner, and those that have it as their default. An index
--- that begins with the column makes it cheap to ask which numbers stand there. A column may be named twice.
+-- that begins with the column makes it cheap to ask which numbers it has. A column may be named twice.
 DO $$ BEGIN PERFORM synapse.define_view('synapse.numbered', $view$
     SELECT u.sequence, a.attrelid AS relation, a.attname AS name, c.relispartition AS partition,
            CASE coalesce(nullif(t.typbasetype, 0), t.oid)
@@ -102,7 +102,7 @@ $view$); END $$;
 -- The numbers of a sequence are cut into windows, which belong to the nodes in turn. A window holds a power of ten:
 -- such that every node has one, above 10^7 such that every node has ten, and 10^12 at most. What is left at the end is
 -- cut the same way into smaller ones, and windows of less than a hundred steps belong to nobody.
--- Beyond fit the cuts start anew.
+-- Beyond fit, the division into windows starts again.
 --
 -- Answers the first window of this node that reaches p_from; nulls when there is none.
 CREATE OR REPLACE FUNCTION synapse.own_window(p_of synapse.counting, p_from numeric, OUT low numeric, OUT high numeric)

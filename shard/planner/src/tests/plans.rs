@@ -1,4 +1,4 @@
-//! Compares plans with the files in `plans/`. `SYNAPSE_RECORD_PLANS=1 cargo test -p synapse-shard-planner` writes them anew.
+//! Compares plans with the files in `plans/`. `SYNAPSE_RECORD_PLANS=1 cargo test -p synapse-shard-planner` rewrites them.
 //!
 //! A line `> [options] statement` is followed by its plan, which is indented. `[fragment 1]` stands for the rows of a fragment,
 //! and `{…}` for text that only a cell with strays gets. [`Options::with`] lists the options.
