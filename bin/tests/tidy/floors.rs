@@ -5,6 +5,7 @@ use super::{Package, assert_none, packages};
 /// The floor of every package. A package may use packages on lower floors, but none on its own.
 const FLOORS: &[(&str, u8)] = &[
     ("synapse-wal-types", 0),
+    ("synapse-wal-retry", 0),
     ("synapse-wal-crc", 0),
     ("synapse-engine-identity", 1),
     ("synapse-wal-pgoutput", 1),
@@ -103,6 +104,7 @@ const IMPURE: &[&str] = &[
     "rustix",
     "ureq",
     "synapse-bin-api",
+    "synapse-wal-retry",
 ];
 
 /// What a pure package's `clippy.toml` must ban. That file replaces the root's, so it must repeat the root's bans.
