@@ -5,8 +5,8 @@ use synapse_wal_types::{Lsn, Oid, Xid};
 
 use crate::Kind;
 
-/// Why bytes cannot be decoded, a message cannot be encoded, or a sequence of messages makes no sense. Offsets count
-/// bytes from the start of the message.
+/// Why bytes cannot be decoded, or a sequence of messages makes no sense. Offsets count bytes from the start of the
+/// message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "each text names its fields; offsets and lengths are bytes")]
 pub enum Error {
@@ -35,19 +35,6 @@ pub enum Error {
     /// A name in another encoding: the database is SQL_ASCII, or the stream was not asked for UTF8.
     #[error("name at offset {offset} is not UTF-8")]
     NotUtf8 { offset: usize, source: Utf8Error },
-
-    /// More columns than 16 bits count.
-    #[error("cannot encode {columns} columns: at most 65535")]
-    TooManyColumns { columns: usize },
-    /// More relations than 32 bits count.
-    #[error("cannot encode a truncate of {relations} relations")]
-    TooManyRelations { relations: usize },
-    /// More bytes than 31 bits count.
-    #[error("cannot encode a value of {bytes} bytes")]
-    ValueTooLong { bytes: usize },
-    /// Names end at their first zero byte, so they cannot hold one.
-    #[error("cannot encode a name with a zero byte at position {position}")]
-    ZeroInName { position: usize },
 
     /// A message of this kind is not allowed here.
     #[error("{kind} message {place}")]
@@ -104,10 +91,6 @@ impl Error {
             | Error::UnexpectedByte { .. }
             | Error::NegativeLength { .. }
             | Error::Unterminated { .. }
-            | Error::TooManyColumns { .. }
-            | Error::TooManyRelations { .. }
-            | Error::ValueTooLong { .. }
-            | Error::ZeroInName { .. }
             | Error::OutOfOrder { .. }
             | Error::WrongXid { .. }
             | Error::UnknownTransaction { .. }

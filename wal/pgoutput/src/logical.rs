@@ -3,7 +3,6 @@ use synapse_wal_types::{Lsn, Xid};
 use crate::Error;
 use crate::cursor::Cursor;
 use crate::relation::zero_or_one;
-use crate::sink::Sink;
 
 /// What `pg_logical_emit_message` wrote (`logicalrep_write_message`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +31,5 @@ impl<'a> LogicalMessage<'a> {
             prefix: cursor.string()?,
             content: cursor.counted()?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.stream_xid(self.xid);
-        sink.u8(u8::from(self.transactional));
-        sink.lsn(self.lsn);
-        sink.string(self.prefix)?;
-        sink.counted(self.content)
     }
 }

@@ -1,7 +1,6 @@
 use synapse_wal_types::Xid;
 
 use crate::cursor::Cursor;
-use crate::sink::Sink;
 use crate::{Begin, Commit, Delete, Error, Insert, Kind, LogicalMessage, Origin, RelationMessage, Truncate};
 use crate::{CommitPrepared, Prepared, RollbackPrepared, StreamAbort, StreamCommit, StreamStart, TypeMessage, Update};
 
@@ -102,7 +101,7 @@ pub fn decode(bytes: &[u8], in_stream: InStream) -> Result<Message<'_>, Error> {
 fn read<'a>(cursor: &mut Cursor<'a>, in_stream: InStream) -> Result<Message<'a>, Error> {
     let offset = cursor.offset();
     let tag = cursor.u8()?;
-    let kind = Kind::of_tag(tag).ok_or(Error::UnknownTag { offset, tag })?;
+    let kind = Kind::from_repr(tag).ok_or(Error::UnknownTag { offset, tag })?;
     let xid = |cursor: &mut Cursor<'a>| -> Result<Option<Xid>, Error> {
         match in_stream {
             InStream::No => Ok(None),
@@ -130,43 +129,4 @@ fn read<'a>(cursor: &mut Cursor<'a>, in_stream: InStream) -> Result<Message<'a>,
         Kind::RollbackPrepared => Message::RollbackPrepared(RollbackPrepared::read(cursor)?),
         Kind::StreamPrepare => Message::StreamPrepare(Prepared::read_flagged(cursor)?),
     })
-}
-
-/// Appends the bytes of `message` to `out`: the exact inverse of [`decode`]. On an error `out` is as it was.
-///
-/// # Errors
-///
-/// A name with a zero byte, or a count or length that the protocol's integers cannot hold.
-pub fn encode(message: &Message<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
-    let before = out.len();
-    let written = write(message, &mut Sink::new(out));
-    if written.is_err() {
-        out.truncate(before);
-    }
-    written
-}
-
-fn write(message: &Message<'_>, sink: &mut Sink<'_>) -> Result<(), Error> {
-    sink.u8(message.kind().tag());
-    match message {
-        Message::Begin(begin) => begin.write(sink),
-        Message::Commit(commit) => commit.write(sink),
-        Message::Origin(origin) => origin.write(sink)?,
-        Message::Relation(relation) => relation.write(sink)?,
-        Message::Type(named) => named.write(sink)?,
-        Message::Insert(insert) => insert.write(sink)?,
-        Message::Update(update) => update.write(sink)?,
-        Message::Delete(delete) => delete.write(sink)?,
-        Message::Truncate(truncate) => truncate.write(sink)?,
-        Message::Message(logical) => logical.write(sink)?,
-        Message::StreamStart(start) => start.write(sink),
-        Message::StreamStop => {}
-        Message::StreamCommit(commit) => commit.write(sink),
-        Message::StreamAbort(abort) => abort.write(sink),
-        Message::BeginPrepare(prepared) => prepared.write(sink)?,
-        Message::Prepare(prepared) | Message::StreamPrepare(prepared) => prepared.write_flagged(sink)?,
-        Message::CommitPrepared(prepared) => prepared.write(sink)?,
-        Message::RollbackPrepared(prepared) => prepared.write(sink)?,
-    }
-    Ok(())
 }

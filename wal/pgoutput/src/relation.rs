@@ -2,40 +2,19 @@ use synapse_wal_types::{Oid, Xid};
 
 use crate::Error;
 use crate::cursor::Cursor;
-use crate::sink::Sink;
 
 /// How the rows of a table are told apart (`pg_class.relreplident`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::FromRepr)]
+#[repr(u8)]
 pub enum ReplicaIdentity {
     /// By the primary key, if there is one.
-    Default,
+    Default = b'd',
     /// Not at all: UPDATE and DELETE are refused on a published table.
-    Nothing,
+    Nothing = b'n',
     /// By all columns.
-    Full,
+    Full = b'f',
     /// By the columns of a chosen unique index.
-    Index,
-}
-
-impl ReplicaIdentity {
-    fn of_byte(byte: u8) -> Option<Self> {
-        match byte {
-            b'd' => Some(ReplicaIdentity::Default),
-            b'n' => Some(ReplicaIdentity::Nothing),
-            b'f' => Some(ReplicaIdentity::Full),
-            b'i' => Some(ReplicaIdentity::Index),
-            _ => None,
-        }
-    }
-
-    fn byte(self) -> u8 {
-        match self {
-            ReplicaIdentity::Default => b'd',
-            ReplicaIdentity::Nothing => b'n',
-            ReplicaIdentity::Full => b'f',
-            ReplicaIdentity::Index => b'i',
-        }
-    }
+    Index = b'i',
 }
 
 /// The definition of a table, sent before its first change and after it may have changed (`logicalrep_write_rel`).
@@ -77,7 +56,7 @@ impl<'a> RelationMessage<'a> {
         let oid = cursor.oid()?;
         let schema = cursor.string()?;
         let name = cursor.string()?;
-        let identity = cursor.one_of("replica identity d, n, f or i", ReplicaIdentity::of_byte)?;
+        let identity = cursor.one_of("replica identity d, n, f or i", ReplicaIdentity::from_repr)?;
         let count = usize::from(cursor.u16()?);
         let mut columns = Vec::with_capacity(count.min(cursor.left() / COLUMN_BYTES_MIN));
         for _ in 0..count {
@@ -92,16 +71,6 @@ impl<'a> RelationMessage<'a> {
             columns,
         })
     }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.stream_xid(self.xid);
-        sink.oid(self.oid);
-        sink.string(self.schema)?;
-        sink.string(self.name)?;
-        sink.u8(self.identity.byte());
-        sink.column_count(self.columns.len())?;
-        self.columns.iter().try_for_each(|column| column.write(sink))
-    }
 }
 
 impl<'a> ColumnMessage<'a> {
@@ -113,14 +82,6 @@ impl<'a> ColumnMessage<'a> {
             type_oid: cursor.oid()?,
             type_modifier: cursor.i32()?,
         })
-    }
-
-    fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.u8(u8::from(self.key));
-        sink.string(self.name)?;
-        sink.oid(self.type_oid);
-        sink.i32(self.type_modifier);
-        Ok(())
     }
 }
 
@@ -145,13 +106,6 @@ impl<'a> TypeMessage<'a> {
             schema: cursor.string()?,
             name: cursor.string()?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.stream_xid(self.xid);
-        sink.oid(self.oid);
-        sink.string(self.schema)?;
-        sink.string(self.name)
     }
 }
 

@@ -1,7 +1,6 @@
 use synapse_wal_types::{Oid, Xid};
 
 use crate::cursor::Cursor;
-use crate::sink::Sink;
 use crate::{Error, OldTuple, TupleData};
 
 /// A new row (`logicalrep_write_insert`).
@@ -23,12 +22,6 @@ impl<'a> Insert<'a> {
             relation,
             new: read_new(cursor)?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.stream_xid(self.xid);
-        sink.oid(self.relation);
-        write_new(&self.new, sink)
     }
 }
 
@@ -63,15 +56,6 @@ impl<'a> Update<'a> {
             new,
         })
     }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.stream_xid(self.xid);
-        sink.oid(self.relation);
-        if let Some(old) = &self.old {
-            old.write(sink)?;
-        }
-        write_new(&self.new, sink)
-    }
 }
 
 /// A row that is gone (`logicalrep_write_delete`).
@@ -95,12 +79,6 @@ impl<'a> Delete<'a> {
             old: make(TupleData::read(cursor)?),
         })
     }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.stream_xid(self.xid);
-        sink.oid(self.relation);
-        self.old.write(sink)
-    }
 }
 
 /// The options of a TRUNCATE.
@@ -118,10 +96,6 @@ impl TruncateOptions {
             cascade: byte & 1 != 0,
             restart_identity: byte & 2 != 0,
         })
-    }
-
-    fn byte(self) -> u8 {
-        u8::from(self.cascade) | u8::from(self.restart_identity) << 1
     }
 }
 
@@ -150,25 +124,9 @@ impl Truncate {
             relations,
         })
     }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        let count = self.relations.len();
-        sink.stream_xid(self.xid);
-        sink.u32(u32::try_from(count).map_err(|_| Error::TooManyRelations { relations: count })?);
-        sink.u8(self.options.byte());
-        for relation in &self.relations {
-            sink.oid(*relation);
-        }
-        Ok(())
-    }
 }
 
 fn read_new<'a>(cursor: &mut Cursor<'a>) -> Result<TupleData<'a>, Error> {
     cursor.one_of("tuple N", |byte| (byte == b'N').then_some(()))?;
     TupleData::read(cursor)
-}
-
-fn write_new(new: &TupleData<'_>, sink: &mut Sink<'_>) -> Result<(), Error> {
-    sink.u8(b'N');
-    new.write(sink)
 }

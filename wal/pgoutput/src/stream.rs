@@ -2,7 +2,6 @@ use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
 use crate::cursor::Cursor;
 use crate::relation::zero_or_one;
-use crate::sink::Sink;
 use crate::{Commit, Error};
 
 /// A chunk of a transaction in progress follows (`logicalrep_write_stream_start`).
@@ -22,11 +21,6 @@ impl StreamStart {
             first_segment: cursor.one_of("first segment 0 or 1", zero_or_one)?,
         })
     }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) {
-        sink.xid(self.xid);
-        sink.u8(u8::from(self.first_segment));
-    }
 }
 
 /// A streamed transaction committed (`logicalrep_write_stream_commit`).
@@ -44,11 +38,6 @@ impl StreamCommit {
             xid: cursor.xid()?,
             commit: Commit::read(cursor)?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) {
-        sink.xid(self.xid);
-        self.commit.write(sink);
     }
 }
 
@@ -83,14 +72,5 @@ impl StreamAbort {
             }),
         };
         Ok(StreamAbort { xid, subxid, record })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) {
-        sink.xid(self.xid);
-        sink.xid(self.subxid);
-        if let Some(record) = &self.record {
-            sink.lsn(record.lsn);
-            sink.timestamp(record.ts);
-        }
     }
 }

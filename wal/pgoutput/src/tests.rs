@@ -1,3 +1,4 @@
+mod encode;
 mod golden;
 mod laws;
 mod malformed;

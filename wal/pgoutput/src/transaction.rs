@@ -2,7 +2,6 @@ use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
 use crate::Error;
 use crate::cursor::Cursor;
-use crate::sink::Sink;
 
 /// A transaction follows, whole and committed (`logicalrep_write_begin`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,12 +21,6 @@ impl Begin {
             commit_ts: cursor.timestamp()?,
             xid: cursor.xid()?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) {
-        sink.lsn(self.final_lsn);
-        sink.timestamp(self.commit_ts);
-        sink.xid(self.xid);
     }
 }
 
@@ -51,13 +44,6 @@ impl Commit {
             commit_ts: cursor.timestamp()?,
         })
     }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) {
-        sink.u8(0);
-        sink.lsn(self.commit_lsn);
-        sink.lsn(self.end_lsn);
-        sink.timestamp(self.commit_ts);
-    }
 }
 
 /// The transaction was replicated from another server (`logicalrep_write_origin`). The message has no xid, not even in
@@ -76,10 +62,5 @@ impl<'a> Origin<'a> {
             origin_lsn: cursor.lsn()?,
             name: cursor.string()?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.lsn(self.origin_lsn);
-        sink.string(self.name)
     }
 }

@@ -1,6 +1,5 @@
 use crate::Error;
 use crate::cursor::Cursor;
-use crate::sink::Sink;
 
 /// One column of a tuple, borrowed from the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,22 +26,6 @@ impl<'a> Value<'a> {
             _ => Value::Binary(cursor.counted()?),
         })
     }
-
-    fn write(self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        match self {
-            Value::Null => sink.u8(b'n'),
-            Value::UnchangedToast => sink.u8(b'u'),
-            Value::Text(bytes) => {
-                sink.u8(b't');
-                sink.counted(bytes)?;
-            }
-            Value::Binary(bytes) => {
-                sink.u8(b'b');
-                sink.counted(bytes)?;
-            }
-        }
-        Ok(())
-    }
 }
 
 /// The columns of a row, in the order of the table's definition (`logicalrep_write_tuple`).
@@ -61,11 +44,6 @@ impl<'a> TupleData<'a> {
             values.push(Value::read(cursor)?);
         }
         Ok(TupleData { values })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.column_count(self.values.len())?;
-        self.values.iter().try_for_each(|value| value.write(sink))
     }
 }
 
@@ -95,13 +73,5 @@ impl<'a> OldTuple<'a> {
             b'O' => Some(OldTuple::Full),
             _ => None,
         }
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.u8(match self {
-            OldTuple::Key(_) => b'K',
-            OldTuple::Full(_) => b'O',
-        });
-        self.tuple().write(sink)
     }
 }

@@ -2,7 +2,6 @@ use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
 use crate::Error;
 use crate::cursor::Cursor;
-use crate::sink::Sink;
 
 /// A prepared transaction: its begin, its end, and the end of a streamed one carry the same facts
 /// (`logicalrep_write_begin_prepare`, `logicalrep_write_prepare_common`).
@@ -31,23 +30,10 @@ impl<'a> Prepared<'a> {
         })
     }
 
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.lsn(self.prepare_lsn);
-        sink.lsn(self.end_lsn);
-        sink.timestamp(self.prepare_ts);
-        sink.xid(self.xid);
-        sink.string(self.gid)
-    }
-
     /// Reads the byte of flags that all of these messages but the begin have, and then the rest.
     pub(crate) fn read_flagged(cursor: &mut Cursor<'a>) -> Result<Self, Error> {
         cursor.no_flags()?;
         Self::read(cursor)
-    }
-
-    pub(crate) fn write_flagged(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.u8(0);
-        self.write(sink)
     }
 }
 
@@ -76,15 +62,6 @@ impl<'a> CommitPrepared<'a> {
             xid: cursor.xid()?,
             gid: cursor.string()?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.u8(0);
-        sink.lsn(self.commit_lsn);
-        sink.lsn(self.end_lsn);
-        sink.timestamp(self.commit_ts);
-        sink.xid(self.xid);
-        sink.string(self.gid)
     }
 }
 
@@ -116,15 +93,5 @@ impl<'a> RollbackPrepared<'a> {
             xid: cursor.xid()?,
             gid: cursor.string()?,
         })
-    }
-
-    pub(crate) fn write(&self, sink: &mut Sink<'_>) -> Result<(), Error> {
-        sink.u8(0);
-        sink.lsn(self.prepare_end_lsn);
-        sink.lsn(self.rollback_end_lsn);
-        sink.timestamp(self.prepare_ts);
-        sink.timestamp(self.rollback_ts);
-        sink.xid(self.xid);
-        sink.string(self.gid)
     }
 }

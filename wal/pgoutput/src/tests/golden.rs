@@ -2,10 +2,11 @@
 
 use synapse_wal_types::{Lsn, Oid, PgTimestamp, Xid};
 
+use super::encode::encode;
 use crate::{
     AbortRecord, Begin, ColumnMessage, Commit, CommitPrepared, Delete, InStream, Insert, Kind, LogicalMessage, Message,
     OldTuple, Origin, Prepared, RelationMessage, ReplicaIdentity, RollbackPrepared, StreamAbort, StreamCommit,
-    StreamStart, Truncate, TruncateOptions, TupleData, TypeMessage, Update, Value, decode, encode,
+    StreamStart, Truncate, TruncateOptions, TupleData, TypeMessage, Update, Value, decode,
 };
 
 const XID: Xid = Xid(0x0102_0304);
@@ -29,9 +30,7 @@ fn prepared(gid: &str) -> Prepared<'_> {
 
 fn check(bytes: &[u8], in_stream: InStream, message: &Message<'_>) {
     assert_eq!(decode(bytes, in_stream).as_ref(), Ok(message));
-    let mut out = b"before".to_vec();
-    encode(message, &mut out).unwrap();
-    assert_eq!(out.strip_prefix(b"before"), Some(bytes));
+    assert_eq!(encode(message), bytes);
 }
 
 /// Checks a message with an xid inside a stream, and the same message without one outside.
@@ -280,8 +279,6 @@ fn prepared_transactions_carry_their_name() {
 
 #[test]
 fn every_kind_has_a_tag_of_its_own() {
-    let mut tags: Vec<u8> = Kind::all().map(Kind::tag).collect();
-    assert!(Kind::all().all(|kind| Kind::of_tag(kind.tag()) == Some(kind)));
-    tags.sort_unstable();
+    let tags = (0..=u8::MAX).filter(|tag| Kind::from_repr(*tag).is_some()).collect();
     assert_eq!(String::from_utf8(tags).unwrap(), "ABCDEIKMOPRSTUYbcpr");
 }

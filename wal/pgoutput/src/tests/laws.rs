@@ -2,24 +2,19 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
+use super::encode::encode;
 use super::strategies::{in_stream, message};
-use crate::{InStream, Kind, Message, decode, encode};
+use crate::{InStream, Kind, Message, decode};
 
 fn any_message() -> impl Strategy<Value = (InStream, Message<'static>)> {
     in_stream().prop_flat_map(|place| (Just(place), message(place)))
-}
-
-fn encoded(message: &Message<'_>) -> Vec<u8> {
-    let mut out = Vec::new();
-    encode(message, &mut out).expect("any message of the strategies fits the protocol");
-    out
 }
 
 /// If bytes can be decoded to a message, that message is encoded to the same bytes. Other bytes are an error.
 fn takes_or_refuses(bytes: &[u8]) -> Result<(), TestCaseError> {
     for place in [InStream::No, InStream::Yes] {
         if let Ok(message) = decode(bytes, place) {
-            prop_assert_eq!(encoded(&message), bytes);
+            prop_assert_eq!(encode(&message), bytes);
         }
     }
     Ok(())
@@ -30,13 +25,13 @@ proptest! {
 
     #[test]
     fn a_message_reads_back((place, message) in any_message()) {
-        let bytes = encoded(&message);
+        let bytes = encode(&message);
         prop_assert_eq!(decode(&bytes, place), Ok(message));
     }
 
     #[test]
     fn every_true_prefix_of_a_message_is_refused_or_a_shorter_message((place, message) in any_message()) {
-        let bytes = encoded(&message);
+        let bytes = encode(&message);
         for end in 0..bytes.len() {
             // A stream abort without its record is the older form of it; nothing else has a shorter form.
             let shorter = matches!(message, Message::StreamAbort(_)) && end == 9;
@@ -46,7 +41,7 @@ proptest! {
 
     #[test]
     fn a_longer_message_is_refused((place, message) in any_message(), tail in vec(any::<u8>(), 1..20)) {
-        let longer = [encoded(&message), tail].concat();
+        let longer = [encode(&message), tail].concat();
         let grows = matches!(message, Message::StreamAbort(_)) && longer.len() == 25;
         prop_assert_eq!(decode(&longer, place).is_ok(), grows);
     }
@@ -58,7 +53,7 @@ proptest! {
     #[test]
     fn random_bytes_are_taken_or_refused(tag in 0..19_usize, bytes in vec(any::<u8>(), 0..80)) {
         takes_or_refuses(&bytes)?;
-        let tag = Kind::all().nth(tag).expect("19 kinds").tag();
+        let tag = (0..=u8::MAX).filter_map(Kind::from_repr).nth(tag).expect("19 kinds") as u8;
         takes_or_refuses(&[vec![tag], bytes].concat())?;
     }
 
@@ -67,7 +62,7 @@ proptest! {
         (_, message) in any_message(),
         edits in vec((any::<Index>(), any::<u8>(), 0..4_u8), 1..4),
     ) {
-        let mut bytes = encoded(&message);
+        let mut bytes = encode(&message);
         for (at, byte, edit) in edits {
             if bytes.is_empty() {
                 break;

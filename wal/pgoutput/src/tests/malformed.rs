@@ -1,9 +1,6 @@
-use synapse_wal_types::{Lsn, Oid};
+use synapse_wal_types::Lsn;
 
-use crate::{
-    Error, ErrorClass, InStream, LogicalMessage, Message, Origin, Truncate, TruncateOptions, TupleData, Update, Value,
-    decode, encode,
-};
+use crate::{Error, ErrorClass, InStream, LogicalMessage, Message, Truncate, TruncateOptions, Value, decode};
 
 fn refused(bytes: &[u8]) -> Error {
     decode(bytes, InStream::No).expect_err("malformed bytes were taken")
@@ -114,30 +111,6 @@ fn values_are_borrowed_from_the_message() {
         panic!("not one text")
     };
     assert_eq!(value.as_ptr(), bytes[bytes.len() - 2..].as_ptr());
-}
-
-#[test]
-fn what_the_protocol_cannot_hold_is_not_written() {
-    let mut out = b"before".to_vec();
-    let origin = Message::Origin(Origin {
-        origin_lsn: Lsn(1),
-        name: "a\0b",
-    });
-    assert_eq!(encode(&origin, &mut out), Err(Error::ZeroInName { position: 1 }));
-    let new = TupleData {
-        values: vec![Value::Null; 65_536],
-    };
-    let update = Message::Update(Update {
-        xid: None,
-        relation: Oid(1),
-        old: None,
-        new,
-    });
-    assert_eq!(
-        encode(&update, &mut out),
-        Err(Error::TooManyColumns { columns: 65_536 })
-    );
-    assert_eq!(out, b"before");
 }
 
 #[test]

@@ -4,6 +4,9 @@
 //! `test_decoding`. This machine's own server is used, or the one that `$PG_BIN` names to `.ci/prerequisites test`.
 
 #[cfg(test)]
+#[path = "../../src/tests/encode.rs"]
+mod encode;
+#[cfg(test)]
 mod reading;
 #[cfg(test)]
 mod server;
@@ -14,9 +17,10 @@ mod workload;
 
 use std::collections::BTreeSet;
 
+use encode::encode;
 use reading::{Reading, read};
 use server::Server;
-use synapse_wal_pgoutput::{Assembler, First, InStream, Kind, Message, Value, decode, encode};
+use synapse_wal_pgoutput::{Assembler, First, InStream, Kind, Message, Value, decode};
 
 /// A server after the workload, with slots that contain all of it.
 fn after_the_workload() -> Server {
@@ -138,10 +142,8 @@ fn binary_values_and_prepared_transactions_encode_to_the_bytes_they_came_in() {
         if message.kind() == Kind::StreamStop {
             in_stream = InStream::No;
         }
-        let mut again = Vec::new();
-        encode(&message, &mut again).unwrap();
-        assert_eq!(again, bytes);
-        kinds.insert(message.kind().tag());
+        assert_eq!(encode(&message), bytes);
+        kinds.insert(message.kind() as u8);
         if let Message::Insert(insert) = &message {
             binary += insert
                 .new

@@ -1,8 +1,9 @@
 use std::collections::{BTreeSet, HashMap};
 
-use synapse_wal_pgoutput::{Assembler, Committed, Step, decode, encode};
+use synapse_wal_pgoutput::{Assembler, Committed, Step, decode};
 use synapse_wal_types::Xid;
 
+use crate::encode::encode;
 use crate::text;
 
 /// What was read from a sequence of messages.
@@ -29,10 +30,8 @@ pub(crate) fn read(messages: &[Vec<u8>], types: &HashMap<u32, String>) -> Readin
     let mut chunks: HashMap<Xid, Vec<(Xid, String)>> = HashMap::new();
     for bytes in messages {
         let message = decode(bytes, assembler.in_stream()).unwrap();
-        let mut again = Vec::new();
-        encode(&message, &mut again).unwrap();
-        assert_eq!(&again, bytes, "{message:?}");
-        reading.kinds.insert(message.kind().tag());
+        assert_eq!(&encode(&message), bytes, "{message:?}");
+        reading.kinds.insert(message.kind() as u8);
         match assembler.push(message).unwrap() {
             Step::Noted | Step::ChunkStop { .. } => {}
             Step::Begin(begin) => whole.push(format!("BEGIN {}", begin.xid)),
