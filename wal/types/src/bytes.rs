@@ -1,10 +1,10 @@
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 
 /// A number of bytes: in a file a number, or text like `"256MB"`, `"50GB"` (powers of 1024, as PostgreSQL counts).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Debug)]
+#[debug("{_0}B")]
 pub struct Bytes(pub u64);
 
 impl FromStr for Bytes {
@@ -32,12 +32,6 @@ impl FromStr for Bytes {
             .checked_mul(1 << unit)
             .map(Bytes)
             .ok_or_else(|| format!("invalid size {text:?}: too large"))
-    }
-}
-
-impl fmt::Debug for Bytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}B", self.0)
     }
 }
 

@@ -1,13 +1,15 @@
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::{Debug, Display};
 use serde::{Deserialize, Serialize};
 
 /// A byte position in the write-ahead log (`XLogRecPtr`).
 ///
 /// Printed and parsed as PostgreSQL does: two hexadecimal halves, `16/B374D848`. Zero is PostgreSQL's
 /// `InvalidXLogRecPtr`: no record starts there.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize, Debug, Display)]
+#[debug("{self}")]
+#[display("{:X}/{:X}", _0 >> 32, _0 & 0xFFFF_FFFF)]
 pub struct Lsn(pub u64);
 
 impl Lsn {
@@ -20,18 +22,6 @@ impl Lsn {
     #[must_use]
     pub const fn bytes_since(self, earlier: Lsn) -> u64 {
         self.0.saturating_sub(earlier.0)
-    }
-}
-
-impl fmt::Display for Lsn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:X}/{:X}", self.0 >> 32, self.0 & 0xFFFF_FFFF)
-    }
-}
-
-impl fmt::Debug for Lsn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -53,7 +53,8 @@ pub enum Control<'a> {
 }
 
 /// How much information the WAL contains (`wal_level`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum WalLevel {
     /// Enough for crash recovery only: bulk loads are missing, so that nothing may be restored across such WAL.
     Minimal,

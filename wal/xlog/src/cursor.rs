@@ -6,7 +6,7 @@ use crate::{BlockNumber, Fault, RelFileLocator};
 /// read and borrows what it returns. Numbers are little-endian: WAL is written in the byte order of its server, and
 /// this crate reads that of x86-64 and arm64.
 #[derive(Clone, Debug)]
-pub(crate) struct Cursor<'a> {
+pub struct Cursor<'a> {
     what: &'static str,
     rest: &'a [u8],
     offset: usize,

@@ -74,15 +74,9 @@ impl RecordKind {
 
     /// The name for people: that of [`name`](Self::name), or `UNKNOWN (f0)` as `pg_waldump` has it.
     pub fn display(self, version: Version) -> impl fmt::Display {
-        struct Named(RecordKind, Version);
-        impl fmt::Display for Named {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                match self.0.name(self.1) {
-                    Some(name) => f.pad(name),
-                    None => write!(f, "UNKNOWN ({:x})", self.0.operation),
-                }
-            }
-        }
-        Named(self, version)
+        fmt::from_fn(move |f| match self.name(version) {
+            Some(name) => f.pad(name),
+            None => write!(f, "UNKNOWN ({:x})", self.operation),
+        })
     }
 }

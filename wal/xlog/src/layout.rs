@@ -1,5 +1,3 @@
-use synapse_wal_types::Xid;
-
 use crate::block_ref::{BLOCK_ID_MAX, BlockHeader, BlockRef};
 use crate::cursor::Cursor;
 use crate::{Fault, RECORD_HEADER_BYTES, RelFileLocator, Version};
@@ -18,7 +16,6 @@ pub(crate) struct Layout {
     /// Bytes of main data, which is at the record's end.
     pub(crate) main: usize,
     pub(crate) origin: Option<u16>,
-    pub(crate) top_level: Option<Xid>,
     pub(crate) image_bytes: u32,
     pub(crate) blocks: u8,
 }
@@ -32,7 +29,7 @@ enum Fragment {
     Block(u8, BlockHeader),
     Main(usize),
     Origin(u16),
-    TopLevel(Xid),
+    TopLevelXid,
 }
 
 impl Fragment {
@@ -42,7 +39,7 @@ impl Fragment {
             DATA_SHORT => Ok(Fragment::Main(usize::from(cursor.u8()?))),
             DATA_LONG => Ok(Fragment::Main(cursor.u32()? as usize)),
             ORIGIN => Ok(Fragment::Origin(cursor.u16()?)),
-            TOP_LEVEL_XID => Ok(Fragment::TopLevel(cursor.xid()?)),
+            TOP_LEVEL_XID => cursor.xid().map(|_| Fragment::TopLevelXid),
             id if id <= BLOCK_ID_MAX => Ok(Fragment::Block(id, BlockHeader::read(cursor, version, before)?)),
             other => Err(cursor.field(1, "a fragment id of 0 to 32 or 252 to 255", other)),
         }
@@ -59,7 +56,6 @@ impl Layout {
             headers: 0,
             main: 0,
             origin: None,
-            top_level: None,
             image_bytes: 0,
             blocks: 0,
         };
@@ -78,7 +74,7 @@ impl Layout {
                     layout.blocks += 1;
                 }
                 Fragment::Origin(origin) => layout.origin = Some(origin),
-                Fragment::TopLevel(xid) => layout.top_level = Some(xid),
+                Fragment::TopLevelXid => {}
                 // The main data is always the last fragment.
                 Fragment::Main(bytes) => {
                     layout.main = bytes;
@@ -132,7 +128,7 @@ impl<'a> Iterator for BlockRefs<'a> {
                     let block = header.with_payload(id, &mut self.payload);
                     return Some(block.expect("Layout::read has added up the same lengths"));
                 }
-                Fragment::Origin(_) | Fragment::TopLevel(_) | Fragment::Main(_) => {}
+                Fragment::Origin(_) | Fragment::TopLevelXid | Fragment::Main(_) => {}
             }
         }
         None

@@ -14,16 +14,10 @@ pub struct List<'a, T> {
     item: PhantomData<fn() -> T>,
 }
 
-/// A type that a [`List`] can contain.
-pub trait Item: Sized + private::Read {}
-
-pub(crate) mod private {
-    use super::{Cursor, Fault};
-
-    pub trait Read: Sized {
-        #[expect(private_interfaces, reason = "the trait cannot be named outside of this crate")]
-        fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault>;
-    }
+/// A type that a [`List`] can contain. Other crates cannot implement it, because they cannot name the cursor.
+pub trait Item: Sized {
+    /// Reads one item.
+    fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault>;
 }
 
 impl<'a, T: Item> List<'a, T> {
@@ -108,21 +102,20 @@ impl<T: Item + fmt::Debug> fmt::Debug for List<'_, T> {
     }
 }
 
-macro_rules! item {
-    ($type:ty, $read:ident) => {
-        impl Item for $type {}
-        #[expect(
-            private_interfaces,
-            reason = "the trait cannot be named outside of this crate"
-        )]
-        impl private::Read for $type {
-            fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault> {
-                cursor.$read()
-            }
-        }
-    };
+impl Item for Xid {
+    fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault> {
+        cursor.xid()
+    }
 }
 
-item!(Xid, xid);
-item!(Oid, oid);
-item!(RelFileLocator, locator);
+impl Item for Oid {
+    fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault> {
+        cursor.oid()
+    }
+}
+
+impl Item for RelFileLocator {
+    fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault> {
+        cursor.locator()
+    }
+}

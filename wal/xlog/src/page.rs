@@ -123,12 +123,6 @@ impl PageHeader {
     pub fn overwrites_record(&self) -> bool {
         self.flags & OVERWRITES != 0
     }
-
-    /// From here on, a program that archives WAL without full-page images may remove them (`XLP_BKP_REMOVABLE`).
-    #[must_use]
-    pub fn images_removable(&self) -> bool {
-        self.flags & REMOVABLE != 0
-    }
 }
 
 /// Bytes from the start of its page to a position.

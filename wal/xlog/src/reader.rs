@@ -142,24 +142,6 @@ impl Reader {
         self.version
     }
 
-    /// The cluster whose WAL it is; `None` until it is known.
-    #[must_use]
-    pub fn system(&self) -> Option<SystemId> {
-        self.system
-    }
-
-    /// The timeline of the last page; 0 before the first.
-    #[must_use]
-    pub fn timeline(&self) -> TimelineId {
-        self.timeline
-    }
-
-    /// Where the last record that was returned begins.
-    #[must_use]
-    pub fn previous(&self) -> Option<Lsn> {
-        self.previous
-    }
-
     /// The record in which the input so far ends. At the end of a segment that is nothing unusual.
     #[must_use]
     pub fn pending(&self) -> Option<Pending> {

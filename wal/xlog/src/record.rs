@@ -26,8 +26,8 @@ pub struct Record<'a> {
     pub page_timeline: TimelineId,
     /// The version that wrote it.
     pub version: Version,
-    bytes: &'a [u8],
-    layout: Layout,
+    pub(crate) bytes: &'a [u8],
+    pub(crate) layout: Layout,
 }
 
 /// The fixed fields of a record.
@@ -46,61 +46,23 @@ impl RecordHeader {
     #[inline]
     pub(crate) fn split(bytes: &[u8]) -> Option<RecordHeader> {
         let header = bytes.first_chunk::<RECORD_HEADER_BYTES>()?;
-        let [
-            t0,
-            t1,
-            t2,
-            t3,
-            x0,
-            x1,
-            x2,
-            x3,
-            p0,
-            p1,
-            p2,
-            p3,
-            p4,
-            p5,
-            p6,
-            p7,
-            info,
-            rmgr,
-            _,
-            _,
-            c0,
-            c1,
-            c2,
-            c3,
-        ] = *header;
+        let (total, rest) = header.split_first_chunk()?;
+        let (xid, rest) = rest.split_first_chunk()?;
+        let (previous, rest) = rest.split_first_chunk()?;
+        // Two bytes of padding follow the resource manager.
+        let (&[info, rmgr, _, _], crc) = rest.split_first_chunk()?;
         Some(RecordHeader {
-            total: u32::from_le_bytes([t0, t1, t2, t3]),
-            xid: Xid(u32::from_le_bytes([x0, x1, x2, x3])),
-            previous: Lsn(u64::from_le_bytes([p0, p1, p2, p3, p4, p5, p6, p7])),
+            total: u32::from_le_bytes(*total),
+            xid: Xid(u32::from_le_bytes(*xid)),
+            previous: Lsn(u64::from_le_bytes(*previous)),
             info,
             rmgr: Rmgr(rmgr),
-            crc: u32::from_le_bytes([c0, c1, c2, c3]),
+            crc: u32::from_le_bytes(*crc.first_chunk()?),
         })
     }
 }
 
 impl<'a> Record<'a> {
-    pub(crate) fn new(
-        (lsn, next): (Lsn, Lsn),
-        page_timeline: TimelineId,
-        version: Version,
-        bytes: &'a [u8],
-        layout: Layout,
-    ) -> Record<'a> {
-        Record {
-            lsn,
-            next,
-            page_timeline,
-            version,
-            bytes,
-            layout,
-        }
-    }
-
     #[inline]
     fn header(&self) -> RecordHeader {
         RecordHeader::split(self.bytes).expect("a record is at least its header long")
@@ -125,13 +87,6 @@ impl<'a> Record<'a> {
     #[must_use]
     pub fn xid(&self) -> Xid {
         self.header().xid
-    }
-
-    /// The transaction of which [`xid`](Self::xid) is a subtransaction, if the record contains it. One record of each
-    /// subtransaction does, with `wal_level = logical`.
-    #[must_use]
-    pub fn top_level_xid(&self) -> Option<Xid> {
-        self.layout.top_level
     }
 
     /// Where the record before it begins (`xl_prev`).

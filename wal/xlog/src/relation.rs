@@ -1,5 +1,3 @@
-use std::fmt;
-
 use synapse_wal_types::Oid;
 
 /// Bytes of a block of a relation (`BLCKSZ`): 8192 in every build that is packaged.
@@ -7,7 +5,9 @@ pub const BLOCK_BYTES: u16 = 8192;
 
 /// The files of one relation: their tablespace, their database and the number in their names (`RelFileLocator`, before
 /// version 16 `RelFileNode`; `storage/relfilelocator.h`). The number changes when the relation is rewritten.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// It is printed as `pg_waldump` does: `1663/16384/2619`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{tablespace}/{database}/{number}")]
 pub struct RelFileLocator {
     /// The tablespace; 1663 is `pg_default`, 1664 `pg_global`.
     pub tablespace: Oid,
@@ -17,21 +17,17 @@ pub struct RelFileLocator {
     pub number: Oid,
 }
 
-impl fmt::Display for RelFileLocator {
-    /// As `pg_waldump` does: `1663/16384/2619`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}/{}", self.tablespace, self.database, self.number)
-    }
-}
-
 /// One of the files of a relation (`ForkNumber`, `common/relpath.h`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum Fork {
     /// The rows, or the index.
     Main,
     /// Where the main fork has free space. Its changes are not in the WAL.
+    #[strum(to_string = "fsm")]
     FreeSpaceMap,
     /// Which blocks all transactions see. The WAL contains its changes only implicitly: see [`blocks`](crate::blocks).
+    #[strum(to_string = "vm")]
     VisibilityMap,
     /// The initial contents of an unlogged relation, to which a crash resets it.
     Init,
@@ -48,24 +44,7 @@ impl Fork {
     }
 }
 
-impl fmt::Display for Fork {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Fork::Main => "main",
-            Fork::FreeSpaceMap => "fsm",
-            Fork::VisibilityMap => "vm",
-            Fork::Init => "init",
-        })
-    }
-}
-
 /// The number of a block in its fork, counted from 0. Multiplied by [`BLOCK_BYTES`] it is an offset in the fork, whose
 /// files are split at 1 GiB.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct BlockNumber(pub u32);
-
-impl fmt::Display for BlockNumber {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}

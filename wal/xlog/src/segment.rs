@@ -1,9 +1,7 @@
-use std::fmt;
-
 use synapse_wal_types::Lsn;
 
 /// Bytes of one WAL segment file (`wal_segment_size`): a power of two from 1 MiB to 1 GiB.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct SegmentSize(u32);
 
 /// The size is not one that initdb accepts.
@@ -53,15 +51,9 @@ impl SegmentSize {
     }
 }
 
-impl fmt::Display for SegmentSize {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
 /// The number of a segment, counted from the start of the WAL (`XLogSegNo`). It means a position only together with a
 /// [`SegmentSize`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct SegmentNumber(pub u64);
 
 impl SegmentNumber {
@@ -87,11 +79,5 @@ impl SegmentNumber {
     #[must_use]
     pub const fn next(self) -> SegmentNumber {
         SegmentNumber(self.0.saturating_add(1))
-    }
-}
-
-impl fmt::Display for SegmentNumber {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }

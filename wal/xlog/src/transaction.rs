@@ -3,7 +3,6 @@
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
 use crate::cursor::Cursor;
-use crate::list::private::Read;
 use crate::{Error, Fault, Item, List, Record, Rmgr, Version};
 
 mod completion;
@@ -63,10 +62,7 @@ pub struct DroppedStatistics {
     pub object: u64,
 }
 
-impl Item for DroppedStatistics {}
-
-#[expect(private_interfaces, reason = "the trait cannot be named outside of this crate")]
-impl Read for DroppedStatistics {
+impl Item for DroppedStatistics {
     fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault> {
         let (kind, database) = (cursor.i32()?, cursor.u32()?);
         let object = match cursor.left() {

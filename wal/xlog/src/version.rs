@@ -7,11 +7,11 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(missing_docs, reason = "each is the major version that it names")]
 pub enum Version {
-    V14,
-    V15,
-    V16,
-    V17,
-    V18,
+    V14 = 14,
+    V15 = 15,
+    V16 = 16,
+    V17 = 17,
+    V18 = 18,
 }
 
 impl Version {
@@ -39,13 +39,7 @@ impl Version {
     /// The major version as a number, 14 to 18.
     #[must_use]
     pub const fn major(self) -> u32 {
-        match self {
-            Version::V14 => 14,
-            Version::V15 => 15,
-            Version::V16 => 16,
-            Version::V17 => 17,
-            Version::V18 => 18,
-        }
+        self as u32
     }
 
     /// The version with this major number; `None` outside of 14 to 18.

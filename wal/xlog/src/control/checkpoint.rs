@@ -51,7 +51,8 @@ pub struct Checkpoint {
 }
 
 /// How a checkpoint was taken.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub enum CheckpointKind {
     /// At the server's shutdown or the end of recovery. Such a record is its own redo position.
     Shutdown,

@@ -1,7 +1,7 @@
 //! Records about the WAL itself (`access/rmgrdesc/xlogdesc.c`).
 
 use super::ShowTime;
-use crate::control::{Checkpoint, CheckpointKind, Control, ParameterChange, WalLevel};
+use crate::control::{Checkpoint, Control, ParameterChange};
 use crate::{Error, Record};
 
 pub(super) fn describe(record: &Record<'_>, time: ShowTime<'_>) -> Result<String, Error> {
@@ -11,7 +11,7 @@ pub(super) fn describe(record: &Record<'_>, time: ShowTime<'_>) -> Result<String
 fn of_control(control: &Control<'_>, time: ShowTime<'_>) -> String {
     match control {
         Control::Checkpoint(checkpoint) => of_checkpoint(checkpoint),
-        Control::CheckpointRedo { wal_level } => format!("wal_level {}", level(*wal_level)),
+        Control::CheckpointRedo { wal_level } => format!("wal_level {wal_level}"),
         Control::NextOid(oid) => oid.to_string(),
         Control::Switch => String::new(),
         Control::BackupEnd { start } => start.to_string(),
@@ -19,9 +19,7 @@ fn of_control(control: &Control<'_>, time: ShowTime<'_>) -> String {
         Control::RestorePoint(point) => String::from_utf8_lossy(point.name).into_owned(),
         Control::FullPageWrites { on } => on.to_string(),
         Control::EndOfRecovery(end) => {
-            let wal_level = end
-                .wal_level
-                .map_or(String::new(), |wal| format!("; wal_level {}", level(wal)));
+            let wal_level = end.wal_level.map_or(String::new(), |wal| format!("; wal_level {wal}"));
             format!(
                 "tli {}; prev tli {}; time {}{wal_level}",
                 end.timeline,
@@ -33,25 +31,11 @@ fn of_control(control: &Control<'_>, time: ShowTime<'_>) -> String {
     }
 }
 
-fn level(level: WalLevel) -> &'static str {
-    match level {
-        WalLevel::Minimal => "minimal",
-        WalLevel::Replica => "replica",
-        WalLevel::Logical => "logical",
-    }
-}
-
 fn of_checkpoint(c: &Checkpoint) -> String {
-    let kind = match c.kind {
-        CheckpointKind::Shutdown => "shutdown",
-        CheckpointKind::Online => "online",
-    };
-    let wal_level = c
-        .wal_level
-        .map_or(String::new(), |wal| format!("wal_level {}; ", level(wal)));
+    let wal_level = c.wal_level.map_or(String::new(), |wal| format!("wal_level {wal}; "));
     format!(
         "redo {}; tli {}; prev tli {}; fpw {}; {wal_level}xid {}:{}; oid {}; multi {}; offset {}; oldest xid {} in DB {}; \
-         oldest multi {} in DB {}; oldest/newest commit timestamp xid: {}/{}; oldest running xid {}; {kind}",
+         oldest multi {} in DB {}; oldest/newest commit timestamp xid: {}/{}; oldest running xid {}; {}",
         c.redo,
         c.timeline,
         c.previous_timeline,
@@ -68,6 +52,7 @@ fn of_checkpoint(c: &Checkpoint) -> String {
         c.oldest_commit_ts_xid,
         c.newest_commit_ts_xid,
         c.oldest_active_xid,
+        c.kind,
     )
 }
 
@@ -81,7 +66,7 @@ fn of_parameters(change: &ParameterChange) -> String {
         change.max_wal_senders,
         change.max_prepared_transactions,
         change.max_locks_per_transaction,
-        level(change.wal_level),
+        change.wal_level,
         on(change.wal_log_hints),
         on(change.track_commit_timestamp),
     )

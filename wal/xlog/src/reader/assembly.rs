@@ -74,7 +74,14 @@ pub(super) struct Found {
 
 impl Found {
     pub(super) fn record(self, bytes: &[u8]) -> Record<'_> {
-        Record::new((self.lsn, self.next), self.timeline, self.version, bytes, self.layout)
+        Record {
+            lsn: self.lsn,
+            next: self.next,
+            page_timeline: self.timeline,
+            version: self.version,
+            bytes,
+            layout: self.layout,
+        }
     }
 }
 

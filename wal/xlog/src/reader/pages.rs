@@ -8,18 +8,12 @@ use crate::{Error, Fault, Overwritten, SegmentStart};
 impl Reader {
     /// Takes the header of the page that begins here; `None` while it is incomplete.
     pub(super) fn take_header(&mut self, input: &mut &[u8]) -> Result<Option<PageHeader>, Error> {
-        loop {
-            let wanted = PageHeader::wanted(&self.held);
-            let missing = wanted - self.held.len();
-            if missing == 0 {
-                break;
-            }
-            let Some((head, rest)) = input.split_at_checked(missing.min(input.len())) else {
-                break;
-            };
-            if head.is_empty() {
+        while self.held.len() < PageHeader::wanted(&self.held) {
+            if input.is_empty() {
                 return Ok(None);
             }
+            let missing = PageHeader::wanted(&self.held) - self.held.len();
+            let (head, rest) = input.split_at(missing.min(input.len()));
             self.held.extend_from_slice(head);
             *input = rest;
         }

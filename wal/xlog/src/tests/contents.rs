@@ -67,10 +67,7 @@ fn a_record_shows_its_header_and_its_parts() {
     };
     read(Version::V15, &spec, |record| {
         assert_eq!((record.xid().0, record.info(), record.rmgr()), (77, 0x32, Rmgr::BTREE));
-        assert_eq!(
-            (record.origin(), record.top_level_xid().map(|xid| xid.0)),
-            (Some(12), Some(70))
-        );
+        assert_eq!(record.origin(), Some(12));
         assert_eq!(record.kind().name(record.version), Some("SPLIT_L"));
         assert_eq!(record.main_data(), [8; 300]);
         assert_eq!(record.total_bytes() as usize, record.bytes().len());

@@ -20,7 +20,7 @@ fn a_first_page_tells_version_system_and_sizes() {
             (SYSTEM, 1 << 20, 8192)
         );
         assert_eq!(page.length(), 40);
-        assert!(!page.continues_record() && !page.overwrites_record() && !page.images_removable());
+        assert!(!page.continues_record() && !page.overwrites_record());
     }
 }
 

@@ -1,7 +1,6 @@
 use synapse_wal_types::Oid;
 
 use crate::cursor::Cursor;
-use crate::list::private::Read;
 use crate::{Fault, Item, List};
 
 /// What other sessions must remove from their caches (`SharedInvalidationMessage`, `storage/sinval.h`).
@@ -36,10 +35,7 @@ impl Invalidation {
     }
 }
 
-impl Item for Invalidation {}
-
-#[expect(private_interfaces, reason = "the trait cannot be named outside of this crate")]
-impl Read for Invalidation {
+impl Item for Invalidation {
     fn read(cursor: &mut Cursor<'_>) -> Result<Self, Fault> {
         let kind = cursor.i8()?;
         cursor.skip(3)?;
