@@ -314,6 +314,13 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// Makes the errors for a result of `command`, from the shape that was expected.
+    pub(crate) fn of_result(command: &'static str) -> impl Fn(&'static str) -> Error {
+        move |expected| Error::Result { command, expected }
+    }
+}
+
 fn looked_in(files: &[PathBuf]) -> String {
     if files.is_empty() {
         return "there is no service file; make ~/.pg_service.conf, or name one in PGSERVICEFILE".to_owned();

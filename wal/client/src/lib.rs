@@ -51,5 +51,5 @@ pub use dsn::{
 pub use error::Error;
 pub use server_error::ServerError;
 pub use socket::{Duplex, Raw, connect_raw, connect_tcp};
-pub use stream::{Ending, Event, Feedback, NextTimeline, Reply, Stream, StreamReader, StreamWriter};
+pub use stream::{Event, Feedback, NextTimeline, Reply, Stream, StreamReader, StreamWriter};
 pub use synapse_wal_types::ErrorClass;

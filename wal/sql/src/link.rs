@@ -16,7 +16,7 @@ use tokio_postgres::tls::{ChannelBinding, TlsStream};
 use tokio_util::either::Either;
 
 use crate::tls::Detour;
-use crate::wire::Wire;
+use crate::wire::{Wire, end_point};
 
 /// The longest error that libpq accepts here (`MAX_ERRLEN` in `fe-connect.c`).
 const REFUSAL_BYTES_MAX: usize = 30_000;
@@ -45,7 +45,7 @@ enum Stage {
 
 impl<S> Link<S> {
     pub(crate) fn plain(stream: S) -> Self {
-        Link::new(Wire::plain(stream), None)
+        Link::new(Wire::Left(stream), None)
     }
 
     /// `detour` is taken when the server refuses the session.
@@ -174,8 +174,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Link<S> {
 impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream for Link<S> {
     fn channel_binding(&self) -> ChannelBinding {
         let end_point = match &self.wire {
-            Either::Left(wire) => wire.end_point(),
-            Either::Right(wire) => wire.end_point(),
+            Either::Left(wire) => end_point(wire),
+            Either::Right(wire) => end_point(wire),
         };
         end_point.map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }

@@ -126,7 +126,7 @@ impl Plan {
         });
         match (self.begin(stream, &place, first).await, detour) {
             // If the server offered no TLS, this session is already one without it: there is no need to try that again.
-            (Ok(wire), _) if first == Way::TlsIfOffered && !wire.is_encrypted() => Ok(Link::new(wire, None)),
+            (Ok(wire @ Wire::Left(_)), _) if first == Way::TlsIfOffered => Ok(Link::new(wire, None)),
             (Ok(wire), detour) => Ok(Link::new(wire, detour)),
             (Err(error), Some(detour)) if error.is_of_tls() => Ok(Link::elsewhere(detour.take().await?)),
             (Err(error), _) => Err(error),
@@ -138,14 +138,14 @@ impl Plan {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         if way == Way::Plain {
-            return Ok(Wire::plain(stream));
+            return Ok(Wire::Left(stream));
         }
         let limit = self.dsn.connect_timeout();
         let starting = start(stream, Arc::clone(&self.config), place, self.dsn.ssl_negotiation());
         let started = tokio::time::timeout(limit, starting).await;
         match started.map_err(|_| self.late(place))?? {
-            Started::Encrypted(stream) => Ok(Wire::encrypted(stream)),
-            Started::NotOffered(stream) if way == Way::TlsIfOffered => Ok(Wire::plain(stream)),
+            Started::Encrypted(stream) => Ok(Wire::Right(stream)),
+            Started::NotOffered(stream) if way == Way::TlsIfOffered => Ok(Wire::Left(stream)),
             Started::NotOffered(_) => Err(Error::TlsRefused {
                 address: place.to_string(),
             }),

@@ -3,7 +3,7 @@ use std::str::FromStr;
 use postgres_protocol::escape::escape_identifier;
 use synapse_wal_types::{Lsn, SlotName, TimelineId};
 
-use crate::connection::{Connection, ResultSet, ServerVersion};
+use crate::connection::{Connection, ServerVersion};
 use crate::error::Error;
 
 /// How long a slot lives.
@@ -23,9 +23,6 @@ pub enum SlotSnapshot {
     Export,
     /// There is no snapshot to use.
     None,
-    /// This session's current transaction uses the snapshot. The command must be the first of that transaction, which
-    /// must have begun with `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY`.
-    Use,
 }
 
 /// A logical slot to create; its plugin is `pgoutput`.
@@ -94,17 +91,11 @@ impl Connection {
     }
 
     async fn create_slot(&mut self, command: &str) -> Result<CreatedSlot, Error> {
-        let wrong = |expected| Error::Result {
-            command: "CREATE_REPLICATION_SLOT",
-            expected,
-        };
+        let wrong = Error::of_result("CREATE_REPLICATION_SLOT");
         let row = self.slot_row(command).await?.ok_or(wrong("one row"))?;
         let [_, point, snapshot, _] = <[_; 4]>::try_from(row).map_err(|_| wrong("four columns"))?;
-        let point = point
-            .and_then(|text| text.parse().ok())
-            .ok_or(wrong("a log position"))?;
         Ok(CreatedSlot {
-            consistent_point: point,
+            consistent_point: parsed(point).ok_or(wrong("a log position"))?,
             snapshot,
         })
     }
@@ -129,10 +120,7 @@ impl Connection {
     /// [`Error::Version`], and as [`Connection::query`]; a logical slot is an error of the server.
     pub async fn read_physical_slot(&mut self, name: &SlotName) -> Result<Option<SlotState>, Error> {
         const COMMAND: &str = "READ_REPLICATION_SLOT";
-        let wrong = |expected| Error::Result {
-            command: COMMAND,
-            expected,
-        };
+        let wrong = Error::of_result(COMMAND);
         self.server_version().needs(15, COMMAND)?;
         let row = self
             .slot_row(&format!("{COMMAND} {}", quoted(name)))
@@ -149,9 +137,7 @@ impl Connection {
 
     /// The first row of a command that names a slot.
     async fn slot_row(&mut self, command: &str) -> Result<Option<Vec<Option<String>>>, Error> {
-        let mut results = self.query(command).await.map_err(of_slot)?;
-        let rows = results.pop().map(ResultSet::into_text).transpose()?;
-        Ok(rows.and_then(|rows| rows.into_iter().next()))
+        Ok(self.rows(command).await.map_err(of_slot)?.into_iter().next())
     }
 }
 
@@ -163,12 +149,17 @@ fn of_slot(error: Error) -> Error {
     }
 }
 
+/// A column's value, unless it is NULL or not of this type.
+pub(super) fn parsed<T: FromStr>(text: Option<String>) -> Option<T> {
+    text?.parse().ok()
+}
+
 fn parse<T: FromStr>(text: Option<String>) -> Result<Option<T>, ()> {
     text.map(|text| text.parse().map_err(|_| ())).transpose()
 }
 
 /// Quotes a slot's name. It may start with a digit, which the grammar accepts only in quotes.
-fn quoted(name: &SlotName) -> String {
+pub(super) fn quoted(name: &SlotName) -> String {
     escape_identifier(name.as_str())
 }
 
@@ -186,10 +177,8 @@ pub(super) fn create_logical(name: &SlotName, slot: LogicalSlot, version: Server
     let snapshot = match (slot.snapshot, version.major >= 15) {
         (SlotSnapshot::Export, true) => "(SNAPSHOT 'export')",
         (SlotSnapshot::None, true) => "(SNAPSHOT 'nothing')",
-        (SlotSnapshot::Use, true) => "(SNAPSHOT 'use')",
         (SlotSnapshot::Export, false) => "EXPORT_SNAPSHOT",
         (SlotSnapshot::None, false) => "NOEXPORT_SNAPSHOT",
-        (SlotSnapshot::Use, false) => "USE_SNAPSHOT",
     };
     format!("{} LOGICAL pgoutput {snapshot}", create(name, slot.life))
 }

@@ -1,7 +1,7 @@
-use postgres_protocol::escape::escape_identifier;
 use synapse_wal_types::{Lsn, SlotName, TimelineId};
 
 use super::quote;
+use super::slot::quoted;
 use crate::connection::{Collector, Connection, ServerVersion, Step};
 use crate::error::Error;
 use crate::stream::{Feedback, NextTimeline, Stream};
@@ -14,8 +14,6 @@ pub enum Streaming {
     /// Once the server holds more than `logical_decoding_work_mem`.
     #[default]
     On,
-    /// As `On`, with what a parallel apply worker needs to roll back (16 and later).
-    Parallel,
 }
 
 /// Which transactions are sent (16 and later; before, all are).
@@ -96,7 +94,7 @@ impl Connection {
     pub async fn start_physical(mut self, options: PhysicalStart) -> Result<Started, Error> {
         let slot = options
             .slot
-            .map(|slot| format!(" SLOT {}", escape_identifier(slot.as_str())))
+            .map(|slot| format!(" SLOT {}", quoted(&slot)))
             .unwrap_or_default();
         let timeline = options
             .timeline
@@ -156,10 +154,6 @@ pub(super) fn logical(
     match options.streaming {
         Streaming::Off => {}
         Streaming::On => list.push("streaming 'on'".to_owned()),
-        Streaming::Parallel => {
-            version.needs(16, "streaming parallel")?;
-            list.push("streaming 'parallel'".to_owned());
-        }
     }
     if options.messages {
         list.push("messages 'true'".to_owned());
@@ -178,7 +172,7 @@ pub(super) fn logical(
             list.push("origin 'none'".to_owned());
         }
     }
-    let slot = escape_identifier(slot.as_str());
+    let slot = quoted(slot);
     Ok(format!(
         "START_REPLICATION SLOT {slot} LOGICAL {start} ({})",
         list.join(", ")

@@ -2,7 +2,8 @@ use bytes::Bytes;
 use postgres_protocol::escape::escape_identifier;
 use synapse_wal_types::{Lsn, SystemId, TimelineId};
 
-use crate::connection::{Connection, ResultSet};
+use super::slot::parsed;
+use crate::connection::Connection;
 use crate::error::Error;
 
 /// The answer to `IDENTIFY_SYSTEM`.
@@ -33,27 +34,14 @@ impl Connection {
     /// # Errors
     /// As [`Connection::query`].
     pub async fn identify_system(&mut self) -> Result<SystemIdentity, Error> {
-        let wrong = |expected| Error::Result {
-            command: "IDENTIFY_SYSTEM",
-            expected,
-        };
-        let mut results = self.query("IDENTIFY_SYSTEM").await?;
-        let rows = results.pop().map(ResultSet::into_text).transpose()?.unwrap_or_default();
+        let wrong = Error::of_result("IDENTIFY_SYSTEM");
+        let rows = self.rows("IDENTIFY_SYSTEM").await?;
         let [row] = <[_; 1]>::try_from(rows).map_err(|_| wrong("one row"))?;
         let [system, timeline, flushed, database] = <[_; 4]>::try_from(row).map_err(|_| wrong("four columns"))?;
-        let system = system
-            .and_then(|text| text.parse().ok())
-            .ok_or(wrong("a number as system identifier"))?;
-        let timeline = timeline
-            .and_then(|text| text.parse().ok())
-            .ok_or(wrong("a number as timeline"))?;
-        let flushed = flushed
-            .and_then(|text| text.parse().ok())
-            .ok_or(wrong("a log position"))?;
         Ok(SystemIdentity {
-            system: SystemId(system),
-            timeline: TimelineId(timeline),
-            flushed,
+            system: SystemId(parsed(system).ok_or(wrong("a number as system identifier"))?),
+            timeline: TimelineId(parsed(timeline).ok_or(wrong("a number as timeline"))?),
+            flushed: parsed(flushed).ok_or(wrong("a log position"))?,
             database,
         })
     }
@@ -76,10 +64,7 @@ impl Connection {
     /// # Errors
     /// As [`Connection::query`].
     pub async fn timeline_history(&mut self, timeline: TimelineId) -> Result<TimelineHistory, Error> {
-        let wrong = |expected| Error::Result {
-            command: "TIMELINE_HISTORY",
-            expected,
-        };
+        let wrong = Error::of_result("TIMELINE_HISTORY");
         let rows = self
             .query(&format!("TIMELINE_HISTORY {timeline}"))
             .await?

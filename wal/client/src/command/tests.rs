@@ -45,7 +45,7 @@ fn publication_names_are_quoted_twice() {
 fn every_option_is_spelled_and_none_goes_to_a_server_without_it() {
     let all = LogicalStart {
         publications: vec!["p".to_owned()],
-        streaming: Streaming::Parallel,
+        streaming: Streaming::On,
         messages: true,
         binary: true,
         two_phase: true,
@@ -53,7 +53,7 @@ fn every_option_is_spelled_and_none_goes_to_a_server_without_it() {
         ..LogicalStart::default()
     };
     let command = logical(&slot(), Lsn::ZERO, &all, version(16)).unwrap();
-    let options = "streaming 'parallel', messages 'true', binary 'true', two_phase 'on', origin 'none')";
+    let options = "streaming 'on', messages 'true', binary 'true', two_phase 'on', origin 'none')";
     assert!(command.ends_with(options), "{command}");
     let refused = |options: LogicalStart, major| {
         matches!(
@@ -61,13 +61,6 @@ fn every_option_is_spelled_and_none_goes_to_a_server_without_it() {
             Err(Error::Version { .. })
         )
     };
-    assert!(refused(
-        LogicalStart {
-            streaming: Streaming::Parallel,
-            ..LogicalStart::default()
-        },
-        15
-    ));
     assert!(refused(
         LogicalStart {
             two_phase: true,
@@ -91,7 +84,6 @@ fn a_slot_is_created_in_the_servers_own_grammar() {
     for (snapshot, old, new) in [
         (SlotSnapshot::Export, "EXPORT_SNAPSHOT", "(SNAPSHOT 'export')"),
         (SlotSnapshot::None, "NOEXPORT_SNAPSHOT", "(SNAPSHOT 'nothing')"),
-        (SlotSnapshot::Use, "USE_SNAPSHOT", "(SNAPSHOT 'use')"),
     ] {
         assert_eq!(
             command(SlotLife::Permanent, snapshot, 14),

@@ -41,8 +41,11 @@ pub(crate) struct Facts {
 ///
 /// Commands are not cancel-safe: one that is dropped half-way leaves its result in the socket, and every later command
 /// then fails with [`Error::Interrupted`].
+#[derive(derive_more::Debug)]
 pub struct Connection {
+    #[debug(skip)]
     pub(crate) frames: FrameReader<ReadHalf>,
+    #[debug(skip)]
     pub(crate) outbox: Outbox<WriteHalf>,
     pub(crate) facts: Facts,
     turn: Turn,
@@ -150,15 +153,6 @@ impl Connection {
                 return Ok(());
             }
         }
-    }
-}
-
-impl std::fmt::Debug for Connection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Connection")
-            .field("facts", &self.facts)
-            .field("turn", &self.turn)
-            .finish_non_exhaustive()
     }
 }
 

@@ -1,9 +1,8 @@
-use std::fmt;
-
 use crate::error::Error;
 
 /// A server's version, as `server_version` reports it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{major}.{minor}")]
 pub struct ServerVersion {
     /// The major version: 14, 15, …
     pub major: u16,
@@ -43,11 +42,5 @@ impl ServerVersion {
         } else {
             Ok(())
         }
-    }
-}
-
-impl fmt::Display for ServerVersion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.major, self.minor)
     }
 }

@@ -28,16 +28,7 @@ pub(super) fn quote(value: &str) -> String {
     if !value.is_empty() && value.chars().all(plain) {
         return value.to_owned();
     }
-    let mut quoted = String::with_capacity(value.len() + 2);
-    quoted.push('\'');
-    for c in value.chars() {
-        if c == '\'' || c == '\\' {
-            quoted.push('\\');
-        }
-        quoted.push(c);
-    }
-    quoted.push('\'');
-    quoted
+    format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
 }
 
 struct Scanner<'a> {

@@ -42,7 +42,8 @@ pub const CONNECT_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 /// environment (`PGHOST` and the like), or is libpq's default. A keyword that asks for something that this client does
 /// not do is an error, and so is one that libpq does not know. `Debug` and `Display` never show the password. The
 /// output of `Display` is a connection string again.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("Dsn({self})")]
 pub struct Dsn {
     values: Values,
     settings: Settings,
@@ -114,13 +115,6 @@ impl Dsn {
     pub fn application_name(&self) -> Option<&str> {
         let fallback = || self.values.get("fallback_application_name");
         self.values.get("application_name").or_else(fallback)
-    }
-
-    /// The same connection string with another `application_name`.
-    #[must_use]
-    pub fn with_application_name(mut self, name: impl Into<String>) -> Self {
-        self.values.set("application_name", name.into());
-        self
     }
 
     /// `options`: command-line options for the server's session, as libpq passes them.
@@ -251,12 +245,6 @@ impl<'de> Deserialize<'de> for Dsn {
 impl fmt::Display for Dsn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "user={}{}", keywords::quote(&self.user), self.values.shown())
-    }
-}
-
-impl fmt::Debug for Dsn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Dsn({self})")
     }
 }
 

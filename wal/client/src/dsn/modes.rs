@@ -1,9 +1,10 @@
 use std::path::PathBuf;
 
-use crate::error::Error;
+use strum::EnumString;
 
 /// `sslmode`: what to do about TLS on TCP connections. Unix sockets never use it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum SslMode {
     /// Never.
     Disable,
@@ -31,7 +32,8 @@ pub enum RootCertificates {
 }
 
 /// `channel_binding`: whether SCRAM must be bound to the TLS channel, which rules out a man in the middle.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum ChannelBinding {
     /// Never.
     Disable,
@@ -43,7 +45,8 @@ pub enum ChannelBinding {
 }
 
 /// `sslnegotiation`: how TLS begins.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum SslNegotiation {
     /// The client first asks the server whether it has TLS.
     #[default]
@@ -53,7 +56,8 @@ pub enum SslNegotiation {
 }
 
 /// `target_session_attrs`: which of several servers is acceptable.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString)]
+#[strum(serialize_all = "kebab-case")]
 pub enum TargetSession {
     /// The first that accepts the session.
     #[default]
@@ -69,83 +73,13 @@ pub enum TargetSession {
 }
 
 /// `sslcertmode`: whether to send a client certificate to a server that asks for one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, EnumString)]
 pub(crate) enum ClientCertificate {
     /// Never, even if there is one.
+    #[strum(serialize = "disable")]
     Withheld,
     /// If there is one.
     #[default]
+    #[strum(serialize = "allow")]
     Shown,
-}
-
-/// A keyword whose value is one of a few words.
-pub(super) trait Word: Copy + Default + 'static {
-    const KEYWORD: &'static str;
-    const EXPECTED: &'static str;
-    const WORDS: &'static [(&'static str, Self)];
-
-    /// An absent or empty value is the default.
-    fn read(text: Option<&str>) -> Result<Self, Error> {
-        let Some(text) = text else {
-            return Ok(Self::default());
-        };
-        let found = Self::WORDS.iter().find(|(word, _)| *word == text);
-        found.map(|(_, value)| *value).ok_or(Error::DsnValue {
-            keyword: Self::KEYWORD,
-            expected: Self::EXPECTED,
-        })
-    }
-}
-
-impl Word for SslMode {
-    const KEYWORD: &'static str = "sslmode";
-    const EXPECTED: &'static str = "disable, allow, prefer, require, verify-ca or verify-full";
-    const WORDS: &'static [(&'static str, Self)] = &[
-        ("disable", SslMode::Disable),
-        ("allow", SslMode::Allow),
-        ("prefer", SslMode::Prefer),
-        ("require", SslMode::Require),
-        ("verify-ca", SslMode::VerifyCa),
-        ("verify-full", SslMode::VerifyFull),
-    ];
-}
-
-impl Word for ChannelBinding {
-    const KEYWORD: &'static str = "channel_binding";
-    const EXPECTED: &'static str = "disable, prefer or require";
-    const WORDS: &'static [(&'static str, Self)] = &[
-        ("disable", ChannelBinding::Disable),
-        ("prefer", ChannelBinding::Prefer),
-        ("require", ChannelBinding::Require),
-    ];
-}
-
-impl Word for SslNegotiation {
-    const KEYWORD: &'static str = "sslnegotiation";
-    const EXPECTED: &'static str = "postgres or direct";
-    const WORDS: &'static [(&'static str, Self)] = &[
-        ("postgres", SslNegotiation::Postgres),
-        ("direct", SslNegotiation::Direct),
-    ];
-}
-
-impl Word for TargetSession {
-    const KEYWORD: &'static str = "target_session_attrs";
-    const EXPECTED: &'static str = "any, read-write, read-only, primary or standby (prefer-standby is not supported)";
-    const WORDS: &'static [(&'static str, Self)] = &[
-        ("any", TargetSession::Any),
-        ("read-write", TargetSession::ReadWrite),
-        ("read-only", TargetSession::ReadOnly),
-        ("primary", TargetSession::Primary),
-        ("standby", TargetSession::Standby),
-    ];
-}
-
-impl Word for ClientCertificate {
-    const KEYWORD: &'static str = "sslcertmode";
-    const EXPECTED: &'static str = "disable or allow (require is not supported; clientcert in pg_hba.conf demands one)";
-    const WORDS: &'static [(&'static str, Self)] = &[
-        ("disable", ClientCertificate::Withheld),
-        ("allow", ClientCertificate::Shown),
-    ];
 }

@@ -1,9 +1,14 @@
+use std::str::FromStr;
 use std::time::Duration;
 
-use super::modes::{ClientCertificate, Word};
+use super::modes::ClientCertificate;
 use super::values::Values;
 use super::{ChannelBinding, Endpoint, Password, RootCertificates, SslMode, SslNegotiation, TargetSession, endpoint};
 use crate::error::Error;
+
+const SSL_MODES: &str = "disable, allow, prefer, require, verify-ca or verify-full";
+const TARGETS: &str = "any, read-write, read-only, primary or standby (prefer-standby is not supported)";
+const CERTIFICATE_MODES: &str = "disable or allow (require is not supported; clientcert in pg_hba.conf demands one)";
 
 /// The values of the keywords, parsed.
 #[derive(Clone, PartialEq, Eq)]
@@ -53,22 +58,22 @@ impl Settings {
         let mode = match (values.get("sslmode"), &roots) {
             // As libpq: the system's authorities sign for anybody, so the name must be checked.
             (None, Some(RootCertificates::System)) => SslMode::VerifyFull,
-            (mode, _) => SslMode::read(mode)?,
+            _ => word(values, "sslmode", SSL_MODES)?,
         };
         let settings = Settings {
             endpoints: endpoint::of(values)?,
             password: values.get("password").map(|text| Password::new(text.to_owned())),
-            target: TargetSession::read(values.get("target_session_attrs"))?,
+            target: word(values, "target_session_attrs", TARGETS)?,
             // 0 and less mean no limit in libpq.
             connect_timeout: positive(values, "connect_timeout")?.map(|s| Duration::from_secs(s.into())),
             keepalive: keepalive(values)?,
             tcp_user_timeout: positive(values, "tcp_user_timeout")?.map(|ms| Duration::from_millis(ms.into())),
             ssl_mode: mode,
-            ssl_negotiation: SslNegotiation::read(values.get("sslnegotiation"))?,
+            ssl_negotiation: word(values, "sslnegotiation", "postgres or direct")?,
             ssl_root_certificates: roots,
-            ssl_client_certificate: ClientCertificate::read(values.get("sslcertmode"))?,
+            ssl_client_certificate: word(values, "sslcertmode", CERTIFICATE_MODES)?,
             ssl_versions: ssl_versions(values)?,
-            channel_binding: ChannelBinding::read(values.get("channel_binding"))?,
+            channel_binding: word(values, "channel_binding", "disable, prefer or require")?,
         };
         settings.check()?;
         refuse_what_is_not_spoken(values)?;
@@ -128,6 +133,12 @@ fn keepalive(values: &Values) -> Result<Option<Keepalive>, Error> {
     };
     let is_on = integer(values, "keepalives")? != Some(0);
     Ok(is_on.then_some(keepalive))
+}
+
+/// Reads one of a few words, which `expected` lists. An absent or empty value is the default.
+fn word<T: FromStr + Default>(values: &Values, keyword: &'static str, expected: &'static str) -> Result<T, Error> {
+    let word = values.get(keyword).map_or(Ok(T::default()), str::parse);
+    word.map_err(|_| Error::DsnValue { keyword, expected })
 }
 
 /// A number above zero; `None` for others, since in libpq zero and less mean the default.

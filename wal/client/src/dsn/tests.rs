@@ -233,7 +233,8 @@ proptest! {
         user in "[^\0]{1,9}", database in "[^\0]{1,9}", name in "[^\0]{0,9}", port in 1_u16..,
     ) {
         let text = format!("user={} port={port} password=hush", keywords::quote(&user));
-        let dsn = parse(&text).with_database(database).with_application_name(name);
+        let text = format!("{text} application_name={}", keywords::quote(&name));
+        let dsn = parse(&text).with_database(database);
         let printed = parse(&dsn.to_string());
         prop_assert_eq!(printed.to_string(), dsn.to_string());
         prop_assert_eq!((printed.user(), printed.database(), printed.port()), (dsn.user(), dsn.database(), dsn.port()));

@@ -8,7 +8,7 @@ mod writer;
 
 pub use event::Event;
 pub use feedback::{Feedback, Reply};
-pub use reader::{Ending, StreamReader};
+pub use reader::StreamReader;
 pub use whole::{NextTimeline, Stream};
 pub use writer::StreamWriter;
 

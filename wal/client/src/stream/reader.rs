@@ -9,21 +9,12 @@ use crate::server_error::ServerError;
 use crate::socket::ReadHalf;
 use crate::wire::FrameReader;
 
-/// How a stream came to its end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// `CopyDone`: a timeline ended, or we asked for the end.
-    CopyDone,
-    /// The server shuts down and has sent everything (`WalSndDone` in `walsender.c`).
-    Shutdown,
-}
-
 /// The half of a stream that reads events.
 #[derive(Debug)]
 pub struct StreamReader {
     pub(super) frames: FrameReader<ReadHalf>,
     pub(super) asked: Arc<Notify>,
-    ending: Option<Ending>,
+    has_ended: bool,
 }
 
 impl StreamReader {
@@ -31,7 +22,7 @@ impl StreamReader {
         StreamReader {
             frames,
             asked,
-            ending: None,
+            has_ended: false,
         }
     }
 
@@ -42,7 +33,7 @@ impl StreamReader {
     /// [`Error::Server`] for what the server reports inside the stream (a missing publication before 18, an
     /// administrator's command), [`Error::Closed`] and [`Error::Io`] when the connection is lost.
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
-        while self.ending.is_none() {
+        while !self.has_ended {
             let frame = self.frames.next("stream").await?;
             match frame.tag {
                 b'd' => {
@@ -55,8 +46,9 @@ impl StreamReader {
                     }
                     return Ok(Some(event));
                 }
-                b'c' => self.ending = Some(Ending::CopyDone),
-                b'C' => self.ending = Some(Ending::Shutdown),
+                // `CopyDone`: a timeline ended, or we asked for the end. `CommandComplete`: the server shuts down and has
+                // sent everything (`WalSndDone` in `walsender.c`).
+                b'c' | b'C' => self.has_ended = true,
                 b'E' => return Err(Error::Server(Box::new(ServerError::read(&mut frame.cursor())?))),
                 b'N' => note(&frame)?,
                 b'S' => {}
@@ -64,11 +56,5 @@ impl StreamReader {
             }
         }
         Ok(None)
-    }
-
-    /// How the stream ended, once [`StreamReader::next`] has returned `None`.
-    #[must_use]
-    pub fn ending(&self) -> Option<Ending> {
-        self.ending
     }
 }

@@ -69,7 +69,7 @@ impl Stream {
     /// before the keepalive is returned.
     ///
     /// # Errors
-    /// As [`StreamReader::next`] and [`StreamWriter::reply`].
+    /// As [`StreamReader::next`] and [`StreamWriter::status`].
     pub async fn next(&mut self) -> Result<Option<Event>, Error> {
         if self.held.is_none() {
             let event = self.reader.next().await?;

@@ -46,14 +46,6 @@ impl StreamWriter {
         self.outbox.flush(REPORT).await
     }
 
-    /// Reports the last positions again: the answer to a keepalive that requests one. Cancel-safe.
-    ///
-    /// # Errors
-    /// As [`StreamWriter::status`].
-    pub async fn reply(&mut self, clock: PgTimestamp) -> Result<(), Error> {
-        self.status(self.last, clock, Reply::NotNeeded).await
-    }
-
     /// Waits until the reader has read a keepalive that requests a reply. Requests that came while nobody waited count
     /// as one. Cancel-safe. It never returns once the reader is gone.
     pub async fn reply_wanted(&self) {

@@ -35,7 +35,7 @@ pub(super) fn authorities(roots: &RootCertificates) -> Result<Vec<CertificateDer
     // A bundle may hold certificates that webpki cannot read. One usable certificate is enough.
     let (usable, _) = RootCertStore::empty().add_parsable_certificates(certificates.iter().cloned());
     if usable == 0 && !certificates.iter().any(|certificate| chain::read(certificate).is_ok()) {
-        return Err(material("sslrootcert", &path, "no usable certificate in it".to_owned()));
+        return Err(material("sslrootcert", &path, "no usable certificate in it"));
     }
     Ok(certificates)
 }
@@ -71,17 +71,12 @@ fn identity(dsn: &Dsn, provider: &CryptoProvider) -> Result<Option<Arc<SingleCer
     };
     let chain = certificates("sslcert", &certificate)?;
     let Some(key) = key.or_else(|| usual("postgresql.key")) else {
-        return Err(material(
-            "sslcert",
-            &certificate,
-            "sslkey names no key for it".to_owned(),
-        ));
+        return Err(material("sslcert", &certificate, "sslkey names no key for it"));
     };
     let signing = provider.key_provider.load_private_key(private_key(&key)?);
-    let signing = signing.map_err(|error| material("sslkey", &key, error.to_string()))?;
+    let signing = signing.map_err(|error| material("sslkey", &key, error))?;
     let shown = chain.first().and_then(|shown| chain::read(shown).ok());
-    let shown =
-        shown.ok_or_else(|| material("sslcert", &certificate, "its first certificate is damaged".to_owned()))?;
+    let shown = shown.ok_or_else(|| material("sslcert", &certificate, "its first certificate is damaged"))?;
     let public = signing.public_key();
     if public.is_some_and(|public| public.as_ref() != shown.tbs_certificate.subject_pki.raw) {
         let reason = format!("the key in {} belongs to another certificate", key.display());
@@ -94,9 +89,9 @@ fn certificates(keyword: &'static str, path: &Path) -> Result<Vec<CertificateDer
     let pem = read(keyword, path)?;
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(&pem)
         .collect::<Result<_, _>>()
-        .map_err(|error| material(keyword, path, error.to_string()))?;
+        .map_err(|error| material(keyword, path, error))?;
     if certificates.is_empty() {
-        return Err(material(keyword, path, "no PEM certificate in it".to_owned()));
+        return Err(material(keyword, path, "no PEM certificate in it"));
     }
     Ok(certificates)
 }
@@ -108,13 +103,13 @@ fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
         return Ok(key);
     }
     let reason = "no unencrypted private key in it; openssl pkey -in it -out another file takes the password off";
-    PrivateKeyDer::try_from(content).map_err(|_| material("sslkey", path, reason.to_owned()))
+    PrivateKeyDer::try_from(content).map_err(|_| material("sslkey", path, reason))
 }
 
-fn material(keyword: &'static str, path: &Path, reason: String) -> Error {
+fn material(keyword: &'static str, path: &Path, reason: impl ToString) -> Error {
     Error::TlsMaterial {
         keyword,
         path: path.to_owned(),
-        reason,
+        reason: reason.to_string(),
     }
 }

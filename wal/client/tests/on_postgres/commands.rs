@@ -123,19 +123,6 @@ async fn an_exported_snapshot_shows_what_was_there_and_nothing_later() {
     let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
     let sql = format!("{begin}; SET TRANSACTION SNAPSHOT '{snapshot}'; SELECT count(*) FROM public.t");
     assert_eq!(value(&mut server.sql().await, &sql).await.as_deref(), Some("1"));
-
-    let mut user = server.sql().await;
-    user.query(&format!("{begin} READ ONLY")).await.unwrap();
-    let own = LogicalSlot {
-        life: SlotLife::Temporary,
-        snapshot: SlotSnapshot::Use,
-    };
-    user.create_logical_slot(&name("u"), own).await.unwrap();
-    writer.query("INSERT INTO public.t VALUES (3)").await.unwrap();
-    assert_eq!(
-        value(&mut user, "SELECT count(*) FROM public.t").await.as_deref(),
-        Some("2")
-    );
 }
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 use std::time::Duration;
 
 use synapse_wal_client::{
-    Connection, DecodingMemory, Ending, Error, ErrorClass, Event, Feedback, Kind, LogicalSlot, LogicalStart, Reply,
-    Session, SlotLife, SlotSnapshot, Stream,
+    Connection, DecodingMemory, Error, ErrorClass, Event, Feedback, Kind, LogicalSlot, LogicalStart, Reply, Session,
+    SlotLife, SlotSnapshot, Stream,
 };
 use synapse_wal_types::{Lsn, PgTimestamp, SlotName};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -185,7 +185,11 @@ async fn two_halves_read_and_answer_side_by_side() {
     let answering = tokio::spawn(async move {
         loop {
             writer.reply_wanted().await;
-            if writer.reply(PgTimestamp(0)).await.is_err() {
+            if writer
+                .status(writer.last(), PgTimestamp(0), Reply::NotNeeded)
+                .await
+                .is_err()
+            {
                 return;
             }
         }
@@ -262,5 +266,4 @@ async fn a_server_that_shuts_down_ends_the_stream_in_order() {
         });
         assert!(stopping.join().unwrap());
     });
-    assert_eq!(reader.ending(), Some(Ending::Shutdown));
 }
