@@ -1,6 +1,6 @@
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -154,6 +154,28 @@ impl Error {
             error = cause;
         }
         error
+    }
+
+    /// Converts the error of an action on a socket.
+    pub(crate) fn io(action: &'static str) -> impl FnOnce(io::Error) -> Self {
+        move |source| Error::Io { action, source }
+    }
+
+    /// Converts the error of an action on a file.
+    pub(crate) fn file(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Error::File {
+            action,
+            path: path.to_owned(),
+            source,
+        }
+    }
+
+    /// The error for a key or certificate that does not have the required content.
+    pub(crate) fn unusable(subject: impl ToString, reason: impl ToString) -> Self {
+        Error::Certificate {
+            subject: subject.to_string(),
+            reason: reason.to_string(),
+        }
     }
 
     /// Converts an IO error of a TLS stream. rustls wraps its own errors in IO errors.

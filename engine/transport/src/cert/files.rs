@@ -41,39 +41,45 @@ pub(super) fn write_new(directory: &Path, name: &str, text: &str, secrecy: Secre
         .create_new(true)
         .mode(mode)
         .open(&temporary)
-        .map_err(|e| failed("create", &temporary, e))?;
+        .map_err(Error::file("create", &temporary))?;
     let linked = file
         .write_all(text.as_bytes())
         .and_then(|()| file.sync_all())
-        .map_err(|e| failed("write", &temporary, e))
+        .map_err(Error::file("write", &temporary))
         .and_then(|()| {
             fs::hard_link(&temporary, &path).map_err(|e| {
                 if e.kind() == io::ErrorKind::AlreadyExists {
                     Error::Exists { path: path.clone() }
                 } else {
-                    failed("create", &path, e)
+                    Error::file("create", &path)(e)
                 }
             })
         });
-    fs::remove_file(&temporary).map_err(|e| failed("remove", &temporary, e))?;
+    fs::remove_file(&temporary).map_err(Error::file("remove", &temporary))?;
     linked?;
     sync(directory)
 }
 
-/// Replaces a file that belongs to this program, or creates it. After a crash either text is complete.
+/// Replaces a file that belongs to this program, or creates it and its directory. After a crash either text is
+/// complete.
 pub(super) fn replace(directory: &Path, name: &str, text: &str, secrecy: Secrecy) -> Result<()> {
+    create_directory(directory)?;
     let new = format!("{name}.new");
     remove(&directory.join(&new))?;
     write_new(directory, &new, text, secrecy)?;
     let path = directory.join(name);
-    fs::rename(directory.join(&new), &path).map_err(|e| failed("replace", &path, e))?;
+    fs::rename(directory.join(&new), &path).map_err(Error::file("replace", &path))?;
     sync(directory)
+}
+
+pub(super) fn create_directory(directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory).map_err(Error::file("create directory", directory))
 }
 
 /// Removes a file, if it exists.
 pub(super) fn remove(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(failed("remove", path, e)),
+        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(Error::file("remove", path)(e)),
         _ => Ok(()),
     }
 }
@@ -81,18 +87,15 @@ pub(super) fn remove(path: &Path) -> Result<()> {
 fn sync(directory: &Path) -> Result<()> {
     File::open(directory)
         .and_then(|d| d.sync_all())
-        .map_err(|e| failed("sync", directory, e))
-}
-
-fn failed(action: &'static str, path: &Path, source: io::Error) -> Error {
-    Error::File {
-        action,
-        path: path.to_owned(),
-        source,
-    }
+        .map_err(Error::file("sync", directory))
 }
 
 /// Reads a PEM file.
 pub(super) fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).map_err(|e| failed("read", path, e))
+    fs::read_to_string(path).map_err(Error::file("read", path))
+}
+
+/// Reads a file, if there is one.
+pub(super) fn read_if_there(path: &Path) -> Result<Option<String>> {
+    path.is_file().then(|| read(path)).transpose()
 }

@@ -4,8 +4,8 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 
 use super::files::{self, Secrecy};
-use super::{Authority, PeerName, Request, ValidFor, create_directory, fingerprint, pem, unusable};
-use crate::{Result, Trust};
+use super::{Authority, PeerName, Request, ValidFor, fingerprint, pem};
+use crate::{Error, Result, Trust};
 
 /// The certificate that the cluster has issued to a node, in a directory of the node's data: `node.pem`, with the key, and
 /// `authorities.pem`, with the certificates of the authorities that it trusts.
@@ -45,9 +45,8 @@ impl Issued {
     /// Stores a new certificate for the key of `request`. It takes the place of an earlier one.
     ///
     /// # Errors
-    /// [`Error::File`](crate::Error::File) when writing fails.
+    /// [`Error::File`] when writing fails.
     pub fn store(&self, request: &Request, certificate: &str) -> Result<()> {
-        create_directory(&self.directory)?;
         let text = format!("{}{certificate}", request.key);
         files::replace(&self.directory, OWN, &text, Secrecy::Private)
     }
@@ -55,22 +54,18 @@ impl Issued {
     /// Keeps the authorities that this node trusts from now on, also after a restart in which it knows nothing else.
     ///
     /// # Errors
-    /// [`Error::File`](crate::Error::File) when reading or writing fails, [`Error::Certificate`](crate::Error::Certificate)
+    /// [`Error::File`] when reading or writing fails, [`Error::Certificate`]
     /// when one of them is no certificate.
     pub fn trust(&self, trust: &Trust) -> Result<()> {
         if trust.authorities.is_empty() {
             return Ok(());
         }
         let file = self.authorities();
-        let before = if file.is_file() {
-            files::read(&file)?
-        } else {
-            String::new()
-        };
+        let before = files::read_if_there(&file)?.unwrap_or_default();
         let mut all: Vec<CertificateDer<'static>> = Vec::new();
         for text in [&before].into_iter().chain(&trust.authorities) {
             for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
-                let certificate = certificate.map_err(|e| unusable(&file.display().to_string(), e))?;
+                let certificate = certificate.map_err(|e| Error::unusable(file.display(), e))?;
                 if !all.contains(&certificate) && !trust.retired.contains(&fingerprint(&certificate)) {
                     all.push(certificate);
                 }
@@ -80,29 +75,24 @@ impl Issued {
         if text == before {
             return Ok(());
         }
-        create_directory(&self.directory)?;
         files::replace(&self.directory, AUTHORITIES, &text, Secrecy::Public)
     }
 
     /// Keeps the addresses of the members that a new node looks for first.
     ///
     /// # Errors
-    /// [`Error::File`](crate::Error::File) when writing fails.
+    /// [`Error::File`] when writing fails.
     pub fn store_peers(&self, addresses: &[String]) -> Result<()> {
-        create_directory(&self.directory)?;
         files::replace(&self.directory, PEERS, &addresses.join("\n"), Secrecy::Public)
     }
 
     /// The addresses that [`store_peers`](Issued::store_peers) has kept.
     ///
     /// # Errors
-    /// [`Error::File`](crate::Error::File) when reading fails.
+    /// [`Error::File`] when reading fails.
     pub fn peers(&self) -> Result<Vec<String>> {
-        let file = self.directory.join(PEERS);
-        if !file.is_file() {
-            return Ok(Vec::new());
-        }
-        Ok(files::read(&file)?.lines().map(str::to_owned).collect())
+        let text = files::read_if_there(&self.directory.join(PEERS))?;
+        Ok(text.unwrap_or_default().lines().map(str::to_owned).collect())
     }
 
     /// Issues this node's first certificate. The authority is kept here until the cluster's members have it.
@@ -110,7 +100,6 @@ impl Issued {
     /// # Errors
     /// Those of [`renew`](Issued::renew).
     pub fn begin(&self, name: &PeerName, authority: &Authority, valid: ValidFor) -> Result<()> {
-        create_directory(&self.directory)?;
         let text = format!("{}\n{}", authority.key.trim_end(), authority.certificate);
         files::replace(&self.directory, AUTHORITY, &text, Secrecy::Private)?;
         self.trust(&Trust {
@@ -123,13 +112,11 @@ impl Issued {
     /// The authority that [`begin`](Issued::begin) was given, until it is handed over.
     ///
     /// # Errors
-    /// [`Error::File`](crate::Error::File) when reading fails.
+    /// [`Error::File`] when reading fails.
     pub fn authority(&self) -> Result<Option<Authority>> {
-        let file = self.directory.join(AUTHORITY);
-        if !file.is_file() {
+        let Some(text) = files::read_if_there(&self.directory.join(AUTHORITY))? else {
             return Ok(None);
-        }
-        let text = files::read(&file)?;
+        };
         let (key, certificate) = text.split_at(text.find("-----BEGIN CERTIFICATE").unwrap_or(text.len()));
         Ok(Some(Authority {
             certificate: certificate.to_owned(),
@@ -140,7 +127,7 @@ impl Issued {
     /// The members have the authority now.
     ///
     /// # Errors
-    /// [`Error::File`](crate::Error::File) when removing fails.
+    /// [`Error::File`] when removing fails.
     pub fn hand_over(&self) -> Result<()> {
         files::remove(&self.directory.join(AUTHORITY))
     }

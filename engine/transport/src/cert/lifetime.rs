@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::CLOCK_SLACK;
+use super::{CLOCK_SLACK, Flaw};
 
 const DAY: u64 = 24 * 3600;
 /// The earliest warning before a certificate expires. Two people on holiday do not miss it.
@@ -60,8 +60,8 @@ pub struct Lifetime {
 }
 
 impl Lifetime {
-    pub(crate) fn of(der: &CertificateDer<'_>) -> Result<Self, String> {
-        let (_, certificate) = X509Certificate::from_der(der).map_err(|e| format!("no X.509 certificate: {e}"))?;
+    pub(crate) fn of(der: &CertificateDer<'_>) -> Result<Self, Flaw> {
+        let (_, certificate) = X509Certificate::from_der(der)?;
         let period = certificate.validity();
         let [from, to] = [period.not_before.timestamp(), period.not_after.timestamp()]
             .map(|seconds| Duration::from_secs(u64::try_from(seconds).unwrap_or(0)));

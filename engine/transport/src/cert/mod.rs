@@ -5,6 +5,7 @@
 
 mod authority;
 mod files;
+mod flaw;
 mod issued;
 mod lifetime;
 mod name;
@@ -21,6 +22,7 @@ use synapse_engine_identity::{Fingerprint, NodeId};
 use crate::{Error, Result};
 pub use authority::{Authority, Request};
 use files::Secrecy;
+pub(crate) use flaw::Flaw;
 pub use issued::Issued;
 pub use lifetime::{InvalidValidity, Lifetime, ValidFor};
 pub use name::{ClusterName, InvalidClusterName, PeerName, common_name, expires};
@@ -58,7 +60,7 @@ impl Validity {
 /// # Errors
 /// [`Error::Exists`] when one of the two files exists: nothing is overwritten. [`Error::File`] when writing fails.
 pub fn init_ca(directory: &Path, cluster: &ClusterName, valid: ValidFor) -> Result<()> {
-    create_directory(directory)?;
+    files::create_directory(directory)?;
     files::refuse_existing(directory, &[CA_CERTIFICATE, CA_KEY])?;
     let made = Authority::new(cluster, valid)?;
     files::write_new(directory, CA_KEY, &made.key, Secrecy::Private)?;
@@ -75,8 +77,8 @@ pub fn init_ca(directory: &Path, cluster: &ClusterName, valid: ValidFor) -> Resu
 pub fn issue(ca_directory: &Path, directory: &Path, node: NodeId, sans: &[String], valid: ValidFor) -> Result<()> {
     let path = ca_directory.join(CA_CERTIFICATE);
     let pem = files::read(&path)?;
-    let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|e| unusable(&path.display().to_string(), e))?;
-    let cluster = name::cluster_of_ca(&der).map_err(|e| unusable(&path.display().to_string(), e))?;
+    let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|e| Error::unusable(path.display(), e))?;
+    let cluster = name::cluster_of_ca(&der).map_err(|e| Error::unusable(path.display(), e))?;
     let validity = Validity::starting_now(valid);
     let leaf = Leaf {
         name: PeerName { cluster, node },
@@ -102,14 +104,14 @@ pub(crate) fn both_sides() -> Vec<ExtendedKeyUsagePurpose> {
 
 /// Like [`issue`], but with every part of the certificate chosen by the caller, even if it is wrong.
 pub(crate) fn issue_as(ca_directory: &Path, directory: &Path, leaf: &Leaf) -> Result<()> {
-    create_directory(directory)?;
+    files::create_directory(directory)?;
     files::refuse_existing(directory, &[NODE_CERTIFICATE, NODE_KEY])?;
     let params = leaf_parameters(leaf)?;
     let issuer = Authority::read(ca_directory)?.issuer()?;
-    let key = KeyPair::generate().map_err(|e| unusable("new key", e))?;
+    let key = KeyPair::generate().map_err(|e| Error::unusable("new key", e))?;
     let certificate = params
         .signed_by(&key, &issuer)
-        .map_err(|e| unusable("new certificate", e))?;
+        .map_err(|e| Error::unusable("new certificate", e))?;
     files::write_new(directory, NODE_KEY, &key.serialize_pem(), Secrecy::Private)?;
     files::write_new(directory, NODE_CERTIFICATE, &certificate.pem(), Secrecy::Public)
 }
@@ -123,7 +125,7 @@ fn leaf_parameters(leaf: &Leaf) -> Result<CertificateParams> {
     for san in &leaf.sans {
         params.subject_alt_names.push(match san.parse::<IpAddr>() {
             Ok(address) => SanType::IpAddress(address),
-            Err(_) => SanType::DnsName(san.as_str().try_into().map_err(|e| unusable(san, e))?),
+            Err(_) => SanType::DnsName(san.as_str().try_into().map_err(|e| Error::unusable(san, e))?),
         });
     }
     Ok(params)
@@ -139,7 +141,9 @@ fn parameters(common_name: &str, validity: Validity) -> CertificateParams {
 }
 
 fn uri(text: String) -> Result<SanType> {
-    Ok(SanType::URI(text.as_str().try_into().map_err(|e| unusable(&text, e))?))
+    Ok(SanType::URI(
+        text.as_str().try_into().map_err(|e| Error::unusable(&text, e))?,
+    ))
 }
 
 /// The SHA-256 of a certificate.
@@ -162,24 +166,9 @@ pub(crate) fn pem(certificates: &[CertificateDer<'_>]) -> String {
 /// # Errors
 /// [`Error::Certificate`] when the text is no certificate.
 pub fn describe(certificate: &str) -> Result<(Fingerprint, Lifetime)> {
-    let wrong = |reason: String| unusable("a certificate", reason);
-    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|e| wrong(e.to_string()))?;
+    let wrong = |flaw: Flaw| Error::unusable("a certificate", flaw);
+    let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(|e| wrong(e.into()))?;
     Ok((fingerprint(&der), Lifetime::of(&der).map_err(wrong)?))
-}
-
-fn create_directory(directory: &Path) -> Result<()> {
-    std::fs::create_dir_all(directory).map_err(|source| Error::File {
-        action: "create directory",
-        path: directory.to_owned(),
-        source,
-    })
-}
-
-fn unusable(subject: &str, reason: impl ToString) -> Error {
-    Error::Certificate {
-        subject: subject.to_owned(),
-        reason: reason.to_string(),
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,3 @@
-use std::fmt;
 use std::str::FromStr;
 use std::time::SystemTime;
 
@@ -7,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::NodeId;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use super::Lifetime;
+use super::{Flaw, Lifetime};
 
-const SCHEME: &str = "synapse://";
+pub(super) const SCHEME: &str = "synapse://";
 
 /// The name of a cluster: 1 to 63 characters of `a-z`, `0-9`, `_` and `-`, so that it needs no escaping in a URI.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
 pub struct ClusterName(String);
 
@@ -21,12 +20,6 @@ impl ClusterName {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for ClusterName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
     }
 }
 
@@ -63,7 +56,8 @@ impl From<ClusterName> for String {
 }
 
 /// The identity in a node certificate: the URI `synapse://cluster/node` among its subject alternative names.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{SCHEME}{cluster}/{node}")]
 pub struct PeerName {
     /// The cluster.
     pub cluster: ClusterName,
@@ -71,27 +65,14 @@ pub struct PeerName {
     pub node: NodeId,
 }
 
-impl fmt::Display for PeerName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{SCHEME}{}/{}", self.cluster, self.node)
-    }
-}
-
 impl PeerName {
     /// Reads the name from a certificate. This does not check whether the certificate can be trusted.
-    ///
-    /// # Errors
-    /// A text that says what is wrong: not X.509, no such URI, more than one, or invalid names in it.
-    pub fn from_certificate(der: &CertificateDer<'_>) -> Result<Self, String> {
+    pub(crate) fn from_certificate(der: &CertificateDer<'_>) -> Result<Self, Flaw> {
         let path = synapse_uri(der)?;
-        let (cluster, node) = path
-            .split_once('/')
-            .ok_or_else(|| format!("{SCHEME}{path} names no node"))?;
+        let (cluster, node) = path.split_once('/').ok_or_else(|| Flaw::NoNode(path.clone()))?;
         Ok(PeerName {
-            cluster: cluster.parse().map_err(|e: InvalidClusterName| e.to_string())?,
-            node: node
-                .parse()
-                .map_err(|e: synapse_engine_identity::InvalidNodeId| e.to_string())?,
+            cluster: cluster.parse()?,
+            node: node.parse()?,
         })
     }
 }
@@ -101,7 +82,7 @@ impl PeerName {
 /// # Errors
 /// When it is no X.509 certificate.
 pub fn expires(der: &CertificateDer<'_>) -> Result<SystemTime, String> {
-    Ok(Lifetime::of(der)?.expires)
+    Ok(Lifetime::of(der).map_err(|flaw| flaw.to_string())?.expires)
 }
 
 /// The common name of a certificate's subject, if it has exactly one.
@@ -115,8 +96,8 @@ pub fn common_name(der: &CertificateDer<'_>) -> Option<String> {
 }
 
 /// Whether a certificate is for this key.
-pub(super) fn has_key(der: &CertificateDer<'_>, key: &rcgen::KeyPair) -> Result<bool, String> {
-    let (_, certificate) = X509Certificate::from_der(der).map_err(|e| format!("no X.509 certificate: {e}"))?;
+pub(super) fn has_key(der: &CertificateDer<'_>, key: &rcgen::KeyPair) -> Result<bool, Flaw> {
+    let (_, certificate) = X509Certificate::from_der(der)?;
     Ok(certificate.public_key().subject_public_key.data.as_ref() == key.public_key_raw())
 }
 
@@ -129,25 +110,23 @@ pub(super) fn ca_uri(cluster: &ClusterName) -> String {
 pub(super) const AUTHORITY_OF: &str = "SynapseDB authority of ";
 
 /// The cluster that a CA certificate was made for: that of its URI, or else of its common name. Helm can write no URI.
-pub(super) fn cluster_of_ca(der: &CertificateDer<'_>) -> Result<ClusterName, String> {
+pub(super) fn cluster_of_ca(der: &CertificateDer<'_>) -> Result<ClusterName, Flaw> {
     let common_name = || {
         let (_, certificate) = X509Certificate::from_der(der).ok()?;
         let name = certificate.subject().iter_common_name().next()?.as_str().ok()?;
         name.strip_prefix(AUTHORITY_OF).map(str::to_owned)
     };
     let name = synapse_uri(der).or_else(|why| common_name().ok_or(why))?;
-    name.parse().map_err(|e: InvalidClusterName| e.to_string())
+    Ok(name.parse()?)
 }
 
 /// The part after `synapse://` in the certificate's only URI of this scheme.
-fn synapse_uri(der: &CertificateDer<'_>) -> Result<String, String> {
-    let (rest, certificate) = X509Certificate::from_der(der).map_err(|e| format!("no X.509 certificate: {e}"))?;
+fn synapse_uri(der: &CertificateDer<'_>) -> Result<String, Flaw> {
+    let (rest, certificate) = X509Certificate::from_der(der)?;
     if !rest.is_empty() {
-        return Err("bytes follow the certificate".to_owned());
+        return Err(Flaw::Trailing);
     }
-    let names = certificate
-        .subject_alternative_name()
-        .map_err(|e| format!("unreadable alternative names: {e}"))?;
+    let names = certificate.subject_alternative_name().map_err(Flaw::UnreadableNames)?;
     let mut found = names
         .iter()
         .flat_map(|names| &names.value.general_names)
@@ -160,7 +139,7 @@ fn synapse_uri(der: &CertificateDer<'_>) -> Result<String, String> {
         });
     match (found.next(), found.next()) {
         (Some(one), None) => Ok(one.to_owned()),
-        (None, _) => Err(format!("no alternative name {SCHEME}…")),
-        (Some(_), Some(_)) => Err(format!("more than one alternative name {SCHEME}…")),
+        (None, _) => Err(Flaw::NoName),
+        (Some(_), Some(_)) => Err(Flaw::SeveralNames),
     }
 }

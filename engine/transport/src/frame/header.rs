@@ -71,7 +71,7 @@ impl Header {
     pub(super) fn parse(mut bytes: &[u8]) -> Result<Self, Fault> {
         let length = bytes.get_u32_le();
         let kind = bytes.get_u8();
-        let kind = Kind::from_wire(kind).ok_or(Fault::Kind(kind))?;
+        let kind = Kind::from_repr(kind).ok_or(Fault::Kind(kind))?;
         let flags = Flags(bytes.get_u8());
         let reserved = bytes.get_u16_le();
         if reserved != 0 {

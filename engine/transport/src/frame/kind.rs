@@ -1,5 +1,5 @@
 /// The kind of a frame. The numbers are part of the protocol and never change their meaning.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::FromRepr)]
 #[repr(u8)]
 pub enum Kind {
     /// The sender's identity. It is the first frame in each direction.
@@ -45,27 +45,6 @@ const TEXT_MAX: usize = 4 << 10;
 const NUMBER: usize = 8;
 
 impl Kind {
-    pub(super) fn from_wire(byte: u8) -> Option<Self> {
-        const ALL: [Kind; 15] = [
-            Kind::Hello,
-            Kind::Ready,
-            Kind::Subscribe,
-            Kind::Block,
-            Kind::Credit,
-            Kind::Ack,
-            Kind::Heartbeat,
-            Kind::Request,
-            Kind::Response,
-            Kind::ResponseEnd,
-            Kind::Cancel,
-            Kind::Error,
-            Kind::Ping,
-            Kind::Pong,
-            Kind::Goodbye,
-        ];
-        ALL.into_iter().find(|kind| *kind as u8 == byte)
-    }
-
     /// The minimum and maximum payload length of this kind, in bytes.
     pub(super) fn payload_bounds(self) -> (usize, usize) {
         match self {

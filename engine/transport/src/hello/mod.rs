@@ -29,7 +29,8 @@ const PROTOCOLS_MARK: &str = "+protocols.";
 ///
 /// 1. Blocks, heartbeats and requests.
 /// 2. Acknowledgements carry messages of the metadata log. Nodes of version 1 do not read acknowledgements.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{first}-{last}")]
 pub struct Protocols {
     first: u16,
     last: u16,
@@ -41,12 +42,6 @@ impl Protocols {
     pub fn common(self, other: Protocols) -> Option<u16> {
         let last = self.last.min(other.last);
         (last >= self.first.max(other.first)).then_some(last)
-    }
-}
-
-impl fmt::Display for Protocols {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.first, self.last)
     }
 }
 

@@ -7,14 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rustls::ClientConfig;
-use rustls_pki_types::ServerName;
 use synapse_engine_identity::Fingerprint;
 use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::time::timeout;
-use tokio_rustls::{TlsConnector, TlsStream};
 
 use super::shared::check_size;
-use super::wire::Wire;
+use super::wire::{Wire, encrypt};
 use crate::cert::{ClusterName, Lifetime, PeerName};
 use crate::frame::{Flags, Frame, Kind};
 use crate::tls::{Credentials, TlsMaterial, applying_client};
@@ -48,23 +46,20 @@ impl Holder {
 }
 
 /// Somebody who has asked for a certificate.
+#[derive(derive_more::Debug)]
 pub struct Applicant {
     /// The address that it came from.
     pub address: SocketAddr,
     /// What it says.
+    #[debug(skip)]
     pub application: Bytes,
     /// The certificate that it has. Without one, nothing is known of it but what it says.
+    #[debug(skip)]
     pub holder: Option<Holder>,
+    #[debug(skip)]
     wire: Wire,
+    #[debug(skip)]
     limit: Duration,
-}
-
-impl std::fmt::Debug for Applicant {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Applicant")
-            .field("address", &self.address)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Applicant {
@@ -132,16 +127,8 @@ async fn ask(
 ) -> Result<Bytes> {
     check_size("application", application.len(), APPLICATION_MAX)?;
     let exchange = async {
-        let tcp = TcpStream::connect(address).await.map_err(|source| Error::Io {
-            action: "connect",
-            source,
-        })?;
-        // This name is neither sent nor compared.
-        let name = ServerName::try_from("synapse").expect("a word is a host name");
-        let connector = TlsConnector::from(tls);
-        let tls = connector.connect(name, tcp).await;
-        let tls = tls.map_err(|e| Error::from_stream("within TLS", e))?;
-        let mut wire = Wire::new(TlsStream::from(tls));
+        let tcp = TcpStream::connect(address).await.map_err(Error::io("connect"))?;
+        let mut wire = Wire::new(encrypt(tcp, &tls).await?);
         wire.send(&frame(Kind::Request, application)).await?;
         let answer = wire.next().await?;
         if answer.kind != Kind::Response {

@@ -47,16 +47,8 @@ impl Calls {
     /// Sends a request as soon as fewer than [`REQUESTS_MAX`] are open. Cancel-safe.
     pub(super) async fn request(self: &Arc<Self>, payload: Bytes) -> Result<ResponseStream> {
         check_size("request", payload.len(), PAYLOAD_MAX)?;
-        let slot = self
-            .shared
-            .unless_ended(Arc::clone(&self.slots).acquire_owned())
-            .await?;
-        let slot = slot.map_err(|_| self.shared.error())?;
-        let place = self
-            .shared
-            .unless_ended(self.shared.prompt.reserve())
-            .await?
-            .map_err(|_| self.shared.error())?;
+        let slot = self.shared.acquire(Arc::clone(&self.slots).acquire_owned()).await?;
+        let place = self.shared.acquire(self.shared.prompt.reserve()).await?;
         // One more than the window, to have a place for the end.
         let (sender, parts) = mpsc::channel(ANSWER_WINDOW as usize + 1);
         let mut open = self.lock();

@@ -1,23 +1,22 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rustls_pki_types::ServerName;
 use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tokio_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 use tokio_util::sync::CancellationToken;
 
 use super::applying::Applicant;
+use super::handshake;
 use super::incoming::IncomingLink;
 use super::options::{HANDSHAKES_MAX, Options};
 use super::outgoing::OutgoingLink;
 use super::shared::Shared;
 use super::tunnel::Tunnel;
-use super::wire::Wire;
-use super::{credentials, handshake};
+use super::wire::{Wire, connect, encrypt, no_delay};
 use crate::cert::PeerName;
-use crate::hello::Hello;
+use crate::hello::{Hello, Refusal};
 use crate::tls::{APPLYING, Credentials, Keys, RENEWING, TUNNEL};
 use crate::{Error, Result};
 
@@ -66,25 +65,19 @@ impl Endpoint {
 
     /// Ends the link when the peer's certificate is not accepted any more.
     fn check_later(&self, link: &Arc<Shared>, shown: Credentials) {
-        link.tasks
-            .spawn(credentials::check(Arc::clone(link), Arc::clone(&self.keys), shown));
+        let (keys, shared) = (Arc::clone(&self.keys), Arc::clone(link));
+        link.tasks.spawn(async move {
+            tokio::select! {
+                () = keys.until_rejected(shown) => shared.refuse(Refusal::Revoked),
+                () = shared.ended.cancelled() => {}
+            }
+        });
     }
 
     async fn try_dial(&self, address: impl ToSocketAddrs) -> Result<(Wire, Hello, Credentials)> {
-        let tcp = TcpStream::connect(address).await.map_err(|source| Error::Io {
-            action: "connect",
-            source,
-        })?;
-        no_delay(&tcp)?;
-        // This name is neither sent nor compared.
-        let name = ServerName::try_from("synapse").expect("a word is a host name");
+        let tcp = connect(address).await?;
         let keys = self.keys.current();
-        let connector = TlsConnector::from(Arc::clone(&keys.client));
-        let tls = connector
-            .connect(name, tcp)
-            .await
-            .map_err(|e| Error::from_stream("within TLS", e))?;
-        let wire = Wire::new(TlsStream::from(tls));
+        let wire = Wire::new(encrypt(tcp, &keys.client).await?);
         let shown = keys.credentials(wire.shown());
         let (wire, peer) = handshake::dial(wire, &self.hello, &self.options).await?;
         Ok((wire, peer, shown))
@@ -179,10 +172,9 @@ impl Acceptor {
     /// # Errors
     /// [`Error::Io`].
     pub fn address(&self) -> Result<SocketAddr> {
-        self.listener.local_addr().map_err(|source| Error::Io {
-            action: "read the address of the listener",
-            source,
-        })
+        self.listener
+            .local_addr()
+            .map_err(Error::io("read the address of the listener"))
     }
 
     /// The next link, or the next failed attempt at one; `None` once the endpoint is shut down. Cancel-safe. At most 16
@@ -201,7 +193,7 @@ impl Acceptor {
                     return Ok(Some(done.expect("a handshake neither panics nor is aborted while its acceptor lives")));
                 }
                 accepted = self.listener.accept(), if room => {
-                    let (tcp, address) = accepted.map_err(|source| Error::Io { action: "accept", source })?;
+                    let (tcp, address) = accepted.map_err(Error::io("accept"))?;
                     let endpoint = self.endpoint.clone();
                     self.handshakes.spawn(async move {
                         let answered = endpoint.answer(tcp, address).await;
@@ -211,11 +203,4 @@ impl Acceptor {
             }
         }
     }
-}
-
-pub(super) fn no_delay(tcp: &TcpStream) -> Result<()> {
-    tcp.set_nodelay(true).map_err(|source| Error::Io {
-        action: "set TCP_NODELAY",
-        source,
-    })
 }

@@ -13,23 +13,15 @@ use bytes::Bytes;
 
 use super::options::Options;
 use super::wire::Wire;
+use crate::cert::PeerName;
 use crate::frame::{Frame, Kind};
 use crate::hello::{Hello, refused_by_peer};
 use crate::{Error, Result};
 
 /// Runs the dialer's side.
-pub(super) async fn dial(mut wire: Wire, ours: &Hello, options: &Options) -> Result<(Wire, Hello)> {
+pub(super) async fn dial(wire: Wire, ours: &Hello, options: &Options) -> Result<(Wire, Hello)> {
     let certificate = wire.certificate()?;
-    let frame = expect(&mut wire, Kind::Hello).await?;
-    let admitted = Hello::decode(&frame.payload).and_then(|peer| ours.admit(&peer, &certificate).map(|()| peer));
-    let peer = match admitted {
-        Ok(peer) => peer,
-        Err(refusal) => {
-            wire.part(&Frame::plain(Kind::Error, refusal.encode()), options.goodbye_timeout)
-                .await;
-            return Err(Error::Refused(refusal));
-        }
-    };
+    let (mut wire, peer) = admit(wire, ours, &certificate, options).await?;
     wire.send(&Frame::plain(Kind::Hello, ours.encode())).await?;
     wire.send(&Frame::number(Kind::Credit, 0, u64::from(options.window_bytes)))
         .await?;
@@ -41,16 +33,7 @@ pub(super) async fn dial(mut wire: Wire, ours: &Hello, options: &Options) -> Res
 pub(super) async fn accept(mut wire: Wire, ours: &Hello, options: &Options) -> Result<(Wire, Hello, u32)> {
     let certificate = wire.certificate()?;
     wire.send(&Frame::plain(Kind::Hello, ours.encode())).await?;
-    let frame = expect(&mut wire, Kind::Hello).await?;
-    let admitted = Hello::decode(&frame.payload).and_then(|peer| ours.admit(&peer, &certificate).map(|()| peer));
-    let peer = match admitted {
-        Ok(peer) => peer,
-        Err(refusal) => {
-            wire.part(&Frame::plain(Kind::Error, refusal.encode()), options.goodbye_timeout)
-                .await;
-            return Err(Error::Refused(refusal));
-        }
-    };
+    let (mut wire, peer) = admit(wire, ours, &certificate, options).await?;
     let credit = expect(&mut wire, Kind::Credit).await?;
     let window = credit
         .as_number()
@@ -59,6 +42,19 @@ pub(super) async fn accept(mut wire: Wire, ours: &Hello, options: &Options) -> R
     let window = window.ok_or(Error::Violation("a window of nothing, or beyond 4 GiB"))?;
     wire.send(&Frame::plain(Kind::Ready, Bytes::new())).await?;
     Ok((wire, peer, window))
+}
+
+/// Reads the peer's HELLO. A peer that is refused is told why.
+async fn admit(mut wire: Wire, ours: &Hello, certificate: &PeerName, options: &Options) -> Result<(Wire, Hello)> {
+    let frame = expect(&mut wire, Kind::Hello).await?;
+    match Hello::decode(&frame.payload).and_then(|peer| ours.admit(&peer, certificate).map(|()| peer)) {
+        Ok(peer) => Ok((wire, peer)),
+        Err(refusal) => {
+            wire.part(&Frame::plain(Kind::Error, refusal.encode()), options.goodbye_timeout)
+                .await;
+            Err(Error::Refused(refusal))
+        }
+    }
 }
 
 async fn expect(wire: &mut Wire, kind: Kind) -> Result<Frame> {

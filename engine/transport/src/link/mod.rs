@@ -7,7 +7,6 @@
 mod applying;
 mod calls;
 mod control;
-mod credentials;
 mod credit;
 mod endpoint;
 mod handshake;

@@ -1,16 +1,14 @@
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
 use super::calls::{Calls, ResponseStream};
 use super::credit::Ledger;
-use super::options::{BLOCK_MAX, EVENTS_MAX, Options};
-use super::reading::{Reading, Side};
+use super::options::{BLOCK_MAX, Options};
+use super::reading::{self, Side};
 use super::shared::{Handle, Shared, check_size};
 use super::wire::Wire;
-use super::writing::Writing;
 use crate::frame::{Assembly, Frame, Kind, SUBSCRIBE_MAX};
 use crate::hello::{Hello, Refusal};
 use crate::{Error, Result};
@@ -64,7 +62,7 @@ impl<E> Incoming<E> {
 /// dropped.
 #[derive(Clone, Debug)]
 pub struct Receiver {
-    handle: Arc<Handle>,
+    pub(super) handle: Arc<Handle>,
     ledger: Arc<Ledger>,
     calls: Arc<Calls>,
 }
@@ -106,33 +104,13 @@ impl Receiver {
         self.handle.0.send_ack(payload).await
     }
 
-    /// Sends a heartbeat, at most 16 KiB. Cancel-safe.
-    ///
-    /// # Errors
-    /// [`Error::TooLarge`]; [`Error::Closed`] or [`Error::Lost`] when the link is over.
-    pub async fn send_heartbeat(&self, payload: Bytes) -> Result<()> {
-        self.handle.0.send_heartbeat(payload).await
-    }
-
     /// Ends the link and tells the peer why it is refused.
     pub fn refuse(&self, refusal: Refusal) {
         self.handle.0.refuse(refusal);
     }
-
-    /// The round-trip time of the last ping, if there was one. Pings are sent only when nothing else is.
-    #[must_use]
-    pub fn round_trip(&self) -> Option<Duration> {
-        self.handle.0.round_trip()
-    }
-
-    /// Resolves when the link is over and its tasks have ended. Returns the cause.
-    pub async fn closed(&self) -> Error {
-        self.handle.0.tasks.wait().await;
-        self.handle.0.error()
-    }
 }
 
-/// Handles the frames that only the dialer receives.
+/// Handles the frames that the dialer receives.
 struct Dialer {
     ledger: Arc<Ledger>,
     calls: Arc<Calls>,
@@ -144,6 +122,8 @@ impl Side for Dialer {
 
     fn take(&mut self, frame: Frame) -> Result<Option<FromSender>> {
         match frame.kind {
+            Kind::Ack => Ok(Some(FromSender::Ack(frame.payload))),
+            Kind::Heartbeat => Ok(Some(FromSender::Heartbeat(frame.payload))),
             Kind::Block => {
                 self.ledger.check(self.block.held() + frame.payload.len())?;
                 let block = self
@@ -162,8 +142,6 @@ impl Side for Dialer {
             | Kind::Ready
             | Kind::Subscribe
             | Kind::Credit
-            | Kind::Ack
-            | Kind::Heartbeat
             | Kind::Request
             | Kind::Cancel
             | Kind::Error
@@ -176,14 +154,6 @@ impl Side for Dialer {
     fn close(&mut self) {
         self.calls.close();
     }
-
-    fn ack(payload: Bytes) -> FromSender {
-        FromSender::Ack(payload)
-    }
-
-    fn heartbeat(payload: Bytes) -> FromSender {
-        FromSender::Heartbeat(payload)
-    }
 }
 
 impl OutgoingLink {
@@ -191,30 +161,13 @@ impl OutgoingLink {
         let (shared, queues) = Shared::new(options, shutdown);
         let ledger = Arc::new(Ledger::new(options.window_bytes));
         let calls = Calls::new(Arc::clone(&shared));
-        let (events, incoming) = mpsc::channel(EVENTS_MAX);
-        let (input, decoder, output) = wire.split();
         let side = Dialer {
             ledger: Arc::clone(&ledger),
             calls: Arc::clone(&calls),
             block: Assembly::Idle,
         };
-        let reading = Reading {
-            shared: Arc::clone(&shared),
-            input,
-            decoder,
-            side,
-            events,
-        };
-        shared.tasks.spawn(reading.run());
-        shared
-            .tasks
-            .spawn(Writing::new(Arc::clone(&shared), output, queues).run());
-        shared.tasks.close();
-        let handle = Arc::new(Handle(shared));
-        let events = Incoming {
-            events: incoming,
-            handle: Arc::clone(&handle),
-        };
+        let events = reading::start(wire, shared, queues, side);
+        let handle = Arc::clone(&events.handle);
         OutgoingLink {
             peer,
             events,

@@ -1,18 +1,21 @@
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::io::{AsyncReadExt, ReadHalf};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tokio_rustls::TlsStream;
 
-use super::shared::Shared;
+use super::options::EVENTS_MAX;
+use super::outgoing::Incoming;
+use super::shared::{Handle, Queues, Shared};
+use super::wire::Wire;
+use super::writing::Writing;
 use crate::frame::{Decoder, Frame, Kind};
 use crate::hello::refused_by_peer;
 use crate::{Error, Result};
 
-/// Handles the frames that only one side of a link may receive.
+/// Handles the frames that mean something different to each side of a link, or that only one may receive.
 pub(super) trait Side: Send + 'static {
     /// The type of the application's events.
     type Event: Send + 'static;
@@ -22,25 +25,40 @@ pub(super) trait Side: Send + 'static {
 
     /// Called when the link is over.
     fn close(&mut self);
+}
 
-    /// The event for an acknowledgement.
-    fn ack(payload: Bytes) -> Self::Event;
-
-    /// The event for a heartbeat.
-    fn heartbeat(payload: Bytes) -> Self::Event;
+/// Starts the two tasks of a link.
+pub(super) fn start<S: Side>(wire: Wire, shared: Arc<Shared>, queues: Queues, side: S) -> Incoming<S::Event> {
+    let (events, incoming) = mpsc::channel(EVENTS_MAX);
+    let (input, decoder, output) = wire.split();
+    let reading = Reading {
+        shared: Arc::clone(&shared),
+        input,
+        decoder,
+        side,
+        events,
+    };
+    shared.tasks.spawn(reading.run());
+    let writing = Writing::new(Arc::clone(&shared), output, queues);
+    shared.tasks.spawn(writing.run());
+    shared.tasks.close();
+    Incoming {
+        events: incoming,
+        handle: Arc::new(Handle(shared)),
+    }
 }
 
 /// The task that reads from the connection.
-pub(super) struct Reading<S: Side> {
-    pub(super) shared: Arc<Shared>,
-    pub(super) input: ReadHalf<TlsStream<TcpStream>>,
-    pub(super) decoder: Decoder,
-    pub(super) side: S,
-    pub(super) events: mpsc::Sender<S::Event>,
+struct Reading<S: Side> {
+    shared: Arc<Shared>,
+    input: ReadHalf<TlsStream<TcpStream>>,
+    decoder: Decoder,
+    side: S,
+    events: mpsc::Sender<S::Event>,
 }
 
 impl<S: Side> Reading<S> {
-    pub(super) async fn run(mut self) {
+    async fn run(mut self) {
         let shared = Arc::clone(&self.shared);
         let result = tokio::select! {
             biased;
@@ -82,16 +100,14 @@ impl<S: Side> Reading<S> {
         let event = match frame.kind {
             Kind::Ping => {
                 self.shared.control.pong(number(&frame));
-                return Ok(());
+                None
             }
-            Kind::Pong => {
-                self.shared.pong_came(number(&frame));
-                return Ok(());
-            }
+            // That it was read shows that the peer is alive.
+            Kind::Pong => None,
             Kind::Error => return Err(refused_by_peer(&frame.payload)),
-            Kind::Ack => Some(S::ack(frame.payload)),
-            Kind::Heartbeat => Some(S::heartbeat(frame.payload)),
-            Kind::Subscribe
+            Kind::Ack
+            | Kind::Heartbeat
+            | Kind::Subscribe
             | Kind::Block
             | Kind::Credit
             | Kind::Request

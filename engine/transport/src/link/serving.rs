@@ -134,11 +134,7 @@ impl Responder {
     /// [`Error::TooLarge`]; [`Error::Lost`] or [`Error::Closed`] when the link is over.
     pub async fn send(&mut self, message: Bytes) -> Result<()> {
         check_size("answer", message.len(), MESSAGE_MAX)?;
-        if self.state != State::Between {
-            return Err(Error::RequestFailed(
-                "an earlier message was given up half-way".to_owned(),
-            ));
-        }
+        self.check_between()?;
         self.state = State::Within;
         for (flags, payload) in Pieces::of(message) {
             let shared = &self.serving.shared;
@@ -146,10 +142,7 @@ impl Responder {
                 .unless_ended(self.call.credit.acquire())
                 .await?
                 .map_err(|_| self.cancelled())?;
-            let place = shared
-                .unless_ended(shared.answers.reserve())
-                .await?
-                .map_err(|_| shared.error())?;
+            let place = shared.acquire(shared.answers.reserve()).await?;
             if self.call.unwanted.is_cancelled() {
                 return Err(self.cancelled());
             }
@@ -175,11 +168,7 @@ impl Responder {
     /// # Errors
     /// Those of [`Responder::send`], except for size.
     pub async fn finish(self) -> Result<()> {
-        if self.state != State::Between {
-            return Err(Error::RequestFailed(
-                "an earlier message was given up half-way".to_owned(),
-            ));
-        }
+        self.check_between()?;
         self.end(Flags::NONE, Bytes::new()).await
     }
 
@@ -194,10 +183,7 @@ impl Responder {
 
     async fn end(mut self, flags: Flags, payload: Bytes) -> Result<()> {
         let shared = Arc::clone(&self.serving.shared);
-        let place = shared
-            .unless_ended(shared.answers.reserve())
-            .await?
-            .map_err(|_| shared.error())?;
+        let place = shared.acquire(shared.answers.reserve()).await?;
         self.state = State::Ended;
         // The request is removed before the peer can learn of the end and send another one.
         if self.serving.lock().streams.remove(&self.stream).is_some() {
@@ -207,6 +193,15 @@ impl Responder {
                 stream: self.stream,
                 payload,
             });
+        }
+        Ok(())
+    }
+
+    /// Fails if a message was queued only in part.
+    fn check_between(&self) -> Result<()> {
+        if self.state != State::Between {
+            let text = "an earlier message was given up half-way";
+            return Err(Error::RequestFailed(text.to_owned()));
         }
         Ok(())
     }

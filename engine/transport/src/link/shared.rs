@@ -1,6 +1,4 @@
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
@@ -44,10 +42,7 @@ pub(super) struct Shared {
     last_words: OnceLock<Refusal>,
     cause: OnceLock<Arc<Error>>,
     began: Instant,
-    round_trip_micros: AtomicU64,
 }
-
-const UNKNOWN: u64 = u64::MAX;
 
 impl Shared {
     pub(super) fn new(options: Options, shutdown: &CancellationToken) -> (Arc<Self>, Queues) {
@@ -66,7 +61,6 @@ impl Shared {
             last_words: OnceLock::new(),
             cause: OnceLock::new(),
             began: Instant::now(),
-            round_trip_micros: AtomicU64::new(UNKNOWN),
         };
         (
             Arc::new(shared),
@@ -125,23 +119,21 @@ impl Shared {
         }
     }
 
+    /// Waits for credit or for a place in a queue. They are closed only when the link is over.
+    pub(super) async fn acquire<T, E>(&self, room: impl Future<Output = Result<T, E>>) -> Result<T> {
+        self.unless_ended(room).await?.map_err(|_| self.error())
+    }
+
     /// Queues a frame that overtakes blocks. Cancel-safe.
     pub(super) async fn send_prompt(&self, frame: Frame) -> Result<()> {
-        let place = self
-            .unless_ended(self.prompt.reserve())
-            .await?
-            .map_err(|_| self.error())?;
-        place.send(frame);
+        self.acquire(self.prompt.reserve()).await?.send(frame);
         Ok(())
     }
 
     /// Queues a heartbeat behind the blocks that were queued before it. Cancel-safe.
     pub(super) async fn send_heartbeat(&self, payload: Bytes) -> Result<()> {
         check_size("heartbeat", payload.len(), crate::frame::SMALL_MAX)?;
-        let place = self
-            .unless_ended(self.ordered.reserve())
-            .await?
-            .map_err(|_| self.error())?;
+        let place = self.acquire(self.ordered.reserve()).await?;
         place.send(Ordered::Heartbeat(payload));
         Ok(())
     }
@@ -154,18 +146,7 @@ impl Shared {
 
     /// The payload of a ping: the microseconds since this link began, by this node's clock.
     pub(super) fn ping_now(&self) -> u64 {
-        u64::try_from(self.began.elapsed().as_micros()).unwrap_or(UNKNOWN)
-    }
-
-    /// Handles the answer to a ping.
-    pub(super) fn pong_came(&self, sent: u64) {
-        self.round_trip_micros
-            .store(self.ping_now().saturating_sub(sent), Ordering::Relaxed);
-    }
-
-    pub(super) fn round_trip(&self) -> Option<Duration> {
-        let micros = self.round_trip_micros.load(Ordering::Relaxed);
-        (micros != UNKNOWN).then(|| Duration::from_micros(micros))
+        u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 }
 

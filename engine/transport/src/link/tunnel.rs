@@ -2,13 +2,12 @@
 
 use std::sync::Arc;
 
-use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, TlsStream};
+use tokio_rustls::TlsStream;
 
-use super::endpoint::no_delay;
+use super::wire::{connect, encrypt};
+use crate::Result;
 use crate::tls::{Credentials, Keys};
-use crate::{Error, Result};
 
 /// A connection on which both sides have shown a certificate of the cluster.
 #[derive(Debug)]
@@ -34,22 +33,11 @@ impl Tunnel {
     /// Connects to a node. The caller limits the time.
     ///
     /// # Errors
-    /// [`Error::Io`]; [`Error::Tls`] also when the node's program knows no tunnels.
+    /// [`crate::Error::Io`]; [`crate::Error::Tls`] also when the node's program knows no tunnels.
     pub async fn dial(keys: &Arc<Keys>, address: &str) -> Result<Self> {
-        let tcp = TcpStream::connect(address).await.map_err(|source| Error::Io {
-            action: "connect",
-            source,
-        })?;
-        no_delay(&tcp)?;
-        // This name is neither sent nor compared.
-        let name = ServerName::try_from("synapse").expect("a word is a host name");
-        let tls = TlsConnector::from(Arc::clone(&keys.current().tunnel_client))
-            .connect(name, tcp)
-            .await;
-        Ok(Tunnel::new(
-            tls.map_err(|e| Error::from_stream("within TLS", e))?.into(),
-            keys,
-        ))
+        let tcp = connect(address).await?;
+        let config = Arc::clone(&keys.current().tunnel_client);
+        Ok(Tunnel::new(encrypt(tcp, &config).await?, keys))
     }
 
     /// Ends when the other side's certificate is no longer accepted.

@@ -1,10 +1,12 @@
+use std::sync::Arc;
 use std::time::Duration;
 
-use rustls_pki_types::CertificateDer;
+use rustls::ClientConfig;
+use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, ToSocketAddrs};
 use tokio::time::timeout;
-use tokio_rustls::TlsStream;
+use tokio_rustls::{TlsConnector, TlsStream};
 
 use crate::cert::PeerName;
 use crate::frame::{Decoder, Frame};
@@ -32,14 +34,10 @@ impl Wire {
 
     /// The name in the peer's certificate.
     pub(super) fn certificate(&self) -> Result<PeerName> {
-        self.shown()
-            .first()
-            .ok_or_else(|| "none was shown".to_owned())
-            .and_then(PeerName::from_certificate)
-            .map_err(|reason| Error::Certificate {
-                subject: "the peer's".to_owned(),
-                reason,
-            })
+        let subject = "the peer's";
+        let shown = self.shown().first();
+        let shown = shown.ok_or_else(|| Error::unusable(subject, "none was shown"))?;
+        PeerName::from_certificate(shown).map_err(|flaw| Error::unusable(subject, flaw))
     }
 
     pub(super) async fn send(&mut self, frame: &Frame) -> Result<()> {
@@ -95,6 +93,25 @@ impl Wire {
         let (read, write) = tokio::io::split(self.stream);
         (read, self.decoder, write)
     }
+}
+
+/// Connects to a node. Small frames will be sent at once.
+pub(super) async fn connect(address: impl ToSocketAddrs) -> Result<TcpStream> {
+    let tcp = TcpStream::connect(address).await.map_err(Error::io("connect"))?;
+    no_delay(&tcp)?;
+    Ok(tcp)
+}
+
+pub(super) fn no_delay(tcp: &TcpStream) -> Result<()> {
+    tcp.set_nodelay(true).map_err(Error::io("set TCP_NODELAY"))
+}
+
+/// The dialer's side of the TLS handshake.
+pub(super) async fn encrypt(tcp: TcpStream, config: &Arc<ClientConfig>) -> Result<TlsStream<TcpStream>> {
+    // This name is neither sent nor compared.
+    let name = ServerName::try_from("synapse").expect("a word is a host name");
+    let tls = TlsConnector::from(Arc::clone(config)).connect(name, tcp).await;
+    Ok(tls.map_err(|e| Error::from_stream("within TLS", e))?.into())
 }
 
 /// The error for a frame of this node that breaks the rules.

@@ -1,6 +1,5 @@
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tokio::io::{AsyncWriteExt, BufWriter, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -168,12 +167,4 @@ async fn next_ordered(block: &mut Option<Pieces>, queue: &mut tokio::sync::mpsc:
 
 fn failed(source: std::io::Error) -> Error {
     Error::from_stream("write", source)
-}
-
-/// Checks the size of a block.
-pub(super) fn check_block(payload: &Bytes) -> Result<()> {
-    if payload.is_empty() {
-        return Err(Error::EmptyBlock);
-    }
-    super::shared::check_size("block", payload.len(), super::options::BLOCK_MAX)
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::CryptoProvider;
-use rustls::server::{NoServerSessionStorage, ParsedCertificate};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
@@ -13,8 +13,8 @@ use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use synapse_engine_identity::Fingerprint;
 
 use super::keys::{TlsFiles, Trust};
-use super::verify::{ClientVerifier, PinnedVerifier, ServerVerifier};
-use crate::cert::{ClusterName, Issued, Lifetime, PeerName, expires, fingerprint, pem};
+use super::verify::{ClientVerifier, Roots, ServerVerifier};
+use crate::cert::{ClusterName, Issued, Lifetime, PeerName, fingerprint, pem};
 use crate::{Error, Result};
 
 /// The protocol name in ALPN. TLS refuses connections made for any other protocol.
@@ -93,19 +93,19 @@ impl TlsMaterial {
         let name = PeerName::from_certificate(own).map_err(|e| unusable(&certificate, e))?;
         let expiry = Expiry {
             node: Lifetime::of(own).map_err(|e| unusable(&certificate, e))?,
-            authority: last_to_expire(&roots).map_err(|e| unusable(ca, e))?,
+            authority: last_to_expire(&roots, ca)?,
         };
         let shown = credentials(&roots, &chain);
         let private = PrivateKeyDer::from_pem_slice(&read(&key)?).map_err(|e| unusable(&key, e))?;
         let wrong_key = |e: rustls::Error| unusable(&key, e);
-        let client_check = ClientVerifier::new(
-            Arc::clone(&store),
-            Arc::clone(&provider),
-            name.cluster.clone(),
-            Arc::clone(trust),
-        );
+        let chain_check = WebPkiClientVerifier::builder_with_provider(Arc::clone(&store), Arc::clone(&provider));
+        let client_check = ClientVerifier {
+            chain: chain_check.build().map_err(|e| unusable(ca, e))?,
+            cluster: name.cluster.clone(),
+            trust: Arc::clone(trust),
+        };
         let server = server(&provider)
-            .with_client_cert_verifier(Arc::new(client_check.map_err(|e| unusable(ca, e))?))
+            .with_client_cert_verifier(Arc::new(client_check))
             .with_single_cert(chain.clone(), private.clone_key())
             .map_err(wrong_key)?;
         // They know the fingerprint of an authority, so they are shown the authorities, too.
@@ -114,12 +114,12 @@ impl TlsMaterial {
             .with_single_cert([chain.clone(), roots.clone()].concat(), private.clone_key())
             .map_err(wrong_key)?;
         let server_check = ServerVerifier {
-            roots: store,
+            roots: Roots::Known(store),
             provider: Arc::clone(&provider),
             cluster: name.cluster.clone(),
             trust: Arc::clone(trust),
         };
-        let client = client(provider, Arc::new(server_check))
+        let client = client(provider, server_check)
             .with_client_auth_cert(chain, private)
             .map_err(wrong_key)?;
         Ok(TlsMaterial {
@@ -203,10 +203,12 @@ fn store(roots: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, rustls
     Ok(Arc::new(store))
 }
 
-fn last_to_expire(roots: &[CertificateDer<'static>]) -> Result<Lifetime, String> {
-    let all = roots.iter().map(Lifetime::of).collect::<Result<Vec<_>, String>>()?;
+/// `file` is where the authorities come from.
+fn last_to_expire(roots: &[CertificateDer<'static>], file: &Path) -> Result<Lifetime> {
+    let all: Result<Vec<_>, _> = roots.iter().map(Lifetime::of).collect();
+    let all = all.map_err(|e| unusable(file, e))?;
     let last = all.into_iter().max_by_key(|lifetime| lifetime.expires);
-    last.ok_or_else(|| "no authority in it is trusted any more".to_owned())
+    last.ok_or_else(|| unusable(file, "no authority in it is trusted any more"))
 }
 
 fn credentials(roots: &[CertificateDer<'static>], chain: &[CertificateDer<'_>]) -> Credentials {
@@ -222,11 +224,12 @@ fn credentials(roots: &[CertificateDer<'static>], chain: &[CertificateDer<'_>]) 
 
 /// Whether a certificate was issued under an authority. Whether both are valid now is another question.
 fn leads_to(own: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>], root: &CertificateDer<'static>) -> bool {
-    let (Ok(store), Ok(own_end), Ok(root_end)) = (store(std::slice::from_ref(root)), expires(own), expires(root))
+    let (Ok(store), Ok(own_life), Ok(root_life)) =
+        (store(std::slice::from_ref(root)), Lifetime::of(own), Lifetime::of(root))
     else {
         return false;
     };
-    let last = own_end.min(root_end) - Duration::from_secs(1);
+    let last = own_life.expires.min(root_life.expires) - Duration::from_secs(1);
     let last = UnixTime::since_unix_epoch(last.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
     let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
     ParsedCertificate::try_from(own).is_ok_and(|own| {
@@ -249,13 +252,13 @@ fn speaking(mut config: ServerConfig, protocol: &[u8]) -> Arc<ServerConfig> {
 
 fn client(
     provider: Arc<CryptoProvider>,
-    check: Arc<dyn rustls::client::danger::ServerCertVerifier>,
+    check: ServerVerifier,
 ) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
     ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])
         .expect("ring speaks TLS 1.3")
         .dangerous()
-        .with_custom_certificate_verifier(check)
+        .with_custom_certificate_verifier(Arc::new(check))
 }
 
 fn dialling(mut config: ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
@@ -268,20 +271,17 @@ fn dialling(mut config: ClientConfig, protocol: &[u8]) -> Arc<ClientConfig> {
 /// For a node that has no certificate yet. It knows the cluster, and the fingerprints of its authorities.
 pub(crate) fn applying_client(cluster: ClusterName, authorities: Vec<Fingerprint>) -> Arc<ClientConfig> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let check = PinnedVerifier {
-        authorities,
+    let check = ServerVerifier {
+        roots: Roots::Pinned(authorities),
         provider: Arc::clone(&provider),
         cluster,
+        trust: Arc::default(),
     };
-    dialling(client(provider, Arc::new(check)).with_no_client_auth(), APPLYING)
+    dialling(client(provider, check).with_no_client_auth(), APPLYING)
 }
 
 fn read(path: &Path) -> Result<Vec<u8>> {
-    std::fs::read(path).map_err(|source| Error::File {
-        action: "read",
-        path: path.to_owned(),
-        source,
-    })
+    std::fs::read(path).map_err(Error::file("read", path))
 }
 
 fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
@@ -295,8 +295,5 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 }
 
 pub(super) fn unusable(path: &Path, reason: impl ToString) -> Error {
-    Error::Certificate {
-        subject: path.display().to_string(),
-        reason: reason.to_string(),
-    }
+    Error::unusable(path.display(), reason)
 }

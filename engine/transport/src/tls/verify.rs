@@ -3,8 +3,8 @@ use std::sync::Arc;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
 };
@@ -27,7 +27,7 @@ fn check_name(certificate: &CertificateDer<'_>, cluster: &ClusterName) -> Result
     let reason = match PeerName::from_certificate(certificate) {
         Ok(name) if name.cluster == *cluster => return Ok(()),
         Ok(name) => format!("it is {name}"),
-        Err(reason) => reason,
+        Err(flaw) => flaw.to_string(),
     };
     let stranger = Stranger {
         cluster: cluster.clone(),
@@ -49,11 +49,39 @@ fn no_tls12() -> Error {
     Error::General("TLS 1.2 is not spoken".to_owned())
 }
 
+/// The authorities that a dialer trusts.
+#[derive(Debug)]
+pub(super) enum Roots {
+    /// It has their certificates.
+    Known(Arc<RootCertStore>),
+    /// A node that has no certificate yet knows only their fingerprints, so the acceptor sends their certificates
+    /// behind its own.
+    Pinned(Vec<Fingerprint>),
+}
+
+impl Roots {
+    /// Their certificates. `shown` is what the acceptor has sent behind its own.
+    fn store(&self, shown: &[CertificateDer<'_>]) -> Result<Arc<RootCertStore>, Error> {
+        let pinned = match self {
+            Roots::Known(store) => return Ok(Arc::clone(store)),
+            Roots::Pinned(pinned) => pinned,
+        };
+        let mut store = RootCertStore::empty();
+        for root in shown.iter().filter(|root| pinned.contains(&fingerprint(root))) {
+            store.add(root.clone().into_owned())?;
+        }
+        if store.is_empty() {
+            return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
+        }
+        Ok(Arc::new(store))
+    }
+}
+
 /// A dialer's check of the acceptor's certificate. It requires a chain to our authority, a valid period, server use,
 /// and a name of our cluster. The node's name is compared with HELLO later.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
-    pub(super) roots: Arc<RootCertStore>,
+    pub(super) roots: Roots,
     pub(super) provider: Arc<CryptoProvider>,
     pub(super) cluster: ClusterName,
     pub(super) trust: Arc<Trust>,
@@ -68,9 +96,10 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let roots = self.roots.store(intermediates)?;
         let certificate = ParsedCertificate::try_from(end_entity)?;
         let algorithms = self.provider.signature_verification_algorithms.all;
-        verify_server_cert_signed_by_trust_anchor(&certificate, &self.roots, intermediates, now, algorithms)?;
+        verify_server_cert_signed_by_trust_anchor(&certificate, &roots, intermediates, now, algorithms)?;
         check_name(end_entity, &self.cluster)?;
         check_revoked(end_entity, &self.trust)?;
         Ok(ServerCertVerified::assertion())
@@ -105,20 +134,6 @@ pub(super) struct ClientVerifier {
     pub(super) chain: Arc<dyn ClientCertVerifier>,
     pub(super) cluster: ClusterName,
     pub(super) trust: Arc<Trust>,
-}
-
-impl ClientVerifier {
-    pub(super) fn new(
-        roots: Arc<RootCertStore>,
-        provider: Arc<CryptoProvider>,
-        cluster: ClusterName,
-        trust: Arc<Trust>,
-    ) -> Result<Self, String> {
-        let chain = WebPkiClientVerifier::builder_with_provider(roots, provider)
-            .build()
-            .map_err(|e| e.to_string())?;
-        Ok(ClientVerifier { chain, cluster, trust })
-    }
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -158,65 +173,5 @@ impl ClientCertVerifier for ClientVerifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.chain.supported_verify_schemes()
-    }
-}
-
-/// The check of a node that has no certificate yet. It knows only the fingerprints of the authorities, so the acceptor
-/// sends their certificates behind its own.
-#[derive(Debug)]
-pub(super) struct PinnedVerifier {
-    pub(super) authorities: Vec<Fingerprint>,
-    pub(super) provider: Arc<CryptoProvider>,
-    pub(super) cluster: ClusterName,
-}
-
-impl ServerCertVerifier for PinnedVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let mut roots = RootCertStore::empty();
-        for other in others
-            .iter()
-            .filter(|other| self.authorities.contains(&fingerprint(other)))
-        {
-            roots.add(other.clone().into_owned())?;
-        }
-        if roots.is_empty() {
-            return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
-        }
-        let check = ServerVerifier {
-            roots: Arc::new(roots),
-            provider: Arc::clone(&self.provider),
-            cluster: self.cluster.clone(),
-            trust: Arc::default(),
-        };
-        check.verify_server_cert(end_entity, others, server_name, ocsp_response, now)
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _cert: &CertificateDer<'_>,
-        _dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(no_tls12())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
     }
 }

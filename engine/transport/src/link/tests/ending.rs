@@ -21,8 +21,8 @@ async fn shutdown_says_goodbye_and_both_sides_end() {
         }
         assert!(matches!(pair.sender.events.recv().await.unwrap_err(), Error::Closed));
         assert!(matches!(pair.receiver.events.recv().await.unwrap_err(), Error::Closed));
-        assert!(matches!(pair.sender.sender.closed().await, Error::Closed));
-        assert!(matches!(pair.receiver.receiver.closed().await, Error::Closed));
+        assert!(matches!(closed(&pair.sender.sender.handle).await, Error::Closed));
+        assert!(matches!(closed(&pair.receiver.receiver.handle).await, Error::Closed));
         assert!(matches!(
             pair.sender.sender.send_block(bytes(1)).await,
             Err(Error::Closed)
@@ -49,19 +49,22 @@ async fn a_goodbye_does_not_wait_for_a_peer_that_takes_nothing() {
     // Far more than the socket buffers hold.
     let options_window = usize::try_from(options.window_bytes).unwrap();
     link.sender.send_block(bytes(options_window)).await.unwrap();
-    link.sender.refuse(Refusal::DuplicateNode("n2".parse().unwrap()));
-    assert!(matches!(link.sender.closed().await.root(), Error::Refused(_)));
+    link.sender
+        .handle
+        .0
+        .refuse(Refusal::DuplicateNode("n2".parse().unwrap()));
+    assert!(matches!(closed(&link.sender.handle).await.root(), Error::Refused(_)));
 }
 
 #[tokio::test]
 async fn a_link_can_be_refused_after_it_stood() {
     let refusal = Refusal::DuplicateNode("n2".parse().unwrap());
     let mut pair = pair(Options::default()).await;
-    pair.sender.sender.refuse(refusal.clone());
+    pair.sender.sender.handle.0.refuse(refusal.clone());
     let error = pair.receiver.events.recv().await.unwrap_err();
     assert_eq!(error.class(), ErrorClass::Definite);
     assert!(matches!(error.root(), Error::RefusedByPeer { text, .. } if *text == refusal.to_string()));
-    assert!(matches!(pair.sender.sender.closed().await.root(), Error::Refused(r) if *r == refusal));
+    assert!(matches!(closed(&pair.sender.sender.handle).await.root(), Error::Refused(r) if *r == refusal));
 }
 
 #[tokio::test]

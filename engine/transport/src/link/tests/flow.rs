@@ -106,6 +106,8 @@ async fn heartbeats_keep_their_place_between_blocks_and_acks_go_both_ways() {
         .unwrap();
     pair.receiver
         .receiver
+        .handle
+        .0
         .send_heartbeat(Bytes::from_static(b"h"))
         .await
         .unwrap();
@@ -127,7 +129,7 @@ async fn payloads_beyond_their_limits_are_refused_before_anything_is_sent() {
         Err(Error::TooLarge { .. })
     ));
     assert!(matches!(
-        receiver.send_heartbeat(bytes((16 << 10) + 1)).await,
+        receiver.handle.0.send_heartbeat(bytes((16 << 10) + 1)).await,
         Err(Error::TooLarge { .. })
     ));
     assert!(matches!(

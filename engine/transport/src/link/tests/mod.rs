@@ -21,6 +21,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 use tokio_util::sync::CancellationToken;
 
+use super::shared::Handle;
 use super::wire::Wire;
 use super::*;
 use crate::cert::{self, Issued, Leaf, PeerName, ValidFor, Validity};
@@ -267,4 +268,10 @@ async fn within<T>(work: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), work)
         .await
         .expect("it never ended")
+}
+
+/// Resolves when the link is over and its tasks have ended. Returns the cause.
+async fn closed(link: &Handle) -> Error {
+    link.0.tasks.wait().await;
+    link.0.error()
 }

@@ -57,7 +57,7 @@ async fn a_link_torn_within_a_block_says_so_and_the_next_resumes_where_the_recei
             link.receiver.subscribe(Bytes::new()).await,
             Err(Error::Lost(_))
         ));
-        assert!(matches!(link.receiver.closed().await, Error::Lost(_)));
+        assert!(matches!(closed(&link.receiver.handle).await, Error::Lost(_)));
     };
     tokio::join!(serve, receive);
     let serve = async { ship_what_is_asked(handshaken().await, &blocks).await };
@@ -135,7 +135,6 @@ async fn an_idle_link_lives_by_its_pings() {
     let mut pair = pair(options).await;
     let idle = tokio::time::timeout(Duration::from_millis(2500), pair.receiver.events.recv()).await;
     assert!(idle.is_err(), "{idle:?}");
-    assert!(pair.receiver.receiver.round_trip().is_some() && pair.sender.sender.round_trip().is_some());
     pair.sender.sender.send_block(bytes(1)).await.unwrap();
     assert_eq!(next_block(&mut pair.receiver).await.len(), 1);
 }
@@ -149,7 +148,7 @@ async fn everybody_on_a_broken_link_hears_the_one_cause() {
         link.events.recv().await.unwrap_err(),
         within(answer.next()).await.unwrap_err(),
         link.receiver.request(Bytes::new()).await.unwrap_err(),
-        link.receiver.closed().await,
+        closed(&link.receiver.handle).await,
     ];
     for error in errors {
         assert!(

@@ -60,7 +60,10 @@ async fn a_revoked_certificate_ends_its_links_until_the_node_has_another() {
         ..Trust::default()
     };
     keys.0.follow(trust).unwrap();
-    assert!(matches!(incoming.sender.closed().await.root(), Error::Refused(_)));
+    assert!(matches!(
+        closed(&incoming.sender.handle).await.root(),
+        Error::Refused(_)
+    ));
     let error = out.events.recv().await.unwrap_err();
     assert!(matches!(error.root(), Error::RefusedByPeer { .. }), "{error}");
 
@@ -104,7 +107,10 @@ async fn links_of_known_nodes_outlive_their_authority() {
             incoming.sender.send_block(bytes(9)).await.unwrap();
             assert_eq!(next_block(&mut out).await.len(), 9);
         } else {
-            assert!(matches!(incoming.sender.closed().await.root(), Error::Refused(_)));
+            assert!(matches!(
+                closed(&incoming.sender.handle).await.root(),
+                Error::Refused(_)
+            ));
         }
         let trusted: Vec<_> = keys.0.current().authorities().collect();
         assert_eq!(trusted, [next.identify().unwrap().0], "{:?}", world.ca());
