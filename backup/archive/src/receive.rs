@@ -10,6 +10,7 @@ use std::time::Duration;
 use synapse_backup_catalog::Object;
 use synapse_backup_store::Store;
 use synapse_wal_client::{Dsn, ErrorClass};
+use synapse_wal_retry::{Failures, Schedule};
 use synapse_wal_types::{Lsn, PgTimestamp, SlotName, TimelineId};
 use synapse_wal_xlog::SegmentName;
 use tokio::sync::watch;
@@ -34,9 +35,9 @@ const START: &str = "StartReplication";
 /// The server's function that reports an invalidated slot.
 const ACQUIRE: &str = "ReplicationSlotAcquire";
 /// The first pause before connecting again; each failure doubles it.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 /// The longest pause.
-const PAUSE_MAX: Duration = Duration::from_secs(10);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// What makes a server keep WAL that has not been received yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,14 +99,18 @@ pub async fn receive(
     progress: &watch::Sender<Progress>,
     stop: CancellationToken,
 ) -> Result<()> {
-    let mut failures = Failures::default();
+    let mut schedule = Schedule::doubling(RETRY_DELAY_MIN, RETRY_DELAY_MAX).until(&stop);
+    let mut failures = Failures::to("receive WAL");
+    let mut unusable = Unusable::default();
     for upstream in receiving.upstreams.iter().cycle() {
         let before = progress.borrow().durable;
-        let removed = failures.removed(receiving.upstreams.len());
+        let removed = unusable.removed(receiving.upstreams.len());
         let ended = session::run(&store, upstream, receiving, progress, removed, &stop).await;
         let durable = progress.borrow().durable;
         if durable > before {
-            failures = Failures::default();
+            schedule.reset();
+            failures.reset();
+            unusable = Unusable::default();
         }
         if let (Err(Error::Server(error)), Slot::Named(slot)) = (&ended, &receiving.slot)
             && is_invalidated(error)
@@ -118,7 +123,7 @@ pub async fn receive(
             if lasts(error) {
                 return ended;
             }
-            if failures.add(error) {
+            if unusable.add(error) {
                 // WAL also looks damaged if the archive holds that of a clone: its records are not continued by those
                 // of this server.
                 let differs = origin::other_wal(&store, upstream, receiving).await.unwrap_or_default();
@@ -129,19 +134,15 @@ pub async fn receive(
                 return Err(Error::Differs { object });
             }
             if !stop.is_cancelled() {
-                tracing::warn!(
-                    error = error.with_causes(),
-                    "the WAL stream was interrupted; reconnecting"
-                );
+                failures.add(&error.with_causes());
             }
         }
         progress.send_modify(|now| {
             now.upstream = None;
             now.error = ended.as_ref().err().map(Error::with_causes);
         });
-        tokio::select! {
-            () = stop.cancelled() => return Ok(()),
-            () = tokio::time::sleep(failures.pause()) => {}
+        if !schedule.wait().await {
+            return Ok(());
         }
     }
     Err(Error::Unsupported {
@@ -149,15 +150,14 @@ pub async fn receive(
     })
 }
 
-/// The failures since the archive last grew.
+/// The sessions that have ended with damaged or removed WAL since the archive last grew.
 #[derive(Default)]
-struct Failures {
-    sessions: u32,
+struct Unusable {
     damaged: u32,
     removed: usize,
 }
 
-impl Failures {
+impl Unusable {
     /// Counts a failure. Returns whether damaged WAL has now come too often.
     fn add(&mut self, error: &Error) -> bool {
         if matches!(error, Error::Wal(_)) {
@@ -173,13 +173,6 @@ impl Failures {
             true => Removed::Everywhere,
             false => Removed::No,
         }
-    }
-
-    /// How long to wait before the next session.
-    fn pause(&mut self) -> Duration {
-        let pause = PAUSE_MIN * 2_u32.saturating_pow(self.sessions.min(10));
-        self.sessions += 1;
-        pause.min(PAUSE_MAX)
     }
 }
 

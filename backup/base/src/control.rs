@@ -16,8 +16,8 @@ const BYTES: u32 = 8192;
 /// at once.
 const CONTENTS_BYTES: usize = 512;
 /// How often it is read until it is whole: a reader can meet the server while it writes the file.
-const LOOKS: u32 = 50;
-const PAUSE: Duration = Duration::from_millis(5);
+const READS_MAX: u32 = 50;
+const REREAD_DELAY: Duration = Duration::from_millis(5);
 
 /// `pg_control` as a file to be read.
 pub(crate) fn planned() -> Planned {
@@ -32,7 +32,7 @@ pub(crate) fn planned() -> Planned {
 
 /// Reads `pg_control`, which is the file with this index.
 pub(crate) async fn read(reader: &Reader, file: u32, level: i32) -> Result<Done, Error> {
-    for _ in 0..LOOKS {
+    for _ in 0..READS_MAX {
         let rows = reader.rows([(CONTROL, 0, u64::from(BYTES))].into_iter()).await?;
         let bytes = rows.first().and_then(|row| row.get::<_, Option<&[u8]>>(0));
         if let Some(bytes) = bytes.filter(|bytes| is_whole(bytes)) {
@@ -50,7 +50,7 @@ pub(crate) async fn read(reader: &Reader, file: u32, level: i32) -> Result<Done,
                 packed: contents.pack(level),
             });
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(REREAD_DELAY).await;
     }
     Err(Error::Control)
 }

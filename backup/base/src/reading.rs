@@ -16,9 +16,9 @@ use crate::plan::Planned;
 use crate::session::Session;
 
 /// How often pages with a wrong checksum are read again: the server may have been writing them.
-const LOOKS: u32 = 5;
+const REREADS_MAX: u32 = 5;
 /// The pause before a page is read again: longer than any write of a page takes.
-const PAUSE: Duration = Duration::from_millis(20);
+const REREAD_DELAY: Duration = Duration::from_millis(20);
 
 const READ: &str = "
 SELECT pg_read_binary_file(path, at, bytes, true)
@@ -121,11 +121,11 @@ impl Reader {
         mut suspects: Vec<Suspect>,
         contents: &mut Contents,
     ) -> Result<Vec<DamagedPage>, Error> {
-        for _ in 0..LOOKS {
+        for _ in 0..REREADS_MAX {
             if suspects.is_empty() {
                 break;
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(REREAD_DELAY).await;
             let wanted = suspects
                 .iter()
                 .map(|suspect| (job.path(suspect.file), suspect.at, PAGE_BYTES as u64));

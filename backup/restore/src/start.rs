@@ -17,7 +17,7 @@ use crate::tree::CONTROL;
 use crate::{Action, Error, Restore, Result, conf};
 
 /// How often the server is asked for its replay position.
-const ASK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Seconds that `pg_ctl` waits until the server is consistent. This is a year, in effect no limit: replay can take
 /// arbitrarily long, and the user can interrupt the wait.
 const CONSISTENT_SECONDS: &str = "31536000";
@@ -188,7 +188,7 @@ impl Restore {
                     Some(_) => {}
                 },
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -17,8 +17,8 @@
 //! `delete` has returned, the object stays deleted. Readers never see an incomplete object. If several callers create
 //! the same path, exactly one of them gets [`Created::New`], even if the server's first reply to it was lost. In an
 //! encrypted store, a read returns only bytes that were written with that key under that path, complete and in order
-//! (`seal.rs` has the format). Each error has an [`ErrorClass`]. Transient errors are retried here, within
-//! [`Options::patience`], so that callers see only those that last.
+//! (`seal.rs` has the format). Each error has an [`ErrorClass`]. Transient errors are retried here, for
+//! a minute, so that callers see only those that last.
 //!
 //! *What it is not.* It knows nothing of WAL or backups, keeps no cache, and has no locks or transactions over
 //! several objects. A path is either an object or a directory of others, never both. A store in a directory
@@ -52,8 +52,7 @@ pub use fault::Fault;
 pub use key::{KeyFile, KeyId};
 pub use location::StoreUrl;
 pub use object::{Created, Entry, Tail};
-pub use retry::PATIENCE;
-pub use store::{Options, SILENCE, Store};
+pub use store::{Options, Store};
 pub use synapse_wal_types::ErrorClass;
 pub use writer::Writer;
 

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use crate::backend::Backend;
 use crate::object::{Part, Span};
 use crate::pace::Pace;
-use crate::retry::{PATIENCE, retry};
+use crate::retry::retry;
 use crate::seal::{self, Seal};
 use crate::{Created, Entry, Error, Fault, KeyFile, StoreUrl, Tail, Writer, path};
 
 /// The default of [`Options::silence`]. Clouds answer within seconds even when they are busy.
-pub const SILENCE: Duration = Duration::from_secs(20);
+const SILENCE: Duration = Duration::from_secs(20);
 
 /// Options for opening a store.
 #[derive(Clone, Debug)]
@@ -22,8 +22,6 @@ pub struct Options {
     /// The key with which all objects are encrypted before they are sent. A store has one key, or
     /// none, from its first object on.
     pub key: Option<KeyFile>,
-    /// How long transient errors are retried before a caller sees them.
-    pub patience: Duration,
     /// How long a server may stay silent before the request is repeated. A request that
     /// sends many bytes has more time.
     pub silence: Duration,
@@ -35,7 +33,6 @@ impl Default for Options {
     fn default() -> Self {
         Options {
             key: None,
-            patience: PATIENCE,
             silence: SILENCE,
             bytes_per_second: None,
         }
@@ -53,7 +50,6 @@ pub struct Store {
 
 struct Shared {
     url: StoreUrl,
-    options: Options,
     backend: Backend,
     seal: Option<Seal>,
     pace: Option<Arc<Pace>>,
@@ -90,9 +86,8 @@ impl Store {
         let backend = Backend::open(url.place(), &options, environment).await?;
         let shared = Shared {
             url: url.clone(),
-            seal: options.key.clone().map(Seal::new),
+            seal: options.key.map(Seal::new),
             pace: options.bytes_per_second.map(|limit| Arc::new(Pace::new(limit))),
-            options,
             backend,
         };
         Ok(Store {
@@ -146,7 +141,7 @@ impl Store {
     }
 
     async fn read_stored(&self, path: &str, span: &Span) -> Result<Part, Error> {
-        let part = retry(self.patience(), || self.shared.backend.read(path, span.clone())).await?;
+        let part = retry(Error::class, || self.shared.backend.read(path, span.clone())).await?;
         self.pass(part.bytes.len()).await;
         Ok(part)
     }
@@ -163,10 +158,7 @@ impl Store {
         path::check(path)?;
         let (mark, bytes) = (mark(), self.sealed(path, bytes));
         self.pass(bytes.len()).await;
-        retry(self.patience(), || {
-            self.shared.backend.create(path, bytes.clone(), &mark)
-        })
-        .await
+        retry(Error::class, || self.shared.backend.create(path, bytes.clone(), &mark)).await
     }
 
     /// Creates an object, or replaces the one at this path. It is durable on return. Readers see either the old or
@@ -175,14 +167,14 @@ impl Store {
         path::check(path)?;
         let bytes = self.sealed(path, bytes);
         self.pass(bytes.len()).await;
-        retry(self.patience(), || self.shared.backend.replace(path, bytes.clone())).await
+        retry(Error::class, || self.shared.backend.replace(path, bytes.clone())).await
     }
 
     /// Begins an object that need not fit into memory, and is written piece by piece.
     pub async fn writer(&self, path: &str) -> Result<Writer, Error> {
         path::check(path)?;
         let mark = mark();
-        let upload = retry(self.patience(), || self.shared.backend.upload(path, &mark)).await?;
+        let upload = retry(Error::class, || self.shared.backend.upload(path, &mark)).await?;
         let sealer = self.shared.seal.as_ref().map(|seal| seal.sealer(path));
         Ok(Writer::new(upload, sealer, self.shared.pace.clone()))
     }
@@ -196,14 +188,14 @@ impl Store {
     pub async fn delete_all(&self, paths: Vec<String>) -> Result<(), Error> {
         paths.iter().try_for_each(|path| path::check(path))?;
         let paths: Arc<[String]> = paths.into();
-        retry(self.patience(), || self.shared.backend.delete(&paths)).await
+        retry(Error::class, || self.shared.backend.delete(&paths)).await
     }
 
     /// Lists all objects whose path begins with `prefix`, sorted by the bytes of their paths. `prefix` is empty or
     /// ends with a `/`. Unfinished objects are not listed, nor is anything whose name is not valid for an object.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Entry>, Error> {
         path::check_prefix(prefix)?;
-        let mut entries = retry(self.patience(), || self.shared.backend.list(prefix)).await?;
+        let mut entries = retry(Error::class, || self.shared.backend.list(prefix)).await?;
         if self.shared.seal.is_some() {
             for entry in &mut entries {
                 entry.bytes = seal::plain_size(entry.bytes);
@@ -250,10 +242,6 @@ impl Store {
             Some(seal) => seal.seal(path, &bytes),
             None => bytes,
         }
-    }
-
-    fn patience(&self) -> Duration {
-        self.shared.options.patience
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
+use synapse_wal_retry::{Schedule, poll};
 use synapse_wal_xlog::{SegmentName, WalFile};
 use tokio::time::Instant;
 
@@ -13,10 +14,10 @@ use crate::{Archive, Error, Result};
 /// How many segments are fetched ahead at most: enough that replay does not wait, few enough for any disk.
 pub const WINDOW: usize = 16;
 /// How long the process waits for the server to take a segment before it gives up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often the process looks whether a segment was taken, and a waiting `restore_command` whether its segment has
 /// come.
-const LOOK: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Segments that are fetched before a recovering server asks for them. They lie in a directory in its `pg_wal`. One
 /// process fills the directory, and the next calls of `restore_command` only rename files out of it.
@@ -100,23 +101,27 @@ impl Ahead {
                 break;
             }
             let before = self.ready(&segment)?;
-            while self.ready(&segment)? >= WINDOW && taken.elapsed() < PATIENCE {
-                tokio::time::sleep(LOOK).await;
-            }
+            self.wait_for_fewer(WINDOW, &segment, taken).await?;
             if self.ready(&segment)? < before {
                 taken = Instant::now();
             }
-            if taken.elapsed() >= PATIENCE {
+            if taken.elapsed() >= TAKE_TIMEOUT {
                 break;
             }
             let name = segment.to_string();
             let _: Fetched = fetch(archive, &name, &self.directory.join(&name)).await?;
         }
         // Waits until the server has taken the last segments, or has taken none for too long.
-        while self.ready(&segment)? > 0 && taken.elapsed() < PATIENCE {
-            tokio::time::sleep(LOOK).await;
-        }
+        self.wait_for_fewer(1, &segment, taken).await?;
         fs::remove_dir_all(&self.directory).map_err(Error::file("remove", &self.directory))
+    }
+
+    /// Waits until fewer than `count` segments are ready, or the server has taken none for too long since `taken`.
+    async fn wait_for_fewer(&self, count: usize, like: &SegmentName, taken: Instant) -> Result<()> {
+        let schedule = Schedule::every(POLL_INTERVAL).within(TAKE_TIMEOUT.saturating_sub(taken.elapsed()));
+        let are_fewer = || async { self.ready(like).map(|ready| ready < count) };
+        poll("the server to take a segment", schedule, are_fewer).await?;
+        Ok(())
     }
 
     /// How many fetched segments wait for the server.
@@ -145,5 +150,5 @@ impl Ahead {
 /// Sleeps while another process works. It blocks the thread: `restore_command` has nothing else to do.
 #[expect(clippy::disallowed_methods, reason = "a file of another process cannot be awaited")]
 fn pause() {
-    std::thread::sleep(LOOK);
+    std::thread::sleep(POLL_INTERVAL);
 }

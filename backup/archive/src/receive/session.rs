@@ -15,7 +15,7 @@ use crate::{Archive, Error, Result};
 
 /// How often the server is asked for the end of its WAL. While the server is quiet, the answer is stored: any moment up
 /// to then can be restored.
-const HEARD_EVERY: Duration = Duration::from_secs(30);
+const HEARD_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Receives one timeline in one session, until the stream ends.
 pub(super) async fn run(
@@ -73,7 +73,7 @@ struct Running<'a> {
 
 impl Running<'_> {
     async fn go(&mut self, tail: Duration, stop: &CancellationToken) -> Result<()> {
-        let mut ask = tokio::time::interval(HEARD_EVERY);
+        let mut ask = tokio::time::interval(HEARD_INTERVAL);
         // When the WAL that is only in memory has to be handed to the store.
         let mut due: Option<Instant> = None;
         loop {

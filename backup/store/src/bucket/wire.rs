@@ -19,17 +19,15 @@ use crate::retry::retry;
 use crate::{Failure, Options};
 
 /// The time limit for a connection. A server that is reachable accepts one sooner.
-const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The slowest network on which an archive is useful. The time limit of a request is extended by the time
 /// that its bytes take at this rate.
 const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
-/// A request is not repeated for longer than this, because its signature is valid for only 15 minutes.
-const REQUEST_AGE_MAX: Duration = Duration::from_secs(5 * 60);
 /// The addresses at which clouds give credentials to their virtual machines. These servers are close, so that the
 /// time limit for connections is short.
 const METADATA_ADDRESSES: &str = "169.254.";
 const METADATA_NAME: &str = "metadata.google.internal";
-const METADATA_CONNECT_WITHIN: Duration = Duration::from_secs(2);
+const METADATA_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The HTTP client for all requests of a store, including those for credentials.
 #[derive(Clone, Debug)]
@@ -42,7 +40,7 @@ pub(super) struct Wire {
     direct: reqwest::Client,
     /// `AWS_METADATA_ENDPOINT`, if credentials come from another address than the usual one.
     metadata: Option<http::Uri>,
-    options: Options,
+    silence: Duration,
 }
 
 /// The credentials and the account with which requests to Azure are signed.
@@ -76,7 +74,7 @@ impl Wire {
             reqwest::Client::builder()
                 .tls_backend_preconfigured(tls.clone())
                 .redirect(reqwest::redirect::Policy::none())
-                .connect_timeout(CONNECT_WITHIN)
+                .connect_timeout(CONNECT_TIMEOUT)
                 // With this, a dead connection is noticed long before the time limit of a large request.
                 .tcp_user_timeout(options.silence)
                 .http1_only()
@@ -87,14 +85,14 @@ impl Wire {
             client: builder().build().map_err(|error| lasting(&error))?,
             direct: builder()
                 .no_proxy()
-                .connect_timeout(METADATA_CONNECT_WITHIN)
+                .connect_timeout(METADATA_CONNECT_TIMEOUT)
                 .build()
                 .map_err(|error| lasting(&error))?,
             metadata: environment
                 .iter()
                 .find(|(name, _)| name == "AWS_METADATA_ENDPOINT")
                 .and_then(|(_, uri)| uri.parse().ok()),
-            options: options.clone(),
+            silence: options.silence,
         })
     }
 
@@ -118,7 +116,7 @@ impl Wire {
         let client = if is_for_credentials { &self.direct } else { &self.client };
         // `object_store` itself looks for errors in Azure's answers to batch deletions.
         let is_judged = request.method() == Method::POST && self.cloud != Cloud::Azure;
-        let deadline = deadline(self.options.silence, request.body().content_length() as u64);
+        let deadline = deadline(self.silence, request.body().content_length() as u64);
         let silent = |_| Failure::Silence { after: deadline };
         let response = match tokio::time::timeout(deadline, client.call(request)).await {
             Ok(Ok(response)) => response,
@@ -157,8 +155,7 @@ impl HttpService for Wire {
                 signed.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
             }
         }
-        let patience = self.options.patience.min(REQUEST_AGE_MAX);
-        retry(patience, || self.send(request.clone()))
+        retry(Failure::class, || self.send(request.clone()))
             .await
             .map_err(|failure| HttpError::new(HttpErrorKind::Unknown, failure))
     }
