@@ -79,12 +79,6 @@ impl BlockBuilder {
         Ok(())
     }
 
-    /// Appends blocks that [`Parts`] cut from a transaction too large for memory.
-    pub fn push_parts(&mut self, blocks: impl IntoIterator<Item = Block>) {
-        self.close();
-        self.closed.extend(blocks);
-    }
-
     /// Approximate size of the open block before compression, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {

@@ -32,14 +32,10 @@ thread_local! {
 
 /// Compresses `raw` if it is large enough to be worth it and becomes smaller.
 pub(crate) fn pack(raw: &[u8]) -> Result<Packed<'_>> {
-    let too_large = || Error::TooLarge {
-        bytes: raw.len() as u64,
-        limit: u64::from(RAW_BYTES_MAX),
-    };
     let raw_bytes = u32::try_from(raw.len())
         .ok()
         .filter(|bytes| *bytes <= RAW_BYTES_MAX)
-        .ok_or_else(too_large)?;
+        .ok_or_else(|| Error::too_large(raw.len(), RAW_BYTES_MAX))?;
     if raw.len() >= WORTH_COMPRESSING {
         let frame = COMPRESSOR
             .with_borrow_mut(|compressor| compressor.compress(raw))

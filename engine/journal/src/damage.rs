@@ -52,20 +52,13 @@ pub struct Held {
 impl Damage {
     /// The first damage in `segment`; `sealed_at` is where the next segment begins, if there is one.
     pub(crate) fn find(origin: Origin, segment: Arc<Segment>, sealed_at: Option<Lsn>) -> Result<Option<Self>> {
-        let mut walk = Walk::within(&segment.path, &segment.file, segment.visible())?;
+        let mut walk = Walk::within(&segment, segment.visible())?;
         let mut tail = Tail::after(segment.after);
         loop {
             let offset = walk.offset();
             match walk.next_block()? {
                 Step::Block(header) if tail.fit(&header) == Ok(Fit::Next) => tail.take(&header, offset),
-                Step::Block(_) => {
-                    return Err(Error::Damaged {
-                        path: segment.path.clone(),
-                        offset,
-                        after: tail.end,
-                        what: "its blocks are not in order",
-                    });
-                }
+                Step::Block(_) => return Err(segment.damaged(offset, tail.end, "its blocks are not in order")),
                 Step::LostMark => {}
                 Step::End => return Ok(None),
                 Step::Bad(_) => break,

@@ -41,7 +41,7 @@ impl EncodedBlock {
     /// The transactions in it.
     ///
     /// # Errors
-    /// As [`decode`].
+    /// [`Error::Malformed`].
     pub fn decode(&self) -> Result<Block> {
         let payload = unpack(
             stored(&self.header, &self.bytes),
@@ -61,7 +61,7 @@ impl EncodedBlock {
                 .map_err(unreadable)?
                 .to_block(self.header.origin)?,
         };
-        if summary(&block) == Some(Summary::of(&self.header)) {
+        if describing(&block, self.header) == Some(self.header) {
             Ok(block)
         } else {
             Err(malformed(40, "the header does not describe the payload"))
@@ -79,31 +79,12 @@ pub fn encode_block(block: &Block) -> Result<EncodedBlock> {
     } else {
         (1, archive(&v1::Transactions::of(block)?)?)
     };
-    let summary = summary(block).ok_or(Error::Invalid {
-        what: "it has no transaction",
-    })?;
     let header = BlockHeader {
         version,
-        kind: Kind::Transactions,
-        origin: block.origin,
-        first: summary.first,
-        last: summary.last,
-        last_hlc: summary.last_hlc,
-        part: summary.part,
-        transactions: summary.transactions,
-        raw_bytes: 0,
-        stored_bytes: 0,
-        compressed: false,
+        ..local(Kind::Transactions, block.origin, Lsn::ZERO, 0)
     };
+    let header = describing(block, header).ok_or(Error::invalid("it has no transaction"))?;
     frame(header, &payload)
-}
-
-/// Checks `bytes` and reads the transactions in them.
-///
-/// # Errors
-/// [`Error::Malformed`] and [`Error::UnknownVersion`].
-pub fn decode(bytes: &[u8]) -> Result<Block> {
-    EncodedBlock::from_bytes(Bytes::copy_from_slice(bytes))?.decode()
 }
 
 /// A progress item: opaque bytes at a position.
@@ -125,10 +106,7 @@ pub(crate) fn encode_blank(origin: Origin, end: Lsn, bytes: usize) -> Result<Enc
     let payload = bytes - BlockHeader::LENGTH;
     let length = u32::try_from(payload).unwrap_or(u32::MAX);
     if length > RAW_BYTES_MAX {
-        return Err(Error::TooLarge {
-            bytes: payload as u64,
-            limit: u64::from(RAW_BYTES_MAX),
-        });
+        return Err(Error::too_large(payload, RAW_BYTES_MAX));
     }
     let header = BlockHeader {
         raw_bytes: length,
@@ -156,10 +134,7 @@ pub(crate) fn archive(
         rkyv::api::high::HighSerializer<rkyv::util::AlignedVec, rkyv::ser::allocator::ArenaHandle<'a>, rancor::Error>,
     >,
 ) -> Result<rkyv::util::AlignedVec> {
-    rkyv::to_bytes::<rancor::Error>(twin).map_err(|_| Error::TooLarge {
-        bytes: u64::from(u32::MAX),
-        limit: u64::from(crate::RAW_BYTES_MAX),
-    })
+    rkyv::to_bytes::<rancor::Error>(twin).map_err(|_| Error::too_large(u32::MAX as usize, RAW_BYTES_MAX))
 }
 
 fn frame(header: BlockHeader, payload: &[u8]) -> Result<EncodedBlock> {
@@ -201,36 +176,16 @@ fn stored<'a>(header: &BlockHeader, bytes: &'a [u8]) -> &'a [u8] {
     &bytes[BlockHeader::LENGTH..][..header.stored_bytes as usize]
 }
 
-/// What a header says about its payload.
-#[derive(PartialEq, Eq)]
-struct Summary {
-    first: Lsn,
-    last: Lsn,
-    last_hlc: Hlc,
-    part: Part,
-    transactions: u32,
-}
-
-impl Summary {
-    const fn of(header: &BlockHeader) -> Self {
-        Summary {
-            first: header.first,
-            last: header.last,
-            last_hlc: header.last_hlc,
-            part: header.part,
-            transactions: header.transactions,
-        }
-    }
-}
-
-fn summary(block: &Block) -> Option<Summary> {
+/// `header` with what it has to say about the transactions of `block`; `None` when there are none.
+fn describing(block: &Block, header: BlockHeader) -> Option<BlockHeader> {
     let (first, last) = (block.transactions.first()?, block.transactions.last()?);
-    Some(Summary {
+    Some(BlockHeader {
         first: first.lsn,
         last: last.lsn,
         last_hlc: last.hlc,
         part: last.part,
         transactions: u32::try_from(block.transactions.len()).ok()?,
+        ..header
     })
 }
 

@@ -172,6 +172,15 @@ impl Error {
         matches!(self, Error::Io { source, .. } if crate::is_disk_full(source))
     }
 
+    pub(crate) fn too_large(bytes: usize, limit: u32) -> Error {
+        let (bytes, limit) = (bytes as u64, u64::from(limit));
+        Error::TooLarge { bytes, limit }
+    }
+
+    pub(crate) const fn invalid(what: &'static str) -> Error {
+        Error::Invalid { what }
+    }
+
     /// For `map_err`: adds the attempted action and the file.
     pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
         let path = path.into();

@@ -19,17 +19,18 @@ pub const ALIGNMENT: usize = 16;
 /// stream, 1 GiB. A block of several rows closes far earlier. Version 0.1.0 reads blocks of up to 64 MiB.
 pub const RAW_BYTES_MAX: u32 = (1 << 30) + (16 << 20);
 
-/// What a block holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// What a block holds. The numbers are part of the format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::FromRepr)]
+#[repr(u8)]
 pub enum Kind {
     /// Transactions of the log's origin.
-    Transactions,
+    Transactions = 0,
     /// The kernel's progress item. It concerns this node's disk only and is never shipped.
-    Progress,
+    Progress = 1,
     /// No payload. It proves that a part of the segment had reached the disk. It concerns this file only.
-    Mark,
+    Mark = 2,
     /// No content. It fills the rest of a damaged range after all blocks that are still needed were restored.
-    Blank,
+    Blank = 3,
 }
 
 /// The 80 bytes before every payload. They tell a receiver where the block belongs without decoding it.
@@ -88,13 +89,7 @@ impl BlockHeader {
                 known: VERSION,
             });
         }
-        let kind = match bytes[6] {
-            0 => Kind::Transactions,
-            1 => Kind::Progress,
-            2 => Kind::Mark,
-            3 => Kind::Blank,
-            _ => return Err(malformed(6, "unknown kind")),
-        };
+        let kind = Kind::from_repr(bytes[6]).ok_or_else(|| malformed(6, "unknown kind"))?;
         let number = u32::from_le_bytes(field(bytes, 60));
         let part = match (bytes[7] >> PART_SHIFT, number) {
             (0, 0) => Part::Whole,
@@ -167,12 +162,7 @@ impl BlockHeader {
         let mut bytes = [0; Self::LENGTH];
         bytes[..4].copy_from_slice(&MAGIC);
         bytes[4..6].copy_from_slice(&self.version.to_le_bytes());
-        bytes[6] = match self.kind {
-            Kind::Transactions => 0,
-            Kind::Progress => 1,
-            Kind::Mark => 2,
-            Kind::Blank => 3,
-        };
+        bytes[6] = self.kind as u8;
         bytes[7] = u8::from(self.compressed) | part << PART_SHIFT;
         bytes[12..16].copy_from_slice(&self.origin.incarnation.0.to_le_bytes());
         bytes[16..40].copy_from_slice(&node_bytes(self.origin.node));

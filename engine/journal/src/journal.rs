@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use rustix::fs::FlockOperation;
 use synapse_engine_identity::{Incarnation, Origin};
 
-use crate::disk::{make_dir, sync_dir};
+use crate::disk::{entries, make_dir, sync_dir};
 use crate::error::{Error, Result};
 use crate::log::{Log, SEGMENT_BYTES};
 use crate::recover::Cut;
@@ -68,8 +68,7 @@ impl Journal {
         }
         make_dir(&spool)?;
         let mut logs = BTreeMap::new();
-        for entry in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
-            let path = entry.map_err(Error::io("list", dir))?.path();
+        for path in entries(dir)? {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             if name == LOCK_NAME || name == SPOOL_NAME {
                 continue;

@@ -59,7 +59,7 @@ mod writer;
 
 pub use builder::{BLOCK_BYTES, BlockBuilder};
 pub use damage::{Damage, Held};
-pub use encode::{EncodedBlock, decode, encode_block};
+pub use encode::{EncodedBlock, encode_block};
 pub use error::{Error, Result};
 pub use header::{ALIGNMENT, BlockHeader, Kind, RAW_BYTES_MAX, verify};
 pub use journal::{Journal, Options};

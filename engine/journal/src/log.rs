@@ -142,9 +142,9 @@ impl Log {
     pub fn append(&self, block: &EncodedBlock) -> Result<Appended> {
         match block.header().kind {
             Kind::Transactions => self.writer().append(block),
-            Kind::Progress | Kind::Mark | Kind::Blank => Err(Error::Invalid {
-                what: "only blocks of transactions come from outside",
-            }),
+            Kind::Progress | Kind::Mark | Kind::Blank => {
+                Err(Error::invalid("only blocks of transactions come from outside"))
+            }
         }
     }
 
@@ -191,11 +191,7 @@ impl Log {
         writer = self.writer();
         if let Err(source) = done {
             writer.failed = Some(segment.path.clone());
-            return Err(Error::Io {
-                action: "sync",
-                path: segment.path.clone(),
-                source,
-            });
+            return Err(Error::io("sync", &segment.path)(source));
         }
         writer.synced(offset, end, generation);
         Ok(writer.durable)
@@ -290,11 +286,7 @@ impl Log {
             if let Err(source) = std::fs::remove_file(&oldest.path) {
                 let path = oldest.path.clone();
                 list.insert(0, oldest);
-                return Err(Error::Io {
-                    action: "remove",
-                    path,
-                    source,
-                });
+                return Err(Error::io("remove", path)(source));
             }
             freed += oldest.visible();
         }

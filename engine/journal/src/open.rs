@@ -4,7 +4,7 @@ use std::sync::Arc;
 use synapse_engine_identity::Origin;
 use synapse_wal_types::Lsn;
 
-use crate::disk::{Disk, make_dir};
+use crate::disk::{Disk, entries, make_dir};
 use crate::error::{Error, Result};
 use crate::reader::Segments;
 use crate::recover::{Cut, Damaged, open_segment, recover_last, recover_sealed};
@@ -78,8 +78,7 @@ pub(crate) fn open_writer(dir: &Path, origin: Origin, segment_bytes: u64, disk: 
 
 /// Removes incomplete segment files that a crash left behind.
 fn remove_unnamed(dir: &Path) -> Result<()> {
-    for entry in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
-        let path = entry.map_err(Error::io("list", dir))?.path();
+    for path in entries(dir)? {
         if path.to_string_lossy().ends_with(UNNAMED) {
             std::fs::remove_file(&path).map_err(Error::io("remove", &path))?;
         }
@@ -90,8 +89,7 @@ fn remove_unnamed(dir: &Path) -> Result<()> {
 /// The segments in `dir` by number.
 pub(crate) fn list(dir: &Path) -> Result<Vec<(Lsn, PathBuf)>> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
-        let path = entry.map_err(Error::io("list", dir))?.path();
+    for path in entries(dir)? {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if let Some(number) = Segment::parse_name(name) {
             found.push((number, path));

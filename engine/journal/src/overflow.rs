@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use synapse_engine_identity::{RowId, TableId};
 use synapse_engine_replication::{MemoryOverflow, Overflow, Register};
 
+use crate::disk::entries;
 use crate::error::{Error, Result};
 use merge::Merge;
 use run::Run;
@@ -58,8 +59,7 @@ impl DiskOverflow {
     /// [`Error::Io`].
     pub fn open(dir: &Path) -> Result<Self> {
         std::fs::create_dir_all(dir).map_err(Error::io("create", dir))?;
-        for entry in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
-            let path = entry.map_err(Error::io("list", dir))?.path();
+        for path in entries(dir)? {
             if path.extension().is_some_and(|extension| extension == run::EXTENSION) {
                 std::fs::remove_file(&path).map_err(Error::io("remove", &path))?;
             }
@@ -89,7 +89,7 @@ impl DiskOverflow {
     /// Size of all runs on disk, in bytes. A merge in progress takes up to as much again.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.runs.iter().map(|run| run.bytes()).sum()
+        self.runs.iter().map(|run| run.bytes).sum()
     }
 
     /// Memory taken by filters and indexes, in bytes.
@@ -163,10 +163,10 @@ impl DiskOverflow {
     /// logarithmic number of times.
     fn merged_from(&self) -> usize {
         let mut from = self.runs.len() - 2;
-        let mut younger: u64 = self.runs[from..].iter().map(|run| run.bytes()).sum();
-        while from > 0 && self.runs[from - 1].bytes() <= younger.saturating_mul(TIER) {
+        let mut younger: u64 = self.runs[from..].iter().map(|run| run.bytes).sum();
+        while from > 0 && self.runs[from - 1].bytes <= younger.saturating_mul(TIER) {
             from -= 1;
-            younger += self.runs[from].bytes();
+            younger += self.runs[from].bytes;
         }
         from
     }

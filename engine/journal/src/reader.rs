@@ -157,7 +157,7 @@ impl Reader {
     fn read_block(&self, segment: &Segment, visible: u64) -> Result<Option<EncodedBlock>> {
         let (mut start, left) = ([0; BlockHeader::LENGTH], visible - self.offset);
         if left < BlockHeader::LENGTH as u64 {
-            return Err(self.damaged(segment, "a block is cut short"));
+            return Err(segment.damaged(self.offset, self.passed, "a block is cut short"));
         }
         let read = |error| Error::io("read", &segment.path)(error);
         segment.file.read_exact_at(&mut start, self.offset).map_err(read)?;
@@ -175,15 +175,6 @@ impl Reader {
         if next == visible || sound_block_at(&segment.file, next, visible).map_err(read)? {
             return Ok(None);
         }
-        Err(self.damaged(segment, what))
-    }
-
-    fn damaged(&self, segment: &Segment, what: &'static str) -> Error {
-        Error::Damaged {
-            path: segment.path.clone(),
-            offset: self.offset,
-            after: self.passed,
-            what,
-        }
+        Err(segment.damaged(self.offset, self.passed, what))
     }
 }

@@ -91,7 +91,7 @@ pub(crate) fn read_segment_header(file: &mut File, path: &Path) -> Result<Segmen
 /// Checks the headers of a segment that is not the last one; the next segment begins after `end`. Returns the damage
 /// that headers reveal. Payloads are checked when they are read.
 pub(crate) fn recover_sealed(segment: &Segment, end: Lsn) -> Result<Vec<Damaged>> {
-    let mut walk = Walk::new(&segment.path, &segment.file)?;
+    let mut walk = Walk::new(segment)?;
     let mut tail = Tail::after(segment.after);
     loop {
         let offset = walk.offset();
@@ -118,7 +118,7 @@ pub(crate) fn recover_sealed(segment: &Segment, end: Lsn) -> Result<Vec<Damaged>
 /// Checks the blocks of a sealed segment whose headers do not follow one another.
 fn recover_damaged(segment: &Segment, end: Lsn) -> Result<Vec<Damaged>> {
     segment.forget(0);
-    let mut walk = Walk::new(&segment.path, &segment.file)?;
+    let mut walk = Walk::new(segment)?;
     let mut course = Course::after(segment.after);
     loop {
         let offset = walk.offset();
@@ -133,7 +133,7 @@ fn recover_damaged(segment: &Segment, end: Lsn) -> Result<Vec<Damaged>> {
             Step::End if course.gap && course.tail.end <= end || course.tail == Tail::after(end) => break,
             Step::End => {
                 let what = "blocks are missing between this segment and the next one";
-                return Err(damaged(segment, offset, course.tail.end, what));
+                return Err(segment.damaged(offset, course.tail.end, what));
             }
         }
     }
@@ -142,7 +142,7 @@ fn recover_damaged(segment: &Segment, end: Lsn) -> Result<Vec<Damaged>> {
 
 /// Checks the blocks of the last segment, and cuts off what the previous process did not finish.
 pub(crate) fn recover_last(segment: &Segment, disk: &dyn Disk) -> Result<Recovered> {
-    let mut walk = Walk::new(&segment.path, &segment.file)?;
+    let mut walk = Walk::new(segment)?;
     let mut course = Course::after(segment.after);
     let (mut progress, mut progress_lost, mut cuts) = (None, None, Vec::new());
     let (mut offset, length) = loop {
@@ -182,7 +182,7 @@ pub(crate) fn recover_last(segment: &Segment, disk: &dyn Disk) -> Result<Recover
         if let Some(last) = places.last()
             && !was_synced(segment, last.offset, unfinished.offset)?
         {
-            return Err(damaged(segment, last.offset, tail.end, UNFINISHED));
+            return Err(segment.damaged(last.offset, tail.end, UNFINISHED));
         }
         cuts.push(cut(segment, unfinished.offset, offset, CutReason::Unfinished));
         segment.forget(unfinished.offset);
@@ -223,7 +223,7 @@ impl Course {
 
     fn step(&mut self, segment: &Segment, header: &BlockHeader, offset: u64) -> Result<()> {
         let before = self.tail.end;
-        let out_of_order = |what| damaged(segment, offset, before, what);
+        let out_of_order = |what| segment.damaged(offset, before, what);
         if self.gap {
             self.gap = !self.tail.resume(header, offset).map_err(out_of_order)?;
             return Ok(());
@@ -305,14 +305,5 @@ fn cut(segment: &Segment, offset: u64, end: u64, reason: CutReason) -> Cut {
         offset,
         bytes: end - offset,
         reason,
-    }
-}
-
-fn damaged(segment: &Segment, offset: u64, after: Lsn, what: &'static str) -> Error {
-    Error::Damaged {
-        path: segment.path.clone(),
-        offset,
-        after,
-        what,
     }
 }

@@ -188,6 +188,16 @@ impl Segment {
         at.checked_sub(1).map_or(SegmentHeader::LENGTH, |at| index[at].offset)
     }
 
+    /// The error for damage at `offset`, which follows the transaction `after`.
+    pub(crate) fn damaged(&self, offset: u64, after: Lsn, what: &'static str) -> Error {
+        Error::Damaged {
+            path: self.path.clone(),
+            offset,
+            after,
+            what,
+        }
+    }
+
     fn index(&self) -> MutexGuard<'_, Vec<Place>> {
         self.index.lock().expect("nothing panics while it holds the index")
     }

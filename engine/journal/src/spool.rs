@@ -110,12 +110,6 @@ impl Spool {
         Ok(())
     }
 
-    /// Size on disk, in bytes.
-    #[must_use]
-    pub const fn bytes(&self) -> u64 {
-        self.length
-    }
-
     /// Reads all chunks from the beginning, without the changes of the (sub)transactions in `skip`, which were rolled
     /// back. A chunk that becomes empty is not returned.
     #[must_use]

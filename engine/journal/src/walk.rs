@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::error::{Error, Result};
 use crate::header::{ALIGNMENT, BlockHeader, RAW_BYTES_MAX, begins_like_a_block, is_intact, verify};
-use crate::segment::SegmentHeader;
+use crate::segment::{Segment, SegmentHeader};
 
 /// Size of the read buffer, in bytes. Small blocks are read many at a time, large ones are skipped with a seek.
 const READ_AHEAD: usize = 256 << 10;
@@ -33,12 +33,8 @@ pub(crate) enum Step {
 
 impl<'a> Walk<'a> {
     /// Starts at the first block.
-    pub(crate) fn new(path: &'a Path, file: &'a File) -> Result<Self> {
-        Self::at(path, file, SegmentHeader::LENGTH)
-    }
-
-    /// Starts at the block at `offset`.
-    pub(crate) fn at(path: &'a Path, file: &'a File, offset: u64) -> Result<Self> {
+    pub(crate) fn new(segment: &'a Segment) -> Result<Self> {
+        let (path, file, offset) = (&segment.path, &segment.file, SegmentHeader::LENGTH);
         let length = file.metadata().map_err(Error::io("look at", path))?.len();
         let mut reader = BufReader::with_capacity(READ_AHEAD, file);
         reader.seek(SeekFrom::Start(offset)).map_err(Error::io("read", path))?;
@@ -52,10 +48,10 @@ impl<'a> Walk<'a> {
     }
 
     /// Walks over the first `length` bytes of the file only.
-    pub(crate) fn within(path: &'a Path, file: &'a File, length: u64) -> Result<Self> {
+    pub(crate) fn within(segment: &'a Segment, length: u64) -> Result<Self> {
         Ok(Walk {
             length,
-            ..Self::new(path, file)?
+            ..Self::new(segment)?
         })
     }
 

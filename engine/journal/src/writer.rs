@@ -161,11 +161,7 @@ impl Writer {
             self.dirty = true;
             // If the rest cannot be cut off now, the next write cuts it off first.
             let _ = self.clean_up(&segment);
-            return Err(Error::Io {
-                action: "append to",
-                path: segment.path.clone(),
-                source,
-            });
+            return Err(Error::io("append to", &segment.path)(source));
         }
         self.offset += block.bytes().len() as u64;
         Ok(())

@@ -7,10 +7,14 @@ use synapse_engine_identity::{Epoch, Hlc, VersionVector};
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
 use crate::tests::samples::{block, encoded, origin, relation, transaction};
-use crate::{BlockHeader, EncodedBlock, Error, Kind, RAW_BYTES_MAX, decode, encode_block, verify};
+use crate::{BlockHeader, EncodedBlock, Error, Kind, RAW_BYTES_MAX, encode_block, verify};
 
 /// Written once by version 1 and never again.
 const GOLDEN: &[u8] = include_bytes!("golden-v1.block");
+
+fn decode(bytes: &[u8]) -> crate::Result<Block> {
+    EncodedBlock::from_bytes(Bytes::copy_from_slice(bytes))?.decode()
+}
 
 /// Every kind of operation and value, several contexts.
 fn golden() -> Block {

@@ -57,15 +57,11 @@ pub(super) struct Run {
     pub(super) rows: usize,
     pub(super) bloom: Bloom,
     pub(super) blocks: Vec<Block>,
+    /// Size on disk, in bytes.
     pub(super) bytes: u64,
 }
 
 impl Run {
-    /// Size on disk, in bytes.
-    pub(super) const fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
     /// Memory taken by filter and index, in bytes.
     pub(super) fn memory_bytes(&self) -> usize {
         self.bloom.bytes() + self.blocks.capacity() * size_of::<Block>()

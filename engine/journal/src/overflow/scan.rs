@@ -15,8 +15,7 @@ pub(super) struct Scan {
     /// The first block that is not in `buffer`.
     next: usize,
     buffer: Vec<u8>,
-    /// The current record: where it begins, where its register begins, and where the register ends.
-    at: usize,
+    /// Where the register of the current record begins, and where it ends.
     register_at: usize,
     end: usize,
     row: Option<RowId>,
@@ -47,7 +46,6 @@ impl Scan {
             run,
             next: block,
             buffer: Vec::new(),
-            at: 0,
             register_at: 0,
             end: 0,
             row: None,
@@ -68,8 +66,8 @@ impl Scan {
 
     /// Moves to the next row.
     pub(super) fn advance(&mut self) -> Result<()> {
-        self.at = self.end;
-        if self.at == self.buffer.len() {
+        let mut at = self.end;
+        if at == self.buffer.len() {
             let end = self.run.blocks.len().min(self.next.saturating_add(BLOCKS_AT_ONCE));
             if self.next >= end {
                 self.row = None;
@@ -77,10 +75,10 @@ impl Scan {
             }
             self.run.read(self.next..end, &mut self.buffer)?;
             self.next = end;
-            self.at = 0;
+            at = 0;
         }
         let (row, register, rest) =
-            record(&self.buffer[self.at..]).ok_or_else(|| self.run.damaged(self.next - 1, "a record is cut off"))?;
+            record(&self.buffer[at..]).ok_or_else(|| self.run.damaged(self.next - 1, "a record is cut off"))?;
         self.end = self.buffer.len() - rest.len();
         self.register_at = self.end - register.len();
         self.row = Some(row);

@@ -45,10 +45,7 @@ impl RunWriter {
 
     /// Appends a record. Rows must come in ascending order.
     pub(super) fn push(&mut self, row: RowId, register: &[u8]) -> Result<()> {
-        let length = u32::try_from(register.len()).map_err(|_| Error::TooLarge {
-            bytes: u64::try_from(register.len()).unwrap_or(u64::MAX),
-            limit: u64::from(u32::MAX),
-        })?;
+        let length = u32::try_from(register.len()).map_err(|_| Error::too_large(register.len(), u32::MAX))?;
         if self.rows_in_block == ROWS_PER_BLOCK {
             self.close_block()?;
         }

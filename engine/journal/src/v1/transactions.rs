@@ -41,19 +41,13 @@ pub(super) fn flatten(block: &Block) -> Result<(Vec<ContextEntry>, Vec<u32>, Vec
     let (mut lsn, mut end) = (Lsn::ZERO, 0);
     for txn in &block.transactions {
         if txn.lsn <= lsn {
-            return Err(Error::Invalid {
-                what: "its transactions are not in the order of their commits",
-            });
+            return Err(Error::invalid("its transactions are not in the order of their commits"));
         }
         if txn.changes.start != end || txn.changes.end < end {
-            return Err(Error::Invalid {
-                what: "its changes are not in the order of its transactions",
-            });
+            return Err(Error::invalid("its changes are not in the order of its transactions"));
         }
         if txn.part != Part::Whole && block.transactions.len() > 1 {
-            return Err(Error::Invalid {
-                what: "a part of a transaction does not stand alone",
-            });
+            return Err(Error::invalid("a part of a transaction does not stand alone"));
         }
         (lsn, end) = (txn.lsn, txn.changes.end);
         let number = match numbers.get(&*txn.context) {
@@ -88,9 +82,7 @@ pub(super) fn flatten(block: &Block) -> Result<(Vec<ContextEntry>, Vec<u32>, Vec
         });
     }
     if end != block.changes.len() {
-        return Err(Error::Invalid {
-            what: "some changes belong to no transaction",
-        });
+        return Err(Error::invalid("some changes belong to no transaction"));
     }
     Ok((entries, ends, transactions))
 }
@@ -175,8 +167,5 @@ pub(super) fn restore(
 }
 
 fn count(number: usize) -> Result<u32> {
-    u32::try_from(number).map_err(|_| Error::TooLarge {
-        bytes: number as u64,
-        limit: u64::from(u32::MAX),
-    })
+    u32::try_from(number).map_err(|_| Error::too_large(number, u32::MAX))
 }
