@@ -52,11 +52,8 @@ impl Bucket {
         options: &Options,
         environment: &[(String, String)],
     ) -> Result<Self, Error> {
-        let objects = clients::open(location, options, environment).map_err(|failure| Error::Request {
-            action: "open",
-            path: location.to_string(),
-            failure,
-        })?;
+        let objects = clients::open(location, options, environment)
+            .map_err(|failure| Error::request("open", &location.to_string(), failure))?;
         let prefix = match &*location.prefix {
             "" => String::new(),
             prefix => format!("{prefix}/"),
@@ -122,7 +119,7 @@ impl Bucket {
         let wanted = span.within(size);
         let bytes = self.collect(path, result).await?;
         if wanted != range || bytes.len() as u64 != range.end - range.start {
-            return Err(self.unclear("read", path, "it has another length than announced"));
+            return Err(unclear(path, "it has another length than announced"));
         }
         Ok(Part { bytes, size })
     }
@@ -135,7 +132,7 @@ impl Bucket {
             let bytes = Bytes::new();
             Ok(Part { bytes, size })
         } else {
-            Err(self.unclear("read", path, "the server has the range and does not return it"))
+            Err(unclear(path, "the server has the range and does not return it"))
         }
     }
 
@@ -147,13 +144,7 @@ impl Bucket {
             match tokio::time::timeout(self.silence, pieces.next()).await {
                 Ok(Some(piece)) => bytes.extend_from_slice(&piece.map_err(self.failed("read", path))?),
                 Ok(None) => return Ok(bytes.freeze()),
-                Err(_) => {
-                    return Err(Error::Request {
-                        action: "read",
-                        path: path.to_owned(),
-                        failure: Failure::Silence { after: self.silence },
-                    });
-                }
+                Err(_) => return Err(Error::request("read", path, Failure::Silence { after: self.silence })),
             }
         }
     }
@@ -292,14 +283,16 @@ impl Bucket {
             }
         }
     }
+}
 
-    fn unclear(&self, action: &'static str, path: &str, reason: &str) -> Error {
-        Error::Request {
-            action,
-            path: path.to_owned(),
-            failure: Failure::Unclear {
-                reason: reason.to_owned(),
-            },
-        }
-    }
+/// The error for an answer to a read that does not fit the protocol.
+fn unclear(path: &str, reason: &str) -> Error {
+    let reason = reason.to_owned();
+    Error::request("read", path, Failure::Unclear { reason })
+}
+
+/// The value of a variable of the environment.
+fn variable<'a>(environment: &'a [(String, String)], name: &str) -> Option<&'a str> {
+    let found = environment.iter().find(|(known, _)| known == name);
+    found.map(|(_, value)| value.as_str())
 }

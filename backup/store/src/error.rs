@@ -120,6 +120,11 @@ impl Error {
         let path = path.into();
         move |source| Error::Io { action, path, source }
     }
+
+    pub(crate) fn request(action: &'static str, path: &str, failure: Failure) -> Error {
+        let path = path.to_owned();
+        Error::Request { action, path, failure }
+    }
 }
 
 /// A hint for the errors that operators commonly meet.

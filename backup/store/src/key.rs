@@ -1,6 +1,5 @@
 //! The key of an encrypted archive, and its key file.
 
-use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -26,14 +25,17 @@ const FILE_BYTES_MAX: u64 = 4096;
 
 /// The key with which a store's objects are encrypted. It comes from a file that other users may not read.
 /// `Debug` does not print the key.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("KeyFile({id})")]
 pub struct KeyFile {
     secret: [u8; 32],
     id: KeyId,
 }
 
 /// Identifies a key without revealing anything about it. Each encrypted object has the ID of its key.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug, derive_more::Display)]
+#[debug("KeyId({})", hexadecimal(_0))]
+#[display("{}", hexadecimal(_0))]
 pub struct KeyId(pub(crate) [u8; 8]);
 
 impl KeyFile {
@@ -96,24 +98,6 @@ impl KeyFile {
     /// Fills `out` with bytes that are derived from this key, a salt and a purpose.
     pub(crate) fn derive(&self, salt: &[u8], purpose: &[&[u8]], out: &mut [u8]) {
         derive(&self.secret, salt, purpose, out);
-    }
-}
-
-impl fmt::Debug for KeyFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeyFile({})", self.id)
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hexadecimal(&self.0))
-    }
-}
-
-impl fmt::Debug for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "KeyId({self})")
     }
 }
 

@@ -51,7 +51,7 @@ pub use failure::Failure;
 pub use fault::Fault;
 pub use key::{KeyFile, KeyId};
 pub use location::StoreUrl;
-pub use object::{Created, Entry, Tail};
+pub use object::{Created, Entry, Part};
 pub use store::{Options, Store};
 pub use synapse_wal_types::ErrorClass;
 pub use writer::Writer;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use derive_more::Display;
 use url::Url;
 
 use crate::{Error, path};
@@ -15,22 +16,26 @@ mod tests;
 /// `s3://bucket/prefix?region=eu-central-1&endpoint=https://host:9000&path-style=true`, `gs://bucket/prefix` or
 /// `az://container/prefix?account=name`, where the prefix and the parameters are optional. It never contains a
 /// secret: credentials come from the environment.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Display)]
 pub struct StoreUrl(Place);
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Display)]
 pub(crate) enum Place {
+    #[display("{}", _0.display())]
     Directory(PathBuf),
     Bucket(Bucket),
 }
 
-/// The protocol of a bucket's server.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+/// The protocol of a bucket's server. As text it is the scheme of the URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::Display, strum::EnumString)]
 pub(crate) enum Cloud {
     /// S3, which many other servers support as well.
+    #[strum(serialize = "s3")]
     Amazon,
+    #[strum(serialize = "gs")]
     Google,
     /// Azure Blob Storage, where a bucket is called a container.
+    #[strum(serialize = "az")]
     Azure,
 }
 
@@ -81,30 +86,8 @@ impl FromStr for StoreUrl {
                 .map(|root| StoreUrl(Place::Directory(root)))
                 .map_err(|()| refused("file: takes an absolute path and no host: file:///abs/dir"));
         }
-        let cloud = [Cloud::Amazon, Cloud::Google, Cloud::Azure]
-            .into_iter()
-            .find(|cloud| cloud.scheme() == url.scheme())
-            .ok_or(refused("only file:, s3:, gs: and az: are known"))?;
+        let cloud = Cloud::from_str(url.scheme()).map_err(|_| refused("only file:, s3:, gs: and az: are known"))?;
         Bucket::of(cloud, &url).map(|bucket| StoreUrl(Place::Bucket(bucket)))
-    }
-}
-
-impl fmt::Display for StoreUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Place::Directory(root) => write!(f, "{}", root.display()),
-            Place::Bucket(bucket) => bucket.fmt(f),
-        }
-    }
-}
-
-impl Cloud {
-    fn scheme(self) -> &'static str {
-        match self {
-            Cloud::Amazon => "s3",
-            Cloud::Google => "gs",
-            Cloud::Azure => "az",
-        }
     }
 }
 
@@ -158,7 +141,7 @@ impl Bucket {
 
 impl fmt::Display for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", self.cloud.scheme(), self.name)?;
+        write!(f, "{}://{}", self.cloud, self.name)?;
         if !self.prefix.is_empty() {
             write!(f, "/{}", self.prefix)?;
         }

@@ -13,15 +13,6 @@ pub enum Created {
     Existed,
 }
 
-/// The end of an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Tail {
-    /// The last bytes: as many as were asked for, or the whole object if it has fewer.
-    pub bytes: Bytes,
-    /// The size of the whole object in bytes.
-    pub size: u64,
-}
-
 /// An object in the result of [`Store::list`](crate::Store::list).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
@@ -54,9 +45,11 @@ impl Span {
     }
 }
 
-/// The bytes that were read, and the size of the whole object in bytes.
+/// What was read of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Part {
-    pub(crate) bytes: Bytes,
-    pub(crate) size: u64,
+pub struct Part {
+    /// The bytes that were asked for, as far as the object has them.
+    pub bytes: Bytes,
+    /// The size of the whole object in bytes.
+    pub size: u64,
 }

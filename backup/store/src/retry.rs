@@ -17,14 +17,14 @@ const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// Calls `attempt` until it succeeds, fails for good, or has failed for [`RETRY_TIMEOUT`].
-pub(crate) async fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(
+pub(crate) fn retry<T, E: Display, F: Future<Output = Result<T, E>>>(
     class: fn(&E) -> ErrorClass,
     attempt: impl FnMut() -> F,
-) -> Result<T, E> {
+) -> impl Future<Output = Result<T, E>> {
     let failures = Failures::to("complete a request to the store");
     let schedule = Schedule::doubling(RETRY_DELAY_MIN, RETRY_DELAY_MAX)
         .with_jitter()
         .within(RETRY_TIMEOUT);
     let is_transient = move |error: &E| class(error) == ErrorClass::Transient;
-    synapse_wal_retry::retry(failures, schedule, is_transient, attempt).await
+    synapse_wal_retry::retry(failures, schedule, is_transient, attempt)
 }

@@ -1,4 +1,3 @@
-use std::fmt;
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use crate::object::{Part, Span};
 use crate::pace::Pace;
 use crate::retry::retry;
 use crate::seal::{self, Seal};
-use crate::{Created, Entry, Error, Fault, KeyFile, StoreUrl, Tail, Writer, path};
+use crate::{Created, Entry, Error, Fault, KeyFile, StoreUrl, Writer, path};
 
 /// The default of [`Options::silence`]. Clouds answer within seconds even when they are busy.
 const SILENCE: Duration = Duration::from_secs(20);
@@ -43,7 +42,8 @@ impl Default for Options {
 ///
 /// Paths are relative and consist of names separated by `/`. Names consist of `[A-Za-z0-9._-]` and do not begin with
 /// a dot. Any other path is [`Error::Path`]. A call whose future is dropped may still take effect.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Store({})", shared.url)]
 pub struct Store {
     shared: Arc<Shared>,
 }
@@ -53,12 +53,6 @@ struct Shared {
     backend: Backend,
     seal: Option<Seal>,
     pace: Option<Arc<Pace>>,
-}
-
-impl fmt::Debug for Store {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Store({})", self.shared.url)
-    }
 }
 
 impl Store {
@@ -117,9 +111,8 @@ impl Store {
     }
 
     /// Reads the last `bytes` bytes, or the whole object if it has fewer, together with the object's size.
-    pub async fn get_tail(&self, path: &str, bytes: u64) -> Result<Tail, Error> {
-        let Part { bytes, size } = self.read(path, Span::Last(bytes)).await?;
-        Ok(Tail { bytes, size })
+    pub async fn get_tail(&self, path: &str, bytes: u64) -> Result<Part, Error> {
+        self.read(path, Span::Last(bytes)).await
     }
 
     async fn read(&self, path: &str, span: Span) -> Result<Part, Error> {

@@ -1,4 +1,3 @@
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -12,17 +11,13 @@ use crate::{Created, Error};
 /// before [`finish`](Writer::finish) is called. If the writer is dropped before that, no object is created.
 ///
 /// After an error the writer cannot be used any more: drop it, and begin again.
+#[derive(derive_more::Debug)]
+#[debug("Writer({upload:?})")]
 pub struct Writer {
     upload: Upload,
     /// Encrypts the object, if the store has a key.
     sealer: Option<Sealer>,
     pace: Option<Arc<Pace>>,
-}
-
-impl fmt::Debug for Writer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Writer({:?})", self.upload)
-    }
 }
 
 impl Writer {

@@ -88,7 +88,7 @@ fn azure(location: &Bucket, options: &Options, environment: &Environment) -> Res
         ("AZURE_STORAGE_KEY", AzureConfigKey::AccessKey),
     ];
     for (name, key) in own {
-        if let Some((_, value)) = environment.iter().find(|(known, _)| known == name) {
+        if let Some(value) = super::variable(environment, name) {
             builder = builder.with_config(key, value);
         }
     }

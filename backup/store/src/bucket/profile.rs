@@ -8,12 +8,7 @@ type Pairs = Vec<(String, String)>;
 /// The profile's settings, as the environment variables that would have the same effect. It is empty when the
 /// environment itself has a key.
 pub(super) fn variables(environment: &[(String, String)]) -> Pairs {
-    let of = |name: &str| {
-        environment
-            .iter()
-            .find(|(known, _)| known == name)
-            .map(|(_, value)| value.as_str())
-    };
+    let of = |name: &str| super::variable(environment, name);
     if of("AWS_ACCESS_KEY_ID").is_some() {
         return Vec::new();
     }

@@ -1,5 +1,3 @@
-use std::fmt;
-
 use bytes::{Bytes, BytesMut};
 use object_store::{CopyMode, CopyOptions, MultipartUpload, PutMultipartOptions};
 use tokio::task::JoinSet;
@@ -22,6 +20,8 @@ const JOINED: &str = ".parts";
 
 /// An object that is being written. A small one is sent in one request. A large one is sent in parts,
 /// which the server joins at the end.
+#[derive(derive_more::Debug)]
+#[debug("Upload({path})")]
 pub(crate) struct Upload {
     bucket: Bucket,
     path: String,
@@ -35,12 +35,6 @@ struct Parts {
     upload: Box<dyn MultipartUpload>,
     count: usize,
     sent: JoinSet<object_store::Result<()>>,
-}
-
-impl fmt::Debug for Upload {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Upload({})", self.path)
-    }
 }
 
 impl Upload {
@@ -123,9 +117,7 @@ impl Upload {
             }
         }
     }
-}
 
-impl Upload {
     /// The path at which the server joins the parts.
     fn joined(&self) -> String {
         match self.bucket.cloud {

@@ -88,10 +88,7 @@ impl Wire {
                 .connect_timeout(METADATA_CONNECT_TIMEOUT)
                 .build()
                 .map_err(|error| lasting(&error))?,
-            metadata: environment
-                .iter()
-                .find(|(name, _)| name == "AWS_METADATA_ENDPOINT")
-                .and_then(|(_, uri)| uri.parse().ok()),
+            metadata: super::variable(environment, "AWS_METADATA_ENDPOINT").and_then(|uri| uri.parse().ok()),
             silence: options.silence,
         })
     }
