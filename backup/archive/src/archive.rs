@@ -2,8 +2,9 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use synapse_backup_catalog::{BackupId, Coverage, Footer, Heard, Identity, Manifest, Notes, Object};
+use synapse_backup_catalog::{BackupId, Coverage, Footer, Heard, Held, Identity, Manifest, Notes, Object};
 use synapse_backup_store::{self as store, Created, Store};
 use synapse_wal_types::{Lsn, PgTimestamp, TimelineId};
 use synapse_wal_xlog::{SegmentName, SegmentSize, TimelineHistory};
@@ -36,10 +37,7 @@ impl Archive {
             }
             Err(error) => return Err(error.into()),
         };
-        let damaged = |reason: String| Error::Text {
-            object: Object::Identity,
-            reason,
-        };
+        let damaged = |reason: String| Error::text(Object::Identity, reason);
         let identity: Identity = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
         if identity.format != Identity::FORMAT {
             return Err(damaged(format!(
@@ -120,12 +118,21 @@ impl Archive {
         Ok(known.collect())
     }
 
+    /// As [`Archive::objects`], without the sizes.
+    ///
+    /// # Errors
+    /// [`Error::Store`].
+    pub async fn names(&self, folder: &str) -> Result<Vec<Object>> {
+        let objects = self.objects(folder).await?;
+        Ok(objects.into_iter().map(|(object, _)| object).collect())
+    }
+
     /// Which WAL the archive holds.
     ///
     /// # Errors
     /// [`Error::Store`].
     pub async fn coverage(&self) -> Result<Coverage> {
-        Ok(Coverage::new(self.size, self.objects(Object::WAL_FOLDER).await?))
+        Ok(Coverage::new(self.size, self.names(Object::WAL_FOLDER).await?))
     }
 
     /// The history of a timeline. A timeline without a history file has no ancestors.
@@ -134,20 +141,17 @@ impl Archive {
     /// [`Error::Text`] when its file is damaged, [`Error::Store`].
     pub async fn history(&self, timeline: TimelineId) -> Result<TimelineHistory> {
         let object = Object::History(timeline);
-        match self.get(object).await? {
-            None => Ok(TimelineHistory::first(timeline)),
-            Some(text) => {
-                let damaged = |reason: String| Error::Text { object, reason };
-                let text = std::str::from_utf8(&text).map_err(|error| damaged(error.to_string()))?;
-                TimelineHistory::parse(timeline, text).map_err(|error| damaged(error.to_string()))
-            }
-        }
+        let Some(text) = self.get(object).await? else {
+            return Ok(TimelineHistory::first(timeline));
+        };
+        let text = std::str::from_utf8(&text).map_err(|error| Error::text(object, error))?;
+        TimelineHistory::parse(timeline, text).map_err(|error| Error::text(object, error))
     }
 
     /// The timelines that branched off from this one, each with the position of the branch.
     pub(crate) async fn branches(&self, timeline: TimelineId) -> Result<Vec<(TimelineId, Lsn)>> {
         let mut branches = Vec::new();
-        for (object, _) in self.objects(Object::HISTORY_FOLDER).await? {
+        for object in self.names(Object::HISTORY_FOLDER).await? {
             if let Object::History(other) = object
                 && let Some(left) = self.history(other).await?.left_at(timeline)
             {
@@ -170,10 +174,13 @@ impl Archive {
     pub(crate) async fn json<T: DeserializeOwned>(&self, object: Object) -> Result<Option<T>> {
         let text = self.get(object).await?;
         let read = text.map(|text| serde_json::from_slice(&text)).transpose();
-        read.map_err(|error| Error::Text {
-            object,
-            reason: error.to_string(),
-        })
+        read.map_err(|error| Error::text(object, error))
+    }
+
+    /// Writes a small object in JSON, in place of the one that may exist.
+    pub(crate) async fn replace_json(&self, object: Object, value: &impl Serialize) -> Result<()> {
+        let text = serde_json::to_vec(value).expect("plain data");
+        Ok(self.store.replace(&object.to_string(), text.into()).await?)
     }
 
     /// Reads the notes of a segment or a piece, without its WAL.
@@ -188,33 +195,25 @@ impl Archive {
                 Footer::Notes(notes) => return self.own(object, notes),
                 Footer::Needs(needs) if needs > bytes && needs <= tail.size => bytes = needs,
                 Footer::Needs(_) => {
-                    return Err(Error::Text {
-                        object,
-                        reason: format!("its notes are longer than its {} bytes", tail.size),
-                    });
+                    let reason = format!("its notes are longer than its {} bytes", tail.size);
+                    return Err(Error::text(object, reason));
                 }
             }
+        }
+    }
+
+    /// The notes of a whole segment; `None` when the archive does not have it.
+    pub(crate) async fn segment_notes(&self, segment: SegmentName) -> Result<Option<Notes>> {
+        match self.notes(Object::Segment(segment)).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            notes => notes.map(Some),
         }
     }
 
     /// Returns the notes if they describe the WAL that the object's name stands for, and an error otherwise. The object
     /// may have been copied to another name, or from another archive.
     fn own(&self, object: Object, notes: Notes) -> Result<Notes> {
-        let expected = match object {
-            Object::Segment(segment) => Some((segment.timeline, segment.start(), segment.end())),
-            Object::Piece(piece) => Some((piece.segment.timeline, piece.start(), piece.end())),
-            Object::Identity
-            | Object::Heard(_)
-            | Object::Retired(_)
-            | Object::Refused(_)
-            | Object::History(_)
-            | Object::Manifest(_)
-            | Object::Unfinished(_)
-            | Object::Kept(_)
-            | Object::Point { .. }
-            | Object::Databases(_)
-            | Object::Pack { .. } => None,
-        };
+        let expected = Held::of(object).map(|held| (held.timeline, held.start, held.end));
         let found = (notes.timeline, notes.start, notes.end);
         if notes.system == self.identity.system && expected.is_none_or(|expected| expected == found) {
             return Ok(notes);
@@ -233,25 +232,12 @@ impl Archive {
     /// # Errors
     /// [`Error::Store`].
     pub async fn backups(&self) -> Result<Vec<BackupId>> {
-        let objects = self.objects(Object::BASE_FOLDER).await?;
-        let mut backups: Vec<BackupId> = objects
-            .into_iter()
-            .filter_map(|(object, _)| match object {
-                Object::Manifest(backup) => Some(backup),
-                Object::Identity
-                | Object::Segment(_)
-                | Object::Piece(_)
-                | Object::Heard(_)
-                | Object::Retired(_)
-                | Object::Refused(_)
-                | Object::History(_)
-                | Object::Unfinished(_)
-                | Object::Kept(_)
-                | Object::Point { .. }
-                | Object::Databases(_)
-                | Object::Pack { .. } => None,
-            })
-            .collect();
+        let mut backups = Vec::new();
+        for object in self.names(Object::BASE_FOLDER).await? {
+            if let Object::Manifest(backup) = object {
+                backups.push(backup);
+            }
+        }
         backups.sort_unstable();
         Ok(backups)
     }
@@ -270,12 +256,7 @@ impl Archive {
     /// # Errors
     /// [`Error::NoTimeline`] when the archive has no WAL of the timeline, [`Error::Store`].
     pub async fn retire(&self, timeline: TimelineId) -> Result<()> {
-        let end = self
-            .coverage()
-            .await?
-            .stretches(timeline)
-            .last()
-            .map(|stretch| stretch.end);
+        let end = self.coverage().await?.end(timeline);
         let end = end.ok_or(Error::NoTimeline { timeline })?;
         self.note(Object::Retired(timeline), end).await
     }
@@ -289,10 +270,7 @@ impl Archive {
     }
 
     async fn note(&self, object: Object, end: Lsn) -> Result<()> {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let time = PgTimestamp::from_unix_micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX));
-        let text = serde_json::to_vec(&Heard { end, time }).expect("plain data");
-        Ok(self.store.replace(&object.to_string(), text.into()).await?)
+        self.replace_json(object, &Heard { end, time: now() }).await
     }
 
     /// What is known of a timeline's server apart from its WAL: [`Object::Heard`], [`Object::Retired`],
@@ -309,9 +287,7 @@ impl Archive {
     /// # Errors
     /// [`Error::Store`].
     pub async fn name_databases(&self, backup: BackupId, databases: &BTreeMap<u32, String>) -> Result<()> {
-        let text = serde_json::to_vec(databases).expect("plain data");
-        let path = Object::Databases(backup).to_string();
-        Ok(self.store.replace(&path, text.into()).await?)
+        self.replace_json(Object::Databases(backup), databases).await
     }
 
     /// The OID and name of each database of a backup. `None` for a backup without this list, such as those that version
@@ -335,4 +311,10 @@ impl Archive {
         let manifest = Manifest::decode(&bytes).map_err(|source| Error::Object { object, source })?;
         Ok(Some(manifest))
     }
+}
+
+/// The time by this machine's clock.
+pub(crate) fn now() -> PgTimestamp {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    PgTimestamp::from_unix_micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
 }

@@ -1,5 +1,5 @@
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use synapse_backup_catalog::{self as catalog, Object};
 use synapse_backup_store as store;
@@ -137,6 +137,22 @@ impl Error {
     pub(crate) fn file(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
         let path = path.into();
         move |source| Error::File { action, path, source }
+    }
+
+    pub(crate) fn text(object: Object, reason: impl ToString) -> Error {
+        let reason = reason.to_string();
+        Error::Text { object, reason }
+    }
+
+    pub(crate) fn no_wal_file(path: &Path, reason: impl ToString) -> Error {
+        let (path, reason) = (path.to_owned(), reason.to_string());
+        Error::NoWalFile { path, reason }
+    }
+
+    /// Whether the store has no such object. It may have been listed before: a complete segment replaces its pieces.
+    #[must_use]
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Error::Store(store::Error::NotFound { .. }))
     }
 
     /// What happened and why, in one line.

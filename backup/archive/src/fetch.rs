@@ -5,7 +5,6 @@ mod ahead;
 use std::path::Path;
 
 use synapse_backup_catalog::{Coverage, Object};
-use synapse_wal_types::Lsn;
 use synapse_wal_xlog::{SegmentName, TimelineHistory, WalFile};
 use tokio::io::AsyncWriteExt;
 
@@ -47,12 +46,12 @@ impl Archive {
     async fn fetch_segment(&self, segment: SegmentName, to: &Path) -> Result<Fetched> {
         // The whole segment is tried first, because the archive nearly always has it. Only when it is missing are
         // pieces looked for.
-        let whole = Coverage::new(self.segment_size(), [(Object::Segment(segment), 0)]);
+        let whole = Coverage::new(self.segment_size(), [Object::Segment(segment)]);
         match self.write(&whole, segment, to).await {
-            Err(Error::Store(synapse_backup_store::Error::NotFound { .. })) => {}
+            Err(error) if error.is_not_found() => {}
             ended => return ended,
         }
-        let pieces = self.objects(&Object::piece_folder(segment)).await?;
+        let pieces = self.names(&Object::piece_folder(segment)).await?;
         self.write(&Coverage::new(self.segment_size(), pieces), segment, to)
             .await
     }
@@ -84,14 +83,5 @@ impl Archive {
             .await
             .map_err(Error::file("rename", &unfinished))?;
         Ok(Fetched::Found)
-    }
-
-    /// Whether the archive has a whole segment.
-    pub(crate) async fn has(&self, segment: SegmentName) -> Result<bool> {
-        match self.notes(Object::Segment(segment)).await {
-            Ok(notes) => Ok(notes.end > Lsn::ZERO),
-            Err(Error::Store(synapse_backup_store::Error::NotFound { .. })) => Ok(false),
-            Err(error) => Err(error),
-        }
     }
 }

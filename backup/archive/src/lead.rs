@@ -1,6 +1,5 @@
 use synapse_backup_catalog::wal::Indexer;
 use synapse_backup_catalog::{Coverage, Notes, Object};
-use synapse_backup_store as store;
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{Reader, SegmentName, SegmentNumber, TimelineHistory, Version};
 
@@ -44,7 +43,7 @@ impl Archive {
                 timeline: history.timeline(),
             };
             let (segment, _) = self.before(history, start).await?.ok_or(missing)?;
-            segments.push((Object::Segment(segment), 0));
+            segments.push(Object::Segment(segment));
             start = segment.start();
         }
         let coverage = Coverage::new(self.segment_size(), segments);
@@ -67,10 +66,8 @@ impl Archive {
         timelines.dedup();
         for timeline in timelines {
             let segment = SegmentName::at(Lsn(last), timeline, self.segment_size());
-            match self.notes(Object::Segment(segment)).await {
-                Ok(notes) => return Ok(Some((segment, notes))),
-                Err(Error::Store(store::Error::NotFound { .. })) => {}
-                Err(error) => return Err(error),
+            if let Some(notes) = self.segment_notes(segment).await? {
+                return Ok(Some((segment, notes)));
             }
         }
         Ok(None)

@@ -11,12 +11,11 @@ impl Archive {
     /// # Errors
     /// [`Error::Store`](crate::Error::Store).
     pub async fn note_point(&self, point: &Point) -> Result<()> {
-        let text = serde_json::to_vec(point).expect("plain data");
-        Ok(self.store().replace(&point.object().to_string(), text.into()).await?)
+        self.replace_json(point.object(), point).await
     }
 
     async fn point_objects(&self) -> Result<Vec<Object>> {
-        let mut all = Vec::from_iter(self.objects(Object::POINT_FOLDER).await?.into_iter().map(|(it, _)| it));
+        let mut all = self.names(Object::POINT_FOLDER).await?;
         all.sort_unstable_by(|a, b| b.cmp(a));
         Ok(all)
     }

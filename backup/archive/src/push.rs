@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use synapse_backup_catalog::wal::{Contents, Indexer, Noted};
 use synapse_backup_catalog::{Identity, Object, Piece};
-use synapse_backup_store::{self as store, Created, Store};
+use synapse_backup_store::{Created, Store};
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{LONG_HEADER_BYTES, PageHeader, SegmentName, SegmentSize, Version, WalFile};
 use tokio::fs::File;
@@ -54,10 +54,6 @@ pub enum Pushed {
 /// [`Error::NoWalFile`]. What was archived before stays as it is.
 pub async fn push(store: Store, path: &Path, pushing: &Pushing) -> Result<Pushed> {
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    let no_file = |reason: String| Error::NoWalFile {
-        path: path.to_owned(),
-        reason,
-    };
     if name.ends_with(".history") {
         return history(store, path).await;
     }
@@ -66,12 +62,11 @@ pub async fn push(store: Store, path: &Path, pushing: &Pushing) -> Result<Pushed
     }
     let header = Header::read(path).await?;
     let archive = Archive::of(store, &header.identity()).await?;
-    match WalFile::parse(name, header.size).map_err(|error| no_file(error.to_string()))? {
-        WalFile::Segment(segment) if segment.start() != header.start => Err(no_file(format!(
-            "its first page is of {}, not of {}",
-            header.start,
-            segment.start()
-        ))),
+    match WalFile::parse(name, header.size).map_err(|error| Error::no_wal_file(path, error))? {
+        WalFile::Segment(segment) if segment.start() != header.start => {
+            let reason = format!("its first page is of {}, not of {}", header.start, segment.start());
+            Err(Error::no_wal_file(path, reason))
+        }
         WalFile::Segment(segment) => match segments(&archive, path, segment, &header, pushing).await {
             // With `archive_mode = always` a standby also hands over the segment in which a timeline ended. There are
             // no records after that end.
@@ -103,18 +98,14 @@ struct Header {
 
 impl Header {
     async fn read(path: &Path) -> Result<Header> {
-        let no_file = |reason: String| Error::NoWalFile {
-            path: path.to_owned(),
-            reason,
-        };
         let mut bytes = [0; LONG_HEADER_BYTES];
         let mut file = File::open(path).await.map_err(Error::file("open", path))?;
         file.read_exact(&mut bytes).await.map_err(Error::file("read", path))?;
-        let page = PageHeader::read(Lsn::ZERO, &bytes).map_err(|error| no_file(error.to_string()))?;
+        let page = PageHeader::read(Lsn::ZERO, &bytes).map_err(|error| Error::no_wal_file(path, error))?;
         let long = page
             .long
-            .ok_or_else(|| no_file("it does not begin like a segment".to_owned()))?;
-        let size = SegmentSize::new(long.segment_size).map_err(|error| no_file(error.to_string()))?;
+            .ok_or_else(|| Error::no_wal_file(path, "it does not begin like a segment"))?;
+        let size = SegmentSize::new(long.segment_size).map_err(|error| Error::no_wal_file(path, error))?;
         Ok(Header {
             start: page.address,
             timeline: page.timeline,
@@ -192,21 +183,18 @@ async fn stored(storing: JoinHandle<Result<()>>) -> Result<()> {
 /// Whether a segment is archived with the bytes of this file.
 async fn known(archive: &Archive, path: &Path, segment: SegmentName) -> Result<bool> {
     let object = Object::Segment(segment);
-    let notes = match archive.notes(object).await {
-        Ok(notes) => notes,
-        Err(Error::Store(store::Error::NotFound { .. })) => return Ok(false),
-        Err(error) => return Err(error),
+    let Some(notes) = archive.segment_notes(segment).await? else {
+        return Ok(false);
     };
     if notes.source.is_some() && notes.source == state(path).await {
         return Ok(true);
     }
     let of_file = path.to_owned();
     let digest = tokio::task::spawn_blocking(move || digest(&of_file));
-    match digest
+    let digest = digest
         .await
-        .expect("reading a file does not panic, and nobody aborts it")?
-        == notes.digest
-    {
+        .expect("reading a file does not panic, and nobody aborts it")?;
+    match digest == notes.digest {
         true => Ok(true),
         false => Err(Error::Differs { object }),
     }
@@ -271,15 +259,7 @@ async fn partial(
     compression: Compression,
 ) -> Result<Pushed> {
     let bytes = tokio::fs::read(path).await.map_err(Error::file("read", path))?;
-    let history = archive.history(segment.timeline).await?;
-    let mut indexer = archive.indexer(&history, segment.start(), header.version).await?;
-    // PostgreSQL reuses segment files, so that old WAL follows the last record. The first thing that is not a valid
-    // record marks the end.
-    for page in bytes.chunks(synapse_wal_xlog::PAGE_BYTES as usize) {
-        if indexer.feed(page).is_err() {
-            break;
-        }
-    }
+    let mut indexer = index(archive, segment, header, &bytes).await?;
     let to = u32::try_from(indexer.checked().bytes_since(segment.start()))
         .unwrap_or(0)
         .min(segment.size.bytes());
@@ -293,6 +273,20 @@ async fn partial(
         Created::New => Ok(Pushed::Archived { ahead: 0 }),
         Created::Existed => Ok(Pushed::Known),
     }
+}
+
+/// An indexer that has read the bytes of a segment's file up to their last whole record.
+async fn index(archive: &Archive, segment: SegmentName, header: &Header, bytes: &[u8]) -> Result<Indexer> {
+    let history = archive.history(segment.timeline).await?;
+    let mut indexer = archive.indexer(&history, segment.start(), header.version).await?;
+    // PostgreSQL reuses segment files, so that old WAL follows the last record. The first thing that is not a valid
+    // record marks the end.
+    for page in bytes.chunks(synapse_wal_xlog::PAGE_BYTES as usize) {
+        if indexer.feed(page).is_err() {
+            break;
+        }
+    }
+    Ok(indexer)
 }
 
 /// Archives a timeline history file. It is small, and never changes.
@@ -310,10 +304,10 @@ async fn history(store: Store, path: &Path) -> Result<Pushed> {
             Created::New => Ok(Pushed::Archived { ahead: 0 }),
             Created::Existed => Ok(Pushed::Known),
         },
-        _ => Err(Error::NoWalFile {
-            path: path.to_owned(),
-            reason: "expected eight hexadecimal digits before .history".to_owned(),
-        }),
+        _ => Err(Error::no_wal_file(
+            path,
+            "expected eight hexadecimal digits before .history",
+        )),
     }
 }
 
@@ -331,10 +325,8 @@ async fn beside(path: &Path) -> Result<Header> {
             return Ok(header);
         }
     }
-    Err(Error::NoWalFile {
-        path: path.to_owned(),
-        reason: "there is no archive yet, and no segment beside it shows which cluster it belongs to".to_owned(),
-    })
+    let reason = "there is no archive yet, and no segment beside it shows which cluster it belongs to";
+    Err(Error::no_wal_file(path, reason))
 }
 
 impl Archive {

@@ -41,12 +41,11 @@ impl Reading<'_> {
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         loop {
             if let (Some(held), Some((start, offset, frame))) = (self.object, self.frames.pop_front()) {
-                let end = self.history.left_at(held.timeline()).unwrap_or(Lsn::MAX);
-                let upto = Lsn(start.0 + u64::from(frame.bytes)).min(end);
+                let upto = Lsn(start.0 + u64::from(frame.bytes)).min(held.end);
                 if upto <= self.position {
                     continue;
                 }
-                let raw = self.frame(held.object(), offset, &frame).await?;
+                let raw = self.frame(held.object, offset, &frame).await?;
                 let within = |lsn: Lsn| usize::try_from(lsn.bytes_since(start)).expect("a frame is small");
                 let wanted = raw[within(self.position)..within(upto)].to_vec();
                 self.position = upto;
@@ -55,7 +54,7 @@ impl Reading<'_> {
             let Some(held) = self.coverage.find(self.history, self.position) else {
                 return Ok(None);
             };
-            let notes = self.archive.notes(held.object()).await?;
+            let notes = self.archive.notes(held.object).await?;
             let (mut lsn, mut offset) = (notes.start, 0);
             self.frames = notes
                 .frames

@@ -217,7 +217,7 @@ fn lasts(error: &Error) -> bool {
         | Error::NoArchive { .. }
         | Error::NoWalFile { .. } => true,
         // Another writer of this archive has completed the segment, and has deleted the pieces that were being read.
-        Error::Store(synapse_backup_store::Error::NotFound { .. }) => false,
+        Error::Store(_) if error.is_not_found() => false,
         Error::Store(error) => error.class() != synapse_backup_store::ErrorClass::Transient,
         Error::Server(cause) => cause.class() != ErrorClass::Transient && !is_removed(error) && !is_behind(cause),
         Error::Wal(_) | Error::File { .. } => false,

@@ -62,16 +62,9 @@ pub async fn verify(archive: &Archive, told: &(dyn Fn(&Verified) + Send + Sync))
                 ),
             );
         }
+        let own = coverage.only(timeline);
         for stretch in stretches {
-            wal(
-                archive,
-                &coverage.only(timeline),
-                timeline,
-                stretch,
-                &mut verified,
-                told,
-            )
-            .await?;
+            wal(archive, &own, timeline, stretch, &mut verified, told).await?;
         }
     }
     let packs: BTreeMap<Object, u64> = archive.objects(Object::BASE_FOLDER).await?.into_iter().collect();
@@ -191,10 +184,7 @@ async fn frames(
     let mut missing = BTreeSet::new();
     for frame in &manifest.frames {
         let pack = manifest.packs[frame.pack as usize];
-        let object = Object::Pack {
-            backup: pack.backup,
-            number: pack.number,
-        };
+        let object = pack.object();
         let end = frame.offset + u64::from(frame.stored);
         if objects.get(&object).is_none_or(|bytes| *bytes < end) {
             if missing.insert(pack) {

@@ -4,10 +4,10 @@
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synapse_backup_archive::{self as archive, Archive};
 use synapse_backup_catalog::wal::Indexer;
-use synapse_backup_catalog::{ChangedBlocks, Coverage, Held, Notes};
+use synapse_backup_catalog::{ChangedBlocks, Coverage, Held, Notes, Object};
 use synapse_wal_client::{Connection, Dsn, Event, Feedback, Kind, PhysicalStart, Session, Started};
 use synapse_wal_types::{Lsn, TimelineId};
-use synapse_wal_xlog::{Reader, TimelineHistory};
+use synapse_wal_xlog::{Reader, SegmentNumber, TimelineHistory};
 
 use crate::Error;
 use crate::error::Unknown;
@@ -35,14 +35,10 @@ impl Changes<'_> {
     }
 
     async fn as_listed(&self, from: Lsn, to: Lsn) -> Result<Result<ChangedBlocks, Unknown>, Error> {
-        let (mut reached, mut held) = (from, Vec::new());
-        while reached < to
-            && let Some(next) = self.coverage.find(self.history, reached)
-        {
-            reached = next.end().min(self.left_at(next.timeline()));
-            held.push(next);
-        }
-        let notes = stream::iter(held.iter().map(Held::object))
+        let held: Vec<Held> = self.coverage.walk(self.history, from, to).collect();
+        let mut reached = held.last().map_or(from, |last| last.end);
+        let objects: Vec<Object> = held.iter().map(|held| held.object).collect();
+        let notes = stream::iter(objects)
             .map(|object| self.archive.notes(object))
             .buffered(NOTES_AT_ONCE);
         let told = notes.try_fold(
@@ -66,7 +62,7 @@ impl Changes<'_> {
         let mut from = crossing.unwrap_or(reached).min(reached);
         while reached < to {
             let timeline = self.history.timeline_at(reached);
-            let upto = self.left_at(timeline).min(to);
+            let upto = self.history.left_at(timeline).map_or(to, |left| left.min(to));
             match self.stream(timeline, from, upto).await {
                 Ok(blocks) => all.merge(blocks),
                 Err(unknown) => return Ok(Err(unknown)),
@@ -76,15 +72,11 @@ impl Changes<'_> {
         Ok(Ok(all))
     }
 
-    fn left_at(&self, timeline: TimelineId) -> Lsn {
-        self.history.left_at(timeline).unwrap_or(Lsn::MAX)
-    }
-
     /// Reads WAL from the server, from the start of the segment that holds `from`.
     async fn stream(&self, timeline: TimelineId, from: Lsn, to: Lsn) -> Result<ChangedBlocks, Unknown> {
         let missing = |source| Unknown::Missing { from, source };
         let size = self.archive.segment_size();
-        let mut at = Lsn(from.0 / u64::from(size.bytes()) * u64::from(size.bytes()));
+        let mut at = SegmentNumber::of(from, size).start(size);
         let reader = Reader::at_page(at, size).map_err(|error| Unknown::Wal(error.to_string()))?;
         let mut indexer = Indexer::new(reader.of_system(self.archive.identity().system));
         let session = Connection::connect(self.dsn, Kind::Physical, &Session::default()).await;

@@ -9,7 +9,7 @@ use synapse_backup_store::Created;
 use synapse_wal_types::PgTimestamp;
 
 use crate::Error;
-use crate::standing::{Standing, object};
+use crate::standing::Standing;
 
 /// An unfinished backup whose manifest has not been written for so long is abandoned. A running backup writes it each
 /// time it has grown by a sixteenth.
@@ -53,7 +53,7 @@ pub(crate) async fn complete(archive: &Archive, manifest: &Manifest) -> Result<(
 async fn check(archive: &Archive, packs: &[Pack]) -> Result<(), Error> {
     let standing = Standing::read(archive).await?;
     let missing = packs.iter().find(|pack| !standing.packs.contains(pack));
-    missing.map_or(Ok(()), |pack| Err(Error::Gone { object: object(*pack) }))
+    missing.map_or(Ok(()), |pack| Err(Error::Gone { object: pack.object() }))
 }
 
 /// Deletes what interrupted backups have left that were abandoned long before `newest` was completed. Packs that other
@@ -86,7 +86,7 @@ pub(crate) async fn tidy(archive: &Archive, newest: BackupId) -> Result<(), Erro
         .packs
         .difference(&needed)
         .filter(|pack| abandoned.contains(&pack.backup));
-    let packs = left.map(|pack| object(*pack).to_string()).collect();
+    let packs = left.map(|pack| pack.object().to_string()).collect();
     archive.store().delete_all(packs).await?;
     // The unfinished manifests are deleted last, because they show that the packs are abandoned.
     let notes = abandoned.iter().map(|id| Object::Unfinished(*id).to_string()).collect();

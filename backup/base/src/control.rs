@@ -1,6 +1,5 @@
 use std::time::Duration;
 
-use synapse_backup_catalog::DamagedPage;
 use synapse_wal_crc::crc32c;
 
 use crate::Error;
@@ -46,7 +45,7 @@ pub(crate) async fn read(reader: &Reader, file: u32, level: i32) -> Result<Done,
             return Ok(Done {
                 reads: vec![read],
                 gone: Vec::new(),
-                damaged: Vec::<DamagedPage>::new(),
+                damaged: Vec::new(),
                 packed: contents.pack(level),
             });
         }

@@ -125,10 +125,7 @@ impl Error {
 
     /// Whether a listed object was gone when it was read. A segment replaces its pieces when it is complete.
     pub(crate) fn is_gone(&self) -> bool {
-        matches!(
-            self,
-            Error::Archive(archive::Error::Store(synapse_backup_store::Error::NotFound { .. }))
-        )
+        matches!(self, Error::Archive(error) if error.is_not_found())
     }
 }
 

@@ -1,5 +1,4 @@
-use std::fmt;
-
+use derive_more::Display;
 use synapse_backup_catalog::{BackupId, DamagedPage, LEVEL_DEFAULT, Manifest};
 use synapse_wal_types::{Lsn, TimelineId};
 
@@ -80,29 +79,22 @@ pub enum Progress {
 }
 
 /// Why a backup is a full one and not an incremental one.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Display)]
 pub enum WhyFull {
     /// It was asked for.
+    #[display("a full backup was asked for")]
     Asked,
     /// The archive has no backup of this history of the cluster.
+    #[display("the archive has no earlier backup on this timeline")]
     NoParent,
     /// It is not known which blocks changed.
+    #[display("the blocks changed since {since} are not known: {reason}")]
     Unknown {
         /// The earlier backup since which they changed.
         since: BackupId,
         /// Why.
         reason: String,
     },
-}
-
-impl fmt::Display for WhyFull {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            WhyFull::Asked => f.write_str("a full backup was asked for"),
-            WhyFull::NoParent => f.write_str("the archive has no earlier backup on this timeline"),
-            WhyFull::Unknown { since, reason } => write!(f, "the blocks changed since {since} are not known: {reason}"),
-        }
-    }
 }
 
 /// A complete backup.

@@ -8,7 +8,6 @@ use crate::frames::Frames;
 use crate::plan::Planned;
 use crate::reading::Done;
 use crate::session::Session;
-use crate::standing::object;
 use crate::{Error, Progress};
 
 /// The unfinished manifest is written again each time the stored bytes have grown by this part (one in so many). So an
@@ -131,7 +130,7 @@ impl<'a> Packing<'a> {
             None => {
                 self.packs += 1;
                 let pack = pack(self.packs);
-                let path = object(pack).to_string();
+                let path = pack.object().to_string();
                 let writer = self.archive.store().writer(&path).await?;
                 self.open.insert((writer, self.frames.pack(pack)))
             }
@@ -160,7 +159,7 @@ impl<'a> Packing<'a> {
         if let Some((writer, index)) = self.open.take()
             && writer.finish().await? == Created::Existed
         {
-            let object = object(self.frames.packs()[index as usize]);
+            let object = self.frames.packs()[index as usize].object();
             return Err(Error::Taken { object });
         }
         Ok(())

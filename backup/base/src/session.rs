@@ -166,10 +166,7 @@ impl Session {
             ..150_000 => "SELECT now(), pg_start_backup($1, $2, false)::text",
             150_000.. => "SELECT now(), pg_backup_start($1, $2)::text",
         };
-        let fast = match checkpoint {
-            Checkpoint::Fast => true,
-            Checkpoint::Spread => false,
-        };
+        let fast = checkpoint == Checkpoint::Fast;
         let start = start.replace("now()", NOW);
         let row = self.client.query_one(&start, &[&APPLICATION_NAME, &fast]).await;
         let row = row.map_err(Error::server(action))?;
@@ -198,11 +195,8 @@ impl Session {
         };
         let row = self.row("end the backup", &stop.replace("now()", NOW)).await?;
         let (stop, label): (&str, String) = (row.get(0), row.get(1));
-        let after = match label.lines().find_map(|line| line.strip_prefix("START TIMELINE: ")) {
-            Some(timeline) => timeline.parse().map(TimelineId).ok(),
-            None => None,
-        };
-        match after {
+        let after = label.lines().find_map(|line| line.strip_prefix("START TIMELINE: "));
+        match after.and_then(|timeline| timeline.parse().map(TimelineId).ok()) {
             Some(after) if after == began.timeline => Ok(Ended {
                 at: PgTimestamp::from_unix_micros(row.get(2)),
                 stop: position(stop)?,

@@ -20,33 +20,15 @@ impl Standing {
     pub(crate) async fn read(archive: &Archive) -> Result<Standing, Error> {
         let mut standing = Standing::default();
         for entry in archive.store().list(Object::BASE_FOLDER).await? {
-            match Object::parse(&entry.path, archive.segment_size()) {
-                Some(Object::Manifest(id)) => drop(standing.complete.insert(id, entry.modified)),
-                Some(Object::Unfinished(id)) => drop(standing.unfinished.insert(id, entry.modified)),
-                Some(Object::Pack { backup, number }) => drop(standing.packs.insert(Pack { backup, number })),
-                Some(
-                    Object::Identity
-                    | Object::Segment(_)
-                    | Object::Piece(_)
-                    | Object::Heard(_)
-                    | Object::Retired(_)
-                    | Object::Refused(_)
-                    | Object::History(_)
-                    | Object::Kept(_)
-                    | Object::Point { .. }
-                    | Object::Databases(_),
-                )
-                | None => {}
+            let object = Object::parse(&entry.path, archive.segment_size());
+            if let Some(Object::Manifest(id)) = object {
+                standing.complete.insert(id, entry.modified);
+            } else if let Some(Object::Unfinished(id)) = object {
+                standing.unfinished.insert(id, entry.modified);
+            } else if let Some(Object::Pack { backup, number }) = object {
+                standing.packs.insert(Pack { backup, number });
             }
         }
         Ok(standing)
-    }
-}
-
-/// The object of a pack.
-pub(crate) fn object(pack: Pack) -> Object {
-    Object::Pack {
-        backup: pack.backup,
-        number: pack.number,
     }
 }

@@ -98,23 +98,11 @@ impl ChangedBlocks {
     pub fn forks(&self) -> impl Iterator<Item = (&ForkId, &BlocksOf)> {
         self.forks.iter()
     }
-
-    /// Whether nothing changed.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.forks.is_empty() && self.databases.is_empty()
-    }
 }
 
 impl BlocksOf {
     fn limit_to(&mut self, limit: BlockNumber) {
         self.limit = Some(self.limit.map_or(limit, |known| known.min(limit)));
-    }
-
-    /// Whether an incremental backup must copy this block, if the fork still has it.
-    #[must_use]
-    pub fn contains(&self, block: BlockNumber) -> bool {
-        self.limit.is_some_and(|limit| block >= limit) || self.changed.contains(block.0)
     }
 }
 

@@ -1,4 +1,4 @@
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{SegmentName, SegmentNumber, SegmentSize, TimelineHistory};
@@ -18,7 +18,7 @@ pub struct Coverage {
 
 #[derive(Clone, Debug, Default)]
 struct Files {
-    segments: BTreeMap<SegmentNumber, u64>,
+    segments: BTreeSet<SegmentNumber>,
     /// The pieces by the position of their first byte. If several begin there, it is the longest.
     pieces: BTreeMap<Lsn, Piece>,
 }
@@ -33,33 +33,19 @@ pub struct Stretch {
 }
 
 impl Coverage {
-    /// Takes the objects of an archive with their sizes in bytes. Objects that are not WAL are ignored.
-    pub fn new(size: SegmentSize, objects: impl IntoIterator<Item = (Object, u64)>) -> Coverage {
+    /// Takes the objects of an archive. Objects that are not WAL are ignored.
+    pub fn new(size: SegmentSize, objects: impl IntoIterator<Item = Object>) -> Coverage {
         let mut timelines: BTreeMap<TimelineId, Files> = BTreeMap::new();
-        for (object, bytes) in objects {
-            match object {
-                Object::Segment(segment) => {
-                    let files = timelines.entry(segment.timeline).or_default();
-                    files.segments.insert(segment.number, bytes);
+        for object in objects {
+            if let Object::Segment(segment) = object {
+                let files = timelines.entry(segment.timeline).or_default();
+                files.segments.insert(segment.number);
+            } else if let Object::Piece(piece) = object {
+                let pieces = &mut timelines.entry(piece.segment.timeline).or_default().pieces;
+                let longest = pieces.entry(piece.start()).or_insert(piece);
+                if longest.to < piece.to {
+                    *longest = piece;
                 }
-                Object::Piece(piece) => {
-                    let pieces = &mut timelines.entry(piece.segment.timeline).or_default().pieces;
-                    let longest = pieces.entry(piece.start()).or_insert(piece);
-                    if longest.to < piece.to {
-                        *longest = piece;
-                    }
-                }
-                Object::Identity
-                | Object::Heard(_)
-                | Object::Retired(_)
-                | Object::Refused(_)
-                | Object::History(_)
-                | Object::Manifest(_)
-                | Object::Unfinished(_)
-                | Object::Kept(_)
-                | Object::Point { .. }
-                | Object::Databases(_)
-                | Object::Pack { .. } => {}
             }
         }
         Coverage { size, timelines }
@@ -86,7 +72,7 @@ impl Coverage {
         let Some(files) = self.timelines.get(&timeline) else {
             return Vec::new();
         };
-        let segments = files.segments.keys().map(|number| Stretch {
+        let segments = files.segments.iter().map(|number| Stretch {
             start: number.start(self.size),
             end: number.end(self.size),
         });
@@ -106,86 +92,89 @@ impl Coverage {
         joined
     }
 
+    /// The end of the WAL in a timeline's own files; `None` when it has none.
+    #[must_use]
+    pub fn end(&self, timeline: TimelineId) -> Option<Lsn> {
+        self.stretches(timeline).last().map(|stretch| stretch.end)
+    }
+
     /// The object that holds the byte at `lsn` for a recovery along `history`; `None` when it is missing. Like
     /// a server, it looks in the files of the youngest timeline first. It never looks in those of timelines
     /// that had been left before `lsn`.
     #[must_use]
     pub fn find(&self, history: &TimelineHistory, lsn: Lsn) -> Option<Held> {
         let ancestors = history.ancestors().iter().rev().map(|branch| branch.timeline);
-        std::iter::once(history.timeline())
+        let held = std::iter::once(history.timeline())
             .chain(ancestors)
             .take_while(|timeline| history.timeline_at(lsn) <= *timeline)
-            .find_map(|timeline| self.find_in(timeline, lsn))
+            .find_map(|timeline| self.find_in(timeline, lsn))?;
+        // WAL in an ancestor's file after the branch point does not belong to this history.
+        let end = held.end.min(history.left_at(held.timeline).unwrap_or(Lsn::MAX));
+        Some(Held { end, ..held })
     }
 
     fn find_in(&self, timeline: TimelineId, lsn: Lsn) -> Option<Held> {
         let files = self.timelines.get(&timeline)?;
         let segment = SegmentName::at(lsn, timeline, self.size);
-        if let Some(bytes) = files.segments.get(&segment.number) {
-            return Some(Held::Segment(segment, *bytes));
+        if files.segments.contains(&segment.number) {
+            return Held::of(Object::Segment(segment));
         }
         // Pieces may overlap: the one that is pushed from a stopped server's file reaches past those of a receiver.
         let mut pieces = files.pieces.range(segment.start()..=lsn).rev();
         let (_, piece) = pieces.find(|(_, piece)| lsn < piece.end())?;
-        Some(Held::Piece(*piece))
+        Held::of(Object::Piece(*piece))
+    }
+
+    /// The objects that a recovery along `history` reads from `from` on, until it reaches `to` or a gap.
+    pub fn walk(&self, history: &TimelineHistory, from: Lsn, to: Lsn) -> impl Iterator<Item = Held> {
+        let at = move |lsn| self.find(history, lsn).filter(|_| lsn < to);
+        std::iter::successors(at(from), move |held| at(held.end))
     }
 
     /// The position up to which a recovery along `history` that begins at `from` finds all WAL.
     #[must_use]
     pub fn reach(&self, history: &TimelineHistory, from: Lsn) -> Lsn {
-        let mut reached = from;
-        while let Some(held) = self.find(history, reached) {
-            // WAL in an ancestor's file after the branch point does not belong to this history.
-            let left = history.left_at(held.timeline()).unwrap_or(Lsn::MAX);
-            reached = held.end().min(left);
-        }
-        reached
+        self.walk(history, from, Lsn::MAX).last().map_or(from, |held| held.end)
     }
 }
 
 /// An object that holds WAL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
-    /// A whole segment, and its size in the archive in bytes.
-    Segment(SegmentName, u64),
-    /// A piece of a segment.
-    Piece(Piece),
+pub struct Held {
+    /// A whole segment, or a piece of one.
+    pub object: Object,
+    /// The timeline in its file name.
+    pub timeline: TimelineId,
+    /// The position of its first byte.
+    pub start: Lsn,
+    /// The position after its last byte. [`Coverage::find`] counts only the bytes that belong to the history.
+    pub end: Lsn,
 }
 
 impl Held {
-    /// The object.
+    /// The WAL that an object holds according to its name; `None` if it holds none.
     #[must_use]
-    pub fn object(&self) -> Object {
-        match self {
-            Held::Segment(segment, _) => Object::Segment(*segment),
-            Held::Piece(piece) => Object::Piece(*piece),
-        }
-    }
-
-    /// The position of its first byte.
-    #[must_use]
-    pub fn start(&self) -> Lsn {
-        match self {
-            Held::Segment(segment, _) => segment.start(),
-            Held::Piece(piece) => piece.start(),
-        }
-    }
-
-    /// The position after its last byte.
-    #[must_use]
-    pub fn end(&self) -> Lsn {
-        match self {
-            Held::Segment(segment, _) => segment.end(),
-            Held::Piece(piece) => piece.end(),
-        }
-    }
-
-    /// The timeline in its file name.
-    #[must_use]
-    pub fn timeline(&self) -> TimelineId {
-        match self {
-            Held::Segment(segment, _) => segment.timeline,
-            Held::Piece(piece) => piece.segment.timeline,
-        }
+    pub fn of(object: Object) -> Option<Held> {
+        let (timeline, start, end) = match object {
+            Object::Segment(segment) => (segment.timeline, segment.start(), segment.end()),
+            Object::Piece(piece) => (piece.segment.timeline, piece.start(), piece.end()),
+            Object::Identity
+            | Object::Heard(_)
+            | Object::Retired(_)
+            | Object::Refused(_)
+            | Object::History(_)
+            | Object::Manifest(_)
+            | Object::Unfinished(_)
+            | Object::Kept(_)
+            | Object::Point { .. }
+            | Object::Databases(_)
+            | Object::Pack { .. } => return None,
+        };
+        Some(Held {
+            object,
+            timeline,
+            start,
+            end,
+        })
     }
 }

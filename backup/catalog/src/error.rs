@@ -5,7 +5,7 @@ use synapse_wal_xlog as xlog;
 pub enum Error {
     /// The WAL is invalid.
     #[error("invalid WAL")]
-    Wal(#[source] xlog::Error),
+    Wal(#[from] xlog::Error),
     /// Bytes that were read back are not what was written.
     #[error("damaged {what}: expected {expected}, found {found}")]
     Damaged {
@@ -26,12 +26,6 @@ pub enum Error {
         /// The format that this program reads.
         known: u16,
     },
-}
-
-impl From<xlog::Error> for Error {
-    fn from(error: xlog::Error) -> Self {
-        Error::Wal(error)
-    }
 }
 
 impl Error {

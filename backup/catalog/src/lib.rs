@@ -28,7 +28,6 @@ mod object;
 mod point;
 
 mod coverage;
-mod digest;
 mod envelope;
 mod lineage;
 mod manifest;
@@ -40,7 +39,6 @@ pub mod wal;
 
 pub use blocks::{BlocksOf, ChangedBlocks, ForkId};
 pub use coverage::{Coverage, Held, Stretch};
-pub use digest::Digest;
 pub use envelope::{Compressed, FRAME_BYTES, Footer, LEVEL_DEFAULT, compress, decompress};
 pub use error::Error;
 pub use id::{BackupId, Identity, InvalidBackupId};

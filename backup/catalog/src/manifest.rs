@@ -1,7 +1,7 @@
 use serde::{Deserialize, Serialize};
 use synapse_wal_types::{Lsn, Oid, PgTimestamp, SystemId, TimelineId};
 
-use crate::{BackupId, Error, Footer};
+use crate::{BackupId, Error, Footer, Object};
 
 /// The manifest of a base backup: it lists every file of the cluster, and where its contents are stored.
 ///
@@ -97,6 +97,15 @@ pub struct Pack {
     pub backup: BackupId,
     /// The number of the pack within that backup.
     pub number: u32,
+}
+
+impl Pack {
+    /// Where it is stored.
+    #[must_use]
+    pub fn object(self) -> Object {
+        let Pack { backup, number } = self;
+        Object::Pack { backup, number }
+    }
 }
 
 /// A frame in a pack.

@@ -115,9 +115,7 @@ impl FrameNotes {
             self.ends = Some(self.ends.map_or(one, |ends| ends.and(&one)));
         }
     }
-}
 
-impl FrameNotes {
     /// Adds the summary of the bytes that follow.
     pub fn merge(&mut self, later: &FrameNotes) {
         self.records += later.records;

@@ -75,12 +75,6 @@ impl Piece {
 }
 
 impl Object {
-    /// The folder with the WAL of a timeline.
-    #[must_use]
-    pub fn wal_folder(timeline: TimelineId) -> String {
-        format!("wal/{:08X}/", timeline.0)
-    }
-
     /// The folder with the pieces of a segment.
     #[must_use]
     pub fn piece_folder(segment: SegmentName) -> String {

@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use synapse_wal_types::{Lsn, PgTimestamp};
 use synapse_wal_xlog::TimelineHistory;
 
-use crate::{BackupId, Lineage, Manifest, Object, Pack};
+use crate::{BackupId, Lineage, Manifest, Object};
 
 /// The retention policy of an archive. A backup is kept with everything that it needs: packs of earlier backups, and
 /// the WAL from its start on.
@@ -85,7 +85,10 @@ impl Keep {
         let pinned: Vec<&Manifest> = complete.iter().filter(is_pinned).collect();
         let stays = || all().chain(pinned.iter().copied());
         let names: BTreeSet<BackupId> = stays().map(|manifest| manifest.id).collect();
-        let packs: BTreeSet<Pack> = stays().flat_map(|manifest| manifest.packs.iter().copied()).collect();
+        let packs: BTreeSet<Object> = stays()
+            .flat_map(|manifest| &manifest.packs)
+            .map(|pack| pack.object())
+            .collect();
         let making: BTreeSet<BackupId> = unfinished.iter().map(|manifest| manifest.id).collect();
         let needed = |start: Lsn, end: Lsn| {
             let is_own = |manifest: &&Manifest| start < manifest.stop && end > manifest.start;
@@ -96,13 +99,7 @@ impl Keep {
             .filter(|(object, _)| match object {
                 Object::Manifest(id) => !names.contains(id),
                 Object::Databases(id) => !names.contains(id) && !making.contains(id),
-                Object::Pack { backup, number } => {
-                    let pack = Pack {
-                        backup: *backup,
-                        number: *number,
-                    };
-                    !packs.contains(&pack) && !making.contains(backup)
-                }
+                Object::Pack { backup, .. } => !packs.contains(object) && !making.contains(backup),
                 Object::Segment(segment) => !needed(segment.start(), segment.end()),
                 Object::Piece(piece) => !needed(piece.start(), piece.end()),
                 Object::Point { time, .. } => all().all(|manifest| *time < manifest.started),

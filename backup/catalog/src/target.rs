@@ -8,6 +8,7 @@
 
 use std::fmt;
 
+use derive_more::Display;
 use serde::Serialize;
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 
@@ -60,23 +61,29 @@ pub struct Stop {
     pub landmark: Landmark,
 }
 
-/// What stands in the WAL where a recovery stops.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What is in the WAL where a recovery stops. It is printed as in the server's log.
+#[derive(Clone, Debug, PartialEq, Eq, Display)]
 pub enum Landmark {
     /// The end of this transaction is the first record that is not recovered.
+    #[display("before {_0}")]
     Before(Ended),
     /// The end of this transaction is the last record that is recovered.
+    #[display("after {_0}")]
     After(Ended),
     /// A restore point that was made at this time.
+    #[display("at the restore point of {}", Moment(*_0))]
     Point(PgTimestamp),
     /// A position that was asked for.
+    #[display("at the position asked for")]
     Position,
     /// The last record of the archive.
+    #[display("at the last record of the archive")]
     End,
 }
 
-/// The end of a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// The end of a transaction. It is printed as in the server's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Display)]
+#[display("{verdict} of transaction {xid}, time {}", Moment(*time))]
 pub struct Ended {
     /// Its number; for a prepared transaction, that transaction's own number.
     pub xid: Xid,
@@ -87,22 +94,15 @@ pub struct Ended {
 }
 
 /// How a transaction ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Display)]
 #[serde(rename_all = "lowercase")]
 pub enum Verdict {
     /// It was committed.
+    #[display("commit")]
     Commit,
     /// It was aborted.
+    #[display("abort")]
     Abort,
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Verdict::Commit => "commit",
-            Verdict::Abort => "abort",
-        })
-    }
 }
 
 /// The target in words: `time 2026-12-17 15:18:00+00`, `before transaction 745`.
@@ -119,32 +119,6 @@ impl fmt::Display for Target {
             Target::Time(time, side) => write!(f, "{}time {}", before(side), Moment(*time)),
             Target::Xid(xid, side) => write!(f, "{}transaction {xid}", before(side)),
             Target::Name(name) => write!(f, "restore point \"{}\"", String::from_utf8_lossy(name)),
-        }
-    }
-}
-
-/// As the server's log says it: `commit of transaction 745, time 2026-12-17 15:18:00+00`.
-impl fmt::Display for Ended {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} of transaction {}, time {}",
-            self.verdict,
-            self.xid,
-            Moment(self.time)
-        )
-    }
-}
-
-/// As the server's log says it: `before commit of transaction 745, time 2026-12-17 15:18:00+00`.
-impl fmt::Display for Landmark {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Landmark::Before(end) => write!(f, "before {end}"),
-            Landmark::After(end) => write!(f, "after {end}"),
-            Landmark::Point(time) => write!(f, "at the restore point of {}", Moment(*time)),
-            Landmark::Position => f.write_str("at the position asked for"),
-            Landmark::End => f.write_str("at the last record of the archive"),
         }
     }
 }

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use synapse_backup_archive::{self as archive, Archive, Reading};
-use synapse_backup_catalog::target::{Ask, Ended, Landmark, Outcome, Search, Stop, Target};
+use synapse_backup_archive::{self as archive, Archive};
+use synapse_backup_catalog::target::{Ended, Landmark, Outcome, Search, Stop, Target};
 use synapse_backup_catalog::{BackupId, Coverage, Heard, Manifest, Object, Stretch};
 use synapse_backup_store as store;
 use synapse_wal_types::{Lsn, PgTimestamp, TimelineId};
 use synapse_wal_xlog::TimelineHistory;
 
-use crate::ahead::NotesAhead;
 use crate::begins::has_checkpoint;
+use crate::route::Route;
 use crate::{Action, Error, Options, Result, Timeline, clocks, lineage};
 
 /// How often an action is tried while the archive changes under it.
@@ -77,24 +77,19 @@ pub(crate) async fn choose(archive: &Archive, options: &Options) -> Result<Choic
             });
             continue;
         };
-        match attempt(
-            archive,
-            &coverage,
-            &history,
-            &manifest,
-            (&options.target, line.as_ref()),
-        )
-        .await?
-        {
+        let route = Route::new(archive, &coverage, &history);
+        match attempt(route, &manifest, &options.target, line.as_ref()).await? {
             Ok(stop) => {
                 let stop = match options.action {
-                    Action::Pause => readable(archive, &coverage, &history, &manifest, stop).await?,
+                    Action::Pause => readable(route, &manifest, stop).await?,
                     Action::Promote | Action::Shutdown => stop,
                 };
-                let transaction = transaction(archive, &coverage, &history, &manifest, &stop).await?;
-                let left_out = clocks::left_out(archive, &coverage, &history, &options.target, &stop).await?;
-                let gap = gap(&coverage, &history, coverage.reach(&history, manifest.start));
-                let gap = gap.filter(|_| options.target == Target::Latest);
+                let end = route.reach(manifest.start);
+                // After a switch to a new segment, the archive may lack the zeros that fill up the old one.
+                let last = route.last_ended(manifest.start, stop.end.min(end)).await?;
+                let transaction = last.map(|(_, ended)| ended);
+                let left_out = clocks::left_out(route, &options.target, &stop).await?;
+                let gap = route.gap(end).filter(|_| options.target == Target::Latest);
                 return Ok(Choice {
                     manifest,
                     history,
@@ -159,23 +154,13 @@ async fn line(
 
 /// All timelines of which the archive has WAL or a history file.
 pub(crate) async fn timelines(archive: &Archive, coverage: &Coverage) -> Result<BTreeSet<TimelineId>> {
-    let files = archive.objects(Object::HISTORY_FOLDER).await?;
-    let files = files.into_iter().filter_map(|(object, _)| match object {
-        Object::History(timeline) => Some(timeline),
-        Object::Identity
-        | Object::Segment(_)
-        | Object::Piece(_)
-        | Object::Heard(_)
-        | Object::Retired(_)
-        | Object::Refused(_)
-        | Object::Manifest(_)
-        | Object::Unfinished(_)
-        | Object::Kept(_)
-        | Object::Point { .. }
-        | Object::Databases(_)
-        | Object::Pack { .. } => None,
-    });
-    Ok(files.chain(coverage.timelines()).collect())
+    let mut timelines: BTreeSet<TimelineId> = coverage.timelines().collect();
+    for object in archive.names(Object::HISTORY_FOLDER).await? {
+        if let Object::History(timeline) = object {
+            timelines.insert(timeline);
+        }
+    }
+    Ok(timelines)
 }
 
 /// The history of the timeline that was asked for, if recovery can follow it from the backup; `None` if it cannot.
@@ -203,16 +188,11 @@ pub(crate) async fn history(
 }
 
 /// Searches for the target in the WAL after one backup. The inner error says why this backup cannot be used.
-async fn attempt(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    manifest: &Manifest,
-    (target, line): (&Target, Option<&Line>),
-) -> Result<Result<Stop>> {
+async fn attempt(route: Route<'_>, manifest: &Manifest, target: &Target, line: Option<&Line>) -> Result<Result<Stop>> {
+    let Route { archive, history, .. } = route;
     let backup = manifest.id;
-    let end = coverage.reach(history, manifest.start);
-    let gap = gap(coverage, history, end);
+    let end = route.reach(manifest.start);
+    let gap = route.gap(end);
     let early = || Error::Early {
         target: target.clone(),
         earliest: backup,
@@ -227,7 +207,7 @@ async fn attempt(
             gap,
         }));
     }
-    if !has_checkpoint(archive, coverage, history, manifest).await? {
+    if !has_checkpoint(route, manifest).await? {
         return Ok(Err(Error::Foreign { backup }));
     }
     // By its server's clock the backup ended after the target time. It may hold later changes even if no
@@ -235,14 +215,9 @@ async fn attempt(
     if matches!(target, Target::Time(time, _) if manifest.stopped > *time) {
         return Ok(Err(early()));
     }
-    let mut search = Search::new(
-        target,
-        history,
-        archive.segment_size(),
-        (manifest.start, manifest.stop),
-        end,
-    );
-    if let Some(heard) = heard(archive, history.timeline()).await? {
+    let size = archive.segment_size();
+    let mut search = Search::new(target, history, size, (manifest.start, manifest.stop), end);
+    if let Some(heard) = archive.heard(Object::Heard(history.timeline())).await? {
         search.heard(heard);
     }
     // Nothing was committed on this timeline after the cluster had moved to another one. This can only be relied on
@@ -252,7 +227,7 @@ async fn attempt(
     {
         search.heard(Heard { end, time });
     }
-    Ok(match run(archive, coverage, history, search).await? {
+    Ok(match route.run(search).await? {
         Outcome::Found(stop) if stop.end < manifest.stop => Err(early()),
         Outcome::Found(stop) => Ok(stop),
         Outcome::Late { known, end } => Err(Error::Late {
@@ -274,20 +249,14 @@ async fn attempt(
 /// Where a server should pause that is to be read: after the last record that ends or prepares a transaction. Any
 /// records between it and `stop` belong to transactions that are still running. A server that paused after those
 /// would hold their locks for ever.
-async fn readable(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    manifest: &Manifest,
-    stop: Stop,
-) -> Result<Stop> {
+async fn readable(route: Route<'_>, manifest: &Manifest, stop: Stop) -> Result<Stop> {
     if !matches!(stop.landmark, Landmark::Before(_) | Landmark::End) {
         return Ok(stop);
     }
-    let size = archive.segment_size();
-    let upto = stop.end.min(coverage.reach(history, manifest.start));
-    let search = Search::last_settled(history, size, manifest.start, upto);
-    let found = run_within(archive, coverage, history, search, LOOK_BACK_MAX).await?;
+    let size = route.archive.segment_size();
+    let upto = stop.end.min(route.reach(manifest.start));
+    let search = Search::last_settled(route.history, size, manifest.start, upto);
+    let found = route.run_within(search, LOOK_BACK_MAX).await?;
     Ok(match found {
         Some(Outcome::Found(settled)) if settled.end >= manifest.stop => Stop {
             landmark: stop.landmark,
@@ -295,103 +264,4 @@ async fn readable(
         },
         Some(_) | None => stop,
     })
-}
-
-/// The last transaction that ends before recovery stops.
-async fn transaction(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    manifest: &Manifest,
-    stop: &Stop,
-) -> Result<Option<Ended>> {
-    // After a switch to a new segment, the archive may lack the zeros that fill up the old one.
-    let upto = stop.end.min(coverage.reach(history, manifest.start));
-    let found = last_ended(archive, coverage, history, (manifest.start, upto)).await?;
-    Ok(found.map(|(_, ended)| ended))
-}
-
-/// The last transaction that ends between two positions, and the end of its record.
-pub(crate) async fn last_ended(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    (start, upto): (Lsn, Lsn),
-) -> Result<Option<(Lsn, Ended)>> {
-    let search = Search::last_transaction(history, archive.segment_size(), start, upto);
-    Ok(match run(archive, coverage, history, search).await? {
-        Outcome::Found(Stop {
-            landmark: Landmark::After(ended),
-            end,
-            ..
-        }) => Some((end, ended)),
-        Outcome::Found(_) | Outcome::Late { .. } | Outcome::Absent => None,
-    })
-}
-
-/// Reads from the archive what a search asks for, until the search ends.
-async fn run(archive: &Archive, coverage: &Coverage, history: &TimelineHistory, search: Search<'_>) -> Result<Outcome> {
-    let outcome = run_within(archive, coverage, history, search, usize::MAX).await?;
-    Ok(outcome.expect("no archive has so much WAL"))
-}
-
-/// Like [`run`], but returns `None` when the search asks for WAL more than `most` times.
-async fn run_within(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    mut search: Search<'_>,
-    most: usize,
-) -> Result<Option<Outcome>> {
-    let mut asked = 0;
-    let mut reading: Option<Reading<'_>> = None;
-    let mut notes = NotesAhead::new(archive, coverage, history);
-    loop {
-        match search.ask() {
-            Ask::Notes(lsn) => {
-                let notes = notes.at(lsn).await?.ok_or_else(|| missing(lsn, history))?;
-                search
-                    .notes(&notes)
-                    .map_err(|source| Error::Wal { near: lsn, source })?;
-            }
-            Ask::Wal { from, .. } => {
-                asked += 1;
-                if asked > most {
-                    return Ok(None);
-                }
-                let current = reading.take().filter(|reading| reading.position() == from);
-                let mut current = current.unwrap_or_else(|| archive.read(coverage, history, from));
-                let bytes = current.next().await?.ok_or_else(|| missing(from, history))?;
-                search.wal(&bytes).map_err(|source| Error::Wal { near: from, source })?;
-                reading = Some(current);
-            }
-            Ask::Nothing(outcome) => return Ok(Some(outcome)),
-        }
-    }
-}
-
-/// The error for WAL that the archive had when it was listed, and that is now gone.
-pub(crate) fn missing(lsn: Lsn, history: &TimelineHistory) -> Error {
-    let timeline = history.timeline();
-    archive::Error::Missing { lsn, timeline }.into()
-}
-
-/// The last WAL position that a server has reported for this timeline while it wrote nothing.
-pub(crate) async fn heard(archive: &Archive, timeline: TimelineId) -> Result<Option<Heard>> {
-    Ok(archive.heard(Object::Heard(timeline)).await?)
-}
-
-/// The gap that begins at `end`, if the archive has later WAL of this history.
-pub(crate) fn gap(coverage: &Coverage, history: &TimelineHistory, end: Lsn) -> Option<Stretch> {
-    let ancestors = history.ancestors().iter().map(|branch| branch.timeline);
-    let timelines = ancestors.chain([history.timeline()]);
-    let later = timelines.flat_map(|timeline| {
-        let left = history.left_at(timeline).unwrap_or(Lsn::MAX);
-        let stretches = coverage.stretches(timeline).into_iter();
-        stretches
-            .map(|stretch| stretch.start)
-            .filter(move |start| (end..left).contains(start))
-    });
-    let next = later.filter(|start| *start > end).min()?;
-    Some(Stretch { start: end, end: next })
 }

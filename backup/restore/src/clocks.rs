@@ -1,15 +1,12 @@
 //! Commit times in the WAL that go backwards: a server's clock was ahead and was corrected,
 //! or another server has taken over.
 
-use synapse_backup_archive::Archive;
-use synapse_backup_catalog::Coverage;
 use synapse_backup_catalog::target::{Ended, Landmark, Stop, Target, ended};
 use synapse_wal_types::{Lsn, PgTimestamp};
-use synapse_wal_xlog::{Event, Reader, TimelineHistory, Version};
 
+use crate::Result;
 use crate::ahead::NotesAhead;
-use crate::choose::missing;
-use crate::{Error, Result};
+use crate::route::Route;
 
 /// How many objects are searched: 4 GB of WAL of a busy server, or hours of a quiet one.
 const OBJECTS_MAX: usize = 256;
@@ -22,22 +19,16 @@ const USUAL: i64 = 1_000_000;
 /// The last transaction that ended before the target time, but stands after `stop` in the WAL. PostgreSQL's recovery
 /// to a time ends at the first commit with a later time. Commits with earlier times that follow it in the WAL are not
 /// recovered. Users do not expect this and must be told.
-pub(crate) async fn left_out(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    target: &Target,
-    stop: &Stop,
-) -> Result<Option<Ended>> {
+pub(crate) async fn left_out(route: Route<'_>, target: &Target, stop: &Stop) -> Result<Option<Ended>> {
     let (Target::Time(time, _), Landmark::Before(late)) = (target, &stop.landmark) else {
         return Ok(None);
     };
     let earlier = PgTimestamp((late.time.0 - USUAL).min(time.0));
-    let mut notes = NotesAhead::new(archive, coverage, history);
+    let mut notes = NotesAhead::new(route);
     let (mut at, mut frames) = (stop.end, Vec::new());
     for _ in 0..OBJECTS_MAX {
         let Some(now) = notes.at(at).await? else { break };
-        let left = history.left_at(now.timeline).unwrap_or(Lsn::MAX);
+        let left = route.history.left_at(now.timeline).unwrap_or(Lsn::MAX);
         let mut end = now.start;
         for frame in &now.frames {
             end = Lsn(end.0 + u64::from(frame.bytes));
@@ -49,7 +40,7 @@ pub(crate) async fn left_out(
         at = now.end.min(left);
     }
     for frame in frames.into_iter().rev().take(FRAMES_MAX) {
-        if let Some(last) = last_before(archive, coverage, history, frame, (stop.end, earlier)).await? {
+        if let Some(last) = last_before(route, frame, (stop.end, earlier)).await? {
             return Ok(Some(last));
         }
     }
@@ -58,28 +49,20 @@ pub(crate) async fn left_out(
 
 /// The last transaction in a frame whose record begins at or after a position, and whose time is not after `time`.
 async fn last_before(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
+    route: Route<'_>,
     (first, end): (Lsn, Lsn),
     (behind, time): (Lsn, PgTimestamp),
 ) -> Result<Option<Ended>> {
-    let damaged = |source| Error::Wal { near: first, source };
-    let version = Version::from_major(archive.identity().major);
-    let reader = version.and_then(|version| Reader::at_record(first, archive.segment_size(), version).ok());
-    let Some(mut reader) = reader else { return Ok(None) };
-    let mut reading = archive.read(coverage, history, first);
     let mut last = None;
-    while reading.position() < end {
-        let bytes = reading.next().await?.ok_or_else(|| missing(first, history))?;
-        let mut feed = reader.feed(&bytes);
-        while let Some(event) = feed.poll().map_err(|error| damaged(error.into()))? {
-            let Event::Record(record) = event else { continue };
-            let found = ended(&record).map_err(damaged)?;
-            last = found
-                .filter(|ended| record.lsn >= behind && ended.time <= time)
-                .or(last);
-        }
-    }
+    let read = route.records(
+        first,
+        |at| at < end,
+        |record| {
+            let found = ended(record)?.filter(|ended| record.lsn >= behind && ended.time <= time);
+            last = found.or(last);
+            Ok(None::<()>)
+        },
+    );
+    read.await?;
     Ok(last)
 }

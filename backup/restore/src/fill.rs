@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use synapse_backup_catalog::{Manifest, Object, decompress};
+use synapse_backup_catalog::{Manifest, decompress};
 use synapse_backup_store::Store;
 
 use crate::tree::Tree;
@@ -53,13 +53,10 @@ impl Work {
         uses.sort_unstable();
         let mut frames: Vec<u32> = uses.iter().map(|part| part.frame).collect();
         frames.dedup();
-        let place = |frame: u32| {
-            manifest
-                .frames
-                .get(frame as usize)
-                .map(|frame| (frame.pack, frame.offset))
-        };
-        frames.sort_by_key(|frame| place(*frame));
+        frames.sort_by_key(|index| {
+            let frame = manifest.frames[*index as usize];
+            (frame.pack, frame.offset)
+        });
         let batches = batches(&manifest, &frames);
         Work {
             manifest,
@@ -89,7 +86,7 @@ impl Work {
         store: &Store,
         tree: &Arc<Tree>,
         jobs: usize,
-        told: impl Fn(u64),
+        mut told: impl FnMut(u64),
     ) -> Result<()> {
         let batches = stream::iter(0..self.batches.len()).map(|batch| self.batch(store, tree, batch));
         let mut done = batches.buffer_unordered(jobs.max(1));
@@ -103,11 +100,7 @@ impl Work {
         let Some(Batch { pack, range, .. }) = self.batches.get(index) else {
             return Ok(0);
         };
-        let pack = self.manifest.packs[*pack as usize];
-        let object = Object::Pack {
-            backup: pack.backup,
-            number: pack.number,
-        };
+        let object = self.manifest.packs[*pack as usize].object();
         let stored = store.get_range(&object.to_string(), range.clone()).await;
         let stored = stored.map_err(synapse_backup_archive::Error::from)?;
         let (work, tree) = (Arc::clone(self), Arc::clone(tree));

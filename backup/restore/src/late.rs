@@ -6,16 +6,14 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use synapse_backup_archive::Archive;
-use synapse_backup_catalog::{Coverage, Manifest};
+use synapse_backup_catalog::Manifest;
 use synapse_wal_types::{Lsn, Oid};
 use synapse_wal_xlog::tablespace::Tablespace;
-use synapse_wal_xlog::{Event, Reader, TimelineHistory, Version};
 
 use crate::ahead::NotesAhead;
-use crate::choose::missing;
 use crate::directory::Contents;
 use crate::owner::Owner;
+use crate::route::Route;
 use crate::{Error, Result};
 
 /// The tablespace of the catalogues that all databases share (`pg_global`); the
@@ -31,37 +29,18 @@ pub(crate) struct Late {
 
 /// Finds these tablespaces in the WAL from the backup's start to `end`. Only WAL that
 /// changes a shared catalogue is read.
-pub(crate) async fn late(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    manifest: &Manifest,
-    end: Lsn,
-) -> Result<Vec<Late>> {
-    let Some(version) = Version::from_major(archive.identity().major) else {
-        return Ok(Vec::new());
-    };
-    let mut all = NotesAhead::new(archive, coverage, history);
+pub(crate) async fn late(route: Route<'_>, manifest: &Manifest, end: Lsn) -> Result<Vec<Late>> {
+    let mut all = NotesAhead::new(route);
     let (mut late, mut at) = (Vec::new(), manifest.start);
     while at < end
         && let Some(notes) = all.at(at).await?
     {
-        let upto = notes
-            .end
-            .min(history.left_at(notes.timeline).unwrap_or(Lsn::MAX))
-            .min(end);
+        let left = route.history.left_at(notes.timeline).unwrap_or(Lsn::MAX);
+        let upto = notes.end.min(left).min(end);
         let first = notes.frames.iter().find_map(|frame| frame.notes.first);
         let is_shared = notes.blocks.forks().any(|(fork, _)| fork.relation.tablespace == SHARED);
         if let Some(first) = first.filter(|_| is_shared) {
-            scan(
-                archive,
-                coverage,
-                history,
-                (first.max(manifest.start), upto),
-                version,
-                &mut late,
-            )
-            .await?;
+            scan(route, first.max(manifest.start), upto, &mut late).await?;
         }
         at = upto;
     }
@@ -73,36 +52,23 @@ pub(crate) async fn late(
     Ok(late)
 }
 
-async fn scan(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    (from, upto): (Lsn, Lsn),
-    version: Version,
-    late: &mut Vec<Late>,
-) -> Result<()> {
-    let damaged = |source| Error::Wal { near: from, source };
-    let Ok(mut reader) = Reader::at_record(from, archive.segment_size(), version) else {
-        return Ok(());
-    };
-    let mut reading = archive.read(coverage, history, from);
-    while reading.position() < upto {
-        let bytes = reading.next().await?.ok_or_else(|| missing(from, history))?;
-        let mut feed = reader.feed(&bytes);
-        while let Some(event) = feed.poll().map_err(|error| damaged(error.into()))? {
-            let Event::Record(record) = event else { continue };
+/// Adds the tablespaces that the records between two positions create.
+async fn scan(route: Route<'_>, from: Lsn, upto: Lsn, late: &mut Vec<Late>) -> Result<()> {
+    let read = route.records(
+        from,
+        |at| at < upto,
+        |record| {
             if record.lsn >= upto {
-                return Ok(());
+                return Ok(Some(()));
             }
-            if let Some(Tablespace::Created { oid, location }) =
-                Tablespace::read(&record).map_err(|error| damaged(error.into()))?
-            {
+            if let Some(Tablespace::Created { oid, location }) = Tablespace::read(record)? {
                 let location = PathBuf::from(OsStr::from_bytes(location));
                 late.push(Late { oid, location });
             }
-        }
-    }
-    Ok(())
+            Ok(None)
+        },
+    );
+    read.await.map(drop)
 }
 
 impl Late {

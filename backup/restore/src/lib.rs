@@ -33,6 +33,7 @@ mod databases;
 mod late;
 mod lineage;
 mod plan;
+mod route;
 mod unneeded;
 mod window;
 

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use synapse_backup_archive::Archive;
+use synapse_backup_archive::{self as archive, Archive};
 use synapse_backup_catalog::{Coverage, Life, Lineage, Object};
 use synapse_wal_types::{Lsn, PgTimestamp, TimelineId};
+use synapse_wal_xlog::TimelineHistory;
 use synapse_wal_xlog::control::Control;
-use synapse_wal_xlog::{Event, Reader, TimelineHistory, Version};
 
-use crate::Result;
-use crate::choose::{last_ended, settled, timelines};
+use crate::choose::{settled, timelines};
+use crate::route::Route;
+use crate::{Error, Result};
 
 /// Microseconds.
 const SECOND: i64 = 1_000_000;
@@ -44,12 +45,13 @@ pub(crate) async fn of(archive: &Archive, coverage: &Coverage, timelines: &BTree
             retired: None,
         };
         if let Some(stretch) = coverage.stretches(*timeline).last().filter(|_| !is_alone) {
-            let alone = (coverage.only(*timeline), TimelineHistory::first(*timeline));
-            if let Some((end, last)) = last_ended(archive, &alone.0, &alone.1, (stretch.start, stretch.end)).await? {
+            let (own, alone) = (coverage.only(*timeline), TimelineHistory::first(*timeline));
+            let route = Route::new(archive, &own, &alone);
+            if let Some((end, last)) = route.last_ended(stretch.start, stretch.end).await? {
                 (life.last, life.end) = (Some(last.time), end);
             }
             let before = lives.iter().filter_map(|life| life.last).max();
-            life.began = began(archive, coverage, &life.history, before).await?;
+            life.began = began(Route::new(archive, coverage, &life.history), before).await?;
             life.heard = archive.heard(Object::Heard(*timeline)).await?.map(|heard| heard.time);
             life.retired = archive.heard(Object::Retired(*timeline)).await?;
         }
@@ -61,40 +63,28 @@ pub(crate) async fn of(archive: &Archive, coverage: &Coverage, timelines: &BTree
 /// When the server was promoted that writes this timeline. The timeline's first records have this time. If it comes
 /// from a checkpoint, it is only exact to the second; the promotion is then taken to be later than all that was
 /// committed on other timelines in that second.
-async fn began(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    before: Option<PgTimestamp>,
-) -> Result<Option<PgTimestamp>> {
-    let Some(branch) = history.ancestors().last() else {
+async fn began(route: Route<'_>, before: Option<PgTimestamp>) -> Result<Option<PgTimestamp>> {
+    let Some(branch) = route.history.ancestors().last() else {
         return Ok(None);
     };
-    let version = Version::from_major(archive.identity().major);
-    let reader = version.and_then(|version| Reader::at_record(branch.end, archive.segment_size(), version).ok());
-    let Some(mut reader) = reader else { return Ok(None) };
-    let mut reading = archive.read(coverage, history, branch.end);
-    for _ in 0..FRAMES_MAX {
-        let Some(bytes) = reading.next().await? else {
-            return Ok(None);
-        };
-        let mut feed = reader.feed(&bytes);
-        let damaged = |source| crate::Error::Wal {
-            near: branch.end,
-            source,
-        };
-        while let Some(event) = feed.poll().map_err(|error| damaged(error.into()))? {
-            let Event::Record(record) = event else { continue };
-            match Control::read(&record).map_err(|error| damaged(error.into()))? {
-                Some(Control::EndOfRecovery(end)) => return Ok(Some(end.time)),
+    let mut frames = 0..FRAMES_MAX;
+    let began = route.records(
+        branch.end,
+        |_| frames.next().is_some(),
+        |record| {
+            Ok(match Control::read(record)? {
+                Some(Control::EndOfRecovery(end)) => Some(end.time),
                 Some(Control::Checkpoint(checkpoint)) => {
                     let second = checkpoint.time.0..checkpoint.time.0 + SECOND;
                     let before = before.filter(|before| second.contains(&before.0));
-                    return Ok(Some(before.map_or(checkpoint.time, |before| PgTimestamp(before.0 + 1))));
+                    Some(before.map_or(checkpoint.time, |before| PgTimestamp(before.0 + 1)))
                 }
-                Some(_) | None => {}
-            }
-        }
+                Some(_) | None => None,
+            })
+        },
+    );
+    match began.await {
+        Err(Error::Archive(archive::Error::Missing { .. })) => Ok(None),
+        began => began,
     }
-    Ok(None)
 }

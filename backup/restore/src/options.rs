@@ -1,7 +1,7 @@
-use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use derive_more::Display;
 use synapse_backup_catalog::BackupId;
 use synapse_backup_catalog::target::Target;
 use synapse_wal_types::TimelineId;
@@ -130,25 +130,18 @@ impl FromStr for Relocation {
 }
 
 /// What the restored server does at the target (`recovery_target_action`).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Display)]
 pub enum Action {
     /// It pauses recovery and accepts read-only queries, until `pg_wal_replay_resume()` or `pg_promote()` is called.
     #[default]
+    #[display("pause")]
     Pause,
     /// It becomes a primary, on a new timeline.
+    #[display("promote")]
     Promote,
     /// It shuts down.
+    #[display("shutdown")]
     Shutdown,
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Action::Pause => "pause",
-            Action::Promote => "promote",
-            Action::Shutdown => "shutdown",
-        })
-    }
 }
 
 impl FromStr for Action {

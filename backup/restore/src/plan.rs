@@ -4,9 +4,8 @@ use std::fmt;
 use std::path::PathBuf;
 
 use serde::Serialize;
-use synapse_backup_catalog::target::Moment;
-use synapse_backup_catalog::{BackupId, Coverage, Held};
-use synapse_wal_types::{Lsn, PgTimestamp};
+use synapse_backup_catalog::{BackupId, Coverage};
+use synapse_wal_types::Lsn;
 use synapse_wal_xlog::TimelineHistory;
 
 pub use crate::directory::Contents;
@@ -86,24 +85,12 @@ pub struct Moved {
 impl Wal {
     /// The WAL between `from`, where the backup begins, and `end`, where recovery stops.
     pub(crate) fn between(coverage: &Coverage, history: &TimelineHistory, from: Lsn, end: Lsn) -> Wal {
-        let (mut at, mut objects) = (from, 0);
-        while let Some(held) = Some(at)
-            .filter(|at| *at < end)
-            .and_then(|at| coverage.find(history, at))
-        {
-            objects += 1;
-            at = behind(&held, history);
-        }
         Wal {
             from: from.to_string(),
             bytes: end.bytes_since(from),
-            objects,
+            objects: coverage.walk(history, from, end).count() as u64,
         }
     }
-}
-
-fn behind(held: &Held, history: &TimelineHistory) -> Lsn {
-    held.end().min(history.left_at(held.timeline()).unwrap_or(Lsn::MAX))
 }
 
 impl Plan {
@@ -205,9 +192,4 @@ impl fmt::Display for Size {
         let name = UNITS.get(unit).copied().unwrap_or_default();
         write!(f, "{}.{} {name}", tenths / 10, tenths % 10)
     }
-}
-
-/// A time in the form that the plan uses.
-pub(crate) fn moment(time: PgTimestamp) -> String {
-    Moment(time).to_string()
 }

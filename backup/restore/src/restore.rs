@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use synapse_backup_archive::Archive;
 use synapse_backup_catalog::Manifest;
-use synapse_backup_catalog::target::Stop;
+use synapse_backup_catalog::target::{Moment, Stop};
 use synapse_wal_types::PgTimestamp;
 
 use crate::choose::{Choice, choose, settled};
@@ -15,7 +15,8 @@ use crate::disk::Disks;
 use crate::fill::Work;
 use crate::late::{Late, late};
 use crate::owner::Owner;
-use crate::plan::{Contents, Moved, Plan, Wal, moment};
+use crate::plan::{Contents, Moved, Plan, Wal};
+use crate::route::Route;
 use crate::tree::{Tree, check_paths};
 use crate::{Durability, Error, Existing, Options, Result, conf, databases};
 
@@ -67,7 +68,7 @@ impl Restore {
     /// machine* are no errors yet: they are listed in [`Plan::obstacles`], so that a plan can be made
     /// while the old server still runs.
     pub async fn prepare(archive: &Archive, mut options: Options) -> Result<Restore> {
-        options.directory = absolute(&options.directory)?;
+        options.directory = std::path::absolute(&options.directory).map_err(Error::io("find", &options.directory))?;
         settled(async || Restore::plan_for(archive, options.clone()).await).await
     }
 
@@ -87,7 +88,7 @@ impl Restore {
         let work = Arc::new(Work::of(Arc::clone(&manifest)));
         let wal = Wal::between(&coverage, &history, manifest.start, stop.end);
         let tablespaces = tablespaces(&manifest, &options)?;
-        let late = late(archive, &coverage, &history, &manifest, stop.end).await?;
+        let late = late(Route::new(archive, &coverage, &history), &manifest, stop.end).await?;
         let site = Site {
             manifest: &manifest,
             options: &options,
@@ -98,7 +99,7 @@ impl Restore {
         let timeline = Some(history.timeline()).filter(|timeline| *timeline != manifest.timeline);
         let plan = Plan {
             backup: manifest.id,
-            backup_time: moment(manifest.stopped),
+            backup_time: Moment(manifest.stopped).to_string(),
             reads: manifest.needs().collect(),
             last_record: stop.last.to_string(),
             end: stop.end.to_string(),
@@ -176,12 +177,10 @@ impl Restore {
         }
         let tree = self.begin().await?;
         let (mut done, total) = (0, self.work.read_bytes());
-        let read = std::sync::Mutex::new(&mut done);
         let store = self.archive.store();
         let filled = self.work.run(store, &tree, self.options.jobs, |bytes| {
-            let mut done = read.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-            **done += bytes;
-            told(Progress::Reading { done: **done, total });
+            done += bytes;
+            told(Progress::Reading { done, total });
         });
         filled.await?;
         self.configure(&tree)?;
@@ -375,8 +374,4 @@ fn tablespaces(manifest: &Manifest, options: &Options) -> Result<Vec<Moved>> {
         }
     });
     Ok(moved.collect())
-}
-
-fn absolute(path: &Path) -> Result<PathBuf> {
-    std::path::absolute(path).map_err(Error::io("find", path))
 }

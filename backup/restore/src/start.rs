@@ -1,10 +1,10 @@
 //! Starts the restored server, and waits until recovery has reached its target.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
+use derive_more::Display;
 use serde::Serialize;
 use synapse_backup_catalog::target::Moment;
 use synapse_wal_types::Lsn;
@@ -51,28 +51,21 @@ pub struct Reached {
 }
 
 /// The state of a server that has reached its target.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Display)]
 #[serde(rename_all = "lowercase")]
 pub enum Standing {
     /// Recovery is paused, and the server accepts read-only queries.
+    #[display("paused: SELECT pg_wal_replay_resume() or pg_promote() makes it a primary")]
     Paused,
     /// It is a primary.
+    #[display("a primary")]
     Promoted,
     /// It has shut down.
+    #[display("stopped")]
     Stopped,
     /// It follows its primary.
+    #[display("a standby")]
     Standby,
-}
-
-impl fmt::Display for Standing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Standing::Paused => "paused: SELECT pg_wal_replay_resume() or pg_promote() makes it a primary",
-            Standing::Promoted => "a primary",
-            Standing::Stopped => "stopped",
-            Standing::Standby => "a standby",
-        })
-    }
 }
 
 /// How far replay has come.

@@ -58,11 +58,8 @@ impl Unneeded {
             .map(|kind| kind.iter().map(|(object, _)| object.to_string()).collect())
             .collect();
         for paths in kinds {
-            archive
-                .store()
-                .delete_all(paths)
-                .await
-                .map_err(synapse_backup_archive::Error::from)?;
+            let deleted = archive.store().delete_all(paths).await;
+            deleted.map_err(synapse_backup_archive::Error::from)?;
         }
         Ok(())
     }

@@ -5,11 +5,12 @@ use std::path::PathBuf;
 
 use synapse_backup_archive::Archive;
 use synapse_backup_catalog::target::Target;
-use synapse_backup_catalog::{BackupId, Coverage, Object, Pack, Stretch};
+use synapse_backup_catalog::{BackupId, Object, Pack, Stretch};
 use synapse_wal_types::{Lsn, PgTimestamp, TimelineId};
 use synapse_wal_xlog::TimelineHistory;
 
-use crate::choose::{choose, gap, heard, history, settled, timelines};
+use crate::choose::{choose, history, settled, timelines};
+use crate::route::Route;
 use crate::{Error, Options, Result, Timeline, lineage};
 
 /// How many objects are searched for the time of the last commit. A server that commits nothing over
@@ -62,13 +63,8 @@ async fn read(archive: &Archive) -> Result<Vec<Window>> {
     let mut windows = Vec::new();
     let backups = archive.backups().await?;
     // Listed second: the packs of a backup are stored before its manifest.
-    let stored: HashSet<Object> = archive
-        .objects(Object::BASE_FOLDER)
-        .await?
-        .into_iter()
-        .map(|(object, _)| object)
-        .collect();
-    let is_stored = |&Pack { backup, number }: &Pack| stored.contains(&Object::Pack { backup, number });
+    let stored: HashSet<Object> = archive.names(Object::BASE_FOLDER).await?.into_iter().collect();
+    let is_stored = |pack: &Pack| stored.contains(&pack.object());
     for backup in backups {
         let Some(manifest) = archive.manifest(Object::Manifest(backup)).await? else {
             continue;
@@ -79,11 +75,10 @@ async fn read(archive: &Archive) -> Result<Vec<Window>> {
                 .await?
                 .unwrap_or_else(|| TimelineHistory::first(manifest.timeline)),
         };
-        let end = coverage.reach(&history, manifest.start);
+        let route = Route::new(archive, &coverage, &history);
+        let end = route.reach(manifest.start);
         let until = match end >= manifest.stop && manifest.packs.iter().all(is_stored) {
-            true => latest(archive, &coverage, &history, end)
-                .await?
-                .max(Some(manifest.stopped)),
+            true => latest(route, end).await?.max(Some(manifest.stopped)),
             false => None,
         };
         let kept = archive.kept(backup).await?;
@@ -101,7 +96,7 @@ async fn read(archive: &Archive) -> Result<Vec<Window>> {
             timeline: history.timeline(),
             // A backup that is kept for good need not be recovered past its own end, so that
             // a gap after it does not matter.
-            gap: gap(&coverage, &history, end).filter(|_| kept.is_none()),
+            gap: route.gap(end).filter(|_| kept.is_none()),
             kept,
         });
     }
@@ -110,20 +105,15 @@ async fn read(archive: &Archive) -> Result<Vec<Window>> {
 }
 
 /// The time of the last commit before `end`, or that of the server's last report if it has been quiet since.
-pub(crate) async fn latest(
-    archive: &Archive,
-    coverage: &Coverage,
-    history: &TimelineHistory,
-    end: Lsn,
-) -> Result<Option<PgTimestamp>> {
-    let heard = heard(archive, history.timeline()).await?;
+async fn latest(route: Route<'_>, end: Lsn) -> Result<Option<PgTimestamp>> {
+    let heard = route.archive.heard(Object::Heard(route.history.timeline())).await?;
     let mut latest = heard.filter(|heard| heard.end <= end).map(|heard| heard.time);
     let mut at = end;
     for _ in 0..BACK_MAX {
-        let Some(held) = coverage.find(history, Lsn(at.0.saturating_sub(1))) else {
+        let Some(held) = route.coverage.find(route.history, Lsn(at.0.saturating_sub(1))) else {
             break;
         };
-        let notes = archive.notes(held.object()).await?;
+        let notes = route.archive.notes(held.object).await?;
         let committed = notes
             .frames
             .iter()
@@ -133,7 +123,7 @@ pub(crate) async fn latest(
         if latest.is_some() {
             break;
         }
-        at = held.start();
+        at = held.start;
     }
     Ok(latest)
 }

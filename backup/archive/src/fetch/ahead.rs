@@ -97,7 +97,7 @@ impl Ahead {
         loop {
             segment = segment.next();
             // Only whole segments are fetched ahead: of a segment that still grows the server needs the latest state.
-            if !archive.has(segment).await? {
+            if archive.segment_notes(segment).await?.is_none() {
                 break;
             }
             let before = self.ready(&segment)?;

@@ -121,10 +121,9 @@ impl Frames {
 fn read(path: &Path, raw: &mut [u8], at: u32) -> Result<()> {
     let file = File::open(path).map_err(Error::file("open", path))?;
     match file.read_exact_at(raw, u64::from(at)) {
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Err(Error::NoWalFile {
-            path: path.to_owned(),
-            reason: "it is shorter than a whole segment".to_owned(),
-        }),
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
+            Err(Error::no_wal_file(path, "it is shorter than a whole segment"))
+        }
         read => read.map_err(Error::file("read", path)),
     }
 }

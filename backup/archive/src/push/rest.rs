@@ -8,7 +8,7 @@ use synapse_wal_types::Lsn;
 use synapse_wal_xlog::{SegmentName, TimelineHistory, WalFile};
 use tokio::fs;
 
-use super::{Header, Pushing, partial, segments};
+use super::{Header, Pushing, index, partial, segments};
 use crate::{Archive, Compression, Error, Result};
 
 /// WAL in a server's `pg_wal` that continues that of the archive.
@@ -35,7 +35,7 @@ impl Rest {
             return Ok(None);
         };
         let coverage = archive.coverage().await?.only(timeline);
-        let Some(from) = coverage.stretches(timeline).last().map(|stretch| stretch.end) else {
+        let Some(from) = coverage.end(timeline) else {
             return Ok(None);
         };
         let size = archive.segment_size();
@@ -72,15 +72,8 @@ impl Rest {
     async fn end_in(&self, segment: SegmentName) -> Result<Lsn> {
         let path = self.folder.join(segment.to_string());
         let header = Header::read(&path).await?;
-        let history = self.archive.history(segment.timeline).await?;
-        let mut indexer = self.archive.indexer(&history, segment.start(), header.version).await?;
         let bytes = fs::read(&path).await.map_err(Error::file("read", &path))?;
-        for page in bytes.chunks(synapse_wal_xlog::PAGE_BYTES as usize) {
-            if indexer.feed(page).is_err() {
-                break;
-            }
-        }
-        Ok(indexer.checked())
+        Ok(index(&self.archive, segment, &header, &bytes).await?.checked())
     }
 
     /// Archives this WAL. It is durable on return.

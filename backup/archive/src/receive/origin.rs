@@ -91,8 +91,8 @@ impl Origin {
                 let Some(bytes) = reading.next().await? else { break };
                 intake.take_again(&bytes).await?;
             }
-            let pieces = self.archive.objects(&Object::piece_folder(segment)).await?;
-            intake.adopt(pieces.into_iter().map(|(piece, _)| piece));
+            let pieces = self.archive.names(&Object::piece_folder(segment)).await?;
+            intake.adopt(pieces.into_iter());
         }
         Ok(intake)
     }
@@ -171,7 +171,7 @@ fn last(coverage: &Coverage, history: &TimelineHistory) -> Option<Lsn> {
     std::iter::once(history.timeline())
         .chain(ancestors)
         .find_map(|timeline| {
-            let last = coverage.stretches(timeline).last()?.end;
+            let last = coverage.end(timeline)?;
             Some(history.left_at(timeline).map_or(last, |left| left.min(last)))
         })
 }

@@ -1,9 +1,7 @@
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use synapse_backup_catalog::{Heard, Object};
 use synapse_backup_store::Store;
 use synapse_wal_client::{Dsn, Event, Feedback, PhysicalStart, Reply, Started, Stream};
-use synapse_wal_types::{Lsn, PgTimestamp};
+use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -11,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 use super::intake::{Intake, Stored};
 use super::origin::{Origin, Removed};
 use super::{Progress, Receiving};
+use crate::archive::now;
 use crate::{Archive, Error, Result};
 
 /// How often the server is asked for the end of its WAL. While the server is quiet, the answer is stored: any moment up
@@ -160,9 +159,8 @@ impl Running<'_> {
     /// Stores the last report of a quiet server, and asks for the next one.
     async fn ask(&mut self) -> Result<()> {
         if let Some(heard) = self.heard.take().filter(|heard| heard.end == self.durable) {
-            let text = serde_json::to_vec(&heard).expect("plain data");
-            let path = Object::Heard(self.intake.timeline()).to_string();
-            self.archive.store().replace(&path, text.into()).await?;
+            let object = Object::Heard(self.intake.timeline());
+            self.archive.replace_json(object, &heard).await?;
         }
         self.stream
             .status(Feedback::all(self.durable), now(), Reply::Wanted)
@@ -183,9 +181,4 @@ async fn at(due: Option<Instant>) {
         Some(due) => tokio::time::sleep_until(due).await,
         None => std::future::pending().await,
     }
-}
-
-fn now() -> PgTimestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    PgTimestamp::from_unix_micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
 }

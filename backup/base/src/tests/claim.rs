@@ -8,7 +8,6 @@ use synapse_wal_types::SystemId;
 
 use super::plan::earlier;
 use crate::claim::{claim, complete, tidy};
-use crate::standing::object;
 
 async fn archive(directory: &std::path::Path) -> Archive {
     let url = directory.to_str().unwrap().parse().unwrap();
@@ -25,7 +24,7 @@ async fn archive(directory: &std::path::Path) -> Archive {
 /// A backup that refers to these packs. Those of its own are stored.
 async fn naming(archive: &Archive, id: BackupId, packs: &[Pack]) -> Manifest {
     for pack in packs.iter().filter(|pack| pack.backup == id) {
-        let path = object(*pack).to_string();
+        let path = pack.object().to_string();
         let _ = archive.store().create(&path, vec![0].into()).await.unwrap();
     }
     Manifest {
@@ -71,7 +70,7 @@ async fn what_was_interrupted_long_ago_goes_but_for_packs_that_others_name() {
         .set_modified(days)
         .unwrap();
     tidy(&archive, whole).await.unwrap();
-    let gone = [object(pack(old, 3)), Object::Unfinished(old)].map(|object| object.to_string());
+    let gone = [pack(old, 3).object(), Object::Unfinished(old)].map(|object| object.to_string());
     let left: Vec<String> = before.into_iter().filter(|path| !gone.contains(path)).collect();
     assert_eq!(objects().await, left);
 }

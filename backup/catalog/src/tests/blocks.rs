@@ -3,7 +3,7 @@ use synapse_wal_xlog::blocks::Change;
 use synapse_wal_xlog::storage::DatabaseFiles;
 use synapse_wal_xlog::{BlockNumber, Fork, RelFileLocator};
 
-use crate::{ChangedBlocks, ForkId};
+use crate::{BlocksOf, ChangedBlocks, ForkId};
 
 const TABLE: RelFileLocator = RelFileLocator {
     tablespace: Oid(1663),
@@ -38,12 +38,17 @@ const MAIN: ForkId = ForkId {
     fork: Fork::Main,
 };
 
+/// Whether an incremental backup must copy this block, if the fork still has it.
+fn is_carried(blocks: &BlocksOf, block: u32) -> bool {
+    blocks.limit.is_some_and(|limit| block >= limit.0) || blocks.changed.contains(block)
+}
+
 #[test]
 fn a_cut_takes_back_no_block_and_everything_behind_it_is_carried() {
     let blocks = of(&[modified(7), modified(200), limited(100), modified(3)])
         .of(MAIN)
         .unwrap();
-    let carried: Vec<u32> = (0..300).filter(|block| blocks.contains(BlockNumber(*block))).collect();
+    let carried: Vec<u32> = (0..300).filter(|block| is_carried(&blocks, *block)).collect();
     let expected: Vec<u32> = [3, 7].into_iter().chain(100..300).collect();
     assert_eq!(carried, expected);
 }
@@ -68,7 +73,7 @@ fn a_database_that_was_copied_is_new_in_every_fork() {
         tablespace: TABLE.tablespace,
     });
     let blocks = of(&[whole]);
-    assert!(blocks.of(MAIN).unwrap().contains(BlockNumber(0)));
+    assert!(is_carried(&blocks.of(MAIN).unwrap(), 0));
     let elsewhere = RelFileLocator {
         database: Oid(6),
         ..TABLE

@@ -7,7 +7,7 @@ const SIZE: SegmentSize = SegmentSize::MIN;
 const MIB: u64 = 1 << 20;
 
 fn coverage(paths: &[&str]) -> Coverage {
-    let objects = paths.iter().map(|path| (Object::parse(path, SIZE).unwrap(), 1));
+    let objects = paths.iter().map(|path| Object::parse(path, SIZE).unwrap());
     Coverage::new(SIZE, objects)
 }
 
@@ -86,8 +86,8 @@ fn a_history_goes_through_its_ancestors_and_not_past_where_it_left_them() {
     let both = coverage_of(&[behind, new[0], new[1]]);
     assert_eq!(both.reach(&second(), Lsn(MIB)), Lsn(4 * MIB));
     let held = both.find(&second(), Lsn(2 * MIB)).unwrap();
-    assert_eq!(held.object().to_string(), new[0]);
-    assert_eq!(both.find(&first(), Lsn(2 * MIB)).unwrap().object().to_string(), old[1]);
+    assert_eq!(held.object.to_string(), new[0]);
+    assert_eq!(both.find(&first(), Lsn(2 * MIB)).unwrap().object.to_string(), old[1]);
 }
 
 #[test]

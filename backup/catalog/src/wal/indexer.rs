@@ -1,8 +1,8 @@
 use synapse_wal_types::{Lsn, PgTimestamp, Xid};
 use synapse_wal_xlog::control::{Control, WalLevel};
-use synapse_wal_xlog::transaction::Transaction;
 use synapse_wal_xlog::{Event, Reader, Record, blocks};
 
+use crate::target::ended;
 use crate::{ChangedBlocks, Error, FrameNotes, NamedPoint};
 
 /// Checks WAL as it arrives, and collects its notes. One indexer follows a timeline over any number of segments, so
@@ -101,11 +101,6 @@ impl Noted {
                 });
             }
         }
-        Ok(match Transaction::read(record)? {
-            Some(Transaction::Committed(end) | Transaction::Aborted(end)) => Some((end.xid, end.time)),
-            Some(Transaction::Prepared(_) | Transaction::Assigned { .. } | Transaction::Invalidated { .. }) | None => {
-                None
-            }
-        })
+        Ok(ended(record)?.map(|end| (end.xid, end.time)))
     }
 }

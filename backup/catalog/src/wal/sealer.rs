@@ -1,13 +1,13 @@
 use synapse_wal_types::{Lsn, SystemId, TimelineId};
 
 use super::Noted;
-use crate::{Compressed, Digest, Footer, Frame, FrameNotes, Heard, Notes};
+use crate::{Compressed, Footer, Frame, FrameNotes, Heard, Notes};
 
 /// Puts an object of archived WAL together, frame by frame.
 #[derive(Debug)]
 pub struct Sealer {
     notes: Notes,
-    digest: Digest,
+    digest: blake3::Hasher,
 }
 
 /// Describes the WAL in an object.
@@ -43,13 +43,13 @@ impl Sealer {
                 minimal: false,
                 crossing: None,
             },
-            digest: Digest::new(),
+            digest: blake3::Hasher::new(),
         }
     }
 
     /// Adds the next bytes to the digest. Their frames may be compressed at the same time, and added later.
     pub fn digest(&mut self, raw: &[u8]) {
-        self.digest.add(raw);
+        self.digest.update(raw);
     }
 
     /// Adds the next frame. The caller writes its compressed bytes to the object in the same order.
@@ -76,7 +76,7 @@ impl Sealer {
     /// Ends the object. Returns its last bytes, and the notes that are encoded in them.
     #[must_use]
     pub fn finish(mut self, noted: Noted, crossing: Option<Lsn>) -> (Vec<u8>, Notes) {
-        self.notes.digest = self.digest.finish();
+        self.notes.digest = self.digest.finalize().into();
         self.notes.points = noted.points;
         self.notes.blocks = noted.blocks;
         self.notes.minimal = noted.minimal;
