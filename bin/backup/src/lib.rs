@@ -2,9 +2,11 @@
 
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
+use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::Args;
+use synapse_backup_archive::Archive;
 use synapse_backup_restore::{Starting, command};
 use synapse_backup_store::{KeyFile, Options, Store, StoreUrl};
 use synapse_wal_types::Bytes;
@@ -33,7 +35,7 @@ fn limit(text: &str) -> Result<Bytes, String> {
 }
 
 impl Place {
-    /// Opens the archive.
+    /// Opens the archive's store.
     ///
     /// # Errors
     /// When the key cannot be read or the store cannot be opened.
@@ -44,6 +46,14 @@ impl Place {
             ..Options::default()
         };
         Ok(Store::open(&self.store, options).await?)
+    }
+
+    /// Opens the archive, which must exist.
+    ///
+    /// # Errors
+    /// As [`Self::open`], and when the store holds no archive.
+    pub async fn archive(&self) -> anyhow::Result<Archive> {
+        Ok(Archive::open(self.open().await?).await?)
     }
 
     /// The same options for another archive, with the same key.
@@ -128,5 +138,15 @@ pub fn starting(bin: PathBuf, pgdata: &Path, options: String) -> Starting {
         log: pgdata.join("pitr-restore.log"),
         options,
         user: None,
+    }
+}
+
+/// The exit code of a command that checks something: 1 if the check has failed.
+#[must_use]
+pub fn checked(has_passed: bool) -> ExitCode {
+    if has_passed {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(1)
     }
 }

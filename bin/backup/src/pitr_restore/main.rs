@@ -5,8 +5,8 @@ mod arguments;
 use std::process::ExitCode;
 
 use serde::Serialize;
-use synapse_backup_archive::Archive;
 use synapse_backup_restore::{Plan, Progress as Now, Reached, Replay, Restore};
+use synapse_bin_backup::checked;
 use synapse_bin_console::{Output, Progress, explain, narrate};
 
 use arguments::Arguments;
@@ -27,7 +27,7 @@ struct Recovered<'r> {
 }
 
 async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let archive = Archive::open(arguments.place.open().await?).await?;
+    let archive = arguments.place.archive().await?;
     arguments.find_point(&archive).await?;
     arguments.check_own_archive().await?;
     arguments.save_wal(&archive).await?;
@@ -37,8 +37,7 @@ async fn run(mut arguments: Arguments) -> anyhow::Result<ExitCode> {
         arguments.output.print(restore.plan(), || restore.plan().to_string())?;
     }
     if arguments.plan {
-        let possible = restore.plan().obstacles.is_empty();
-        return Ok(if possible { ExitCode::SUCCESS } else { ExitCode::from(1) });
+        return Ok(checked(restore.plan().obstacles.is_empty()));
     }
     // Missing programs are reported before anything is written.
     let starting = arguments.start.then(|| arguments.starting(archive.identity().major));

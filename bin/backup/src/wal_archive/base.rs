@@ -13,8 +13,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::keep;
-use crate::runtime::runtime;
-use synapse_bin_backup::Place;
+use synapse_bin_backup::{Place, checked};
 
 /// Takes a base backup over SQL, from a primary or a standby. Its own WAL is archived along, so that it can be restored by itself.
 #[derive(Args)]
@@ -48,23 +47,18 @@ pub(crate) struct Base {
 }
 
 impl Base {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        runtime()?.block_on(async {
-            let archive = Archive::of_server(self.place.open().await?, &self.dsn).await?;
-            let wal = (!self.no_wal).then(|| Wal::receive(&archive, &self.dsn));
-            let report = self.copy(&archive).await?;
-            if let Some(wal) = wal {
-                wal.until(report.stop).await?;
-            }
-            if let Some(note) = &self.keep {
-                keep::keep(&archive, report.id, note).await?;
-            }
-            self.print(&report, output)?;
-            Ok(match report.damaged.is_empty() {
-                true => ExitCode::SUCCESS,
-                false => ExitCode::from(1),
-            })
-        })
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+        let archive = Archive::of_server(self.place.open().await?, &self.dsn).await?;
+        let wal = (!self.no_wal).then(|| Wal::receive(&archive, &self.dsn));
+        let report = self.copy(&archive).await?;
+        if let Some(wal) = wal {
+            wal.until(report.stop).await?;
+        }
+        if let Some(note) = &self.keep {
+            keep::keep(&archive, report.id, note).await?;
+        }
+        self.print(&report, output)?;
+        Ok(checked(report.damaged.is_empty()))
     }
 
     async fn copy(&self, archive: &Archive) -> anyhow::Result<Report> {

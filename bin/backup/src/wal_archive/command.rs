@@ -3,6 +3,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use synapse_bin_console::Output;
 
+use crate::runtime::block_on;
 use crate::{base, copy, fetch, info, inspect, keep, key, list, points, prune, push, receive, retire, setup, verify};
 
 /// Everything that can be asked.
@@ -47,21 +48,21 @@ impl Command {
     pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
         match self {
             Command::Fetch(fetch) => Ok(fetch.run()),
-            Command::Ahead(ahead) => ahead.run(),
-            Command::Receive(receive) => receive.run(),
-            Command::Push(push) => push.run(),
-            Command::Base(base) => base.run(output),
-            Command::List(list) => list.run(output),
-            Command::Points(points) => points.run(output),
-            Command::Info(info) => info.run(output),
-            Command::Verify(verify) => verify.run(output),
-            Command::Prune(prune) => prune.run(output),
-            Command::Keep(keep) => keep.run(),
-            Command::Retire(retire) => retire.run(),
-            Command::Copy(copy) => copy.run(output),
+            Command::Ahead(ahead) => block_on(ahead.run()),
+            Command::Receive(receive) => block_on(receive.run()),
+            Command::Push(push) => block_on(push.run()),
+            Command::Base(base) => block_on(base.run(output)),
+            Command::List(list) => block_on(list.run(output)),
+            Command::Points(points) => block_on(points.run(output)),
+            Command::Info(info) => block_on(info.run(output)),
+            Command::Verify(verify) => block_on(verify.run(output)),
+            Command::Prune(prune) => block_on(prune.run(output)),
+            Command::Keep(keep) => block_on(keep.run()),
+            Command::Retire(retire) => block_on(retire.run()),
+            Command::Copy(copy) => block_on(copy.run(output)),
             Command::Inspect(inspect) => inspect.run(output),
             Command::Key(key) => key.run(),
-            Command::Setup(setup) => setup.run(),
+            Command::Setup(setup) => block_on(setup.run()),
         }
     }
 }

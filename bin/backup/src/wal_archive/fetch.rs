@@ -6,7 +6,7 @@ use synapse_backup_archive::{self as archive, Archive, Fetched, fetch};
 use synapse_backup_store::StoreUrl;
 use synapse_bin_console::explain;
 
-use crate::runtime::runtime;
+use crate::runtime::block_on;
 use synapse_bin_backup::Place;
 
 /// `restore_command = 'wal-archive fetch --store URL %f %p'`
@@ -60,8 +60,8 @@ impl Fetch {
             false => ahead.take(&self.name, &self.to)?,
         };
         if fetched == Fetched::Missing {
-            fetched = runtime()?.block_on(async {
-                let archive = Archive::open(self.place.open().await?).await?;
+            fetched = block_on(async {
+                let archive = self.place.archive().await?;
                 anyhow::Ok(fetch(&archive, &self.name, &self.to).await?)
             })?;
         }
@@ -70,7 +70,7 @@ impl Fetch {
             .as_ref()
             .filter(|_| fetched == Fetched::Missing && self.name.ends_with(".history"))
         {
-            fetched = runtime()?.block_on(self.taken_in(taken))?;
+            fetched = block_on(self.taken_in(taken))?;
         }
         if fetched == Fetched::Found && is_segment && !self.alone && !ahead.is_filled() {
             self.fill(&ahead);
@@ -108,11 +108,9 @@ impl Fetch {
 }
 
 impl Ahead {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        runtime()?.block_on(async {
-            let archive = Archive::open(self.place.open().await?).await?;
-            archive::Ahead::at(self.directory).fill(&archive, &self.after).await?;
-            Ok(ExitCode::SUCCESS)
-        })
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        archive::Ahead::at(self.directory).fill(&archive, &self.after).await?;
+        Ok(ExitCode::SUCCESS)
     }
 }

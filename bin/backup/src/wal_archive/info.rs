@@ -5,13 +5,12 @@ use clap::Args;
 use serde_json::json;
 use synapse_backup_archive::Archive;
 use synapse_backup_catalog::Object;
-use synapse_backup_restore::{Window, lineage};
-use synapse_bin_backup::Place;
+use synapse_backup_restore::{Window, lineage, windows};
+use synapse_bin_backup::{Place, checked};
 use synapse_bin_console::Output;
 use synapse_wal_types::PgTimestamp;
 
-use crate::list::{moment, of_window, read};
-use crate::runtime::runtime;
+use crate::list::{moment, of_window};
 
 /// How late a backup's last WAL may come. Segments may be archived only when they are full, or after `archive_timeout`.
 const WAL_LATE: Duration = Duration::from_secs(60 * 60);
@@ -32,8 +31,9 @@ pub(crate) struct Info {
 }
 
 impl Info {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        let (archive, windows) = read(&self.place)?;
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        let windows = windows(&archive).await?;
         // Windows of servers that the cluster has abandoned do not say whether it is backed up now.
         let usable = || windows.iter().filter(|window| window.until.is_some() && window.lives);
         let last = usable().next_back();
@@ -44,7 +44,7 @@ impl Info {
         let (wal_age, backup_age) = (until.map(age), last.map(|window| age(window.from)));
         let mut wrong = self.too_old(wal_age, backup_age);
         wrong.extend(of_backups(&windows, last));
-        wrong.extend(runtime()?.block_on(of_servers(&archive))?);
+        wrong.extend(of_servers(&archive).await?);
         let identity = archive.identity();
         let data = json!({
             "system": identity.system, "version": identity.major, "backups": windows.len(),
@@ -73,10 +73,7 @@ impl Info {
             wrong.iter().for_each(|wrong| text += &format!("WRONG: {wrong}\n"));
             text
         })?;
-        Ok(match wrong.is_empty() {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::from(1),
-        })
+        Ok(checked(wrong.is_empty()))
     }
 
     fn too_old(&self, wal: Option<Duration>, backup: Option<Duration>) -> Vec<String> {

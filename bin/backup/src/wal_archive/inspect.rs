@@ -17,6 +17,7 @@ use synapse_bin_console::Output;
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{Record, Stats};
 
+use crate::runtime::block_on;
 use count::By;
 use filter::Filter;
 
@@ -85,7 +86,12 @@ impl Inspect {
         });
         let ended = match (self.files.as_slice(), &place) {
             ([], None) => anyhow::bail!("nothing to read; hint: name segment files, or an archive with --store"),
-            ([], Some(place)) => source::archive(place, self.timeline.map(TimelineId), self.start, &mut look),
+            ([], Some(place)) => block_on(source::archive(
+                place,
+                self.timeline.map(TimelineId),
+                self.start,
+                &mut look,
+            )),
             (files, _) => source::files(files, &mut look),
         };
         if let (Sink::Stats(by, stats), Some(version)) = (&sink, version) {

@@ -6,7 +6,6 @@ use synapse_backup_archive::Archive;
 use synapse_backup_catalog::{BackupId, Object};
 use synapse_bin_console::narrate;
 
-use crate::runtime::runtime;
 use synapse_bin_backup::Place;
 
 /// Keeps a backup for good: `prune` leaves it, with the WAL that it needs itself.
@@ -25,24 +24,22 @@ pub(crate) struct Keep {
 }
 
 impl Keep {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        runtime()?.block_on(async {
-            let archive = Archive::open(self.place.open().await?).await?;
-            if !archive.backups().await?.contains(&self.backup) {
-                bail!(
-                    "there is no backup {}; hint: `wal-archive list` names them",
-                    self.backup
-                );
-            }
-            let object = Object::Kept(self.backup).to_string();
-            if self.release {
-                archive.store().delete_all(vec![object]).await?;
-                narrate("`wal-archive prune` treats it as any other from now on");
-            } else {
-                keep(&archive, self.backup, &self.note).await?;
-            }
-            Ok(ExitCode::SUCCESS)
-        })
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        if !archive.backups().await?.contains(&self.backup) {
+            bail!(
+                "there is no backup {}; hint: `wal-archive list` names them",
+                self.backup
+            );
+        }
+        let object = Object::Kept(self.backup).to_string();
+        if self.release {
+            archive.store().delete_all(vec![object]).await?;
+            narrate("`wal-archive prune` treats it as any other from now on");
+        } else {
+            keep(&archive, self.backup, &self.note).await?;
+        }
+        Ok(ExitCode::SUCCESS)
     }
 }
 

@@ -2,13 +2,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::{Value, json};
-use synapse_backup_archive::Archive;
 use synapse_backup_catalog::target::Moment;
 use synapse_backup_restore::{Window, windows};
 use synapse_bin_console::{Output, columns};
 use synapse_wal_types::PgTimestamp;
 
-use crate::runtime::runtime;
 use synapse_bin_backup::Place;
 
 /// Lists the base backups with what each can restore, and the WAL by timeline.
@@ -19,9 +17,10 @@ pub(crate) struct List {
 }
 
 impl List {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        let (archive, windows) = read(&self.place)?;
-        let coverage = runtime()?.block_on(archive.coverage())?;
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        let windows = windows(&archive).await?;
+        let coverage = archive.coverage().await?;
         let wal: Vec<_> = coverage
             .timelines()
             .flat_map(|timeline| coverage.stretches(timeline).into_iter().map(move |wal| (timeline, wal)))
@@ -62,14 +61,6 @@ impl List {
         })?;
         Ok(ExitCode::SUCCESS)
     }
-}
-
-pub(crate) fn read(place: &Place) -> anyhow::Result<(Archive, Vec<Window>)> {
-    runtime()?.block_on(async {
-        let archive = Archive::open(place.open().await?).await?;
-        let windows = windows(&archive).await?;
-        Ok((archive, windows))
-    })
 }
 
 pub(crate) fn of_window(window: &Window) -> Value {

@@ -2,13 +2,11 @@ use std::process::ExitCode;
 
 use clap::Args;
 use serde_json::json;
-use synapse_backup_archive::Archive;
 use synapse_backup_catalog::Point;
 use synapse_bin_backup::Place;
 use synapse_bin_console::{Output, columns};
 
 use crate::list::moment;
-use crate::runtime::runtime;
 
 /// Lists the restore points of all cells.
 #[derive(Args)]
@@ -21,11 +19,8 @@ pub(crate) struct Points {
 }
 
 impl Points {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        let points = runtime()?.block_on(async {
-            let archive = Archive::open(self.place.open().await?).await?;
-            anyhow::Ok(archive.points(self.newest).await?)
-        })?;
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+        let points = self.place.archive().await?.points(self.newest).await?;
         let shown =
             |it: &Point| json!({ "time": moment(it.time), "name": it.name, "nodes": it.nodes, "target": it.target });
         output.print(&Vec::from_iter(points.iter().map(shown)), || {

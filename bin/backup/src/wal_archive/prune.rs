@@ -3,11 +3,9 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
-use synapse_backup_archive::Archive;
 use synapse_backup_restore::Unneeded;
 use synapse_bin_console::{Output, columns};
 
-use crate::runtime::runtime;
 use synapse_bin_backup::Place;
 
 /// Deletes backups that are not kept, and WAL that no kept one needs. Says what would go; --confirm lets it go.
@@ -27,33 +25,35 @@ pub(crate) struct Prune {
 }
 
 impl Prune {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        runtime()?.block_on(async {
-            let archive = Archive::open(self.place.open().await?).await?;
-            let unneeded = Unneeded::find(&archive, self.keep_backups, self.keep_window).await?;
-            if self.confirm {
-                unneeded.delete(&archive).await?;
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        let unneeded = Unneeded::find(&archive, self.keep_backups, self.keep_window).await?;
+        if self.confirm {
+            unneeded.delete(&archive).await?;
+        }
+        let Unneeded {
+            objects: unneeded,
+            backups: gone,
+            backups_kept: kept,
+        } = unneeded;
+        let bytes: u64 = unneeded.iter().map(|(_, bytes)| bytes).sum();
+        let data = json!({
+            "deleted": self.confirm, "backups_kept": kept, "backups": gone, "objects": unneeded.len(), "bytes": bytes,
+        });
+        output.print(&data, || {
+            let what = format!(
+                "{} and {} in {}; {} kept",
+                columns::counted(gone as u64, "backup"),
+                columns::bytes(bytes),
+                columns::counted(unneeded.len() as u64, "object"),
+                columns::counted(kept as u64, "backup"),
+            );
+            match (self.confirm, unneeded.is_empty()) {
+                (_, true) => "nothing to delete".to_owned(),
+                (true, false) => format!("deleted: {what}"),
+                (false, false) => format!("would delete: {what}\nhint: --confirm deletes"),
             }
-            let Unneeded { objects: unneeded, backups: gone, backups_kept: kept } = unneeded;
-            let bytes: u64 = unneeded.iter().map(|(_, bytes)| bytes).sum();
-            let data = json!({
-                "deleted": self.confirm, "backups_kept": kept, "backups": gone, "objects": unneeded.len(), "bytes": bytes,
-            });
-            output.print(&data, || {
-                let what = format!(
-                    "{} and {} in {}; {} kept",
-                    columns::counted(gone as u64, "backup"),
-                    columns::bytes(bytes),
-                    columns::counted(unneeded.len() as u64, "object"),
-                    columns::counted(kept as u64, "backup"),
-                );
-                match (self.confirm, unneeded.is_empty()) {
-                    (_, true) => "nothing to delete".to_owned(),
-                    (true, false) => format!("deleted: {what}"),
-                    (false, false) => format!("would delete: {what}\nhint: --confirm deletes"),
-                }
-            })?;
-            Ok(ExitCode::SUCCESS)
-        })
+        })?;
+        Ok(ExitCode::SUCCESS)
     }
 }

@@ -5,7 +5,6 @@ use clap::Args;
 use synapse_backup_archive::{Compression, Pushed, Pushing, push};
 use synapse_backup_catalog::LEVEL_DEFAULT;
 
-use crate::runtime::runtime;
 use synapse_bin_backup::Place;
 
 /// `archive_command = 'wal-archive push --store URL %p'`. Calling it again is harmless; a file of the same name with other
@@ -25,7 +24,7 @@ pub(crate) struct Push {
 }
 
 impl Push {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         let pushing = Pushing {
             compression: Compression {
                 level: self.level,
@@ -33,9 +32,7 @@ impl Push {
             },
             ahead: self.ahead,
         };
-        runtime()?.block_on(async {
-            let _: Pushed = push(self.place.open().await?, &self.path, &pushing).await?;
-            Ok(ExitCode::SUCCESS)
-        })
+        let _: Pushed = push(self.place.open().await?, &self.path, &pushing).await?;
+        Ok(ExitCode::SUCCESS)
     }
 }

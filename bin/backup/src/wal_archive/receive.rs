@@ -11,7 +11,6 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::runtime::runtime;
 use synapse_bin_backup::Place;
 
 /// Streams WAL into the archive until SIGTERM or SIGINT. Each record is checked, and stored durably before the server may forget it.
@@ -41,7 +40,7 @@ pub(crate) struct Receive {
 }
 
 impl Receive {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
         logging::start(self.log_format);
         let receiving = Receiving {
             upstreams: self.upstreams,
@@ -56,22 +55,20 @@ impl Receive {
                 jobs: 2,
             },
         };
-        runtime()?.block_on(async {
-            let store = self.place.open().await?;
-            let stop = CancellationToken::new();
-            let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-            let stopped = stop.clone();
-            tokio::spawn(async move {
-                tokio::select! {
-                    _ = terminate.recv() => {}
-                    _ = interrupt.recv() => {}
-                }
-                stopped.cancel();
-            });
-            let (progress, _) = watch::channel(Progress::default());
-            receive(store, &receiving, &progress, stop).await?;
-            Ok(ExitCode::SUCCESS)
-        })
+        let store = self.place.open().await?;
+        let stop = CancellationToken::new();
+        let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let stopped = stop.clone();
+        tokio::spawn(async move {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+            stopped.cancel();
+        });
+        let (progress, _) = watch::channel(Progress::default());
+        receive(store, &receiving, &progress, stop).await?;
+        Ok(ExitCode::SUCCESS)
     }
 }
 

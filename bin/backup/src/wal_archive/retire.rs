@@ -1,11 +1,9 @@
 use std::process::ExitCode;
 
 use clap::Args;
-use synapse_backup_archive::Archive;
 use synapse_bin_console::narrate;
 use synapse_wal_types::TimelineId;
 
-use crate::runtime::runtime;
 use synapse_bin_backup::Place;
 
 /// Says that the server of a timeline has been stopped for good, so that the archive belongs to the other one again.
@@ -18,15 +16,13 @@ pub(crate) struct Retire {
 }
 
 impl Retire {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        runtime()?.block_on(async {
-            let archive = Archive::open(self.place.open().await?).await?;
-            archive.retire(TimelineId(self.timeline)).await?;
-            narrate(
-                "the WAL of that timeline can still be restored, with --timeline; `wal-archive info` warns if more \
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        archive.retire(TimelineId(self.timeline)).await?;
+        narrate(
+            "the WAL of that timeline can still be restored, with --timeline; `wal-archive info` warns if more \
                  arrives",
-            );
-            Ok(ExitCode::SUCCESS)
-        })
+        );
+        Ok(ExitCode::SUCCESS)
     }
 }

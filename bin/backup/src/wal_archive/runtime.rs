@@ -1,6 +1,6 @@
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
-/// A runtime for one command.
-pub(crate) fn runtime() -> std::io::Result<Runtime> {
-    Builder::new_multi_thread().enable_all().build()
+/// Runs work on a runtime of its own. A command that needs none, such as most calls of `fetch`, starts no threads.
+pub(crate) fn block_on<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+    Runtime::new()?.block_on(work)
 }

@@ -2,7 +2,6 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use crate::runtime::runtime;
 use synapse_backup_restore::{setting, shell};
 use synapse_bin_backup::Place;
 
@@ -17,8 +16,8 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        runtime()?.block_on(async { anyhow::Ok(self.place.open().await?.check().await?) })?;
+    pub(crate) async fn run(self) -> anyhow::Result<ExitCode> {
+        self.place.open().await?.check().await?;
         let receive: Vec<String> = self.place.words("receive")?.iter().map(|word| shell(word)).collect();
         let receive = receive.join(" ");
         let archive = setting("archive_command", &self.place.push_command()?);

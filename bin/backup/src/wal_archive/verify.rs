@@ -2,13 +2,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
-use synapse_backup_archive::{Archive, Problem, Verified, verify};
+use synapse_backup_archive::{Problem, Verified, verify};
 use synapse_backup_restore::{Timeline, restorable};
 use synapse_bin_console::{Output, Progress, columns, explain, narrate};
 
 use crate::drill;
-use crate::runtime::runtime;
-use synapse_bin_backup::Place;
+use synapse_bin_backup::{Place, checked};
 
 /// Reads all WAL and all backups back: every checksum, every record, every link. Exit 1 when something is wrong.
 #[derive(Args)]
@@ -30,35 +29,28 @@ pub(crate) struct Verify {
 }
 
 impl Verify {
-    pub(crate) fn run(self, output: Output) -> anyhow::Result<ExitCode> {
-        let verified = runtime()?.block_on(async {
-            let archive = Archive::open(self.place.open().await?).await?;
-            let progress = Progress::new("WAL");
-            let told = |now: &Verified| match now.frames {
-                0 => progress.bytes("WAL", now.wal_bytes, None),
-                _ => progress.bytes("backups", now.wal_bytes, None),
-            };
-            let verified = verify(&archive, &told).await;
-            progress.end();
-            let mut verified = verified?;
-            for (backup, refused) in restorable(&archive).await? {
-                verified.problems.extend(refused.map(|refused| Problem {
-                    place: format!("backup {backup}"),
-                    what: format!("it cannot be restored: {}", explain(&refused.into())),
-                }));
-            }
-            if let Some(directory) = self.restore.as_ref().filter(|_| verified.problems.is_empty()) {
-                let reached =
-                    drill::run(&archive, &self.place, directory, (self.timeline, self.pg_bin.clone())).await?;
-                narrate(&reached);
-            }
-            anyhow::Ok(verified)
-        })?;
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+        let archive = self.place.archive().await?;
+        let progress = Progress::new("WAL");
+        let told = |now: &Verified| match now.frames {
+            0 => progress.bytes("WAL", now.wal_bytes, None),
+            _ => progress.bytes("backups", now.wal_bytes, None),
+        };
+        let verified = verify(&archive, &told).await;
+        progress.end();
+        let mut verified = verified?;
+        for (backup, refused) in restorable(&archive).await? {
+            verified.problems.extend(refused.map(|refused| Problem {
+                place: format!("backup {backup}"),
+                what: format!("it cannot be restored: {}", explain(&refused.into())),
+            }));
+        }
+        if let Some(directory) = self.restore.as_ref().filter(|_| verified.problems.is_empty()) {
+            let reached = drill::run(&archive, &self.place, directory, (self.timeline, self.pg_bin.clone())).await?;
+            narrate(&reached);
+        }
         output.print(&verified, || text(&verified))?;
-        Ok(match verified.problems.is_empty() {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::from(1),
-        })
+        Ok(checked(verified.problems.is_empty()))
     }
 }
 

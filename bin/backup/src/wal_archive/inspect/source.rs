@@ -3,12 +3,9 @@ use std::io::Read;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail};
-use synapse_backup_archive::Archive;
 use synapse_bin_backup::Place;
 use synapse_wal_types::{Lsn, TimelineId};
 use synapse_wal_xlog::{Event, LONG_HEADER_BYTES, PageHeader, Reader, Record, SegmentSize};
-
-use crate::runtime::runtime;
 
 /// How many bytes are read at once. Records that lie entirely within them are not copied, and the bytes stay in the
 /// processor's cache. With 256 KiB the copy from the kernel took twice as long, and most of the whole time.
@@ -50,46 +47,44 @@ pub(super) fn files(paths: &[PathBuf], look: Look<'_>) -> anyhow::Result<()> {
 }
 
 /// Reads the archive from `start`, by default from its beginning.
-pub(super) fn archive(
+pub(super) async fn archive(
     place: &Place,
     timeline: Option<TimelineId>,
     start: Option<Lsn>,
     look: Look<'_>,
 ) -> anyhow::Result<()> {
-    runtime()?.block_on(async {
-        let archive = Archive::open(place.open().await?).await?;
-        let coverage = archive.coverage().await?;
-        let Some(timeline) = timeline.or_else(|| coverage.timelines().last()) else {
-            bail!("the archive holds no WAL yet");
-        };
-        let history = archive.history(timeline).await?;
-        let first = history.ancestors().first().map_or(timeline, |branch| branch.timeline);
-        let oldest = coverage
-            .stretches(first)
-            .into_iter()
-            .chain(coverage.stretches(timeline))
-            .next();
-        let from = start.or(oldest.map(|stretch| stretch.start)).unwrap_or(Lsn::ZERO);
-        // Reading begins at the segment's start, because a record can only be found from those before it.
-        let offset = u64::from(archive.segment_size().offset(from));
-        let from = Lsn(from.0 - offset);
-        let mut reading = archive.read(&coverage, &history, from);
-        let mut reader = Reader::at_page(from, archive.segment_size())?;
-        let mut any = false;
-        while let Some(bytes) = reading.next().await? {
-            any = true;
-            if feed(&mut reader, &bytes, look)? == Next::Enough {
-                return Ok(());
-            }
+    let archive = place.archive().await?;
+    let coverage = archive.coverage().await?;
+    let Some(timeline) = timeline.or_else(|| coverage.timelines().last()) else {
+        bail!("the archive holds no WAL yet");
+    };
+    let history = archive.history(timeline).await?;
+    let first = history.ancestors().first().map_or(timeline, |branch| branch.timeline);
+    let oldest = coverage
+        .stretches(first)
+        .into_iter()
+        .chain(coverage.stretches(timeline))
+        .next();
+    let from = start.or(oldest.map(|stretch| stretch.start)).unwrap_or(Lsn::ZERO);
+    // Reading begins at the segment's start, because a record can only be found from those before it.
+    let offset = u64::from(archive.segment_size().offset(from));
+    let from = Lsn(from.0 - offset);
+    let mut reading = archive.read(&coverage, &history, from);
+    let mut reader = Reader::at_page(from, archive.segment_size())?;
+    let mut any = false;
+    while let Some(bytes) = reading.next().await? {
+        any = true;
+        if feed(&mut reader, &bytes, look)? == Next::Enough {
+            return Ok(());
         }
-        if !any {
-            bail!(
-                "the archive has no WAL at {from} for timeline {timeline}; hint: `wal-archive list` shows the \
+    }
+    if !any {
+        bail!(
+            "the archive has no WAL at {from} for timeline {timeline}; hint: `wal-archive list` shows the \
                  archived WAL"
-            );
-        }
-        Ok(())
-    })
+        );
+    }
+    Ok(())
 }
 
 fn feed(reader: &mut Reader, bytes: &[u8], look: Look<'_>) -> anyhow::Result<Next> {
