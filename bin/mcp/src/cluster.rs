@@ -10,7 +10,7 @@ use synapse_bin_api::Request;
 
 use crate::Error;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A daemon, and a token of the scope `read`.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ impl Api {
             token.map_err(|error| Error::Refused(format!("cannot read {}: {error}", self.token_file.display())))?;
         let request = Request::get(format!("{}{path}", self.url)).token(&token);
         let lost = |error| Error::Unreachable(format!("{}: {error}; hint: is synapsed running there?", self.url));
-        let reply = request.send(PATIENCE).await.map_err(lost)?;
+        let reply = request.send(ANSWER_TIMEOUT).await.map_err(lost)?;
         match serde_json::from_str(&reply.body) {
             Ok(Value::Object(document)) if reply.is_success() => Ok(document),
             // A list gets the name of its route.

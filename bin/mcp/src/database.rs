@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use synapse_wal_client::{Connection, Dsn, Kind, Parameter, Rows, RowsMax, Session};
-use tokio::time::{Instant, sleep};
+use synapse_wal_retry::Schedule;
 
 use crate::Error;
 
@@ -112,13 +112,13 @@ impl Transaction {
     }
 }
 
-/// Repeats what a failover has interrupted.
+/// Repeats what a failover has interrupted. That is a normal state, so it is not logged.
 pub(crate) async fn retried<T, F: Future<Output = Result<T, Error>>>(attempt: impl Fn() -> F) -> Result<T, Error> {
-    let end = Instant::now() + RETRY_FOR;
+    let mut schedule = Schedule::every(RETRY_DELAY).within(RETRY_FOR);
     loop {
-        match attempt().await {
-            Err(error) if error.passes() && Instant::now() < end => sleep(RETRY_DELAY).await,
-            result => return result,
+        let result = attempt().await;
+        if !result.as_ref().is_err_and(Error::passes) || !schedule.wait().await {
+            return result;
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::api::{PATIENCE, Reach};
 use crate::exit::{Exit, Failure};
 
 /// The pause between two questions about a running backup.
-const PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Take and list base backups of this node's server
 #[derive(Subcommand)]
@@ -109,7 +109,7 @@ async fn follow(reach: &Reach, job: &Job, progress: &Progress) -> anyhow::Result
         if running.total_bytes.is_some() {
             progress.bytes("files", running.read_bytes, running.total_bytes);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

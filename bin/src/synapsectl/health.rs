@@ -1,13 +1,14 @@
 //! `health`: yes or no, for healthchecks and probes.
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{bail, ensure};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
 use synapse_bin_console::Output;
+use synapse_wal_retry::{Failures, Schedule, any_error, retry};
 
 use crate::api::Reach;
 use crate::exit::Exit;
@@ -15,7 +16,7 @@ use crate::exit::Exit;
 /// Below the timeouts of the image's healthcheck and of the chart's probes, so that these show a reason.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// The pause between two questions of `--wait`.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Exit with 0 if this node replicates and takes writes, regardless of its peers; otherwise with 1
 #[derive(Args)]
@@ -45,12 +46,9 @@ struct Ready {
 impl Health {
     /// Every failure ends with 1: Docker reserves 2, and knows no other codes.
     pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let began = Instant::now();
-        let mut answer = self.ask(reach);
-        while answer.is_err() && self.wait.is_some_and(|wait| began.elapsed() < wait) {
-            tokio::time::sleep(PAUSE).await;
-            answer = self.ask(reach);
-        }
+        let schedule = Schedule::every(RETRY_DELAY).within(self.wait.unwrap_or_default());
+        let ask = || async { self.ask(reach) };
+        let answer = retry(Failures::to("find the node healthy"), schedule, any_error, ask).await;
         let reason = answer.err().map(|error| format!("{error:#}"));
         output.print(&json!({ "healthy": reason.is_none(), "reason": reason }), || {
             reason

@@ -5,7 +5,7 @@ mod plan;
 mod shell;
 
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
@@ -13,13 +13,15 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use serde_json::{Value, json};
 use synapse_bin_console::{Output, narrate};
+use synapse_wal_retry::{Failures, Schedule, any_error, retry};
 
 use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 use order::{Order, Stage, way_back};
 use plan::{Plan, still_writes};
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+const CANARY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Restart or upgrade daemons or servers, one node or one batch at a time
 #[derive(Subcommand)]
@@ -132,7 +134,7 @@ impl Run {
             Stage::Canary(node) => self.observe(node, || plan.still_holds(reach, &[])).await,
             Stage::Switchover { to, .. } => {
                 self.move_writer(reach, to).await?;
-                self.until(|| plan.still_holds(reach, &[])).await?;
+                self.retried(|| plan.still_holds(reach, &[])).await?;
                 let look = || plan.still_holds(reach, &[]).and_then(|()| still_writes(reach, to));
                 self.observe(to, look).await
             }
@@ -196,16 +198,16 @@ impl Run {
             ended.with_context(|| format!("for {node}"))?;
         }
         narrate(&format!("{names}: waiting until it has caught up"));
-        self.until(|| plan.still_holds(reach, nodes)).await?;
+        self.retried(|| plan.still_holds(reach, nodes)).await?;
         for node in nodes {
             self.checks(check, node).await?;
         }
         for node in nodes {
             let wanted = json!({ "node": node });
-            self.until(|| reach.change::<Value>("/v1/node/resume", &wanted).map(drop))
+            self.retried(|| reach.change::<Value>("/v1/node/resume", &wanted).map(drop))
                 .await?;
         }
-        self.until(|| plan.still_holds(reach, &[])).await?;
+        self.retried(|| plan.still_holds(reach, &[])).await?;
         narrate(&format!("{names}: serves again"));
         Ok(())
     }
@@ -214,7 +216,7 @@ impl Run {
     async fn move_writer(&self, reach: &Reach, to: &str) -> anyhow::Result<()> {
         narrate(&format!("{to}: becomes the writer"));
         let wanted = json!({ "to": to, "force": true });
-        self.until(|| reach.change::<Value>("/v1/writer/move", &wanted).map(drop))
+        self.retried(|| reach.change::<Value>("/v1/writer/move", &wanted).map(drop))
             .await
     }
 
@@ -224,9 +226,8 @@ impl Run {
             "{node}: the canary serves for {}",
             humantime::format_duration(time)
         ));
-        let began = Instant::now();
-        while began.elapsed() < time {
-            tokio::time::sleep(4 * LOOK_EVERY).await;
+        let mut schedule = Schedule::every(CANARY_INTERVAL).within(time);
+        while schedule.wait().await {
             look()?;
         }
         self.checks(self.check.as_deref(), node).await
@@ -239,17 +240,10 @@ impl Run {
     }
 
     /// The daemon that is asked may be the one that restarts.
-    async fn until(&self, look: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
-        let began = Instant::now();
-        loop {
-            match look() {
-                Err(_) if began.elapsed() < self.timeout => tokio::time::sleep(LOOK_EVERY).await,
-                seen => {
-                    return seen
-                        .with_context(|| format!("not healthy after {}", humantime::format_duration(self.timeout)));
-                }
-            }
-        }
+    async fn retried(&self, look: impl Fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
+        let schedule = Schedule::every(RETRY_DELAY).within(self.timeout);
+        let seen = retry(Failures::to("go on"), schedule, any_error, || async { look() }).await;
+        seen.with_context(|| format!("not healthy after {}", humantime::format_duration(self.timeout)))
     }
 }
 

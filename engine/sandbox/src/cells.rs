@@ -1,8 +1,9 @@
 //! The cells that `up` adds to `main`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use synapse_engine_identity::CellName;
+use synapse_wal_retry::Schedule;
 
 use crate::error::{Error, Result};
 use crate::ports::PortPlan;
@@ -11,8 +12,8 @@ use crate::{Sandbox, http};
 
 /// The default of `[replication] max-nodes`. Each node takes one of these places, and each cell one more.
 const PLACES: usize = 16;
-const ADD_MAX: Duration = Duration::from_secs(120);
-const ADD_EVERY: Duration = Duration::from_millis(250);
+const ADD_TIMEOUT: Duration = Duration::from_secs(120);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// The nodes outside of `main`, in the order in which they are added.
 pub(crate) fn further_nodes(options: &Options) -> Result<Vec<(CellName, String)>> {
@@ -36,18 +37,17 @@ pub(crate) fn further_nodes(options: &Options) -> Result<Vec<(CellName, String)>
 impl Sandbox {
     /// Lets a cell follow the schema of `main`. Its nodes need a moment to choose their writer.
     pub(crate) async fn add_cell(&self, cell: CellName) -> Result<()> {
-        let (node, began) = (&self.record.nodes[0], Instant::now());
+        let (node, mut schedule) = (&self.record.nodes[0], Schedule::every(RETRY_DELAY).within(ADD_TIMEOUT));
         let token = std::fs::read_to_string(&node.token_file).map_err(Error::io("read", &node.token_file))?;
         let request = serde_json::json!({ "cell": cell, "confirm": true }).to_string();
         loop {
             let answer = http::post(format!("{}/v1/cells/add", node.api), &token, request.clone()).await?;
             if serde_json::from_str::<serde_json::Value>(&answer.body).is_ok_and(|it| it["done"] == true) {
                 return Ok(());
-            } else if began.elapsed() > ADD_MAX {
+            } else if !schedule.wait().await {
                 let what = format!("cell {cell} cannot be added: {}", answer.body);
                 return Err(Error::Refused { what });
             }
-            tokio::time::sleep(ADD_EVERY).await;
         }
     }
 }

@@ -4,7 +4,7 @@ use synapse_engine_identity::CellName;
 
 use crate::Narrator;
 use crate::engine::Health;
-use crate::error::{Error, Result};
+use crate::error::{ENDED, Error, Result};
 use crate::installed::Database;
 use crate::ports::PortPlan;
 use crate::query::{connect, statement_error};
@@ -183,7 +183,7 @@ impl Sandbox {
     pub(crate) async fn wait_for_postgres(&self, name: &str, database: Database) -> Result<()> {
         let record = self.record.node(name)?;
         let Some(process) = record.postgres() else {
-            return Err(ended(record, "PostgreSQL"));
+            return Err(Error::not_ready("PostgreSQL", name, ENDED, &record.postgres_log));
         };
         let node = self.node(record);
         node.with_postgres(async |postgres| postgres.wait_ready(process).await)
@@ -217,7 +217,7 @@ impl Sandbox {
     pub(crate) async fn wait_for_engine(&self, name: &str, health: Health) -> Result<()> {
         let record = self.record.node(name)?;
         let Some(process) = record.engine() else {
-            return Err(ended(record, "synapsed"));
+            return Err(Error::not_ready("synapsed", name, ENDED, &record.log));
         };
         self.node(record).engine().wait(process, health).await
     }
@@ -229,21 +229,5 @@ impl Sandbox {
         node.set_engine(engine);
         node.set_postgres(postgres);
         self.save()
-    }
-}
-
-/// The error for a server that had ended before it was asked.
-fn ended(record: &NodeRecord, what: &'static str) -> Error {
-    let log = if what == "PostgreSQL" {
-        &record.postgres_log
-    } else {
-        &record.log
-    };
-    let log_tail = crate::files::tail(log);
-    Error::NotReady {
-        node: record.name.clone(),
-        what,
-        problem: "ended during its start".to_owned(),
-        log_tail,
     }
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
-use tokio::time::Instant;
+use synapse_wal_retry::Schedule;
 
-use crate::error::{Error, Result};
+use crate::error::{ENDED, Error, Result};
 use crate::files;
 use crate::http;
 use crate::owner::Owner;
@@ -20,7 +20,7 @@ const READY_MAX: Duration = Duration::from_secs(60);
 /// The longest time from SIGTERM to the end. The daemon first finishes the work that it has begun.
 const STOP_MAX: Duration = Duration::from_secs(60);
 /// The pause between two requests to a daemon that is starting.
-const ASK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What to wait for when a daemon starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,7 +94,8 @@ impl Engine<'_> {
             Health::Lives => "/healthz",
             Health::Ready | Health::Joins => "/readyz",
         };
-        let mut deadline = Instant::now() + READY_MAX;
+        let not_ready = |problem: &str| Error::not_ready("synapsed", self.node, problem, self.log);
+        let mut schedule = Schedule::every(POLL_INTERVAL).within(READY_MAX);
         loop {
             let answer = http::get(format!("{}{path}", self.api)).await;
             let said = match answer {
@@ -105,28 +106,19 @@ impl Engine<'_> {
                         return Ok(());
                     }
                     if state.state == "copying" {
-                        deadline = Instant::now() + READY_MAX;
+                        schedule = schedule.within(READY_MAX);
                     }
                     answer.body.trim().to_owned()
                 }
                 Ok(answer) => format!("{path} says {} {}", answer.status, answer.body.trim()),
                 Err(error) => error.to_string(),
             };
-            let problem = if !process.is_alive() {
-                "ended during its start".to_owned()
-            } else if Instant::now() >= deadline {
-                format!("is not ready after {} s: {said}", READY_MAX.as_secs())
-            } else {
-                tokio::time::sleep(ASK_EVERY).await;
-                continue;
-            };
-            let log_tail = files::tail(self.log);
-            return Err(Error::NotReady {
-                node: self.node.to_owned(),
-                what: "synapsed",
-                problem,
-                log_tail,
-            });
+            if !process.is_alive() {
+                return Err(not_ready(ENDED));
+            } else if !schedule.wait().await {
+                let seconds = READY_MAX.as_secs();
+                return Err(not_ready(&format!("is not ready after {seconds} s: {said}")));
+            }
         }
     }
 

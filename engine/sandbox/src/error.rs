@@ -1,8 +1,11 @@
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use synapse_wal_types::ErrorClass;
+
+/// The problem of a server whose process is gone before it has answered.
+pub(crate) const ENDED: &str = "ended during its start";
 
 /// The result of everything in this crate.
 pub type Result<T> = std::result::Result<T, Error>;
@@ -152,6 +155,16 @@ impl Error {
     pub(crate) fn io(action: &'static str, path: impl Into<PathBuf>) -> impl FnOnce(io::Error) -> Error {
         let path = path.into();
         move |source| Error::Io { action, path, source }
+    }
+
+    /// A server's `problem`, with the end of its log.
+    pub(crate) fn not_ready(what: &'static str, node: &str, problem: &str, log: &Path) -> Error {
+        Error::NotReady {
+            node: node.to_owned(),
+            what,
+            problem: problem.to_owned(),
+            log_tail: crate::files::tail(log),
+        }
     }
 
     /// Whether the caller can retry, has to change something, or has found a bug.

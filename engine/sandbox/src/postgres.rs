@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rustix::process::Signal;
+use synapse_wal_retry::Schedule;
 
-use crate::error::{Error, Result};
+use crate::error::{ENDED, Error, Result};
 use crate::files;
 use crate::owner::Owner;
-use crate::process::{Launch, ProcessId, arguments, until, working_in};
+use crate::process::{Launch, ProcessId, arguments, wait_for_end, working_in};
 use crate::query::{connect, statement_error};
 use crate::servers::Server;
 
@@ -22,7 +23,7 @@ const STOP_MAX: Duration = Duration::from_secs(90);
 /// How long children may outlive a killed postmaster. A busy backend notices its end only when its statement is done.
 const ORPHANS_MAX: Duration = Duration::from_secs(20);
 /// The pause between two attempts to connect to a server that is starting.
-const TRY_EVERY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The file with the sandbox's settings, which `postgresql.conf` includes.
 const SETTINGS_FILE: &str = "sandbox.conf";
 
@@ -135,27 +136,17 @@ impl Postgres<'_> {
 
     /// Waits until the server answers. Fails at once if its process ends.
     pub(crate) async fn wait_ready(&self, process: ProcessId) -> Result<()> {
-        let deadline = tokio::time::Instant::now() + READY_MAX;
-        loop {
-            if connect(self.port, "postgres", self.node).await.is_ok() {
-                return Ok(());
+        let not_ready = |problem: &str| Error::not_ready("PostgreSQL", self.node, problem, self.log);
+        let mut schedule = Schedule::every(RETRY_DELAY).within(READY_MAX);
+        while connect(self.port, "postgres", self.node).await.is_err() {
+            if !process.is_alive() {
+                return Err(not_ready(ENDED));
+            } else if !schedule.wait().await {
+                let seconds = READY_MAX.as_secs();
+                return Err(not_ready(&format!("did not accept connections within {seconds} s")));
             }
-            let problem = if !process.is_alive() {
-                "ended during its start".to_owned()
-            } else if tokio::time::Instant::now() >= deadline {
-                format!("did not accept connections within {} s", READY_MAX.as_secs())
-            } else {
-                tokio::time::sleep(TRY_EVERY).await;
-                continue;
-            };
-            let log_tail = files::tail(self.log);
-            return Err(Error::NotReady {
-                node: self.node.to_owned(),
-                what: "PostgreSQL",
-                problem,
-                log_tail,
-            });
         }
+        Ok(())
     }
 
     /// Creates the database if it does not exist.
@@ -202,9 +193,9 @@ impl Postgres<'_> {
         process
             .wait_ended(&format!("PostgreSQL of {}", self.node), STOP_MAX)
             .await?;
-        match until(ORPHANS_MAX, || self.processes().is_empty()).await {
+        match self.wait_for_orphans().await {
             Ok(()) => Ok(()),
-            Err(()) => self.kill_what_is_left().await,
+            Err(_) => self.kill_what_is_left().await,
         }
     }
 
@@ -213,13 +204,12 @@ impl Postgres<'_> {
         for process in self.processes() {
             process.signal(Signal::KILL)?;
         }
-        let what = format!("end of the processes of PostgreSQL of {}", self.node);
-        until(ORPHANS_MAX, || self.processes().is_empty())
-            .await
-            .map_err(|()| Error::TimedOut {
-                what,
-                limit: ORPHANS_MAX,
-            })
+        self.wait_for_orphans().await
+    }
+
+    async fn wait_for_orphans(&self) -> Result<()> {
+        let what = format!("the processes of PostgreSQL of {}", self.node);
+        wait_for_end(&what, ORPHANS_MAX, || self.processes().is_empty()).await
     }
 
     /// The processes of the server, or of one that was killed before. Empty if there is no data directory.

@@ -8,14 +8,14 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
+use synapse_wal_retry::{Schedule, poll};
 use tokio::process::Command;
-use tokio::time::Instant;
 
 use crate::error::{Error, Result};
 use crate::owner::Owner;
 
 /// The pause between two checks whether a process has ended. The system notifies only its parent.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process. Its start time distinguishes it from a later one with the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,23 +54,17 @@ impl ProcessId {
 
     /// Waits until the process has ended; fails after `limit`.
     pub(crate) async fn wait_ended(&self, what: &str, limit: Duration) -> Result<()> {
-        until(limit, || !self.is_alive()).await.map_err(|()| Error::TimedOut {
-            what: format!("end of {what}"),
-            limit,
-        })
+        wait_for_end(what, limit, || !self.is_alive()).await
     }
 }
 
-/// Checks repeatedly until `holds` returns true. Returns `Err` after `limit`.
-pub(crate) async fn until(limit: Duration, mut holds: impl FnMut() -> bool) -> std::result::Result<(), ()> {
-    let deadline = Instant::now() + limit;
-    while !holds() {
-        if Instant::now() >= deadline {
-            return Err(());
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
+/// Waits until `what` has ended; fails after `limit`.
+pub(crate) async fn wait_for_end(what: &str, limit: Duration, has_ended: impl Fn() -> bool) -> Result<()> {
+    let (what, schedule) = (format!("end of {what}"), Schedule::every(POLL_INTERVAL).within(limit));
+    match poll(&what, schedule, || std::future::ready(has_ended())).await {
+        true => Ok(()),
+        false => Err(Error::TimedOut { what, limit }),
     }
-    Ok(())
 }
 
 /// The living processes whose working directory is `dir`: for a data directory, the postmaster and its children.

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
+use synapse_wal_retry::Schedule;
 use synapse_wal_types::SlotName;
-use tokio::time::{Instant, sleep};
 use tokio_postgres::Client;
 
 use crate::session::run;
@@ -10,7 +10,7 @@ use crate::{Error, Result, drop_origin, drop_slot, origins};
 
 /// How long a session may outlive its daemon. The server notices a closed connection only at the end of a statement.
 const LINGER_MAX: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const WIDEN: &str = "DO $$ BEGIN IF to_regproc('synapse.widen_publications') IS NOT NULL THEN PERFORM synapse.widen_publications(); END IF; END $$";
 
@@ -96,20 +96,15 @@ pub async fn detach(client: &mut Client, request: &Detach) -> Result<Detached> {
 async fn refuse_living(client: &Client) -> Result<()> {
     let sql = "SELECT n.node::text, a.pid FROM synapse.node n, pg_stat_activity a WHERE a.datname = current_database() \
                  AND a.application_name LIKE 'synapsed %' AND a.application_name NOT IN ('synapsed detach', 'synapsed prepare') LIMIT 1";
-    let began = Instant::now();
-    loop {
-        let found = client.query_opt(sql, &[]).await;
-        match found.map_err(Error::doing("look who works on the database"))? {
-            None => return Ok(()),
-            Some(_) if began.elapsed() < LINGER_MAX => sleep(LOOK_EVERY).await,
-            Some(row) => {
-                return Err(Error::Living {
-                    node: row.get(0),
-                    pid: row.get(1),
-                });
-            }
+    let doing = || Error::doing("look who works on the database");
+    let mut schedule = Schedule::every(POLL_INTERVAL).within(LINGER_MAX);
+    while let Some(row) = client.query_opt(sql, &[]).await.map_err(doing())? {
+        if !schedule.wait().await {
+            let (node, pid) = (row.get(0), row.get(1));
+            return Err(Error::Living { node, pid });
         }
     }
+    Ok(())
 }
 
 /// Refuses at the start if the role could not finish the detach.

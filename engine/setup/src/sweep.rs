@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use synapse_wal_retry::Schedule;
 use tokio_postgres::Client;
 
 use crate::session::begin;
@@ -57,7 +58,7 @@ pub(crate) enum Pass {
 /// possible are kept.
 pub(crate) async fn sweep(client: &mut Client, pass: Pass) -> Result<Vec<Change>> {
     let mut changes = BTreeMap::new();
-    let mut pause = PAUSE_FIRST;
+    let mut schedule = Schedule::doubling(PAUSE_FIRST, PAUSE_MAX);
     let mut round = 1;
     loop {
         let found = one_round(client, pass).await?;
@@ -83,8 +84,8 @@ pub(crate) async fn sweep(client: &mut Client, pass: Pass) -> Result<Vec<Change>
             objects = found.busy.len(),
             "locked by other sessions, trying again"
         );
-        tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        // The rounds limit this loop: the schedule has no end.
+        let _ = schedule.wait().await;
         round += 1;
     }
     Ok(changes

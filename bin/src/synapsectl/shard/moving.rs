@@ -17,9 +17,9 @@ use crate::api::{PATIENCE, Reach};
 use crate::cell::{doing, obstacles};
 use crate::exit::{Exit, Failure};
 
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Progress is told at most so often.
-const TELL_EVERY: Duration = Duration::from_secs(2);
+const TELL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Move shards to another cell while they are written. After ^C the present move goes on, and no further one begins
 #[derive(Args)]
@@ -127,12 +127,11 @@ async fn follow(reach: &Reach, it: &PlannedMove) -> anyhow::Result<Option<u64>> 
                 .unwrap_or("its cell has got another writer; hint: move again");
             return Err(Failure::new(Exit::No, format!("the move of shards {} was undone: {why}", it.shards)).into());
         }
-        teller.tell([source, target]);
-        tokio::time::sleep(LOOK_EVERY).await;
+        teller.tell_and_wait([source, target]).await;
     }
 }
 
-/// Tells what cells do, when that has changed.
+/// Tells what cells do, when that has changed, and pauses until the next look at them.
 pub(super) struct Teller(String, Instant);
 
 impl Teller {
@@ -140,15 +139,16 @@ impl Teller {
         Teller(String::new(), Instant::now())
     }
 
-    pub(super) fn tell<'a>(&mut self, cells: impl IntoIterator<Item = &'a Cell>) {
+    pub(super) async fn tell_and_wait<'a>(&mut self, cells: impl IntoIterator<Item = &'a Cell>) {
         let said = cells
             .into_iter()
             .filter_map(|cell| Some(format!("cell {}: {}", cell.name, doing(cell)?)));
         let said = Vec::from_iter(said).join("\n");
-        if !said.is_empty() && said != self.0 && self.1.elapsed() > TELL_EVERY {
+        if !said.is_empty() && said != self.0 && self.1.elapsed() > TELL_INTERVAL {
             narrate(&said);
             *self = Teller(said, Instant::now());
         }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

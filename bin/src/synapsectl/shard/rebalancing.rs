@@ -10,9 +10,8 @@ use serde_json::{Value, json};
 use synapse_bin_console::Output;
 use synapse_shard_cells::{Cell, Rebalancing};
 use synapse_shard_tables::Location;
-use tokio::time::sleep;
 
-use super::moving::{LOOK_EVERY, Teller, ask, not_begun};
+use super::moving::{Teller, ask, not_begun};
 use crate::api::{PATIENCE, Reach, escaped};
 use crate::exit::{Exit, Failure};
 
@@ -101,9 +100,12 @@ async fn until_even(reach: &Reach) -> anyhow::Result<()> {
                 .join(": ");
                 return Err(Failure::new(Exit::No, what).hint("synapsectl shard resume").into());
             }
-            (None, false) => teller.tell(&reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?.0),
+            (None, false) => {
+                teller
+                    .tell_and_wait(&reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?.0)
+                    .await
+            }
         }
-        sleep(LOOK_EVERY).await;
     }
 }
 
@@ -120,7 +122,6 @@ pub(super) async fn pause(paused: bool, reach: &Reach, output: Output) -> anyhow
         if std::mem::replace(&mut was_quiet, is_quiet) && is_quiet {
             return output.pass(&body, || "Rebalancing is paused, and no shard moves.\n".to_owned());
         }
-        teller.tell(&cells);
-        sleep(LOOK_EVERY).await;
+        teller.tell_and_wait(&cells).await;
     }
 }

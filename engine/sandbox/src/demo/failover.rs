@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
+use synapse_wal_retry::Schedule;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -14,8 +15,8 @@ use crate::query::{connect, statement_error};
 use crate::record::{NodeRecord, Record};
 use crate::{Narrator, Sandbox, What, http};
 
-const WRITER_MAX: Duration = Duration::from_secs(60);
-const ASK_EVERY: Duration = Duration::from_millis(20);
+const WRITER_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What the loss of the writer did.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -104,19 +105,18 @@ pub(super) async fn run(
 
 /// Waits until a node takes transactions.
 async fn writer(asked: &NodeRecord) -> Result<String> {
-    let began = Instant::now();
+    let mut schedule = Schedule::every(POLL_INTERVAL).within(WRITER_TIMEOUT);
     loop {
         let body = http::get(format!("{}/v1/writer", asked.api)).await?.body;
         let answer: serde_json::Value = serde_json::from_str(&body).unwrap_or_default();
-        match answer["writer"]["node"].as_str() {
-            Some(node) if answer["nodes"][node]["writes"] == true => return Ok(node.to_owned()),
-            _ if began.elapsed() > WRITER_MAX => {
-                return Err(Error::BadAnswer {
-                    who: format!("synapsed of {}", asked.name),
-                    problem: format!("no writer: {body}"),
-                });
-            }
-            _ => sleep(ASK_EVERY).await,
+        let writer = answer["writer"]["node"].as_str();
+        if let Some(node) = writer.filter(|node| answer["nodes"][*node]["writes"] == true) {
+            return Ok(node.to_owned());
+        } else if !schedule.wait().await {
+            return Err(Error::BadAnswer {
+                who: format!("synapsed of {}", asked.name),
+                problem: format!("no writer: {body}"),
+            });
         }
     }
 }

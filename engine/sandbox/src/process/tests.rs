@@ -80,7 +80,7 @@ async fn a_started_program_has_its_own_process_group_and_writes_to_its_log() {
         owner: &Owner::Caller,
     };
     let id = launch.start(&log).unwrap();
-    until(Duration::from_secs(10), || {
+    wait_for_end("the start", Duration::from_secs(10), || {
         fs::read_to_string(&log).is_ok_and(|text| text == "started\n")
     })
     .await
