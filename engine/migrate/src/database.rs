@@ -126,10 +126,7 @@ impl Database {
             let (text, shape): (&str, &str) = (row.get(0), row.get(1));
             let (before, after) = rest.split_once(text).unwrap_or(("", rest));
             line += before.matches('\n').count();
-            let wrong = |why: &str| Error::File {
-                path: script.path.clone(),
-                why: format!("line {line}: {why}"),
-            };
+            let wrong = |why: &str| Error::file(&script.path, format!("line {line}: {why}"));
             match shape.split(' ').next().unwrap_or_default() {
                 "\\" => return Err(wrong("commands of psql cannot be run")),
                 "copy" if text.to_lowercase().contains("from stdin") => {

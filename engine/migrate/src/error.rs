@@ -1,4 +1,5 @@
-use std::path::PathBuf;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
 
 /// Why migrations were not run.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +29,12 @@ pub enum Error {
 }
 
 impl Error {
+    /// What is wrong with a file.
+    pub(crate) fn file(path: &Path, why: impl Display) -> Error {
+        let (path, why) = (path.to_owned(), why.to_string());
+        Error::File { path, why }
+    }
+
     /// The server's error, after the name of a place.
     pub(crate) fn at(place: &str, error: &tokio_postgres::Error) -> Error {
         let Some(db) = error.as_db_error() else {

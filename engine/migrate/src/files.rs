@@ -1,7 +1,6 @@
 //! Reads a directory of `NUMBER_name.up.sql` and `NUMBER_name.down.sql`. `NUMBER_name.sql` is an up file too.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -12,14 +11,8 @@ use crate::Error;
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The number that a file's name begins with.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 pub struct Version(pub i64);
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// The files of one number.
 #[derive(Clone, Debug)]
@@ -51,9 +44,9 @@ impl Script {
         blake3::hash(self.text.trim_end().as_bytes()).to_string()
     }
 
-    pub(crate) fn parse(path: &Path, bytes: Vec<u8>) -> Result<Script, String> {
+    pub(crate) fn parse(path: &Path, bytes: Vec<u8>) -> Result<Script, Error> {
         let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-        let text = text.ok_or("it is not UTF-8; hint: save it in that encoding")?;
+        let text = text.ok_or_else(|| Error::file(path, "it is not UTF-8; hint: save it in that encoding"))?;
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
         let (mut requires, mut atomic, mut head) = (None::<Vec<Version>>, true, true);
         for line in text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty()) {
@@ -64,9 +57,8 @@ impl Script {
                 .iter()
                 .any(|mark| comment.starts_with(mark))
             {
-                return Err(format!(
-                    "what follows `{line}` would run too; hint: move it into a .down.sql file"
-                ));
+                let why = format!("what follows `{line}` would run too; hint: move it into a .down.sql file");
+                return Err(Error::file(path, why));
             }
             match comment
                 .split_once(':')
@@ -75,13 +67,12 @@ impl Script {
             {
                 Some(("transaction", "off")) => atomic = false,
                 Some(("transaction", "on")) | None => {}
-                Some(("transaction", _)) => return Err(format!("`{line}`: expected on or off")),
+                Some(("transaction", _)) => return Err(Error::file(path, format!("`{line}`: expected on or off"))),
                 Some(("requires", list)) => {
                     let numbers = list.split([',', ' ']).filter(|word| !word.is_empty());
                     let numbers: Result<Vec<_>, _> = numbers.map(|word| word.parse().map(Version)).collect();
-                    requires
-                        .get_or_insert_default()
-                        .extend(numbers.map_err(|_| format!("`{line}`: expected numbers"))?);
+                    let numbers = numbers.map_err(|_| Error::file(path, format!("`{line}`: expected numbers")))?;
+                    requires.get_or_insert_default().extend(numbers);
                 }
                 Some(_) => {}
             }
@@ -101,13 +92,9 @@ impl Script {
 /// # Errors
 /// [`Error::File`], for the first file that is wrong.
 pub fn read(dir: &Path) -> Result<Vec<Migration>, Error> {
-    let wrong = |path: &Path, why: String| Error::File {
-        path: path.to_owned(),
-        why,
-    };
     let paths = std::fs::read_dir(dir).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<PathBuf> =
-        paths.map_err(|error| wrong(dir, format!("{error}; hint: name the directory of the migrations")))?;
+        paths.map_err(|error| Error::file(dir, format!("{error}; hint: name the directory of the migrations")))?;
     paths.sort();
     let (mut ups, mut downs) = (BTreeMap::new(), BTreeMap::new());
     for path in paths {
@@ -121,10 +108,7 @@ pub fn read(dir: &Path) -> Result<Vec<Migration>, Error> {
                 .iter()
                 .any(|end| file.ends_with(end));
         if is_near && file.starts_with(|first: char| first.is_ascii_digit()) {
-            return Err(wrong(
-                &path,
-                "expected a file that ends in .up.sql or .down.sql".to_owned(),
-            ));
+            return Err(Error::file(&path, "expected a file that ends in .up.sql or .down.sql"));
         }
         let Some(stem) = file.strip_suffix(".sql").filter(|stem| !stem.starts_with('.')) else {
             continue;
@@ -136,10 +120,13 @@ pub fn read(dir: &Path) -> Result<Vec<Migration>, Error> {
         let (number, name) = stem.split_once(['_', '-']).unwrap_or((stem, ""));
         let version = number
             .parse()
-            .map_err(|_| wrong(&path, "expected a name like 0001_orders.up.sql".to_owned()))?;
-        let script = load(&path).map_err(|why| wrong(&path, why))?;
+            .map_err(|_| Error::file(&path, "expected a name like 0001_orders.up.sql"))?;
+        let script = load(&path)?;
         if let Some((_, other)) = found.insert(Version(version), (name.to_owned(), script)) {
-            return Err(wrong(&path, format!("{} has the same number", other.path.display())));
+            return Err(Error::file(
+                &path,
+                format!("{} has the same number", other.path.display()),
+            ));
         }
     }
     let pair = |(version, (name, up))| {
@@ -153,15 +140,16 @@ pub fn read(dir: &Path) -> Result<Vec<Migration>, Error> {
     };
     let migrations = ups.into_iter().map(pair).collect();
     match downs.pop_first() {
-        Some((_, (_, down))) => Err(wrong(&down.path, "no up file has its number".to_owned())),
+        Some((_, (_, down))) => Err(Error::file(&down.path, "no up file has its number")),
         None => Ok(migrations),
     }
 }
 
-fn load(path: &Path) -> Result<Script, String> {
-    let about = path.metadata().map_err(|error| error.to_string())?;
+fn load(path: &Path) -> Result<Script, Error> {
+    let about = path.metadata().map_err(|error| Error::file(path, error))?;
     if !about.is_file() || about.len() > FILE_BYTES_MAX {
-        return Err(format!("expected a file of at most {} MB", FILE_BYTES_MAX >> 20));
+        let why = format!("expected a file of at most {} MB", FILE_BYTES_MAX >> 20);
+        return Err(Error::file(path, why));
     }
-    Script::parse(path, std::fs::read(path).map_err(|error| error.to_string())?)
+    Script::parse(path, std::fs::read(path).map_err(|error| Error::file(path, error))?)
 }

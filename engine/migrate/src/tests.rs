@@ -94,7 +94,7 @@ proptest! {
 
     #[test]
     fn line_ends_change_nothing(text in "(--|requires|transaction|:| |off|[0-9,]|\n|[^\r]){0,30}") {
-        let parse = |text: String| Script::parse(Path::new(""), text.into_bytes()).map(|s| (s.checksum(), s.requires, s.atomic));
+        let parse = |text: String| Script::parse(Path::new(""), text.into_bytes()).map(|s| (s.checksum(), s.requires, s.atomic)).map_err(|error| error.to_string());
         prop_assert_eq!(parse(text.replace('\n', "\r\n")), parse(text));
     }
 }

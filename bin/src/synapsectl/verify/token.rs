@@ -48,13 +48,13 @@ impl fmt::Display for Token {
 }
 
 impl FromStr for Token {
-    type Err = String;
+    type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (after, so_far) = match text.rsplit_once('/') {
             Some((after, "equal")) => (after, SoFar::Equal),
             Some((after, "differ")) => (after, SoFar::Differ),
-            Some(_) | None => return Err("expected a table and what was found, like public.t/equal".to_owned()),
+            Some(_) | None => return Err("expected a table and what was found, like public.t/equal"),
         };
         Ok(Token {
             after: after.to_owned(),
