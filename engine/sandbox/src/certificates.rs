@@ -9,6 +9,7 @@ use crate::error::{Error, Result};
 use crate::owner::Owner;
 
 /// The three files that a daemon's `[tls]` section names.
+#[derive(serde::Serialize)]
 pub(crate) struct TlsFiles {
     /// The authority's certificate.
     pub(crate) ca: PathBuf,

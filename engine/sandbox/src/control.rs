@@ -1,5 +1,6 @@
 //! `add`, `stop`, `start` and `kill`, and the steps that they share with `up`.
 
+use rustix::process::Signal;
 use synapse_engine_identity::CellName;
 
 use crate::Narrator;
@@ -7,7 +8,6 @@ use crate::engine::Health;
 use crate::error::{ENDED, Error, Result};
 use crate::installed::Database;
 use crate::ports::PortPlan;
-use crate::query::{connect, statement_error};
 use crate::record::NodeRecord;
 use crate::role;
 use crate::sandbox::Sandbox;
@@ -27,17 +27,11 @@ pub enum What {
 
 impl What {
     fn engine(self) -> bool {
-        match self {
-            What::Both | What::Engine => true,
-            What::Postgres => false,
-        }
+        matches!(self, What::Both | What::Engine)
     }
 
     fn postgres(self) -> bool {
-        match self {
-            What::Both | What::Postgres => true,
-            What::Engine => false,
-        }
+        matches!(self, What::Both | What::Postgres)
     }
 }
 
@@ -45,30 +39,26 @@ impl Sandbox {
     /// Sends SIGTERM to the daemon and shuts PostgreSQL down in fast mode. Returns when both have ended. A server that
     /// is already down stays down.
     pub async fn stop(&mut self, name: &str, what: What, narrate: Narrator<'_>) -> Result<()> {
-        self.record.node(name)?;
+        let node = self.node(self.record.node(name)?);
         narrate(&format!("stopping {name}"));
-        if let Some(process) = self.record.node(name)?.engine().filter(|_| what.engine()) {
-            self.node(self.record.node(name)?).engine().stop(process).await?;
+        if let Some(process) = node.record.engine().filter(|_| what.engine()) {
+            node.engine().end(process, Signal::TERM).await?;
         }
-        if let Some(process) = self.record.node(name)?.postgres().filter(|_| what.postgres()) {
-            let node = self.node(self.record.node(name)?);
-            node.with_postgres(async |postgres| postgres.stop(process).await)
-                .await?;
+        if let Some(process) = node.record.postgres().filter(|_| what.postgres()) {
+            node.postgres().stop(process).await?;
         }
         self.forget_ended(name)
     }
 
     /// Kills both with SIGKILL, then waits until PostgreSQL's children have ended too.
     pub async fn kill(&mut self, name: &str, what: What, narrate: Narrator<'_>) -> Result<()> {
-        self.record.node(name)?;
+        let node = self.node(self.record.node(name)?);
         narrate(&format!("killing {name}"));
-        if let Some(process) = self.record.node(name)?.engine().filter(|_| what.engine()) {
-            self.node(self.record.node(name)?).engine().kill(process).await?;
+        if let Some(process) = node.record.engine().filter(|_| what.engine()) {
+            node.engine().end(process, Signal::KILL).await?;
         }
-        if let Some(process) = self.record.node(name)?.postgres().filter(|_| what.postgres()) {
-            let node = self.node(self.record.node(name)?);
-            node.with_postgres(async |postgres| postgres.kill(process).await)
-                .await?;
+        if let Some(process) = node.record.postgres().filter(|_| what.postgres()) {
+            node.postgres().kill(process).await?;
         }
         self.forget_ended(name)
     }
@@ -79,7 +69,7 @@ impl Sandbox {
         self.record.node(name)?;
         narrate(&format!("starting {name}"));
         if what.postgres() && self.record.node(name)?.postgres().is_none() {
-            self.launch_postgres(name).await?;
+            self.launch_postgres(name)?;
             let outcome = self.wait_for_postgres(name, Database::Unknown).await;
             self.forget_ended(name)?;
             outcome?;
@@ -127,7 +117,7 @@ impl Sandbox {
     async fn bring_in(&mut self, name: &str, narrate: Narrator<'_>) -> Result<()> {
         narrate(&format!("preparing {name}"));
         let database = self.node(self.record.node(name)?).prepare().await?;
-        self.launch_postgres(name).await?;
+        self.launch_postgres(name)?;
         self.wait_for_postgres(name, database).await?;
         let others_run = !self.record.node(name)?.cell.is_main() || self.restart_others(name, narrate).await?;
         self.launch_engine(name)?;
@@ -172,9 +162,8 @@ impl Sandbox {
     }
 
     /// Starts PostgreSQL and records it.
-    pub(crate) async fn launch_postgres(&mut self, name: &str) -> Result<()> {
-        let node = self.node(self.record.node(name)?);
-        let process = node.with_postgres(async |postgres| postgres.start()).await?;
+    pub(crate) fn launch_postgres(&mut self, name: &str) -> Result<()> {
+        let process = self.node(self.record.node(name)?).postgres().start()?;
         self.record.node_mut(name)?.set_postgres(Some(process));
         self.save()
     }
@@ -186,22 +175,18 @@ impl Sandbox {
             return Err(Error::not_ready("PostgreSQL", name, ENDED, &record.postgres_log));
         };
         let node = self.node(record);
-        node.with_postgres(async |postgres| postgres.wait_ready(process).await)
-            .await?;
+        node.postgres().wait_ready(process).await?;
         if database == Database::Installed {
             return Ok(());
         }
-        node.with_postgres(async |postgres| postgres.create_database(&self.record.database).await)
-            .await?;
+        node.postgres().create_database(&self.record.database).await?;
         if record.role != role::SUPERUSER {
             // If the program cannot even print its script, this is not reported here: the daemon is started all the
             // same, and its log says why it fails.
             let Ok(script) = node.engine().admin_script().await else {
                 return Ok(());
             };
-            let client = connect(record.postgres_port, &self.record.database, name).await?;
-            let made = role::make(&client, &script).await;
-            made.map_err(|error| statement_error(name, error))?;
+            role::make(record, &self.record.database, &script).await?;
         }
         Ok(())
     }

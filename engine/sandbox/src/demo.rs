@@ -65,7 +65,7 @@ pub fn default_dir() -> Result<PathBuf> {
 /// [`Error::Refused`] if the directory holds a sandbox that no demo made, and the error of any step that fails. If the
 /// nodes differ at the end, that is no error: the report says so.
 pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
-    replace_previous(&options.dir, narrate).await?;
+    down(&options.dir, narrate).await?;
     let base_port = match options.base_port {
         Some(port) => port,
         None => first_free_base(options.nodes + usize::from(options.shards))?,
@@ -112,10 +112,6 @@ pub async fn run(options: &Options, narrate: Narrator<'_>) -> Result<Report> {
 
 /// Stops a demo's sandbox and removes it. It is no error if there is none.
 pub async fn down(dir: &Path, narrate: Narrator<'_>) -> Result<()> {
-    replace_previous(dir, narrate).await
-}
-
-async fn replace_previous(dir: &Path, narrate: Narrator<'_>) -> Result<()> {
     let dir = files::absolute(dir)?;
     if !Record::exists(&dir) {
         return Ok(());

@@ -1,7 +1,5 @@
 //! `[endpoint]` of a sandbox's nodes.
 
-use std::net::{Ipv4Addr, TcpListener};
-
 use crate::error::{Error, Result};
 use crate::record::NodeRecord;
 
@@ -26,8 +24,10 @@ pub(crate) fn section(node: &NodeRecord, more: &str) -> Result<toml::Table> {
     let text = format!(
         "listen = '127.0.0.1:{writer}'\nread-listen = '127.0.0.1:{reader}'\nauth = 'trust'\nquorum = 'durable'\nmore = {{{more}}}"
     );
-    let mut section: toml::Table = text.parse().map_err(|_| Error::Usage {
-        what: format!("--endpoint {more:?}: expected keys like 'pool-size = 5, pool = \"session\"'"),
+    let mut section: toml::Table = text.parse().map_err(|_| {
+        Error::usage(format!(
+            "--endpoint {more:?}: expected keys like 'pool-size = 5, pool = \"session\"'"
+        ))
     })?;
     if let Some(toml::Value::Table(more)) = section.remove("more") {
         section.extend(more);
@@ -42,14 +42,6 @@ pub(crate) fn check(node: &NodeRecord, more: &str) -> Result<()> {
 }
 
 pub(crate) fn check_free(postgres: u16, node: &str) -> Result<()> {
-    let busy = ports(postgres)
-        .into_iter()
-        .find(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_err());
-    busy.map_or(Ok(()), |port| {
-        Err(Error::PortBusy {
-            port,
-            node: node.to_owned(),
-            role: "endpoint",
-        })
-    })
+    let check = |port| crate::ports::check_free(node, "endpoint", port);
+    ports(postgres).into_iter().try_for_each(check)
 }

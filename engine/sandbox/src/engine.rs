@@ -7,12 +7,13 @@ use rustix::process::Signal;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_wal_retry::Schedule;
+use tokio::process::Command;
 
+use crate::certificates::TlsFiles;
 use crate::error::{ENDED, Error, Result};
-use crate::files;
 use crate::http;
 use crate::owner::Owner;
-use crate::process::{Launch, ProcessId, arguments};
+use crate::process::{self, ProcessId};
 
 /// The longest time from the start to the wanted answer. A daemon that is far behind becomes ready before it has caught
 /// up.
@@ -66,26 +67,18 @@ pub(crate) struct Engine<'a> {
 impl Engine<'_> {
     /// Starts the daemon.
     pub(crate) fn start(&self) -> Result<ProcessId> {
-        let arguments = arguments([&"--config", &self.config]);
-        let program = self.program.to_owned();
-        Launch {
-            program,
-            arguments,
-            library_path: None,
-            owner: self.owner,
-        }
-        .start(self.log)
+        process::start(&mut self.command(), self.log, self.owner)
     }
 
     /// The script that an administrator runs, so that the daemon's role can do the rest.
     pub(crate) async fn admin_script(&self) -> Result<String> {
-        let launch = Launch {
-            program: self.program.to_owned(),
-            arguments: arguments([&"--config", &self.config, &"--admin-script"]),
-            library_path: None,
-            owner: self.owner,
-        };
-        launch.output().await
+        process::run(self.command().arg("--admin-script")).await
+    }
+
+    fn command(&self) -> Command {
+        let mut command = process::command(self.program, self.owner);
+        command.arg("--config").arg(self.config);
+        command
     }
 
     /// Waits until the daemon answers 200. Fails at once if its process ends.
@@ -131,20 +124,11 @@ impl Engine<'_> {
             .unwrap_or_default()
     }
 
-    /// Sends SIGTERM, and waits until the process has ended.
-    pub(crate) async fn stop(&self, process: ProcessId) -> Result<()> {
-        process.signal(Signal::TERM)?;
-        process
-            .wait_ended(&format!("synapsed of {}", self.node), STOP_MAX)
-            .await
-    }
-
-    /// Sends SIGKILL, and waits until the process has ended.
-    pub(crate) async fn kill(&self, process: ProcessId) -> Result<()> {
-        process.signal(Signal::KILL)?;
-        process
-            .wait_ended(&format!("synapsed of {}", self.node), STOP_MAX)
-            .await
+    /// Sends SIGTERM or SIGKILL, and waits until the process has ended.
+    pub(crate) async fn end(&self, process: ProcessId, signal: Signal) -> Result<()> {
+        process.signal(signal)?;
+        let what = format!("synapsed of {}", self.node);
+        process.wait_ended(&what, STOP_MAX).await
     }
 }
 
@@ -158,7 +142,7 @@ pub(crate) struct Configuration<'a> {
     pub(crate) api: ApiSection<'a>,
     pub(crate) schema: Option<SchemaSection<'a>>,
     pub(crate) endpoint: Option<toml::Table>,
-    pub(crate) tls: TlsSection<'a>,
+    pub(crate) tls: TlsFiles,
 }
 
 #[derive(Serialize)]
@@ -194,25 +178,17 @@ pub(crate) struct ApiSection<'a> {
     pub(crate) token_file: &'a Path,
 }
 
-#[derive(Serialize)]
-pub(crate) struct TlsSection<'a> {
-    pub(crate) ca: &'a Path,
-    pub(crate) certificate: &'a Path,
-    pub(crate) key: &'a Path,
-}
-
 impl Configuration<'_> {
     /// Writes the file, readable by its owner alone.
     pub(crate) fn save(&self, path: &Path, owner: &Owner) -> Result<()> {
-        let text = toml::to_string(self).map_err(|error| Error::Usage {
-            what: format!("cannot write {}: a path in it is not text ({error})", path.display()),
+        let text = toml::to_string(self).map_err(|error| {
+            Error::usage(format!(
+                "cannot write {}: a path in it is not text ({error})",
+                path.display()
+            ))
         })?;
-        files::replace(
-            path,
-            format!("# Written by synapsectl sandbox.\n{text}").as_bytes(),
-            0o600,
-        )?;
-        owner.give(path)
+        let text = format!("# Written by synapsectl sandbox.\n{text}");
+        owner.write(path, text.as_bytes(), 0o600)
     }
 }
 

@@ -1,8 +1,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Output;
 use std::time::Duration;
-
-use synapse_wal_types::ErrorClass;
 
 /// The problem of a server whose process is gone before it has answered.
 pub(crate) const ENDED: &str = "ended during its start";
@@ -167,26 +166,18 @@ impl Error {
         }
     }
 
-    /// Whether the caller can retry, has to change something, or has found a bug.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        match self {
-            Error::PortBusy { .. } | Error::NotReady { .. } | Error::TimedOut { .. } | Error::Unreachable { .. } => {
-                ErrorClass::Transient
-            }
-            Error::Usage { .. }
-            | Error::NotEnterable { .. }
-            | Error::NoServer { .. }
-            | Error::NoSandbox { .. }
-            | Error::NoNode { .. }
-            | Error::Refused { .. }
-            | Error::Statement { .. }
-            | Error::Program { .. }
-            | Error::Certificates(_)
-            | Error::BadRecord { .. }
-            | Error::Io { .. } => ErrorClass::Definite,
-            Error::BadAnswer { .. } => ErrorClass::Bug,
+    /// A program that has failed, with all that it has printed.
+    pub(crate) fn program(program: String, output: &Output) -> Error {
+        let text = [output.stdout.as_slice(), output.stderr.as_slice()].concat();
+        Error::Program {
+            program,
+            status: output.status.to_string(),
+            output: String::from_utf8_lossy(&text).trim_end().to_owned(),
         }
+    }
+
+    pub(crate) fn usage(what: impl Into<String>) -> Error {
+        Error::Usage { what: what.into() }
     }
 
     /// The exit code of a command that ends with this error: 1 the answer is no, 2 usage or configuration,

@@ -7,8 +7,7 @@ use std::path::Path;
 
 use crate::error::Result;
 use crate::node::Node;
-use crate::postgres::{Postgres, fnv};
-use crate::query::{connect, statement_error};
+use crate::postgres::fnv;
 use crate::role;
 
 /// What is known of a node's database before its server starts.
@@ -32,28 +31,18 @@ impl Node<'_> {
         };
         let contents = [&self.sandbox.record.database, role::SQL, &script].join("\n");
         let kept = all.join(format!("{}-{:016x}", self.record.pg_version, fnv(contents.as_bytes())));
-        self.with_postgres(async |postgres| {
-            if kept.is_dir() {
-                return postgres.copy_from(&kept);
-            }
-            postgres.prepare(Some(all), "").await?;
-            self.install(postgres, &script).await?;
-            postgres.keep_as(&kept)
-        })
-        .await?;
-        Ok(Database::Installed)
-    }
-
-    /// Starts the server, makes the database and the role, runs the script, and stops the server.
-    async fn install(&self, postgres: &Postgres<'_>, script: &str) -> Result<()> {
-        let (name, database) = (&self.record.name, &self.sandbox.record.database);
+        let (postgres, database) = (self.postgres(), &self.sandbox.record.database);
+        if kept.is_dir() {
+            postgres.copy_from(&kept)?;
+            return Ok(Database::Installed);
+        }
+        postgres.prepare(Some(all), "").await?;
         let process = postgres.start()?;
         postgres.wait_ready(process).await?;
         postgres.create_database(database).await?;
-        let client = connect(self.record.postgres_port, database, name).await?;
-        let made = role::make(&client, script).await;
-        made.map_err(|error| statement_error(name, error))?;
-        drop(client);
-        postgres.stop(process).await
+        role::make(self.record, database, &script).await?;
+        postgres.stop(process).await?;
+        postgres.keep_as(&kept)?;
+        Ok(Database::Installed)
     }
 }

@@ -45,7 +45,6 @@ pub use query::{StatementResult, run_sql, run_sql_alone};
 pub use record::{NodeRecord, Record};
 pub use sandbox::Sandbox;
 pub use servers::{PgBin, Server};
-pub use synapse_wal_types::ErrorClass;
 pub use up::Options;
 
 /// Is called with one line for every step that takes time. The command line prints it to stderr.

@@ -33,13 +33,9 @@ impl Owner {
         }
         let path = Path::new("/etc/passwd");
         let passwd = fs::read_to_string(path).map_err(Error::io("read", path))?;
-        CANDIDATES
-            .iter()
-            .find_map(|name| find(&passwd, name))
-            .ok_or_else(|| Error::Usage {
-                what: "PostgreSQL does not run as root, and this machine has neither a user postgres nor nobody"
-                    .to_owned(),
-            })
+        CANDIDATES.iter().find_map(|name| find(&passwd, name)).ok_or_else(|| {
+            Error::usage("PostgreSQL does not run as root, and this machine has neither a user postgres nor nobody")
+        })
     }
 
     /// Makes a directory that this user owns, but none above it. It is no error if it exists.
@@ -49,6 +45,12 @@ impl Owner {
             Err(error) if error.kind() == std::io::ErrorKind::AlreadyExists => Ok(()),
             Err(error) => Err(Error::io("create", path)(error)),
         }
+    }
+
+    /// Replaces a file by one that this user owns, crash-safely.
+    pub(crate) fn write(&self, path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
+        crate::files::replace(path, bytes, mode)?;
+        self.give(path)
     }
 
     /// Gives one file or directory to this user.

@@ -37,24 +37,21 @@ impl PortPlan {
     /// [`NODES_MAX`] nodes.
     pub fn new(base: u16, nodes: usize) -> Result<PortPlan> {
         if nodes == 0 || nodes > NODES_MAX {
-            return Err(Error::Usage {
-                what: format!("--nodes {nodes}: expected 1 to {NODES_MAX}"),
-            });
+            return Err(Error::usage(format!("--nodes {nodes}: expected 1 to {NODES_MAX}")));
         }
         let plan = PortPlan { base };
         if base == 0 || plan.checked(nodes - 1).is_none() {
-            return Err(Error::Usage {
-                what: format!("--base-port {base}: no room for the ports of {nodes} nodes"),
-            });
+            return Err(Error::usage(format!(
+                "--base-port {base}: no room for the ports of {nodes} nodes"
+            )));
         }
         Ok(plan)
     }
 
     /// The ports of node `index`, counted from 0. Fails beyond port 65535.
     pub fn of(&self, index: usize) -> Result<NodePorts> {
-        self.checked(index).ok_or_else(|| Error::Usage {
-            what: format!("no ports left for node {index} above base port {}", self.base),
-        })
+        self.checked(index)
+            .ok_or_else(|| Error::usage(format!("no ports left for node {index} above base port {}", self.base)))
     }
 
     fn checked(&self, index: usize) -> Option<NodePorts> {
@@ -75,17 +72,16 @@ impl NodePorts {
 
     /// Fails with the first of the three ports that something listens on.
     pub(crate) fn check_free(&self, node: &str) -> Result<()> {
-        for (port, role) in [(self.postgres, "PostgreSQL"), (self.link, "link"), (self.api, "API")] {
-            if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err() {
-                return Err(Error::PortBusy {
-                    port,
-                    node: node.to_owned(),
-                    role,
-                });
-            }
-        }
-        Ok(())
+        check_free(node, "PostgreSQL", self.postgres)?;
+        check_free(node, "link", self.link)?;
+        check_free(node, "API", self.api)
     }
+}
+
+/// Fails if something listens on a port that `node` needs for `role`.
+pub(crate) fn check_free(node: &str, role: &'static str, port: u16) -> Result<()> {
+    let (bound, node) = (TcpListener::bind((Ipv4Addr::LOCALHOST, port)), node.to_owned());
+    bound.map(drop).map_err(|_| Error::PortBusy { port, node, role })
 }
 
 /// The first base port from [`BASE_PORT_DEFAULT`] in steps of 200 at which `nodes` nodes find all their ports free.
@@ -94,9 +90,8 @@ pub fn first_free_base(nodes: usize) -> Result<u16> {
         let plan = PortPlan::new(base, nodes)?;
         (0..nodes).try_for_each(|index| {
             let ports = plan.of(index)?;
-            ports
-                .check_free("a node")
-                .and_then(|()| crate::endpoint::check_free(ports.postgres, "a node"))
+            ports.check_free("a node")?;
+            crate::endpoint::check_free(ports.postgres, "a node")
         })
     };
     let mut first_error = None;

@@ -12,7 +12,7 @@ use synapse_wal_retry::Schedule;
 use crate::error::{ENDED, Error, Result};
 use crate::files;
 use crate::owner::Owner;
-use crate::process::{Launch, ProcessId, arguments, wait_for_end, working_in};
+use crate::process::{self, ProcessId, wait_for_end, working_in};
 use crate::query::{connect, statement_error};
 use crate::servers::Server;
 
@@ -32,11 +32,11 @@ pub(crate) struct Postgres<'a> {
     /// The node that it belongs to.
     pub(crate) node: &'a str,
     /// Its binaries.
-    pub(crate) server: &'a Server,
+    pub(crate) server: Server,
     /// Its data directory.
     pub(crate) data_dir: &'a Path,
     /// Where its Unix socket is.
-    pub(crate) socket_dir: &'a Path,
+    pub(crate) socket_dir: PathBuf,
     /// Its port on 127.0.0.1.
     pub(crate) port: u16,
     /// Where it logs.
@@ -62,9 +62,11 @@ impl Postgres<'_> {
             file.and_then(|mut file| writeln!(file, "\ninclude '{SETTINGS_FILE}'"))
                 .map_err(Error::io("write", &path))?;
         }
-        let path = self.data_dir.join(SETTINGS_FILE);
-        files::replace(&path, (settings(self.port, self.socket_dir) + more).as_bytes(), 0o600)?;
-        self.owner.give(&path)
+        let (path, text) = (
+            self.data_dir.join(SETTINGS_FILE),
+            settings(self.port, &self.socket_dir) + more,
+        );
+        self.owner.write(&path, text.as_bytes(), 0o600)
     }
 
     /// Copies a data directory that initdb has made before. The first time, it makes that directory.
@@ -107,18 +109,11 @@ impl Postgres<'_> {
 
     async fn initdb(&self, locale: &str) -> Result<()> {
         let locale = format!("--locale={locale}");
-        let fixed: [&dyn AsRef<std::ffi::OsStr>; 9] = [
-            &"--pgdata",
-            &self.data_dir,
-            &"--username=postgres",
-            &"--encoding=UTF8",
-            &locale,
-            &"--data-checksums",
-            &"--auth=trust",
-            &"--no-sync",
-            &"--no-instructions",
-        ];
-        self.launch("initdb", fixed).run().await
+        let mut initdb = self.server.command("initdb", self.owner);
+        initdb.arg("--pgdata").arg(self.data_dir);
+        initdb.args(["--username=postgres", "--encoding=UTF8", &locale, "--data-checksums"]);
+        initdb.args(["--auth=trust", "--no-sync", "--no-instructions"]);
+        process::run(&mut initdb).await.map(drop)
     }
 
     /// Starts the server. Fails if processes of an earlier one are still running.
@@ -131,7 +126,8 @@ impl Postgres<'_> {
         // id in them may belong to another process. PostgreSQL would take that for the old server and refuse to start.
         files::remove_if_there(&self.data_dir.join("postmaster.pid"))?;
         files::remove_if_there(&self.socket_dir.join(format!(".s.PGSQL.{}.lock", self.port)))?;
-        self.launch("postgres", [&"-D", &self.data_dir]).start(self.log)
+        let mut postgres = self.server.command("postgres", self.owner);
+        process::start(postgres.arg("-D").arg(self.data_dir), self.log, self.owner)
     }
 
     /// Waits until the server answers. Fails at once if its process ends.
@@ -167,19 +163,12 @@ impl Postgres<'_> {
 
     /// Shuts the server down in fast mode, and waits until it has ended.
     pub(crate) async fn stop(&self, process: ProcessId) -> Result<()> {
-        process.signal(Signal::INT)?;
-        process
-            .wait_ended(&format!("PostgreSQL of {}", self.node), STOP_MAX)
-            .await
+        self.end(process, Signal::INT, STOP_MAX).await
     }
 
     /// Ends the server at once, without a checkpoint. It removes its shared memory first, unless it does not answer.
     pub(crate) async fn quit(&self, process: ProcessId) -> Result<()> {
-        process.signal(Signal::QUIT)?;
-        match process
-            .wait_ended(&format!("PostgreSQL of {}", self.node), ORPHANS_MAX)
-            .await
-        {
+        match self.end(process, Signal::QUIT, ORPHANS_MAX).await {
             Err(Error::TimedOut { .. }) => self.kill_what_is_left().await,
             ended => ended,
         }
@@ -187,12 +176,9 @@ impl Postgres<'_> {
 
     /// Sends SIGKILL to the postmaster, and waits until its children have noticed and ended.
     pub(crate) async fn kill(&self, process: ProcessId) -> Result<()> {
-        process.signal(Signal::KILL)?;
         // A process that is ending loses its working directory before it is gone, and `processes` no longer finds it.
         // So the postmaster is waited for separately.
-        process
-            .wait_ended(&format!("PostgreSQL of {}", self.node), STOP_MAX)
-            .await?;
+        self.end(process, Signal::KILL, STOP_MAX).await?;
         match self.wait_for_orphans().await {
             Ok(()) => Ok(()),
             Err(_) => self.kill_what_is_left().await,
@@ -219,13 +205,9 @@ impl Postgres<'_> {
             .unwrap_or_default()
     }
 
-    fn launch<const N: usize>(&self, program: &str, list: [&dyn AsRef<std::ffi::OsStr>; N]) -> Launch<'_> {
-        Launch {
-            program: self.server.bin.join(program),
-            arguments: arguments(list),
-            library_path: self.server.library_path(),
-            owner: self.owner,
-        }
+    async fn end(&self, process: ProcessId, signal: Signal, limit: Duration) -> Result<()> {
+        process.signal(signal)?;
+        process.wait_ended(&format!("PostgreSQL of {}", self.node), limit).await
     }
 }
 
@@ -254,7 +236,9 @@ pub(crate) fn fnv(bytes: &[u8]) -> u64 {
 /// The settings of every server of a sandbox.
 fn settings(port: u16, socket_dir: &Path) -> String {
     let socket_dir = socket_dir.display().to_string().replace('\'', "''");
+    let socket_dir = format!("'{socket_dir}'");
     let lines = [
+        ("unix_socket_directories", socket_dir.as_str()),
         ("listen_addresses", "'127.0.0.1'"),
         ("wal_level", "logical"),
         ("track_commit_timestamp", "on"),
@@ -269,10 +253,7 @@ fn settings(port: u16, socket_dir: &Path) -> String {
         ("log_line_prefix", "'%m [%p] %q%a@%d '"),
     ];
     let mut text = format!("# Written by synapsectl sandbox; ALTER SYSTEM overrides it.\nport = {port}\n");
-    for (name, value) in [("unix_socket_directories", format!("'{socket_dir}'").as_str())]
-        .iter()
-        .chain(&lines)
-    {
+    for (name, value) in lines {
         writeln!(text, "{name} = {value}").expect("writing to a string cannot fail");
     }
     text

@@ -1,10 +1,9 @@
 //! Processes that go on running after the command that started them, and are never confused with others.
 
-use std::ffi::{OsStr, OsString};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
@@ -77,83 +76,49 @@ pub(crate) fn working_in(dir: &Path) -> Vec<ProcessId> {
     inside.filter_map(ProcessId::of).filter(ProcessId::is_alive).collect()
 }
 
-/// A program to start or to run.
-pub(crate) struct Launch<'a> {
-    /// Its path.
-    pub(crate) program: PathBuf,
-    /// Its arguments.
-    pub(crate) arguments: Vec<OsString>,
-    /// Where its shared libraries are, if the loader does not find them.
-    pub(crate) library_path: Option<PathBuf>,
-    /// Who runs it.
-    pub(crate) owner: &'a Owner,
+/// A command that runs `program` as `owner`.
+pub(crate) fn command(program: &Path, owner: &Owner) -> Command {
+    let mut command = Command::new(program);
+    command.current_dir("/").stdin(Stdio::null());
+    if let Owner::Other { uid, gid, .. } = owner {
+        // `Command::uid` also drops the supplementary groups when root changes to another user.
+        command.gid(*gid).uid(*uid).env("HOME", "/");
+    }
+    command
 }
 
-impl Launch<'_> {
-    /// Starts the program in its own process group, and appends its output to `log`. It goes on running when this
-    /// process ends.
-    pub(crate) fn start(&self, log: &Path) -> Result<ProcessId> {
-        let open = OpenOptions::new().create(true).append(true).mode(0o644).open(log);
-        let output = open.map_err(Error::io("open", log))?;
-        self.owner.give(log)?;
-        let errors = output.try_clone().map_err(Error::io("open", log))?;
-        let mut command = self.command();
-        command
-            .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(errors)
-            .process_group(0);
-        let child = command.spawn().map_err(Error::io("run", &self.program))?;
-        // The handle is dropped. If the child ends while this process lives, the runtime reaps it; afterwards init
-        // does.
-        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
-        pid.and_then(ProcessId::of)
-            .ok_or_else(|| Error::io("run", &self.program)(std::io::Error::other("it ended at once; see its log")))
-    }
+/// Starts the program in its own process group, and appends its output to `log`, which `owner` gets. It goes on running
+/// when this process ends.
+pub(crate) fn start(command: &mut Command, log: &Path, owner: &Owner) -> Result<ProcessId> {
+    let open = OpenOptions::new().create(true).append(true).mode(0o644).open(log);
+    let output = open.map_err(Error::io("open", log))?;
+    owner.give(log)?;
+    let errors = output.try_clone().map_err(Error::io("open", log))?;
+    let child = command.stdout(output).stderr(errors).process_group(0).spawn();
+    let child = child.map_err(Error::io("run", program(command)))?;
+    // The handle is dropped. If the child ends while this process lives, the runtime reaps it; afterwards init does.
+    let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+    pid.and_then(ProcessId::of)
+        .ok_or_else(|| Error::io("run", program(command))(std::io::Error::other("it ended at once; see its log")))
+}
 
-    /// Runs the program to its end, or until the caller no longer waits. Fails with its output unless it exits with 0.
-    pub(crate) async fn run(&self) -> Result<()> {
-        self.output().await.map(|_| ())
-    }
+/// Runs the program to its end, or until the caller no longer waits.
+pub(crate) async fn output(command: &mut Command) -> Result<Output> {
+    let output = command.kill_on_drop(true).output().await;
+    output.map_err(Error::io("run", program(command)))
+}
 
-    /// Like [`Self::run`], but returns what the program printed.
-    pub(crate) async fn output(&self) -> Result<String> {
-        let mut command = self.command();
-        let output = command
-            .stdin(Stdio::null())
-            .kill_on_drop(true)
-            .output()
-            .await
-            .map_err(Error::io("run", &self.program))?;
-        if output.status.success() {
-            return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
-        }
-        let text = [output.stdout, output.stderr].concat();
-        let text = String::from_utf8_lossy(&text);
-        Err(Error::Program {
-            program: self.program.display().to_string(),
-            status: output.status.to_string(),
-            output: text.trim_end().to_owned(),
-        })
-    }
-
-    fn command(&self) -> Command {
-        let mut command = Command::new(&self.program);
-        command.args(&self.arguments).current_dir("/");
-        if let Some(path) = &self.library_path {
-            command.env("LD_LIBRARY_PATH", path);
-        }
-        if let Owner::Other { uid, gid, .. } = self.owner {
-            // `Command::uid` also drops the supplementary groups when root changes to another user.
-            command.gid(*gid).uid(*uid).env("HOME", "/");
-        }
-        command
+/// Like [`output`], but returns what the program printed. Fails with its output unless it exits with 0.
+pub(crate) async fn run(command: &mut Command) -> Result<String> {
+    let output = output(command).await?;
+    match output.status.success() {
+        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
+        false => Err(Error::program(program(command).display().to_string(), &output)),
     }
 }
 
-/// Converts arguments of different types to what a command takes.
-pub(crate) fn arguments<const N: usize>(list: [&dyn AsRef<OsStr>; N]) -> Vec<OsString> {
-    list.iter().map(|argument| argument.as_ref().to_owned()).collect()
+fn program(command: &Command) -> &Path {
+    command.as_std().get_program().as_ref()
 }
 
 struct Stat {

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 
 use crate::error::{Error, Result};
-use crate::files;
 use crate::owner::Owner;
 use crate::process::ProcessId;
+use crate::servers::Server;
 
 /// The name of the file in the sandbox's directory.
 const FILE: &str = "sandbox.json";
@@ -106,37 +106,35 @@ impl Record {
 
     /// Replaces the file by rename.
     pub(crate) fn save(&self, dir: &Path, owner: &Owner) -> Result<()> {
-        let path = dir.join(FILE);
         let mut bytes = serde_json::to_vec_pretty(self).expect("a record has string keys only");
         bytes.push(b'\n');
-        files::replace(&path, &bytes, 0o644)?;
-        owner.give(&path)
+        owner.write(&dir.join(FILE), &bytes, 0o644)
     }
 
     /// The node of that name.
     pub fn node(&self, name: &str) -> Result<&NodeRecord> {
-        self.nodes
-            .iter()
-            .find(|node| node.name == name)
-            .ok_or_else(|| self.no_node(name))
+        Ok(&self.nodes[self.position(name)?])
     }
 
     pub(crate) fn node_mut(&mut self, name: &str) -> Result<&mut NodeRecord> {
-        let missing = self.no_node(name);
-        self.nodes.iter_mut().find(|node| node.name == name).ok_or(missing)
+        let position = self.position(name)?;
+        Ok(&mut self.nodes[position])
     }
 
-    fn no_node(&self, name: &str) -> Error {
-        let known = self
-            .nodes
-            .iter()
-            .map(|node| node.name.as_str())
-            .collect::<Vec<_>>()
-            .join(", ");
-        Error::NoNode {
+    fn position(&self, name: &str) -> Result<usize> {
+        let names = self.nodes.iter().map(|node| node.name.as_str());
+        names.clone().position(|it| it == name).ok_or_else(|| Error::NoNode {
             name: name.to_owned(),
-            known,
-        }
+            known: Vec::from_iter(names).join(", "),
+        })
+    }
+
+    /// One address for the writer ports of all nodes, in a sandbox that has endpoints.
+    #[must_use]
+    pub fn endpoint_dsn(&self) -> String {
+        let host = |node: &NodeRecord| format!("127.0.0.1:{}", node.endpoint_ports()[0]);
+        let hosts = Vec::from_iter(self.nodes.iter().map(host)).join(",");
+        format!("postgresql://postgres@{hosts}/{}", self.database)
     }
 
     /// The nodes that have a running process.
@@ -148,6 +146,13 @@ impl Record {
 }
 
 impl NodeRecord {
+    pub(crate) fn server(&self) -> Server {
+        Server {
+            bin: self.pg_bin.clone(),
+            version: self.pg_version.clone(),
+        }
+    }
+
     /// The postmaster, if it runs.
     pub(crate) fn postgres(&self) -> Option<ProcessId> {
         running(self.postgres_pid, self.postgres_start)

@@ -1,7 +1,9 @@
 //! The daemon's role. It has exactly the rights that `docs/start/own-servers.md` gives it, so that a daemon that needs
 //! more fails here first.
 
-use tokio_postgres::Client;
+use crate::error::Result;
+use crate::query::{connect, statement_error};
+use crate::record::NodeRecord;
 
 /// The daemon's role on servers where it does not have to be a superuser.
 pub(crate) const NAME: &str = "synapse";
@@ -23,13 +25,15 @@ DO $$ BEGIN
 END $$;";
 
 /// Makes the role, and runs the script that the daemon prints for the administrator. It can be repeated.
-pub(crate) async fn make(client: &Client, admin_script: &str) -> Result<(), tokio_postgres::Error> {
-    if !synapse_engine_setup::make_way_for_script(client).await? {
-        return Ok(());
+pub(crate) async fn make(node: &NodeRecord, database: &str, admin_script: &str) -> Result<()> {
+    let client = connect(node.postgres_port, database, &node.name).await?;
+    let fail = |error| statement_error(&node.name, error);
+    if synapse_engine_setup::make_way_for_script(&client).await.map_err(fail)? {
+        for sql in ["SET synapse.ddl = 'alone'", SQL, admin_script] {
+            client.batch_execute(sql).await.map_err(fail)?;
+        }
     }
-    client.batch_execute("SET synapse.ddl = 'alone'").await?;
-    client.batch_execute(SQL).await?;
-    client.batch_execute(admin_script).await
+    Ok(())
 }
 
 /// The daemon's role on a server of that major version.

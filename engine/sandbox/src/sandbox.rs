@@ -57,7 +57,7 @@ impl Sandbox {
             self.stop_all().await?;
         } else {
             let nodes = self.record.nodes.iter().map(|record| self.node(record));
-            for outcome in join_all(nodes.map(async |node| node.kill().await)).await {
+            for outcome in join_all(nodes.map(Node::kill)).await {
                 outcome?;
             }
             let sockets = self.socket_dir();
@@ -72,10 +72,7 @@ impl Sandbox {
 
     /// Stops every process of every node, and kills those that do not stop in time.
     pub(crate) async fn stop_all(&mut self) -> Result<()> {
-        let stops = self.record.nodes.iter().map(|record| {
-            let node = self.node(record);
-            async move { node.stop_or_kill().await }
-        });
+        let stops = self.record.nodes.iter().map(|record| self.node(record).stop_or_kill());
         for outcome in join_all(stops).await {
             outcome?;
         }

@@ -9,6 +9,8 @@ use std::process::Command;
 use std::str::FromStr;
 
 use crate::error::{Error, Result};
+use crate::owner::Owner;
+use crate::process;
 
 /// Where packages install servers, one pattern a line. This is the only such list in the project: tests use the servers
 /// in `.servers`, which `.ci/prerequisites` has found by the same list.
@@ -39,9 +41,9 @@ impl FromStr for PgBin {
         }
         let pairs = text.split(',').map(|pair| match pair.split_once('=') {
             Some((node, dir)) if !node.is_empty() && !dir.is_empty() => Ok((node.to_owned(), PathBuf::from(dir))),
-            Some(_) | None => Err(Error::Usage {
-                what: format!("--pg-bin {text}: expected DIR or n1=DIR,n2=DIR, found {pair:?}"),
-            }),
+            Some(_) | None => Err(Error::usage(format!(
+                "--pg-bin {text}: expected DIR or n1=DIR,n2=DIR, found {pair:?}"
+            ))),
         });
         Ok(PgBin::PerNode(pairs.collect::<Result<_>>()?))
     }
@@ -99,7 +101,8 @@ impl Server {
                 return Err(no_server(format!("{} has no {program}", dir.display())));
             }
         }
-        let output = command(&bin, "postgres")
+        let output = Command::new(bin.join("postgres"))
+            .envs(environment(&bin))
             .arg("--version")
             .output()
             .map_err(|error| no_server(format!("{}/postgres: {error}", bin.display())))?;
@@ -162,24 +165,17 @@ impl Server {
             .unwrap_or(0)
     }
 
-    /// A program of this server, for example `pgbench`; `None` if the package does not contain it.
-    pub(crate) fn program(&self, name: &str) -> Option<PathBuf> {
-        Some(self.bin.join(name)).filter(|path| path.is_file())
-    }
-
-    /// Where its shared libraries are, if they come with the binaries and the loader would not find them.
-    pub(crate) fn library_path(&self) -> Option<PathBuf> {
-        library_path(&self.bin)
+    /// A command that runs a program of this server, for example `initdb`, as `owner`.
+    pub(crate) fn command(&self, program: &str, owner: &Owner) -> tokio::process::Command {
+        let mut command = process::command(&self.bin.join(program), owner);
+        command.envs(environment(&self.bin));
+        command
     }
 }
 
-/// A command that runs a program of `bin`, and tells the loader where the libraries are that come with it.
-fn command(bin: &Path, program: &str) -> Command {
-    let mut command = Command::new(bin.join(program));
-    if let Some(library_path) = library_path(bin) {
-        command.env("LD_LIBRARY_PATH", library_path);
-    }
-    command
+/// Tells the loader where the shared libraries are, if they come with the binaries and it would not find them.
+fn environment(bin: &Path) -> Option<(&'static str, PathBuf)> {
+    library_path(bin).map(|path| ("LD_LIBRARY_PATH", path))
 }
 
 fn library_path(bin: &Path) -> Option<PathBuf> {

@@ -155,23 +155,18 @@ impl Sandbox {
         if !token.is_file() {
             let bytes: [u8; TOKEN_BYTES] = rand::random();
             let text: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            files::replace(&token, format!("{text}\n").as_bytes(), 0o600)?;
-            self.owner.give(&token)?;
+            self.owner.write(&token, format!("{text}\n").as_bytes(), 0o600)?;
         }
         Ok(())
     }
 
     async fn bring_up(&mut self, narrate: Narrator<'_>) -> Result<()> {
         narrate("preparing PostgreSQL");
-        let databases = try_join_all(self.record.nodes.iter().map(|record| {
-            let node = self.node(record);
-            async move { node.prepare().await }
-        }))
-        .await?;
+        let databases = try_join_all(self.record.nodes.iter().map(|record| self.node(record).prepare())).await?;
         narrate("starting PostgreSQL");
         let names: Vec<String> = self.record.nodes.iter().map(|node| node.name.clone()).collect();
         for name in &names {
-            self.launch_postgres(name).await?;
+            self.launch_postgres(name)?;
         }
         try_join_all(
             names
@@ -198,8 +193,7 @@ impl Sandbox {
         }
         self.owner.make_dir(&self.dir.join("bin"), 0o755)?;
         let bytes = fs::read(program).map_err(Error::io("read", program))?;
-        files::replace(&copy, &bytes, 0o755)?;
-        self.owner.give(&copy)?;
+        self.owner.write(&copy, &bytes, 0o755)?;
         Ok(copy)
     }
 }
@@ -249,10 +243,7 @@ fn kept(dir: &Path, options: &Options) -> Result<Record> {
         .pg_bin
         .check_names(record.nodes.iter().map(|node| node.name.as_str()))?;
     for node in &mut record.nodes {
-        let had = Server {
-            bin: node.pg_bin.clone(),
-            version: node.pg_version.clone(),
-        };
+        let had = node.server();
         let now = match &options.pg_bin {
             PgBin::PerNode(dirs) if dirs.contains_key(&node.name) => options.pg_bin.server_for(&node.name)?,
             PgBin::All(dir) => Server::in_dir(dir)?,
@@ -284,13 +275,11 @@ pub(crate) fn node_record(
     database: &str,
 ) -> Result<NodeRecord> {
     let parsed: std::result::Result<NodeId, _> = name.parse();
-    parsed.map_err(|error| Error::Usage {
-        what: format!("{name:?} is not a node name: {error}"),
-    })?;
+    parsed.map_err(|error| Error::usage(format!("{name:?} is not a node name: {error}")))?;
     if RESERVED.contains(&name) {
-        return Err(Error::Usage {
-            what: format!("{name:?} is not a node name: the sandbox has a file of that name"),
-        });
+        return Err(Error::usage(format!(
+            "{name:?} is not a node name: the sandbox has a file of that name"
+        )));
     }
     let node_dir = dir.join(name);
     Ok(NodeRecord {
@@ -322,9 +311,9 @@ fn check_database(name: &str) -> Result<()> {
     if (1..=63).contains(&name.len()) && name.chars().all(allowed) && !reserved {
         return Ok(());
     }
-    Err(Error::Usage {
-        what: format!("--database {name:?}: expected 1 to 63 of a-z, 0-9 and _, and none of PostgreSQL's own"),
-    })
+    Err(Error::usage(format!(
+        "--database {name:?}: expected 1 to 63 of a-z, 0-9 and _, and none of PostgreSQL's own"
+    )))
 }
 
 fn synapsed(options: &Options) -> Result<PathBuf> {
@@ -339,9 +328,7 @@ fn synapsed(options: &Options) -> Result<PathBuf> {
     if runs {
         Ok(program)
     } else {
-        Err(Error::Usage {
-            what: format!("no program {}", program.display()),
-        })
+        Err(Error::usage(format!("no program {}", program.display())))
     }
 }
 

@@ -1,6 +1,5 @@
 //! The second half of the demo: a load through one address, while the writer is killed.
 
-use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -19,7 +18,10 @@ const WRITER_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What the loss of the writer did.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, derive_more::Display)]
+#[display(
+    "failover: {killed} killed, {successor} wrote after {seconds:.1} s; {acknowledged} acknowledged, {found} found, {failed} failed"
+)]
 pub struct Failover {
     /// The writer that was killed.
     pub killed: String,
@@ -35,24 +37,6 @@ pub struct Failover {
     pub failed: u64,
     /// The one address.
     pub dsn: String,
-}
-
-impl fmt::Display for Failover {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Failover {
-            killed,
-            successor,
-            seconds,
-            acknowledged,
-            found,
-            failed,
-            dsn: _,
-        } = self;
-        write!(
-            f,
-            "failover: {killed} killed, {successor} wrote after {seconds:.1} s; {acknowledged} acknowledged, {found} found, {failed} failed"
-        )
-    }
 }
 
 /// `None` if the nodes that are left would be no majority.
@@ -87,11 +71,6 @@ pub(super) async fn run(
     let load = pgbench.run_on(record, entry.endpoint_ports()[0], 2 * half, watch::Sender::default());
     let (load, (successor, took)) = tokio::try_join!(load, fault)?;
     verdict::wait(&options.synapsectl, record, narrate).await?;
-    let hosts: Vec<String> = record
-        .nodes
-        .iter()
-        .map(|node| format!("127.0.0.1:{}", node.endpoint_ports()[0]))
-        .collect();
     Ok(Some(Failover {
         killed,
         successor,
@@ -99,7 +78,7 @@ pub(super) async fn run(
         acknowledged: load.transactions,
         found: history(record, entry).await?.saturating_sub(before),
         failed: load.failed,
-        dsn: format!("postgresql://postgres@{}/{}", hosts.join(","), record.database),
+        dsn: record.endpoint_dsn(),
     }))
 }
 

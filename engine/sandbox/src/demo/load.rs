@@ -1,6 +1,5 @@
 //! Runs pgbench: creates its tables, fills them and runs the load.
 
-use std::path::PathBuf;
 use std::process::Stdio;
 
 use futures_util::future::try_join_all;
@@ -13,7 +12,7 @@ use super::status;
 use crate::Narrator;
 use crate::error::{Error, Result};
 use crate::owner::Owner;
-use crate::process::{Launch, arguments};
+use crate::process;
 use crate::record::{NodeRecord, Record};
 use crate::servers::Server;
 
@@ -29,11 +28,10 @@ const SAID_BYTES_MAX: usize = 4 * 1024;
 /// The most that is read of one pgbench's closing summary.
 const SUMMARY_BYTES_MAX: u64 = 64 * 1024;
 
-/// The pgbench program, and which options it knows.
+/// The pgbench program.
 pub(super) struct Pgbench {
-    program: PathBuf,
-    library_path: Option<PathBuf>,
-    retries: bool,
+    /// The installation that has it.
+    server: Server,
 }
 
 /// What pgbench reported at its end about one node.
@@ -52,21 +50,17 @@ impl Pgbench {
     /// contain it.
     pub(super) fn find(record: &Record) -> Result<Pgbench> {
         let of_nodes = record.nodes.iter().filter_map(|node| Server::in_dir(&node.pg_bin).ok());
-        let of_machine = Server::on_machine().into_iter();
-        of_nodes
-            .chain(of_machine)
-            .find_map(|server| {
-                let program = server.program("pgbench")?;
-                let retries = server.major() >= RETRIES_SINCE;
-                Some(Pgbench {
-                    program,
-                    library_path: server.library_path(),
-                    retries,
-                })
-            })
-            .ok_or_else(|| Error::NoServer {
-                what: "no PostgreSQL installation here has pgbench, which the demo needs".to_owned(),
-            })
+        let mut servers = of_nodes.chain(Server::on_machine());
+        let server = servers.find(|server| server.bin.join("pgbench").is_file());
+        server.map(|server| Pgbench { server }).ok_or_else(|| Error::NoServer {
+            what: "no PostgreSQL installation here has pgbench, which the demo needs".to_owned(),
+        })
+    }
+
+    fn command(&self, port: u16) -> Command {
+        let mut command = self.server.command("pgbench", &Owner::Caller);
+        command.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-U", "postgres"]);
+        command
     }
 
     /// Creates the tables and their rows on the first node. Both reach the others by replication.
@@ -78,28 +72,9 @@ impl Pgbench {
     }
 
     pub(super) async fn initialize(&self, record: &Record, node: &NodeRecord, steps: &str) -> Result<()> {
-        let port = node.postgres_port.to_string();
-        let launch = Launch {
-            program: self.program.clone(),
-            arguments: arguments([
-                &"-h",
-                &"127.0.0.1",
-                &"-p",
-                &port,
-                &"-U",
-                &"postgres",
-                &"-i",
-                &"-I",
-                &steps,
-                &"-s",
-                &SCALE,
-                &"-q",
-                &record.database,
-            ]),
-            library_path: self.library_path.clone(),
-            owner: &Owner::Caller,
-        };
-        launch.run().await
+        let mut command = self.command(node.postgres_port);
+        command.args(["-i", "-I", steps, "-s", SCALE, "-q", &record.database]);
+        process::run(&mut command).await.map(drop)
     }
 
     /// Runs the load on all nodes at once, and reports its progress every second.
@@ -135,44 +110,22 @@ impl Pgbench {
         seconds: u64,
         tps: watch::Sender<f64>,
     ) -> Result<Load> {
-        let mut command = Command::new(&self.program);
-        command.args([
-            "-h",
-            "127.0.0.1",
-            "-U",
-            "postgres",
-            "-n",
-            "-j",
-            "1",
-            "-P",
-            "1",
-            "-c",
-            CLIENTS,
-        ]);
-        command.args(["-p", &port.to_string(), "-T", &seconds.to_string()]);
-        if self.retries {
+        let (mut command, program) = (self.command(port), self.server.bin.join("pgbench"));
+        command.args(["-n", "-j", "1", "-P", "1", "-c", CLIENTS, "-T", &seconds.to_string()]);
+        if self.server.major() >= RETRIES_SINCE {
             command.arg("--max-tries=100");
         }
-        if let Some(path) = &self.library_path {
-            command.env("LD_LIBRARY_PATH", path);
-        }
-        command
-            .arg(&record.database)
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        let mut child = command
-            .kill_on_drop(true)
-            .spawn()
-            .map_err(Error::io("run", &self.program))?;
+        command.arg(&record.database).kill_on_drop(true);
+        let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+        let mut child = child.map_err(Error::io("run", &program))?;
         let (said, summary) = follow(&mut child, &tps)
             .await
-            .map_err(Error::io("read from", &self.program))?;
-        let status = child.wait().await.map_err(Error::io("wait for", &self.program))?;
+            .map_err(Error::io("read from", &program))?;
+        let status = child.wait().await.map_err(Error::io("wait for", &program))?;
         match parse_summary(&summary) {
             Some(load) if status.success() => Ok(load),
             Some(_) | None => Err(Error::Program {
-                program: format!("{} on port {port}", self.program.display()),
+                program: format!("{} on port {port}", program.display()),
                 status: status.to_string(),
                 output: format!("{said}{summary}"),
             }),

@@ -8,6 +8,7 @@ use tokio::process::Command;
 
 use crate::Narrator;
 use crate::error::{Error, Result};
+use crate::process;
 use crate::record::Record;
 
 /// How long the nodes may take to catch up with each other.
@@ -62,27 +63,18 @@ pub(super) async fn verify(synapsectl: &Path, record: &Record) -> Result<Verdict
 }
 
 async fn ask(synapsectl: &Path, record: &Record, arguments: &[&str]) -> Result<Output> {
-    let first = record.nodes.first().ok_or_else(|| Error::Usage {
-        what: "the sandbox has no nodes".to_owned(),
-    })?;
+    let first = record
+        .nodes
+        .first()
+        .ok_or_else(|| Error::usage("the sandbox has no nodes"))?;
     let mut command = Command::new(synapsectl);
-    command
-        .args(arguments)
-        .arg("--api")
-        .arg(&first.api)
-        .arg("--token-file")
-        .arg(&first.token_file);
-    command.stdin(Stdio::null()).kill_on_drop(true);
-    command.output().await.map_err(Error::io("run", synapsectl))
+    command.args(arguments).args(["--api", &first.api]);
+    command.arg("--token-file").arg(&first.token_file);
+    process::output(command.stdin(Stdio::null())).await
 }
 
 fn failed(synapsectl: &Path, subcommand: &str, output: &Output) -> Error {
-    let text = [output.stdout.as_slice(), output.stderr.as_slice()].concat();
-    Error::Program {
-        program: format!("{} {subcommand}", synapsectl.display()),
-        status: output.status.to_string(),
-        output: String::from_utf8_lossy(&text).trim_end().to_owned(),
-    }
+    Error::program(format!("{} {subcommand}", synapsectl.display()), output)
 }
 
 fn parse(stdout: &[u8]) -> Result<Verdict> {

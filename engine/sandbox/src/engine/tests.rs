@@ -22,10 +22,10 @@ fn the_configuration_has_the_documented_keys() {
         },
         schema: None,
         endpoint: None,
-        tls: TlsSection {
-            ca: Path::new("/d/ca.crt"),
-            certificate: Path::new("/d/c"),
-            key: Path::new("/d/k"),
+        tls: TlsFiles {
+            ca: "/d/ca.crt".into(),
+            certificate: "/d/c".into(),
+            key: "/d/k".into(),
         },
     };
     let dir = tempfile::tempdir().unwrap();

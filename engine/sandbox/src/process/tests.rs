@@ -4,6 +4,12 @@ fn sleeper() -> std::process::Child {
     std::process::Command::new("sleep").arg("600").spawn().unwrap()
 }
 
+fn shell(script: &str) -> Command {
+    let mut shell = command(Path::new("/bin/sh"), &Owner::Caller);
+    shell.args(["-c", script]);
+    shell
+}
+
 fn id_of(child: &std::process::Child) -> ProcessId {
     ProcessId::of(i32::try_from(child.id()).unwrap()).unwrap()
 }
@@ -56,13 +62,7 @@ async fn a_process_that_does_not_end_is_a_timeout() {
 
 #[tokio::test]
 async fn a_program_that_fails_is_shown_with_its_output() {
-    let launch = Launch {
-        program: PathBuf::from("/bin/sh"),
-        arguments: arguments([&"-c", &"echo it broke >&2; exit 7"]),
-        library_path: None,
-        owner: &Owner::Caller,
-    };
-    let error = launch.run().await.unwrap_err();
+    let error = run(&mut shell("echo it broke >&2; exit 7")).await.unwrap_err();
     let Error::Program { status, output, .. } = &error else {
         panic!("{error}")
     };
@@ -73,13 +73,7 @@ async fn a_program_that_fails_is_shown_with_its_output() {
 async fn a_started_program_has_its_own_process_group_and_writes_to_its_log() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
-    let launch = Launch {
-        program: PathBuf::from("/bin/sh"),
-        arguments: arguments([&"-c", &"echo started; exec sleep 600"]),
-        library_path: None,
-        owner: &Owner::Caller,
-    };
-    let id = launch.start(&log).unwrap();
+    let id = start(&mut shell("echo started; exec sleep 600"), &log, &Owner::Caller).unwrap();
     wait_for_end("the start", Duration::from_secs(10), || {
         fs::read_to_string(&log).is_ok_and(|text| text == "started\n")
     })

@@ -26,7 +26,7 @@ fn the_documented_answer_is_understood() {
 fn an_answer_in_another_form_is_a_bug_that_names_the_node() {
     for (status, body) in [(200, "{}"), (503, "starting")] {
         let error = parse("n1", status, body).unwrap_err();
-        assert_eq!(error.class(), crate::ErrorClass::Bug);
+        assert!(matches!(error, Error::BadAnswer { .. }), "{error}");
         assert!(error.to_string().contains("synapsed of n1"), "{error}");
     }
 }
