@@ -1,6 +1,5 @@
 //! What is sent to a daemon.
 
-use std::fmt;
 use std::time::Duration;
 
 use ureq::http::StatusCode;
@@ -8,7 +7,9 @@ use ureq::{Agent, RequestBuilder};
 
 use crate::{Error, Reply, Response};
 
-/// A request that is not sent yet.
+/// A request that is not sent yet. Its `Debug` leaves out the token and the body, which may hold secrets.
+#[derive(derive_more::Debug)]
+#[debug("Request {{ url: {url:?}, .. }}")]
 pub struct Request {
     url: String,
     /// The body of a POST. A GET has none.
@@ -115,16 +116,10 @@ impl Request {
                 response => response,
             },
         };
-        Ok(Response::new(response, self.body_bytes_max))
-    }
-}
-
-/// Leaves out the token and the body, which may hold secrets.
-impl fmt::Debug for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Request")
-            .field("url", &self.url)
-            .finish_non_exhaustive()
+        Ok(Response {
+            response,
+            body_bytes_max: self.body_bytes_max,
+        })
     }
 }
 

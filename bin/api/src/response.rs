@@ -10,8 +10,8 @@ use crate::Error;
 /// An answer whose body is still to be read.
 #[derive(Debug)]
 pub struct Response {
-    response: http::Response<Body>,
-    body_bytes_max: Option<u64>,
+    pub(crate) response: http::Response<Body>,
+    pub(crate) body_bytes_max: Option<u64>,
 }
 
 /// A whole answer, with any status.
@@ -24,13 +24,6 @@ pub struct Reply {
 }
 
 impl Response {
-    pub(crate) fn new(response: http::Response<Body>, body_bytes_max: Option<u64>) -> Response {
-        Response {
-            response,
-            body_bytes_max,
-        }
-    }
-
     /// For example 200 or 503.
     #[must_use]
     pub fn status(&self) -> u16 {

@@ -1,10 +1,9 @@
 use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::GenericClient;
 
-use crate::{Error, Result};
-
 /// An act that only a table's owner may do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Act {
     /// Empty tables, without those that inherit from them.
     Truncate,
@@ -13,19 +12,11 @@ pub enum Act {
     /// Allow the application's writes again.
     Unfence,
     /// Have the stream carry whole old rows.
+    #[strum(serialize = "send old rows")]
     SendOldRows,
 }
 
 impl Act {
-    const fn name(self) -> &'static str {
-        match self {
-            Act::Truncate => "truncate",
-            Act::Fence => "fence",
-            Act::Unfence => "unfence",
-            Act::SendOldRows => "send old rows",
-        }
-    }
-
     /// The statement for a role that owns the tables.
     fn statement(self, table: &str) -> String {
         match self {
@@ -49,19 +40,16 @@ pub async fn act_on<C: GenericClient>(
     client: &C,
     act: Act,
     tables: &[(String, String)],
-) -> std::result::Result<(), tokio_postgres::Error> {
+) -> Result<(), tokio_postgres::Error> {
     let there = "SELECT has_function_privilege(to_regprocedure('synapse.on_tables(text, text[], text[])'), 'EXECUTE')";
     let there: Option<bool> = client.query_one(there, &[]).await?.get(0);
     if there == Some(true) {
         let (schemas, names): (Vec<&str>, Vec<&str>) = tables.iter().map(|(s, n)| (s.as_str(), n.as_str())).unzip();
         let sql = "SELECT synapse.on_tables($1, $2, $3)";
-        client.execute(sql, &[&act.name(), &schemas, &names]).await?;
+        client.execute(sql, &[&<&str>::from(act), &schemas, &names]).await?;
         return Ok(());
     }
-    let quoted: Vec<String> = tables
-        .iter()
-        .map(|(schema, name)| format!("{}.{}", escape_identifier(schema), escape_identifier(name)))
-        .collect();
+    let quoted = Vec::from_iter(tables.iter().map(|(schema, name)| qualified(schema, name)));
     match act {
         // Tables that refer to each other can only be emptied in one statement.
         Act::Truncate => client.batch_execute(&act.statement(&quoted.join(", ONLY "))).await,
@@ -74,12 +62,7 @@ pub async fn act_on<C: GenericClient>(
     }
 }
 
-/// As [`act_on`], within this crate.
-pub(crate) async fn act<C: GenericClient>(
-    client: &C,
-    doing: &'static str,
-    act: Act,
-    table: (String, String),
-) -> Result<()> {
-    act_on(client, act, &[table]).await.map_err(Error::doing(doing))
+/// A table's name, quoted as SQL.
+pub(crate) fn qualified(schema: &str, name: &str) -> String {
+    format!("{}.{}", escape_identifier(schema), escape_identifier(name))
 }

@@ -4,7 +4,7 @@ use synapse_wal_retry::Schedule;
 use synapse_wal_types::SlotName;
 use tokio_postgres::Client;
 
-use crate::session::run;
+use crate::session::{holds, run};
 use crate::sweep::{Change, Pass, sweep};
 use crate::{Error, Result, drop_origin, drop_slot, origins};
 
@@ -158,12 +158,6 @@ async fn count(client: &Client, table: &str) -> Result<i64> {
 /// Whether there is a schema `synapse` that we created. It is created as a whole and dropped as a whole, in one
 /// transaction each.
 async fn is_ours(client: &Client) -> Result<bool> {
-    let row = client
-        .query_one(
-            "SELECT to_regclass('synapse.identities') IS NOT NULL AND to_regclass('synapse.node') IS NOT NULL",
-            &[],
-        )
-        .await
-        .map_err(Error::doing("look at the database"))?;
-    Ok(row.get(0))
+    let sql = "SELECT to_regclass('synapse.identities') IS NOT NULL AND to_regclass('synapse.node') IS NOT NULL";
+    holds(client, "look at the database", sql).await
 }

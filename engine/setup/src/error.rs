@@ -35,8 +35,6 @@ pub enum Error {
         role: String,
         /// What is missing, for the reader.
         missing: String,
-        /// The statements an administrator has to run; the same as [`crate::admin_script`].
-        script: String,
     },
     /// A schema `synapse` exists that is not ours.
     #[error(
@@ -144,6 +142,12 @@ impl Error {
     /// Makes the closure that wraps a driver's error while doing `action`.
     pub(crate) fn doing(action: &'static str) -> impl FnOnce(tokio_postgres::Error) -> Error {
         move |source| Error::Postgres { action, source }
+    }
+
+    /// What is wrong with the server's answer about `what`.
+    pub(crate) fn answer(what: &'static str, problem: impl std::fmt::Display) -> Error {
+        let problem = problem.to_string();
+        Error::Answer { what, problem }
     }
 
     /// What a caller may do about it.

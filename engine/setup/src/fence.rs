@@ -1,9 +1,8 @@
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use crate::act::act;
 use crate::session::begin;
-use crate::{Act, Error, Pattern, Result, excluded};
+use crate::{Act, Error, Pattern, Result, act_on, excluded};
 
 /// Tables that may hold rows of the application, each with whether the trigger exists that refuses the application's
 /// writes. The trigger does not fire in apply sessions. Partitioned tables are listed too, because a statement that
@@ -63,8 +62,8 @@ async fn tables(client: &Client) -> Result<Vec<(String, String, bool)>> {
 
 async fn execute(client: &mut Client, doing: &'static str, what: Act, table: (String, String)) -> Result<()> {
     let transaction = begin(client).await?;
-    match act(&transaction, doing, what, table.clone()).await {
-        Err(Error::Postgres { source, .. }) if source.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+    match act_on(&transaction, what, std::slice::from_ref(&table)).await {
+        Err(error) if error.code() == Some(&SqlState::LOCK_NOT_AVAILABLE) => {
             transaction.rollback().await.map_err(Error::doing(doing))?;
             let holders = client.query_one(HOLDERS, &[&table.0, &table.1]).await;
             Err(Error::Locked {
@@ -74,7 +73,7 @@ async fn execute(client: &mut Client, doing: &'static str, what: Act, table: (St
             })
         }
         done => {
-            done?;
+            done.map_err(Error::doing(doing))?;
             transaction.commit().await.map_err(Error::doing(doing))
         }
     }

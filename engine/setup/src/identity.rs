@@ -4,7 +4,8 @@ use synapse_engine_identity::{Incarnation, NodeId, Origin};
 use synapse_wal_types::{SlotName, SystemId, TimelineId};
 use tokio_postgres::Client;
 
-use crate::slot::{SlotState, WalStatus, slot_state};
+use crate::session::holds;
+use crate::slot::{WalStatus, slot_state};
 use crate::{Error, Result};
 
 /// What the functions below need to know: which server, and which timeline of it, our journal belongs to.
@@ -16,17 +17,6 @@ pub struct Recorded {
     pub timeline: TimelineId,
     /// The slot, once it has been created.
     pub slot: Option<SlotName>,
-}
-
-/// The server as it was found. Nothing in it prevents the journal from being continued.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DatabaseIdentity {
-    /// The server's system identifier.
-    pub system: SystemId,
-    /// Its timeline.
-    pub timeline: TimelineId,
-    /// The slot, when one was recorded.
-    pub slot: Option<SlotState>,
 }
 
 /// Why the journal of a node cannot be continued on this server.
@@ -81,7 +71,7 @@ const RESYNC: &str = "\nhint: save unreplicated rows with pg_dump, and resync th
 ///
 /// # Errors
 /// [`Error::Refused`] when the journal must not be continued, or PostgreSQL's own.
-pub async fn identity_check(client: &Client, recorded: &Recorded) -> Result<DatabaseIdentity> {
+pub async fn identity_check(client: &Client, recorded: &Recorded) -> Result<()> {
     let (system, timeline) = read(client).await?;
     if system != recorded.system {
         return Err(Refusal::SystemChanged {
@@ -98,23 +88,12 @@ pub async fn identity_check(client: &Client, recorded: &Recorded) -> Result<Data
         .into());
     }
     let Some(name) = &recorded.slot else {
-        return Ok(DatabaseIdentity {
-            system,
-            timeline,
-            slot: None,
-        });
+        return Ok(());
     };
-    match slot_state(client, name).await? {
+    match slot_state(client, name).await?.map(|slot| slot.wal_status) {
         None => Err(Refusal::SlotMissing { slot: name.clone() }.into()),
-        Some(SlotState {
-            wal_status: Some(WalStatus::Lost),
-            ..
-        }) => Err(Refusal::SlotLost { slot: name.clone() }.into()),
-        Some(slot) => Ok(DatabaseIdentity {
-            system,
-            timeline,
-            slot: Some(slot),
-        }),
+        Some(Some(WalStatus::Lost)) => Err(Refusal::SlotLost { slot: name.clone() }.into()),
+        Some(_) => Ok(()),
     }
 }
 
@@ -125,11 +104,8 @@ pub async fn identity_check(client: &Client, recorded: &Recorded) -> Result<Data
 /// PostgreSQL's own.
 pub async fn recorded_node(client: &Client) -> Result<Option<(Origin, Recorded)>> {
     let doing = "read synapse.node";
-    let exists = client
-        .query_one("SELECT pg_catalog.to_regclass('synapse.node') IS NOT NULL", &[])
-        .await
-        .map_err(Error::doing(doing))?;
-    if !exists.get::<_, bool>(0) {
+    let exists = "SELECT pg_catalog.to_regclass('synapse.node') IS NOT NULL";
+    if !holds(client, doing, exists).await? {
         return Ok(None);
     }
     let row = client
@@ -139,12 +115,8 @@ pub async fn recorded_node(client: &Client) -> Result<Option<(Origin, Recorded)>
     let Some(row) = row else {
         return Ok(None);
     };
-    let wrong = |problem: String| Error::Answer {
-        what: "synapse.node",
-        problem,
-    };
-    let node = NodeId::from_str(row.get(0)).map_err(|error| wrong(error.to_string()))?;
-    let incarnation = u32::try_from(row.get::<_, i64>(1)).map_err(|error| wrong(error.to_string()))?;
+    let node = NodeId::from_str(row.get(0)).map_err(|error| Error::answer("synapse.node", error))?;
+    let incarnation = u32::try_from(row.get::<_, i64>(1)).map_err(|error| Error::answer("synapse.node", error))?;
     let recorded = Recorded {
         system: SystemId(row.get::<_, i64>(2).cast_unsigned()),
         timeline: timeline(row.get(3)),

@@ -11,11 +11,6 @@ pub struct Installed {
     /// Tables and sequences that were changed, by name. Sequences that cannot be divided among the nodes are listed
     /// every time.
     pub changes: Vec<Change>,
-    /// Whether the publication was made now.
-    pub publication_created: bool,
-    /// Whether the objects that only a superuser can create are those of an earlier version. The node works, but an
-    /// administrator should run [`admin_script`] again.
-    pub outdated: bool,
 }
 
 /// Sets up everything that replication needs in this database: schema, event trigger, replica identities and disjoint
@@ -25,7 +20,7 @@ pub struct Installed {
 /// same node is recorded, this one replaces it, so run [`crate::identity_check`] before.
 ///
 /// # Errors
-/// [`Error::NeedsSuperuser`] with the script for an administrator, [`Error::SchemaTaken`], [`Error::OtherNode`],
+/// [`Error::NeedsSuperuser`] until [`admin_script`] has run, [`Error::SchemaTaken`], [`Error::OtherNode`],
 /// [`Error::Busy`], [`Error::Failed`], or PostgreSQL's own.
 pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Installed> {
     let found = InstalledSchema::read(client).await?;
@@ -56,11 +51,7 @@ pub async fn install(client: &mut Client, wanted: &SetupOptions) -> Result<Insta
         publication_created = !found.publication,
         "database is set up"
     );
-    Ok(Installed {
-        changes,
-        publication_created: !found.publication,
-        outdated: !(found.superuser || found.drops && found.reserved && found.newest),
-    })
+    Ok(Installed { changes })
 }
 
 /// What an administrator runs once, as superuser and in the node's database, so that `role` can do the rest.
@@ -95,18 +86,10 @@ struct InstalledSchema {
     conflicts: bool,
     /// Whether the tables for displaced rows exist, which were added even later.
     displaced: bool,
-    /// Whether the table exists that records where sequences count. A database of version 0.1.0 lacks it. There
-    /// sequences count in steps until an administrator has run the script again.
-    reserved: bool,
     /// Whether the function that sets policies exists. An earlier version may lack it too.
     set_policy: bool,
     event_trigger: bool,
     publication: bool,
-    /// Whether the table and event trigger exist that note dropped tables. A database of version 0.1.0 lacks them, and
-    /// works without them.
-    drops: bool,
-    /// Whether the newest table exists. A database of version 0.1.0 lacks it, and works without it.
-    newest: bool,
 }
 
 impl InstalledSchema {
@@ -124,11 +107,7 @@ impl InstalledSchema {
                         to_regclass('synapse.displaced') IS NOT NULL AND to_regclass('synapse.rivals') IS NOT NULL, \
                         to_regprocedure('synapse.set_conflict_policy(regclass,text)') IS NOT NULL, \
                         EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse'), \
-                        EXISTS (SELECT FROM pg_publication WHERE pubname = 'synapse' AND puballtables), \
-                        to_regclass('synapse.dropped') IS NOT NULL \
-                        AND EXISTS (SELECT FROM pg_event_trigger WHERE evtname = 'synapse_drop'), \
-                        to_regclass('synapse.reserved') IS NOT NULL, \
-                        to_regclass('synapse.cells') IS NOT NULL",
+                        EXISTS (SELECT FROM pg_publication WHERE pubname = 'synapse' AND puballtables)",
                 &[],
             )
             .await
@@ -145,9 +124,6 @@ impl InstalledSchema {
             set_policy: row.get(7),
             event_trigger: row.get(8),
             publication: row.get(9),
-            drops: row.get(10),
-            reserved: row.get(11),
-            newest: row.get(12),
         })
     }
 
@@ -201,7 +177,6 @@ impl InstalledSchema {
                 missing.join(", "),
                 if missing.len() == 1 { "is" } else { "are" }
             ),
-            script: admin_script(&self.role),
         })
     }
 }

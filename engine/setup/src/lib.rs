@@ -51,7 +51,7 @@ pub use dropped::{DroppedTable, dropped_tables};
 pub use error::{Error, Result};
 pub use fence::{lower_fence, raise_fence};
 pub use finding::{Finding, Level, RestartNeeded};
-pub use identity::{DatabaseIdentity, Recorded, Refusal, identity_check, recorded_node};
+pub use identity::{Recorded, Refusal, identity_check, recorded_node};
 pub use install::{Installed, admin_script, install};
 pub use options::{InvalidShare, SetupOptions, Share};
 pub use origin::{drop_origin, ensure_origin, origin_name, origins};
@@ -89,7 +89,5 @@ pub const DISPLACED: &str = "displaced";
 pub const RIVALS: &str = "rivals";
 /// The name of the publication.
 pub const PUBLICATION: &str = "synapse";
-/// The name of the event trigger.
-pub const EVENT_TRIGGER: &str = "synapse";
 /// The SQL expression for the version of a table's definition. `rel` is the table's row of `pg_class`.
 pub const TABLE_VERSION: &str = sql::VERSION;

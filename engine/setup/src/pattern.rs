@@ -1,4 +1,3 @@
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -6,7 +5,8 @@ use serde::{Deserialize, Serialize};
 /// Which tables to leave out: `schema.table`, where each side may hold `*` for any run of characters. A side that holds a
 /// dot, a star or a double quote in its own name is written in double quotes, as in SQL; stars inside quotes are literal.
 /// Case counts.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{text}")]
 #[serde(try_from = "String", into = "String")]
 pub struct Pattern {
     text: String,
@@ -36,12 +36,6 @@ impl Pattern {
 #[must_use]
 pub fn excluded(exclude: &[Pattern], schema: &str, name: &str) -> bool {
     exclude.iter().any(|pattern| pattern.matches(schema, name))
-}
-
-impl fmt::Display for Pattern {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
 }
 
 impl FromStr for Pattern {

@@ -39,7 +39,12 @@ pub(crate) async fn begin(client: &mut Client) -> Result<Transaction<'_>> {
     Ok(transaction)
 }
 
-/// Runs `statements` in one such transaction.
+/// The answer to a query for one boolean. It runs in no transaction of its own.
+pub(crate) async fn holds(client: &Client, action: &'static str, sql: &str) -> Result<bool> {
+    Ok(client.query_one(sql, &[]).await.map_err(Error::doing(action))?.get(0))
+}
+
+/// Runs `statements` in one transaction of [`begin`].
 pub(crate) async fn run(client: &mut Client, action: &'static str, statements: &[&str]) -> Result<()> {
     let transaction = begin(client).await?;
     for statement in statements {

@@ -18,15 +18,12 @@ pub struct SlotState {
     pub active_pid: Option<i32>,
     /// Whether its WAL is still there.
     pub wal_status: Option<WalStatus>,
-    /// The output plugin; none for a physical slot.
-    pub plugin: Option<String>,
-    /// The database it decodes; none for a physical slot.
-    pub database: Option<String>,
 }
 
 /// Whether the WAL of a slot is still there.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema, strum::EnumString)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum WalStatus {
     /// Within `max_wal_size`.
     Reserved,
@@ -48,7 +45,7 @@ pub async fn slot_state(client: &Client, name: &SlotName) -> Result<Option<SlotS
             "SELECT (confirmed_flush_lsn - '0/0'::pg_lsn)::text, (restart_lsn - '0/0'::pg_lsn)::text, \
                     CASE WHEN NOT pg_is_in_recovery() \
                          THEN greatest(pg_current_wal_insert_lsn() - restart_lsn, 0)::text END, \
-                    active_pid, wal_status, plugin::text, database::text \
+                    active_pid, wal_status \
                FROM pg_catalog.pg_replication_slots WHERE slot_name = $1::text::name",
             &[&name.as_str()],
         )
@@ -59,10 +56,7 @@ pub async fn slot_state(client: &Client, name: &SlotName) -> Result<Option<SlotS
     };
     let number = |column: usize| -> Result<Option<u64>> {
         let text: Option<String> = row.get(column);
-        let problem = |text: &str| Error::Answer {
-            what: "a slot",
-            problem: format!("{text:?} is no position"),
-        };
+        let problem = |text: &str| Error::answer("a slot", format!("{text:?} is no position"));
         text.map(|text| text.parse().map_err(|_| problem(&text))).transpose()
     };
     let wal_status: Option<String> = row.get(4);
@@ -72,8 +66,6 @@ pub async fn slot_state(client: &Client, name: &SlotName) -> Result<Option<SlotS
         retained_bytes: number(2)?,
         active_pid: row.get(3),
         wal_status: wal_status.as_deref().map(wal_status_of).transpose()?,
-        plugin: row.get(5),
-        database: row.get(6),
     }))
 }
 
@@ -107,14 +99,6 @@ pub async fn drop_slot(client: &Client, name: &SlotName) -> Result<bool> {
 }
 
 fn wal_status_of(text: &str) -> Result<WalStatus> {
-    match text {
-        "reserved" => Ok(WalStatus::Reserved),
-        "extended" => Ok(WalStatus::Extended),
-        "unreserved" => Ok(WalStatus::Unreserved),
-        "lost" => Ok(WalStatus::Lost),
-        other => Err(Error::Answer {
-            what: "a slot",
-            problem: format!("unknown wal_status {other:?}"),
-        }),
-    }
+    let unknown = |_| Error::answer("a slot", format!("unknown wal_status {text:?}"));
+    text.parse().map_err(unknown)
 }

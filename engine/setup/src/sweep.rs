@@ -25,8 +25,9 @@ pub struct Change {
 }
 
 /// What can be done to a table or a sequence.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, strum::EnumString)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Outcome {
     /// The table has no usable key: its replica identity is FULL now.
     Full,
@@ -127,19 +128,6 @@ async fn one_round(client: &mut Client, pass: Pass) -> Result<Round> {
 }
 
 pub(crate) fn parse(outcome: &str) -> Result<Outcome> {
-    Ok(match outcome {
-        "full" => Outcome::Full,
-        "default" => Outcome::Default,
-        "index" => Outcome::Index,
-        "disjoint" => Outcome::Disjoint,
-        "exhausted" => Outcome::Exhausted,
-        "too_narrow" => Outcome::TooNarrow,
-        "released" => Outcome::Released,
-        other => {
-            return Err(Error::Answer {
-                what: "a sweep",
-                problem: format!("unknown outcome {other:?}"),
-            });
-        }
-    })
+    let unknown = |_| Error::answer("a sweep", format!("unknown outcome {outcome:?}"));
+    outcome.parse().map_err(unknown)
 }

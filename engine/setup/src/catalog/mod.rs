@@ -32,21 +32,27 @@ pub struct LeftOut {
 }
 
 /// Why a table is not replicated.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
 pub enum Reason {
     /// The configuration leaves it out, by this pattern.
+    #[display("left out by the pattern {_0}")]
     Excluded(String),
     /// It holds no rows itself: its partitions are replicated, each by its name.
+    #[display("its partitions are replicated, each by its name")]
     Partitioned,
     /// Unlogged tables write no WAL.
+    #[display("unlogged tables write no WAL")]
     Unlogged,
     /// It belongs to one session.
+    #[display("temporary tables belong to one session")]
     Temporary,
     /// Its rows are elsewhere.
+    #[display("foreign tables hold no rows here")]
     Foreign,
     /// Its rows are elsewhere, and the table that it is a partition of is replicated: the rows of this partition are
     /// missing.
+    #[display("a foreign partition holds no rows here")]
     ForeignPartition,
 }
 
@@ -73,18 +79,5 @@ impl Catalog {
         let mut bytes = [0; 16];
         bytes.copy_from_slice(&blake3::hash(&text).as_bytes()[..16]);
         Fingerprint(u128::from_le_bytes(bytes))
-    }
-}
-
-impl std::fmt::Display for Reason {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Reason::Excluded(pattern) => write!(f, "left out by the pattern {pattern}"),
-            Reason::Partitioned => f.write_str("its partitions are replicated, each by its name"),
-            Reason::Unlogged => f.write_str("unlogged tables write no WAL"),
-            Reason::Temporary => f.write_str("temporary tables belong to one session"),
-            Reason::Foreign => f.write_str("foreign tables hold no rows here"),
-            Reason::ForeignPartition => f.write_str("a foreign partition holds no rows here"),
-        }
     }
 }

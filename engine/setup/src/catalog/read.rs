@@ -36,10 +36,7 @@ pub async fn catalog_of<C: GenericClient>(client: &C, names: Option<&[&str]>, ex
         why_not_replicated: Vec::new(),
     };
     for row in rows {
-        let table: Table = serde_json::from_str(row.get(0)).map_err(|error| Error::Answer {
-            what: "a table",
-            problem: error.to_string(),
-        })?;
+        let table: Table = serde_json::from_str(row.get(0)).map_err(|error| Error::answer("a table", error))?;
         let reason = match exclude
             .iter()
             .find(|pattern| pattern.matches(&table.schema, &table.name))
@@ -97,11 +94,6 @@ fn reason(kind: &str) -> Result<Option<Reason>> {
         "temporary" => Some(Reason::Temporary),
         "foreign" => Some(Reason::Foreign),
         "foreign_partition" => Some(Reason::ForeignPartition),
-        other => {
-            return Err(Error::Answer {
-                what: "a table",
-                problem: format!("unknown kind {other:?}"),
-            });
-        }
+        other => return Err(Error::answer("a table", format!("unknown kind {other:?}"))),
     })
 }

@@ -1,7 +1,9 @@
 use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
 
+use crate::act::qualified;
 use crate::advice::LARGE_OBJECTS;
+use crate::session::holds;
 use crate::{Catalog, Error, Finding, Reason, Result, SetupOptions, Table, catalog};
 
 /// How many names a finding lists.
@@ -18,11 +20,7 @@ pub(crate) async fn judge_tables(
     findings: &mut Vec<Finding>,
 ) -> Result<()> {
     let catalog = catalog(client, &wanted.exclude).await?;
-    let mut warn = |names: Vec<String>, what: &str| {
-        if !names.is_empty() {
-            findings.push(Finding::warning(format!("{what}: {}", listed(&names))));
-        }
-    };
+    let mut warn = |names: Vec<String>, what: &str| warn_of(&names, what, findings);
     let names = |wants: &dyn Fn(&Table) -> bool| -> Vec<String> {
         catalog
             .tables
@@ -56,11 +54,7 @@ pub(crate) async fn judge_tables(
         "tables with triggers ENABLE ALWAYS or REPLICA, which fire on applied rows too",
     );
     let large = "SELECT EXISTS (SELECT FROM pg_catalog.pg_largeobject_metadata)";
-    let large = client
-        .query_one(large, &[])
-        .await
-        .map_err(Error::doing("look for large objects"))?;
-    if large.get(0) {
+    if holds(client, "look for large objects", large).await? {
         findings.push(Finding::warning(LARGE_OBJECTS));
     }
     judge_code(client, findings).await
@@ -102,11 +96,8 @@ async fn judge_code(client: &Client, findings: &mut Vec<Finding>) -> Result<()> 
 /// altered by version 0.1.0.
 pub(crate) async fn judge_sequences(client: &Client, wanted: &SetupOptions, findings: &mut Vec<Finding>) -> Result<()> {
     let doing = "read the sequences";
-    let noted = client
-        .query_one("SELECT to_regclass('synapse.sequences') IS NOT NULL", &[])
-        .await
-        .map_err(Error::doing(doing))?;
-    let original = if noted.get(0) {
+    let noted = holds(client, doing, "SELECT to_regclass('synapse.sequences') IS NOT NULL").await?;
+    let original = if noted {
         "synapse.sequences"
     } else {
         "(SELECT NULL::regclass, 0, 0, 0, 0 WHERE false)"
@@ -141,11 +132,7 @@ pub(crate) async fn judge_sequences(client: &Client, wanted: &SetupOptions, find
             short.push(format!("{name} ({left} left)"));
         }
     }
-    let mut warn = |names: Vec<String>, what: &str| {
-        if !names.is_empty() {
-            findings.push(Finding::warning(format!("{what}: {}", listed(&names))));
-        }
-    };
+    let mut warn = |names: Vec<String>, what: &str| warn_of(&names, what, findings);
     let few = format!("sequences with few values left for each of {nodes} nodes");
     warn(short, &few);
     warn(
@@ -179,17 +166,15 @@ fn left_out(catalog: &Catalog, reason: &Reason) -> Vec<String> {
     of_kind.map(|left| qualified(&left.schema, &left.name)).collect()
 }
 
-fn qualified(schema: &str, name: &str) -> String {
-    format!("{}.{}", escape_identifier(schema), escape_identifier(name))
+/// Adds one warning about all these names, if there are any.
+fn warn_of(names: &[String], what: &str, findings: &mut Vec<Finding>) {
+    if !names.is_empty() {
+        findings.push(Finding::warning(format!("{what}: {}", listed(names))));
+    }
 }
 
 fn listed(names: &[String]) -> String {
-    let shown = names
-        .iter()
-        .take(NAMES_MAX)
-        .map(String::as_str)
-        .collect::<Vec<_>>()
-        .join(", ");
+    let shown = names[..names.len().min(NAMES_MAX)].join(", ");
     match names.len().saturating_sub(NAMES_MAX) {
         0 => shown,
         more => format!("{shown} and {more} more"),

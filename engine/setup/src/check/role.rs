@@ -2,6 +2,7 @@ use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::Client;
 
 use super::server::Server;
+use crate::session::holds;
 use crate::{Error, Finding, Result, admin_script};
 
 /// Reports what the role may not do. A superuser may do everything.
@@ -17,7 +18,7 @@ pub(crate) async fn judge(client: &Client, server: &Server, findings: &mut Vec<F
                 .fix(format!("ALTER ROLE {role} REPLICATION;")),
         );
     }
-    let denied = server.denied_functions();
+    let denied = server.list("denied_functions");
     if !denied.is_empty() {
         let grants: Vec<String> = denied
             .iter()
@@ -52,7 +53,8 @@ pub(crate) async fn judge(client: &Client, server: &Server, findings: &mut Vec<F
 
 /// Reports tables and functions that the application has closed to everybody, and so to this role.
 async fn judge_tables(client: &Client, name: &str, findings: &mut Vec<Finding>) -> Result<()> {
-    let doing = || Error::doing("read the tables' privileges");
+    let action = "read the tables' privileges";
+    let doing = || Error::doing(action);
     let role = escape_identifier(name);
     let hidden = "SELECT count(*) FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
                    WHERE c.relrowsecurity AND n.nspname !~ '^pg_' AND n.nspname <> 'synapse' \
@@ -73,12 +75,7 @@ async fn judge_tables(client: &Client, name: &str, findings: &mut Vec<Finding>) 
         findings.push(Finding::unmet(what).fix(fix));
     }
     let prepared = "SELECT to_regprocedure('synapse.functions_of(oid)') IS NOT NULL";
-    if !client
-        .query_one(prepared, &[])
-        .await
-        .map_err(doing())?
-        .get::<_, bool>(0)
-    {
+    if !holds(client, action, prepared).await? {
         return Ok(());
     }
     let denied = "SELECT DISTINCT f::regprocedure::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
@@ -134,9 +131,6 @@ async fn may_set_replication_role(client: &Client, major: i32) -> Result<bool> {
     if major < 15 {
         return Ok(false);
     }
-    let row = client
-        .query_one("SELECT has_parameter_privilege('session_replication_role', 'SET')", &[])
-        .await
-        .map_err(Error::doing("read the role's privileges"))?;
-    Ok(row.get(0))
+    let sql = "SELECT has_parameter_privilege('session_replication_role', 'SET')";
+    holds(client, "read the role's privileges", sql).await
 }

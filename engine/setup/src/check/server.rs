@@ -8,7 +8,6 @@ const MAJORS: std::ops::RangeInclusive<i32> = 14..=18;
 /// Settings, counts and the role, as `sql/server.sql` reads them.
 pub(crate) struct Server {
     row: Row,
-    pending: Vec<String>,
 }
 
 impl Server {
@@ -19,11 +18,7 @@ impl Server {
             .query_one(&statement, &[&wanted.slot.as_str()])
             .await
             .map_err(Error::doing("read the server's settings"))?;
-        let pending: Option<Vec<String>> = row.get("pending");
-        Ok(Server {
-            row,
-            pending: pending.unwrap_or_default(),
-        })
+        Ok(Server { row })
     }
 
     pub(crate) fn major(&self) -> i32 {
@@ -38,10 +33,8 @@ impl Server {
         self.row.get(column)
     }
 
-    pub(crate) fn denied_functions(&self) -> Vec<String> {
-        self.row
-            .get::<_, Option<Vec<String>>>("denied_functions")
-            .unwrap_or_default()
+    pub(crate) fn list(&self, column: &str) -> Vec<&str> {
+        self.row.get::<_, Option<_>>(column).unwrap_or_default()
     }
 
     fn number(&self, column: &str) -> u32 {
@@ -80,7 +73,7 @@ impl Server {
         }
         let finding = Finding::unmet(format!("{name} is {now}: it has to be {value}")).after(RestartNeeded::Restart);
         // If the right value is set and waits for the restart, no statement is needed.
-        let waiting = self.pending.iter().any(|pending| pending == name);
+        let waiting = self.list("pending").contains(&name);
         findings.push(if waiting {
             finding
         } else {

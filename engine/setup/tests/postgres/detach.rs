@@ -152,10 +152,6 @@ async fn slots_are_seen_and_dropped() {
             .unwrap();
         install(&mut client, &wanted()).await.unwrap();
         let state = slot_state(&client, &slot).await.unwrap().unwrap();
-        assert_eq!(
-            (state.plugin.as_deref(), state.database.as_deref()),
-            (Some("pgoutput"), Some("app"))
-        );
         assert!(state.confirmed_flush >= state.restart_lsn && state.retained_bytes.is_some());
         let request = Detach {
             slot: Some(slot.clone()),

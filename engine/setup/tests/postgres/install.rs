@@ -1,5 +1,5 @@
 use synapse_engine_identity::Incarnation;
-use synapse_engine_setup::{Error, ErrorClass, Outcome, identity_check, install, recorded_node};
+use synapse_engine_setup::{Error, ErrorClass, Outcome, admin_script, identity_check, install, recorded_node};
 use synapse_wal_types::TimelineId;
 
 use crate::server::{FIT, Server, identity, position, value, wanted, wanted_as};
@@ -30,13 +30,11 @@ async fn a_second_install_changes_nothing() {
     for server in Server::each(FIT) {
         let mut client = server.database("app").await;
         client.batch_execute(RICH).await.unwrap();
-        let first = install(&mut client, &wanted()).await.unwrap();
-        assert!(first.publication_created);
+        install(&mut client, &wanted()).await.unwrap();
         let (dump, at) = (server.dump("app").await, position(&client, "keyed_id_seq").await);
         assert!(dump.contains("CREATE PUBLICATION synapse FOR ALL TABLES"), "{dump}");
 
         let second = install(&mut client, &wanted()).await.unwrap();
-        assert!(!second.publication_created);
         let left: Vec<_> = second
             .changes
             .iter()
@@ -148,13 +146,14 @@ async fn a_role_without_rights_is_told_what_to_run_and_can_go_on_then() {
             .await
             .unwrap();
         let mut client = server.connect_as("app", "Weak one").await;
-        let Err(Error::NeedsSuperuser { script, missing, .. }) = install(&mut client, &wanted()).await else {
+        let Err(Error::NeedsSuperuser { role, missing }) = install(&mut client, &wanted()).await else {
             panic!("an ordinary role installed");
         };
         assert_eq!(
             missing,
             "schema synapse, event trigger synapse, publication synapse are"
         );
+        let script = admin_script(&role);
         admin.batch_execute(&script).await.unwrap();
         install(&mut client, &wanted()).await.unwrap();
         assert_eq!(identity(&admin, "keyless").await, "f");
@@ -208,10 +207,8 @@ async fn a_new_incarnation_records_the_server_anew_and_the_same_one_does_not() {
         install(&mut client, &wanted()).await.unwrap();
         let (origin, recorded) = recorded_node(&client).await.unwrap().unwrap();
         assert_eq!(origin.to_string(), "n1:7");
-        assert_eq!(
-            identity_check(&client, &recorded).await.unwrap().timeline,
-            TimelineId(1)
-        );
+        identity_check(&client, &recorded).await.unwrap();
+        assert_eq!(recorded.timeline, TimelineId(1));
 
         client
             .batch_execute("UPDATE synapse.node SET system_id = 1")
@@ -241,7 +238,7 @@ async fn the_script_waits_for_no_transaction_if_all_is_up_to_date() {
         let other = server.connect("app").await;
         other.batch_execute(lock_all).await.unwrap();
         client.batch_execute("SET lock_timeout = '5s'").await.unwrap();
-        let script = synapse_engine_setup::admin_script("postgres");
+        let script = admin_script("postgres");
         let (transaction, _) = script.split_once("\nCOMMIT;").unwrap();
         client.batch_execute(transaction).await.unwrap();
     }

@@ -37,20 +37,25 @@ async fn of_0_1_0(server: &Server) -> (Client, Client) {
     (admin, daemon)
 }
 
+async fn is_outdated(client: &Client) -> bool {
+    let advice = synapse_engine_setup::advice(client).await.unwrap();
+    advice.iter().any(|it| it.contains("of an earlier version"))
+}
+
 #[tokio::test]
 async fn a_role_that_is_no_superuser_goes_on_with_what_is_there_until_an_administrator_comes() {
     for server in Server::each(FIT) {
         let (admin, mut daemon) = of_0_1_0(&server).await;
-        let installed = install(&mut daemon, &wanted()).await.unwrap();
-        assert!(installed.outdated);
+        install(&mut daemon, &wanted()).await.unwrap();
+        assert!(is_outdated(&admin).await);
         admin
             .batch_execute("INSERT INTO t (a) VALUES ('z'); DROP TABLE t")
             .await
             .unwrap();
 
         admin.batch_execute(&admin_script("synapse")).await.unwrap();
-        let installed = install(&mut daemon, &wanted()).await.unwrap();
-        assert!(!installed.outdated);
+        install(&mut daemon, &wanted()).await.unwrap();
+        assert!(!is_outdated(&admin).await);
         admin
             .batch_execute("CREATE TABLE u (a int); DROP TABLE u")
             .await
@@ -65,8 +70,8 @@ async fn a_superuser_brings_it_up_to_date_and_sequences_get_their_own_step_back(
         let (mut admin, _daemon) = of_0_1_0(&server).await;
         let owner = "CREATE ROLE earlier; CREATE ROLE later; CREATE SCHEMA own AUTHORIZATION earlier";
         admin.batch_execute(owner).await.unwrap();
-        let installed = install(&mut admin, &wanted()).await.unwrap();
-        assert!(!installed.outdated);
+        install(&mut admin, &wanted()).await.unwrap();
+        assert!(!is_outdated(&admin).await);
         let trusted = "SELECT synapse.is_trusted('earlier') AND NOT synapse.is_trusted('later')";
         assert!(value::<bool>(&admin, trusted).await);
         let step = "SELECT increment_by FROM pg_sequences WHERE sequencename = 't_id_seq'";
