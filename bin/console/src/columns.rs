@@ -26,6 +26,16 @@ pub fn aligned(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
+/// Aligned rows below a heading.
+pub fn table<const N: usize>(heading: [&str; N], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    aligned(&Vec::from_iter(std::iter::once(row(heading)).chain(rows)))
+}
+
+/// Texts with a comma between them.
+pub fn listed(items: impl IntoIterator<Item: ToString>) -> String {
+    Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(", ")
+}
+
 /// Makes a row of cells from texts.
 pub fn row<const N: usize>(cells: [&str; N]) -> Vec<String> {
     cells.map(str::to_owned).to_vec()

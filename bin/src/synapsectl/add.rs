@@ -1,6 +1,5 @@
 //! `node add`: the token with which a new node joins.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
@@ -34,7 +33,7 @@ struct Added {
 }
 
 impl AddOptions {
-    pub(crate) fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let wanted = json!({ "node": self.name, "valid_seconds": self.valid.as_secs() });
         let (added, body) = reach.change::<Added>("/v1/node/add", &wanted)?;
         output.pass(&body, || {
@@ -49,6 +48,6 @@ impl AddOptions {
                  synapsed join --config synapse.toml --token {token}\n"
             )
         })?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }

@@ -7,13 +7,14 @@ use anyhow::Context;
 use clap::Args;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 use synapse_bin_api::{Error, Reply, Request};
 use synapse_engine_node::Config;
 
 use crate::exit::{Exit, Failure};
 
 /// How long an ordinary answer may take.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest answer that is read, in bytes. 100 differences between wide rows fit into it.
 const BODY_MAX: u64 = 64 << 20;
 /// Where the package and the image have the configuration.
@@ -87,19 +88,24 @@ impl Reach {
     pub(crate) fn ask_with_token<T: DeserializeOwned>(
         &self,
         path: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<(T, String)> {
-        parse(Call::new(Request::get(self.url(path)?).token(&self.token()?)).send(patience)?)
+        parse(Call::new(Request::get(self.url(path)?).token(&self.token()?)).send(timeout)?)
     }
 
     /// Sends a GET request. An answer with any status counts as success.
-    pub(crate) fn get(&self, path: &str, patience: Duration) -> anyhow::Result<Reply> {
-        Ok(self.question(path)?.send(patience)?)
+    pub(crate) fn get(&self, path: &str, timeout: Duration) -> anyhow::Result<Reply> {
+        Ok(self.question(path)?.send(timeout)?)
     }
 
     /// Sends a GET request and parses the answer. An error status is an error.
-    pub(crate) fn ask<T: DeserializeOwned>(&self, path: &str, patience: Duration) -> anyhow::Result<(T, String)> {
-        parse(self.get(path, patience)?)
+    pub(crate) fn ask<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<(T, String)> {
+        self.ask_within(path, ANSWER_TIMEOUT)
+    }
+
+    /// The same with another time limit.
+    pub(crate) fn ask_within<T: DeserializeOwned>(&self, path: &str, timeout: Duration) -> anyhow::Result<(T, String)> {
+        parse(self.get(path, timeout)?)
     }
 
     /// A GET request. The token goes only to a daemon that asks for it.
@@ -112,28 +118,24 @@ impl Reach {
     }
 
     /// A request that changes something.
-    pub(crate) fn changing(&self, path: &str, body: &serde_json::Value) -> anyhow::Result<Call> {
+    pub(crate) fn changing(&self, path: &str, body: &Value) -> anyhow::Result<Call> {
         let request = Request::post(self.url(path)?, body.to_string());
         Ok(Call::new(request.token(&self.token()?)))
     }
 
     /// Sends a request that changes something.
-    pub(crate) fn change<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        body: &serde_json::Value,
-    ) -> anyhow::Result<(T, String)> {
-        self.change_slowly(path, body, PATIENCE)
+    pub(crate) fn change<T: DeserializeOwned>(&self, path: &str, body: &Value) -> anyhow::Result<(T, String)> {
+        self.change_slowly(path, body, ANSWER_TIMEOUT)
     }
 
     /// Sends a request that changes something and may take long.
     pub(crate) fn change_slowly<T: DeserializeOwned>(
         &self,
         path: &str,
-        body: &serde_json::Value,
-        patience: Duration,
+        body: &Value,
+        timeout: Duration,
     ) -> anyhow::Result<(T, String)> {
-        parse(self.changing(path, body)?.send(patience)?)
+        parse(self.changing(path, body)?.send(timeout)?)
     }
 }
 
@@ -147,8 +149,8 @@ impl Call {
     }
 
     /// Sends the request, and passes the answer's lines to `take` as they come, until `take` returns false.
-    pub(crate) fn follow(self, patience: Duration, mut take: impl FnMut(String) -> bool) -> anyhow::Result<()> {
-        let response = self.0.open(patience).map_err(|error| self.lost(&error))?;
+    pub(crate) fn follow(self, timeout: Duration, mut take: impl FnMut(String) -> bool) -> anyhow::Result<()> {
+        let response = self.0.open(timeout).map_err(|error| self.lost(&error))?;
         if Exit::of_status(response.status()) != Exit::Done {
             let reply = response.read().map_err(|error| self.lost(&error))?;
             return Err(refusal(&reply).into());
@@ -161,8 +163,8 @@ impl Call {
         Ok(())
     }
 
-    fn send(&self, patience: Duration) -> Result<Reply, Failure> {
-        self.0.send_blocking(patience).map_err(|error| self.lost(&error))
+    fn send(&self, timeout: Duration) -> Result<Reply, Failure> {
+        self.0.send_blocking(timeout).map_err(|error| self.lost(&error))
     }
 
     fn unreachable(&self, error: &Error) -> Failure {
@@ -179,8 +181,12 @@ fn parse<T: DeserializeOwned>(reply: Reply) -> anyhow::Result<(T, String)> {
     if !reply.is_success() {
         return Err(refusal(&reply).into());
     }
-    let value = serde_json::from_str(&reply.body).context("cannot read the daemon's answer")?;
-    Ok((value, reply.body))
+    Ok((read(&reply.body)?, reply.body))
+}
+
+/// Parses JSON that the daemon has sent.
+pub(crate) fn read<T: DeserializeOwned>(json: &str) -> anyhow::Result<T> {
+    serde_json::from_str(json).context("cannot read the daemon's answer")
 }
 
 fn refusal(Reply { status, body }: &Reply) -> Failure {
@@ -196,6 +202,12 @@ fn refusal(Reply { status, body }: &Reply) -> Failure {
 /// An environment variable that is set and not empty. make exports unset variables as empty ones.
 fn environment(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+/// The parameters that have a value, for a URL's query.
+pub(crate) fn parameters<const N: usize>(all: [(&str, Option<String>); N]) -> Vec<String> {
+    let given = |(name, value): (&str, Option<String>)| Some(format!("{name}={}", escaped(&value?)));
+    all.into_iter().filter_map(given).collect()
 }
 
 /// Escapes a text for a URL's query.

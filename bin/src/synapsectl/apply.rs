@@ -1,12 +1,10 @@
 //! `apply`: transactions that a node cannot apply.
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::Exit;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::has_key;
@@ -57,10 +55,10 @@ struct Skipped {
 }
 
 impl Apply {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Apply::List => {
-                let (stopped, body) = reach.ask::<Vec<Stopped>>("/v1/apply", PATIENCE)?;
+                let (stopped, body) = reach.ask::<Vec<Stopped>>("/v1/apply")?;
                 output.pass(&body, || text(&stopped))?;
             }
             Apply::Retry { from } => {
@@ -78,7 +76,7 @@ impl Apply {
                 })?;
             }
         }
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 

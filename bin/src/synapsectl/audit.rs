@@ -1,23 +1,20 @@
 //! `audit`: who did what.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
 use serde::{Deserialize, Serialize};
-use synapse_bin_console::columns::{aligned, row};
-use synapse_bin_console::{Output, narrate};
+use synapse_bin_console::columns::{row, table};
+use synapse_bin_console::{Output, narrate, printable};
 use synapse_engine_audit::{Entry, Verdict};
 
-use crate::api::{Reach, escaped};
+use crate::api::{Reach, parameters};
 use crate::exit::{Exit, Failure};
-use synapse_bin_console::printable;
 
 /// The daemon gives each node a minute.
-const PATIENCE: Duration = Duration::from_secs(90);
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Read and check the audit logs of all nodes
 #[derive(Subcommand)]
@@ -62,7 +59,7 @@ struct Verdicts {
 }
 
 impl Audit {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (unread, is_whole) = match self {
             Audit::List {
                 since,
@@ -71,11 +68,9 @@ impl Audit {
                 what,
                 limit,
             } => {
-                let mut path = format!("/v1/audit?limit={limit}");
-                for (name, value) in [("since", since), ("before", before), ("who", who), ("what", what)] {
-                    value.map_or(Ok(()), |value| write!(path, "&{name}={}", escaped(&value)))?;
-                }
-                let (found, body) = reach.ask_with_token::<Entries>(&path, PATIENCE)?;
+                let given = parameters([("since", since), ("before", before), ("who", who), ("what", what)]);
+                let path = [vec![format!("/v1/audit?limit={limit}")], given].concat().join("&");
+                let (found, body) = reach.ask_with_token::<Entries>(&path, AUDIT_TIMEOUT)?;
                 output.pass(&body, || found.text())?;
                 if let Some(oldest) = found.entries.first().filter(|_| found.more) {
                     narrate(&format!(
@@ -88,7 +83,7 @@ impl Audit {
             Audit::Verify { dir } => {
                 let verdicts = match dir {
                     Some(dir) => Verdicts::of(&dir)?,
-                    None => reach.ask_with_token("/v1/audit/verify", PATIENCE)?.0,
+                    None => reach.ask_with_token("/v1/audit/verify", AUDIT_TIMEOUT)?.0,
                 };
                 output.print(&verdicts, || verdicts.text())?;
                 (
@@ -97,41 +92,27 @@ impl Audit {
                 )
             }
         };
-        unread
-            .iter()
-            .for_each(|(node, why)| narrate(&format!("the log of {node} was not read: {why}")));
+        for (node, why) in &unread {
+            narrate(&format!("the log of {node} was not read: {why}"));
+        }
         Ok(match (is_whole, unread.is_empty()) {
             (false, _) => Exit::No,
             (true, false) => Exit::Unreachable,
             (true, true) => Exit::Done,
-        }
-        .into())
+        })
     }
 }
 
 impl Entries {
     fn text(&self) -> String {
-        let mut rows = vec![row(["TIME", "ENTRY", "WHO", "FROM", "WHAT", "OUTCOME", "DETAIL"])];
-        for Entry {
-            time,
-            node,
-            number,
-            act,
-            ..
-        } in &self.entries
-        {
-            let cells: [&str; 7] = [
-                time,
-                &format!("{node}:{number}"),
-                &act.who,
-                act.from.as_deref().unwrap_or("-"),
-                &act.what,
-                &act.outcome.to_string(),
-                &act.detail.to_string(),
-            ];
-            rows.push(cells.map(|it| printable(it).to_string()).into());
-        }
-        aligned(&rows)
+        let line = |it: &Entry| {
+            let act = &it.act;
+            let (entry, from) = (format!("{}:{}", it.node, it.number), act.from.as_deref().unwrap_or("-"));
+            let (outcome, detail) = (act.outcome.to_string(), act.detail.to_string());
+            row([&it.time, &entry, &act.who, from, &act.what, &outcome, &detail])
+        };
+        let heading = ["TIME", "ENTRY", "WHO", "FROM", "WHAT", "OUTCOME", "DETAIL"];
+        table(heading, self.entries.iter().map(line))
     }
 }
 
@@ -150,25 +131,14 @@ impl Verdicts {
     }
 
     fn text(&self) -> String {
-        let lines = self.nodes.iter().flat_map(
-            |(
-                node,
-                Verdict {
-                    entries,
-                    last,
-                    findings,
-                },
-            )| {
-                let whole = findings
-                    .is_empty()
-                    .then(|| format!("{entries} entries up to number {last} are whole"));
-                findings
-                    .iter()
-                    .cloned()
-                    .chain(whole)
-                    .map(move |it| format!("{node}: {}", printable(&it)))
-            },
-        );
-        Vec::from_iter(lines).join("\n")
+        let mut lines = Vec::new();
+        for (node, verdict) in &self.nodes {
+            let (entries, last) = (verdict.entries, verdict.last);
+            if verdict.findings.is_empty() {
+                lines.push(format!("{node}: {entries} entries up to number {last} are whole"));
+            }
+            lines.extend(verdict.findings.iter().map(|it| format!("{node}: {}", printable(it))));
+        }
+        lines.join("\n")
     }
 }

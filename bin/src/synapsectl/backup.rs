@@ -1,16 +1,15 @@
 //! `backup`: base backups that the daemon takes into its `[archive]`.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use synapse_bin_console::columns::{aligned, bytes, row, seconds};
+use synapse_bin_console::columns::{bytes, listed, row, seconds, table};
 use synapse_bin_console::{Output, Progress};
 use synapse_shard_cells::{POINT_PATIENCE, RestorePoint};
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 
 /// The pause between two questions about a running backup.
@@ -63,7 +62,7 @@ struct Listed {
 }
 
 impl Backup {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let last = match self {
             Backup::Take { full } => {
                 let (job, _) = reach.change::<Job>("/v1/backup", &json!({ "full": full }))?;
@@ -75,31 +74,31 @@ impl Backup {
                 Some(job)
             }
             Backup::List => {
-                let (backups, body) = reach.ask::<Vec<Listed>>("/v1/backups", PATIENCE)?;
+                let (backups, body) = reach.ask::<Vec<Listed>>("/v1/backups")?;
                 output.pass(&body, || list(&backups))?;
                 None
             }
             Backup::Status => {
-                let (status, body) = reach.ask::<Status>("/v1/backup", PATIENCE)?;
+                let (status, body) = reach.ask::<Status>("/v1/backup")?;
                 output.pass(&body, || status.text())?;
                 status.last
             }
             Backup::Point { name } => {
                 let (point, body): (RestorePoint, _) =
                     reach.change_slowly("/v1/cells/point", &json!({ "name": name }), POINT_PATIENCE)?;
-                let nodes = Vec::from_iter(point.nodes.iter().map(ToString::to_string)).join(", ");
+                let nodes = listed(&point.nodes);
                 output.pass(&body, || format!("The archives of {nodes} have the restore point.\n"))?;
                 None
             }
         };
-        Ok(last.and_then(|job| job.error).map_or(Exit::Done, |_| Exit::No).into())
+        Ok(Exit::of_check(last.is_none_or(|job| job.error.is_none())))
     }
 }
 
 async fn follow(reach: &Reach, job: &Job, progress: &Progress) -> anyhow::Result<Job> {
     let ours = |other: &Job| other.started == job.started;
     loop {
-        let (status, _) = reach.ask::<Status>("/v1/backup", PATIENCE)?;
+        let (status, _) = reach.ask::<Status>("/v1/backup")?;
         if let Some(ended) = status.last.filter(ours) {
             return Ok(ended);
         }
@@ -114,16 +113,12 @@ async fn follow(reach: &Reach, job: &Job, progress: &Progress) -> anyhow::Result
 }
 
 fn list(backups: &[Listed]) -> String {
-    let mut rows = vec![row(["BACKUP", "SINCE", "SIZE", "RESTORES FROM", "TO"])];
-    rows.extend(backups.iter().map(|listed| {
-        let parent = listed.parent.as_deref().unwrap_or("full");
-        let until = listed
-            .until
-            .as_deref()
-            .unwrap_or("nothing: a file or its WAL is missing");
-        row([&listed.backup, parent, &bytes(listed.bytes), &listed.from, until])
-    }));
-    aligned(&rows)
+    let rows = backups.iter().map(|it| {
+        let parent = it.parent.as_deref().unwrap_or("full");
+        let until = it.until.as_deref().unwrap_or("nothing: a file or its WAL is missing");
+        row([&it.backup, parent, &bytes(it.bytes), &it.from, until])
+    });
+    table(["BACKUP", "SINCE", "SIZE", "RESTORES FROM", "TO"], rows)
 }
 
 impl Status {

@@ -2,23 +2,23 @@
 
 mod restore;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::Subcommand;
 use serde_json::json;
-use synapse_bin_console::columns::{aligned, bytes, counted, row};
+use synapse_bin_console::columns::{bytes, counted, listed, row, table};
 use synapse_bin_console::{Output, narrate};
 use synapse_shard_cells::{
     AUDIT_PATIENCE, Audit, CAPACITY, Cell as Status, CellPlan, LockWait, OpenPart, Overview, Rebalancing, Waits, When,
 };
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 use crate::shard::rebalance;
 
 /// A new cell gets all reference tables.
-const ADD_PATIENCE: Duration = Duration::from_secs(3_600);
+const ADD_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// Show and change the cells: groups of nodes that hold the same shards
 #[derive(Subcommand)]
@@ -84,12 +84,12 @@ pub(crate) enum Cell {
 }
 
 impl Cell {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Cell::List => {
-                let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells", PATIENCE)?;
+                let (cells, body) = reach.ask::<Vec<Status>>("/v1/cells")?;
                 // The table says so if `main` does not answer.
-                let rebalancing = reach.ask("/v1/shards/rebalancing", PATIENCE).ok().map(|(it, _)| it);
+                let rebalancing = reach.ask("/v1/shards/rebalancing").ok().map(|(it, _)| it);
                 output.pass(&body, || text(&cells, rebalancing.as_ref()))?;
             }
             Cell::Add {
@@ -99,7 +99,7 @@ impl Cell {
             } => {
                 let request = json!({ "cell": name, "capacity": capacity, "confirm": confirm });
                 change(reach, output, ["add", "added"], &name, &request)?;
-                let (Rebalancing { settings, .. }, _) = reach.ask("/v1/shards/rebalancing", PATIENCE)?;
+                let (Rebalancing { settings, .. }, _) = reach.ask("/v1/shards/rebalancing")?;
                 narrate(match settings.due && !settings.paused {
                     true => "shards move now; `synapsectl cell list` shows how far they are",
                     false => "no shard moves now; `synapsectl shard rebalance` shows what could",
@@ -108,13 +108,8 @@ impl Cell {
             Cell::Verify => return verify(reach, output),
             Cell::Restore(restore) => restore.run(output).await?,
             Cell::Remove { name, confirm } => {
-                change(
-                    reach,
-                    output,
-                    ["remove", "removed"],
-                    &name,
-                    &json!({ "cell": name, "confirm": confirm }),
-                )?;
+                let request = json!({ "cell": name, "confirm": confirm });
+                change(reach, output, ["remove", "removed"], &name, &request)?;
             }
             Cell::Set {
                 name,
@@ -127,37 +122,34 @@ impl Cell {
                 return rebalance(reach, output, &json!({ "capacities": { name: 0 } }), confirm).await;
             }
             Cell::Waits => {
-                let (all, body) = reach.ask::<Waits>("/v1/cells/waits", PATIENCE)?;
+                let (all, body) = reach.ask::<Waits>("/v1/cells/waits")?;
                 output.pass(&body, || waits(&all))?;
             }
             Cell::Settle { commit, roll_back } => match commit.as_ref().or(roll_back.as_ref()) {
                 None => {
-                    let (open, body) = reach.ask::<Vec<OpenPart>>("/v1/cells/parts", PATIENCE)?;
+                    let (open, body) = reach.ask::<Vec<OpenPart>>("/v1/cells/parts")?;
                     output.pass(&body, || parts(&open))?;
                 }
                 Some(id) => {
                     let request = json!({ "id": id, "commit": commit.is_some() });
                     let (ended, body): (Vec<OpenPart>, _) = reach.change("/v1/cells/settle", &request)?;
                     let done = if commit.is_some() { "Committed" } else { "Rolled back" };
-                    let cells = Vec::from_iter(ended.iter().map(|it| it.cell.as_str())).join(", ");
+                    let cells = listed(ended.iter().map(|it| it.cell.as_str()));
                     output.pass(&body, || format!("{done} in: {cells}.\n"))?;
                 }
             },
         }
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
-fn verify(reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-    let (Audit { cells, findings }, body) = reach.ask("/v1/cells/verify", AUDIT_PATIENCE)?;
+fn verify(reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+    let (Audit { cells, findings }, body) = reach.ask_within("/v1/cells/verify", AUDIT_PATIENCE)?;
     output.pass(&body, || match findings.is_empty() {
-        true => format!(
-            "The cells {} fit together.\n",
-            Vec::from_iter(cells.iter().map(ToString::to_string)).join(", ")
-        ),
+        true => format!("The cells {} fit together.\n", listed(&cells)),
         false => String::from_iter(findings.iter().map(|it| it.replace("; hint: ", "\n  hint: ") + "\n")),
     })?;
-    Ok(if findings.is_empty() { Exit::Done } else { Exit::No }.into())
+    Ok(Exit::of_check(findings.is_empty()))
 }
 
 fn change(
@@ -167,20 +159,15 @@ fn change(
     cell: &str,
     request: &serde_json::Value,
 ) -> anyhow::Result<()> {
-    let (plan, body): (CellPlan, _) = reach.change_slowly(&format!("/v1/cells/{verb}"), request, ADD_PATIENCE)?;
+    let (plan, body): (CellPlan, _) = reach.change_slowly(&format!("/v1/cells/{verb}"), request, ADD_TIMEOUT)?;
     output.pass(&body, || match (plan.done, &plan.obstacles[..]) {
         (true, _) => format!("Cell {cell} is {done}.\n"),
         (false, []) => format!("Cell {cell} can be {done}.\n"),
         (false, all) => obstacles(all),
     })?;
     let not = format!("cell {cell} was not {done}");
-    match (plan.done, plan.obstacles.len() as u64) {
-        (true, _) => Ok(()),
-        (false, 0) => Err(Failure::new(Exit::Refused, not).hint("add --confirm").into()),
-        (false, count) => {
-            Err(Failure::new(Exit::No, format!("{not}, because of {}", counted(count, "obstacle"))).into())
-        }
-    }
+    ensure!(plan.done, Failure::not_done(&not, plan.obstacles.len()));
+    Ok(())
 }
 
 pub(crate) fn obstacles(all: &[String]) -> String {
@@ -189,7 +176,7 @@ pub(crate) fn obstacles(all: &[String]) -> String {
 }
 
 fn waits(all: &Waits) -> String {
-    let table = |waits: &[LockWait]| {
+    let lines = |waits: &[LockWait]| {
         let line = |it: &LockWait| {
             let [waiter, blocker] = [&it.waiter_of, &it.blocker_of].map(|name| name.as_deref().unwrap_or("-"));
             row([
@@ -200,12 +187,11 @@ fn waits(all: &Waits) -> String {
                 blocker,
             ])
         };
-        let head = row(["CELL", "PROCESS", "OF", "WAITS FOR", "OF"]);
-        aligned(&Vec::from_iter(std::iter::once(head).chain(waits.iter().map(line))))
+        table(["CELL", "PROCESS", "OF", "WAITS FOR", "OF"], waits.iter().map(line))
     };
     let present = match all.waits.is_empty() {
         true => "No process waits for a lock.\n".to_owned(),
-        false => table(&all.waits),
+        false => lines(&all.waits),
     };
     let silent = all
         .silent
@@ -216,7 +202,7 @@ fn waits(all: &Waits) -> String {
         format!(
             "\nA deadlock {} s ago. Its first process has failed.\n{}",
             it.seconds_ago,
-            table(&it.cycle)
+            lines(&it.cycle)
         )
     });
     std::iter::once(present).chain(silent).chain(deadlocks).collect()
@@ -232,57 +218,38 @@ fn parts(open: &[OpenPart]) -> String {
             .map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.1} s"));
         row([&*it.id, it.cell.as_str(), &it.decider, &it.state, &age])
     };
-    let head = row(["ID", "CELL", "DECIDER", "STATE", "FOR"]);
-    aligned(&Vec::from_iter(std::iter::once(head).chain(open.iter().map(line))))
+    table(["ID", "CELL", "DECIDER", "STATE", "FOR"], open.iter().map(line))
 }
 
 /// For `status`.
-pub(crate) fn lines(
-    Overview {
-        cell: own,
-        cells,
-        rebalancing,
-        ..
-    }: &Overview,
-) -> Vec<String> {
+pub(crate) fn lines(overview: &Overview) -> Vec<String> {
     let of_cell = |cell: &Status| {
         let shards = cell.counts().map(|(served, _)| counted(served as u64, "shard"));
         let parts = [shards, cell.writer.map(|it| format!("writer {it}")), note(cell)];
-        let here = if cell.name == *own { " (this node's)" } else { "" };
-        format!(
-            "cell       {}{here}: {}",
-            cell.name,
-            Vec::from_iter(parts.into_iter().flatten()).join(", ")
-        )
+        let here = if cell.name == overview.cell {
+            " (this node's)"
+        } else {
+            ""
+        };
+        format!("cell       {}{here}: {}", cell.name, listed(parts.iter().flatten()))
     };
-    let balance = rebalancing
-        .iter()
-        .filter_map(progress)
-        .map(|it| format!("balance    {it}"));
-    cells.iter().map(of_cell).chain(balance).collect()
+    let balance = overview.rebalancing.as_ref().and_then(progress);
+    let balance = balance.map(|it| format!("balance    {it}"));
+    overview.cells.iter().map(of_cell).chain(balance).collect()
 }
 
-fn progress(
-    Rebalancing {
-        settings,
-        moves_left,
-        failure,
-    }: &Rebalancing,
-) -> Option<String> {
-    let state = match (settings.paused, settings.due) {
+fn progress(it: &Rebalancing) -> Option<String> {
+    let state = match (it.settings.paused, it.settings.due) {
         (true, _) => Some("paused until `synapsectl shard resume`".to_owned()),
-        (false, true) if *moves_left > 0 => Some(format!("{} left", counted(*moves_left as u64, "move"))),
+        (false, true) if it.moves_left > 0 => Some(format!("{} left", counted(it.moves_left as u64, "move"))),
         (false, true) => Some("due".to_owned()),
         (false, false) => None,
     };
-    let parts = Vec::from_iter(
-        state.into_iter().chain(
-            failure
-                .as_ref()
-                .map(|why| format!("its last attempt has failed: {why}")),
-        ),
-    );
-    (!parts.is_empty()).then(|| parts.join(", "))
+    let failure = it
+        .failure
+        .iter()
+        .map(|why| format!("its last attempt has failed: {why}"));
+    Some(listed(state.into_iter().chain(failure))).filter(|text| !text.is_empty())
 }
 
 fn note(cell: &Status) -> Option<String> {
@@ -311,8 +278,7 @@ fn balance(it: &Rebalancing) -> String {
 }
 
 fn text(cells: &[Status], rebalancing: Option<&Rebalancing>) -> String {
-    let mut rows = vec![row(["CELL", "WRITER", "NODES", "CAPACITY", "SHARDS"])];
-    rows.extend(cells.iter().map(|cell| {
+    let rows = cells.iter().map(|cell| {
         let nodes = Vec::from_iter(cell.nodes.iter().map(ToString::to_string)).join(",");
         let writer = cell.writer.map_or_else(|| "-".to_owned(), |it| it.to_string());
         let shards = cell
@@ -321,11 +287,12 @@ fn text(cells: &[Status], rebalancing: Option<&Rebalancing>) -> String {
             .map_or("?", |it| if it.is_empty() { "none" } else { it });
         let capacity = rebalancing.map_or_else(|| "?".to_owned(), |it| it.settings.capacity(cell.name).to_string());
         row([cell.name.as_str(), &writer, &nodes, &capacity, shards])
-    }));
+    });
     let notes = cells
         .iter()
         .filter_map(|cell| Some(format!("cell {}: {}\n", cell.name, note(cell)?)));
-    aligned(&rows) + &String::from_iter(notes.chain(rebalancing.filter(|_| cells.len() > 1).map(balance)))
+    table(["CELL", "WRITER", "NODES", "CAPACITY", "SHARDS"], rows)
+        + &String::from_iter(notes.chain(rebalancing.filter(|_| cells.len() > 1).map(balance)))
 }
 
 /// What a cell does about its move, or why it does not say.
@@ -344,5 +311,5 @@ pub(crate) fn doing(cell: &Status) -> Option<String> {
         progress.waits_for.as_ref().map(|what| format!("waits for {what}")),
         progress.problem.clone(),
     ];
-    Some(Vec::from_iter(parts.into_iter().flatten()).join(", "))
+    Some(listed(parts.iter().flatten()))
 }

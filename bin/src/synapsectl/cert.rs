@@ -1,7 +1,6 @@
 //! `cert`: the cluster's own certificate authority, and its nodes' certificates.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 
 use clap::Subcommand;
 use serde::Deserialize;
@@ -9,7 +8,7 @@ use serde_json::{Value, json};
 use synapse_engine_identity::NodeId;
 use synapse_engine_transport::cert::{self, Authority, ClusterName, ValidFor};
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 use synapse_bin_console::columns::{aligned, row};
 use synapse_bin_console::{Output, narrate};
@@ -102,7 +101,7 @@ struct NodeRow {
 }
 
 impl Cert {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Cert::Init { dir, cluster, valid } => {
                 cert::init_ca(&dir, &cluster, valid).map_err(|error| failed(&error))?;
@@ -122,7 +121,7 @@ impl Cert {
                 narrate(&format!("issued the certificate of {node} in {}", out_dir.display()));
             }
             Cert::List => {
-                let (certificates, body) = reach.ask::<Option<Certificates>>("/v1/certificates", PATIENCE)?;
+                let (certificates, body) = reach.ask::<Option<Certificates>>("/v1/certificates")?;
                 output.pass(&body, || match certificates {
                     Some(certificates) => certificates.text(),
                     None => "the members are not agreed yet: each node shows the certificate of its [tls]\n".to_owned(),
@@ -140,7 +139,7 @@ impl Cert {
                 return change(reach, output, "revoke", &json!({ kind: what }));
             }
         }
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
@@ -150,10 +149,10 @@ fn adoption(ca_dir: &Path) -> Result<Value, Failure> {
 }
 
 /// Changes something, and shows how it is then.
-fn change(reach: &Reach, output: Output, what: &str, wanted: &Value) -> anyhow::Result<ExitCode> {
+fn change(reach: &Reach, output: Output, what: &str, wanted: &Value) -> anyhow::Result<Exit> {
     let (now, body) = reach.change::<Certificates>(&format!("/v1/certificates/{what}"), wanted)?;
     output.pass(&body, || now.text())?;
-    Ok(Exit::Done.into())
+    Ok(Exit::Done)
 }
 
 impl Certificates {

@@ -1,7 +1,6 @@
-use std::process::ExitCode;
-
 use clap::Subcommand;
 
+use crate::exit::Exit;
 use crate::{
     api, apply, audit, backup, cell, cert, conflict, demo, health, link, mcp, node, role, sandbox, schema, shard,
     status, table, token, upgrade, verify, wait, writer,
@@ -56,7 +55,7 @@ pub(crate) enum Command {
 
 impl Command {
     /// Runs the command and returns its exit code.
-    pub(crate) async fn run(self, reach: &api::Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &api::Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Command::Status => status::run(reach, output),
             Command::Health(command) => command.run(reach, output).await,

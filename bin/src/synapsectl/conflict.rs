@@ -4,17 +4,14 @@ mod check;
 mod list;
 mod stats;
 
-use std::process::ExitCode;
-
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
 
-use crate::api::{PATIENCE, Reach, escaped};
+use crate::api::{Reach, parameters};
 use crate::exit::Exit;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, row};
-use synapse_bin_console::printable;
+use synapse_bin_console::columns::{row, table};
 
 /// Show the conflicts that a node has resolved, and test custom conflict functions
 #[derive(Subcommand)]
@@ -69,20 +66,14 @@ pub(crate) struct Filter {
 
 impl Filter {
     /// The filter as parameters of the API. The daemon reports values that it does not understand.
-    fn query(&self) -> Vec<String> {
-        let all = [
-            ("table", &self.table),
-            ("kind", &self.kind),
-            ("policy", &self.policy),
-            ("verdict", &self.verdict),
-            ("since", &self.since),
-        ];
-        let given = all
-            .iter()
-            .filter_map(|(name, value)| value.as_ref().map(|value| (name, value)));
-        given
-            .map(|(name, value)| format!("{name}={}", escaped(value)))
-            .collect()
+    fn query(self) -> Vec<String> {
+        parameters([
+            ("table", self.table),
+            ("kind", self.kind),
+            ("policy", self.policy),
+            ("verdict", self.verdict),
+            ("since", self.since),
+        ])
     }
 }
 
@@ -103,29 +94,29 @@ struct LeftOutOf {
 }
 
 impl Conflict {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Conflict::List { filter, limit, before } => {
                 let mut query = filter.query();
                 query.push(format!("limit={limit}"));
                 query.extend(before.map(|before| format!("before={before}")));
                 let path = format!("/v1/conflicts?{}", query.join("&"));
-                let (listed, body) = reach.ask::<list::Listed>(&path, PATIENCE)?;
+                let (listed, body) = reach.ask::<list::Listed>(&path)?;
                 output.pass(&body, || listed.text())?;
             }
             Conflict::Stats { filter } => {
                 let path = format!("/v1/conflicts/stats?{}", filter.query().join("&"));
-                let (stats, body) = reach.ask::<stats::Stats>(&path, PATIENCE)?;
+                let (stats, body) = reach.ask::<stats::Stats>(&path)?;
                 output.pass(&body, || stats.text())?;
             }
             Conflict::Check { table, function } => {
                 let request = json!({ "table": table, "function": function });
                 let (checked, body) = reach.change::<check::Checked>("/v1/conflicts/check", &request)?;
                 output.pass(&body, || checked.text())?;
-                return Ok(checked.exit().into());
+                return Ok(checked.exit());
             }
         }
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
@@ -135,16 +126,12 @@ impl LeftOut {
         if self.total == 0 {
             return String::new();
         }
-        let mut rows = vec![row(["TABLE", "KIND", "POLICY", "COUNT"])];
-        rows.extend(self.by.iter().map(|one| {
-            let (table, count) = (printable(&one.table), one.count.to_string());
-            row([table.as_str(), &one.kind, &one.policy, &count])
-        }));
+        let line = |it: &LeftOutOf| row([&it.table, &it.kind, &it.policy, &it.count.to_string()]);
         let start = synapse_bin_console::columns::seconds(f64::from(self.uptime_seconds));
         format!(
             "\n{} are not in the log ([conflicts] log-rate), since the daemon's start {start} ago:\n{}",
             self.total,
-            aligned(&rows)
+            table(["TABLE", "KIND", "POLICY", "COUNT"], self.by.iter().map(line))
         )
     }
 }

@@ -1,12 +1,12 @@
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
 use clap::Args;
+use synapse_bin_console::{Output, narrate};
 use synapse_engine_sandbox::{PgBin, demo};
 
-use synapse_bin_console::{Output, narrate};
+use crate::exit::Exit;
 
 /// Show it all at work: a local cluster, load on every node, convergence, comparison.
 #[derive(Args)]
@@ -38,7 +38,7 @@ pub(crate) struct Demo {
 }
 
 impl Demo {
-    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<Exit> {
         // This is read here and not by clap, because make exports the variable as empty if it is not set.
         let from_environment = || {
             std::env::var_os("SYNAPSE_DEMO_DIR")
@@ -51,7 +51,7 @@ impl Demo {
         };
         if self.down {
             demo::down(&dir, &narrate).await?;
-            return Ok(ExitCode::SUCCESS);
+            return Ok(Exit::Done);
         }
         let options = demo::Options {
             dir,
@@ -65,10 +65,6 @@ impl Demo {
         };
         let report = demo::run(&options, &narrate).await?;
         output.print(&report, || report.to_string())?;
-        Ok(if report.is_right() {
-            ExitCode::SUCCESS
-        } else {
-            ExitCode::FAILURE
-        })
+        Ok(Exit::of_check(report.is_right()))
     }
 }

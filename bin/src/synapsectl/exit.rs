@@ -3,6 +3,8 @@
 use std::fmt;
 use std::process::ExitCode;
 
+use synapse_bin_console::columns::counted;
+
 /// Shown below `--help`.
 pub(crate) const HELP: &str = "Exit codes: 0 success, 1 a check failed, 2 usage or configuration error, 3 unreachable, \
 4 timed out, 5 refused (needs --confirm, or not in this state)";
@@ -10,31 +12,24 @@ pub(crate) const HELP: &str = "Exit codes: 0 success, 1 a check failed, 2 usage 
 /// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    Done,
+    Done = 0,
     /// The answer is no: differs, unhealthy.
-    No,
+    No = 1,
     /// Usage or configuration.
-    Usage,
+    Usage = 2,
     /// A server or daemon does not answer.
-    Unreachable,
-    TimedOut,
+    Unreachable = 3,
+    TimedOut = 4,
     /// The command needs `--confirm`, or is not possible in this state.
-    Refused,
+    Refused = 5,
+    /// The command was interrupted with ^C. Shells use the same code.
+    Interrupted = 130,
 }
 
 impl Exit {
-    /// The command was interrupted with ^C. Shells use the same code.
-    pub(crate) const INTERRUPTED: u8 = 130;
-
-    const fn number(self) -> u8 {
-        match self {
-            Exit::Done => 0,
-            Exit::No => 1,
-            Exit::Usage => 2,
-            Exit::Unreachable => 3,
-            Exit::TimedOut => 4,
-            Exit::Refused => 5,
-        }
+    /// The exit code of a check.
+    pub(crate) const fn of_check(holds: bool) -> Self {
+        if holds { Exit::Done } else { Exit::No }
     }
 
     /// The exit code for an HTTP status of the daemon's API.
@@ -51,7 +46,7 @@ impl Exit {
 
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
-        ExitCode::from(exit.number())
+        ExitCode::from(exit as u8)
     }
 }
 
@@ -69,6 +64,19 @@ impl Failure {
             exit,
             error: error.into(),
             hint: None,
+        }
+    }
+
+    /// The command needs `--confirm`.
+    pub(crate) fn unconfirmed(what: impl Into<String>) -> Self {
+        Failure::new(Exit::Refused, what).hint("add --confirm")
+    }
+
+    /// A plan was not carried out: because of its obstacles, or else for lack of `--confirm`.
+    pub(crate) fn not_done(what: &str, obstacles: usize) -> Self {
+        match obstacles as u64 {
+            0 => Failure::unconfirmed(what),
+            count => Failure::new(Exit::No, format!("{what}, because of {}", counted(count, "obstacle"))),
         }
     }
 

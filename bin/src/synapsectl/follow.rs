@@ -51,12 +51,12 @@ enum Line {
 }
 
 /// Sends the request and collects the results until the end or ^C. It shows progress if stderr is a terminal.
-pub(crate) async fn follow(call: Call, patience: Duration) -> anyhow::Result<Followed> {
+pub(crate) async fn follow(call: Call, timeout: Duration) -> anyhow::Result<Followed> {
     let (lines, mut coming) = mpsc::channel(LINES_AHEAD);
     // This is a thread and not a task of the runtime, so that after ^C nothing waits for it.
     std::thread::spawn(move || {
         let take = |line| lines.blocking_send(Ok(line)).is_ok();
-        if let Err(error) = call.follow(patience, take) {
+        if let Err(error) = call.follow(timeout, take) {
             // The send fails if the receiver has ended already.
             let _ = lines.blocking_send(Err(error));
         }

@@ -1,6 +1,5 @@
 //! `health`: yes or no, for healthchecks and probes.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
@@ -14,7 +13,7 @@ use crate::api::Reach;
 use crate::exit::Exit;
 
 /// Below the timeouts of the image's healthcheck and of the chart's probes, so that these show a reason.
-const PATIENCE: Duration = Duration::from_secs(4);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The pause between two questions of `--wait`.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -45,7 +44,7 @@ struct Ready {
 
 impl Health {
     /// Every failure ends with 1: Docker reserves 2, and knows no other codes.
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let schedule = Schedule::every(RETRY_DELAY).within(self.wait.unwrap_or_default());
         let ask = || async { self.ask(reach) };
         let answer = retry(Failures::to("find the node healthy"), schedule, any_error, ask).await;
@@ -55,20 +54,20 @@ impl Health {
                 .as_ref()
                 .map_or_else(|| "healthy".to_owned(), |reason| format!("unhealthy: {reason}"))
         })?;
-        Ok(if reason.is_none() { Exit::Done } else { Exit::No }.into())
+        Ok(Exit::of_check(reason.is_none()))
     }
 
     fn ask(&self, reach: &Reach) -> anyhow::Result<()> {
         if self.live || self.ready {
             let path = if self.live { "/healthz" } else { "/readyz" };
-            let reply = reach.get(path, PATIENCE)?;
+            let reply = reach.get(path, PROBE_TIMEOUT)?;
             return match serde_json::from_str::<Ready>(&reply.body) {
                 _ if reply.status == 200 => Ok(()),
                 Ok(Ready { reasons }) => bail!(reasons.join("; ")),
                 Err(_) => bail!("{path} answered {}", reply.status),
             };
         }
-        let (Status { state, unusable }, _) = reach.ask("/v1/status", PATIENCE)?;
+        let (Status { state, unusable }, _) = reach.ask_within("/v1/status", PROBE_TIMEOUT)?;
         if let Some(why) = unusable {
             bail!(why);
         }

@@ -1,7 +1,5 @@
 //! `link`: pauses and resumes links, for maintenance and tests.
 
-use std::process::ExitCode;
-
 use clap::{Args, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
@@ -38,7 +36,7 @@ struct Done {
 }
 
 impl Link {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (path, Direction { from, to }) = match self {
             Link::Hold(direction) => ("/v1/link/hold", direction),
             Link::Resume(direction) => ("/v1/link/resume", direction),
@@ -48,6 +46,6 @@ impl Link {
             let how = if done.held { "is on hold" } else { "goes on" };
             format!("shipping from {} to {} {how}\n", done.from, done.to)
         })?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }

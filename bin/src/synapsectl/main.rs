@@ -54,7 +54,8 @@ struct Arguments {
 #[tokio::main]
 async fn main() -> ExitCode {
     let Arguments { output, reach, command } = synapse_bin_console::parse();
-    command.run(&reach, output).await.unwrap_or_else(|error| {
+    let ended = command.run(&reach, output).await.map(ExitCode::from);
+    ended.unwrap_or_else(|error| {
         synapse_bin_console::narrate(&format!("error: {error:#}"));
         exit::of(&error)
     })

@@ -2,7 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -47,7 +46,7 @@ pub(crate) struct Mcp {
 }
 
 impl Mcp {
-    pub(crate) async fn run(self, reach: &Reach) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach) -> anyhow::Result<Exit> {
         let allowed = Duration::from_millis(1)..=Duration::from_secs(3600);
         ensure!(allowed.contains(&self.timeout), "--timeout is 1ms to 1h");
         let limits = Limits {
@@ -81,7 +80,7 @@ impl Mcp {
             }
         };
         served.map_err(failure)?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 

@@ -2,9 +2,9 @@
 //! database.
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::time::Duration;
 
+use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -12,11 +12,11 @@ use synapse_engine_identity::CellName;
 use synapse_engine_node::{Config, Detached, Discard, detach};
 
 use crate::add;
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 use crate::writer::Overview;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{aligned, listed, row};
 
 /// A running daemon answers within this time.
 const ALIVE: Duration = Duration::from_secs(2);
@@ -146,7 +146,7 @@ struct Report {
 }
 
 impl Node {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let options = match self {
             Node::List => return list(reach, output),
             Node::Add(options) => return options.run(reach, output),
@@ -161,15 +161,13 @@ impl Node {
         })?;
         let node = config.node.name.to_string();
         if reach.get("/healthz", ALIVE).is_ok() {
-            return Err(Failure::new(Exit::Refused, format!("synapsed of {node} is running"))
-                .hint("stop it first")
-                .into());
+            bail!(Failure::new(Exit::Refused, format!("synapsed of {node} is running")).hint("stop it first"));
         }
         if !options.confirm {
             let what = format!(
                 "detaching {node} removes slot, publication, origins, triggers and schema synapse, and restores sequences"
             );
-            return Err(Failure::new(Exit::Refused, what).hint("add --confirm").into());
+            bail!(Failure::unconfirmed(what));
         }
         let discard = Discard {
             skipped: options.discard_skipped,
@@ -183,25 +181,22 @@ impl Node {
             released: detached.released.into_iter().map(|change| change.object).collect(),
         };
         output.print(&report, || report.text(&config))?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
-fn list(reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-    let (members, body) = reach.ask::<Members>("/v1/members", PATIENCE)?;
+fn list(reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+    let (members, body) = reach.ask::<Members>("/v1/members")?;
     output.pass(&body, || members.text())?;
-    Ok(Exit::Done.into())
+    Ok(Exit::Done)
 }
 
 impl Members {
     /// All of them in one line.
     pub(crate) fn line(&self) -> String {
-        let members = self
-            .members
-            .iter()
-            .map(|member| format!("{} {}", member.node, member.state));
+        let members = self.members.iter().map(|it| format!("{} {}", it.node, it.state));
         let left = self.left.keys().map(|node| format!("{node} left"));
-        members.chain(left).collect::<Vec<_>>().join(", ")
+        listed(members.chain(left))
     }
 
     fn text(&self) -> String {
@@ -237,10 +232,10 @@ impl Members {
 
 impl DrainOptions {
     /// Exits with 1 if another node still lacks something.
-    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         // An older daemon knows no writer.
         let endpoints = || {
-            let overview = reach.ask::<Overview>("/v1/writer", PATIENCE).ok();
+            let overview = reach.ask::<Overview>("/v1/writer").ok();
             overview.map(|(it, _)| it).filter(|it| it.writer.is_some())
         };
         let name = &self.node.name;
@@ -272,12 +267,12 @@ impl DrainOptions {
         {
             eprintln!("warning: cannot count the members that still serve: {error:#}; hint: synapsectl node list");
         }
-        Ok(if drained.sent { Exit::Done } else { Exit::No }.into())
+        Ok(Exit::of_check(drained.sent))
     }
 }
 
 fn warn_of_minority(reach: &Reach) -> anyhow::Result<()> {
-    let (Members { members, .. }, _) = reach.ask("/v1/members", PATIENCE)?;
+    let (Members { members, .. }, _) = reach.ask("/v1/members")?;
     let serving = members.iter().filter(|it| !it.drained && it.state != "failed").count();
     if (1..members.len().div_ceil(2)).contains(&serving) {
         eprintln!(
@@ -289,30 +284,25 @@ fn warn_of_minority(reach: &Reach) -> anyhow::Result<()> {
 }
 
 impl OneNode {
-    fn resume(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    fn resume(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (resumed, body) = reach.change::<Drained>("/v1/node/resume", &json!({ "node": self.name }))?;
         output.pass(&body, || format!("{} takes writes again\n", resumed.node))?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
 impl RemoveOptions {
-    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let wanted = json!({ "nodes": self.nodes, "confirm": self.confirm });
         let (removed, body) = reach.change::<Removed>("/v1/node/remove", &wanted)?;
         output.pass(&body, || format!("removed {}\n", removed.removed.join(" and ")))?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
 impl JoinOptions {
-    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let JoinOptions {
-            from,
-            replace_local,
-            confirm,
-        } = self;
-        let wanted = json!({ "from": from, "replace_local": replace_local, "confirm": confirm });
+    fn run(&self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+        let wanted = json!({ "from": self.from, "replace_local": self.replace_local, "confirm": self.confirm });
         let (joining, body) = reach.change::<Joining>("/v1/node/join", &wanted)?;
         output.pass(&body, || {
             let how = if joining.replaced {
@@ -325,7 +315,7 @@ impl JoinOptions {
                 joining.from
             )
         })?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 

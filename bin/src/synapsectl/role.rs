@@ -2,11 +2,10 @@
 
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
-use std::process::ExitCode;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::{Args, Subcommand, ValueEnum};
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{row, table};
 use synapse_bin_console::{Output, explain};
 use synapse_engine_admin::{Preset, PresetRole, Roles};
 
@@ -81,7 +80,7 @@ pub(crate) struct Password {
 }
 
 impl Role {
-    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<Exit> {
         let (changed, is) = match self {
             Role::Create {
                 name,
@@ -94,7 +93,7 @@ impl Role {
                     (Kind::Agent, _) => Preset::Agent(allow_insert),
                     (Kind::App, true) => Preset::App,
                     (Kind::Readonly, true) => Preset::Readonly,
-                    (Kind::App | Kind::Readonly, false) => anyhow::bail!("--allow-insert goes with --preset agent"),
+                    (Kind::App | Kind::Readonly, false) => bail!("--allow-insert goes with --preset agent"),
                 };
                 let password = password.read()?;
                 (
@@ -109,30 +108,20 @@ impl Role {
                     "has its new password",
                 )
             }
-            Role::Drop {
-                name,
-                confirm: true,
-                admin,
-            } => (admin.connect().await?.drop(&name).await, "is dropped"),
-            Role::Drop {
-                name,
-                confirm: false,
-                admin,
-            } => {
+            Role::Drop { name, confirm, admin } if confirm => (admin.connect().await?.drop(&name).await, "is dropped"),
+            Role::Drop { name, admin, .. } => {
                 admin.connect().await?.find(&name).await.map_err(refused)?;
-                return Err(Failure::new(Exit::Refused, format!("the role {name} would be dropped"))
-                    .hint("add --confirm")
-                    .into());
+                bail!(Failure::unconfirmed(format!("the role {name} would be dropped")));
             }
             Role::List(admin) => {
                 let roles = admin.connect().await?.list().await.map_err(refused)?;
                 output.print(&serde_json::json!({ "roles": roles }), || text(&roles))?;
-                return Ok(Exit::Done.into());
+                return Ok(Exit::Done);
             }
         };
         let role = changed.map_err(refused)?;
         output.print(&role, || format!("the role {} {is}", printable(&role.name)))?;
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
@@ -180,20 +169,13 @@ fn refused(error: anyhow::Error) -> Failure {
 }
 
 fn text(roles: &[PresetRole]) -> String {
-    let mut rows = vec![row(["NAME", "PRESET", "LOGIN", "INSERT"])];
-    for role in roles {
+    let rows = roles.iter().map(|role| {
         let insert = match role.insert.is_empty() {
             true if role.preset == "app" => "all tables".to_owned(),
             true => "-".to_owned(),
             false => role.insert.join(", "),
         };
-        let cells = [
-            role.name.as_str(),
-            &role.preset,
-            if role.login { "yes" } else { "no" },
-            &insert,
-        ];
-        rows.push(cells.map(|it| printable(it).to_string()).into());
-    }
-    aligned(&rows)
+        row([&role.name, &role.preset, if role.login { "yes" } else { "no" }, &insert])
+    });
+    table(["NAME", "PRESET", "LOGIN", "INSERT"], rows)
 }

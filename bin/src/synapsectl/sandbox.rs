@@ -1,14 +1,14 @@
 use std::path::PathBuf;
-use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
+use synapse_bin_console::{Output, narrate};
 use synapse_engine_identity::CellName;
 use synapse_engine_sandbox as library;
-use synapse_engine_sandbox::{BASE_PORT_DEFAULT, Error, NodeRecord, PgBin, Record, StatementResult, run_sql};
+use synapse_engine_sandbox::{BASE_PORT_DEFAULT, NodeRecord, PgBin, Record, StatementResult, run_sql};
 
-use synapse_bin_console::{Output, narrate};
+use crate::exit::Exit;
 
 /// Run a local cluster.
 #[derive(Subcommand)]
@@ -133,28 +133,11 @@ struct NodeResults {
 }
 
 impl Sandbox {
-    pub(crate) async fn run(self, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, output: Output) -> anyhow::Result<Exit> {
         match self {
             Sandbox::Up(options) => {
                 let sandbox = library::Sandbox::up(&options.into(), &narrate).await?;
-                let nodes = &sandbox.record().nodes;
-                output.print(sandbox.record(), || {
-                    let hosts = Vec::from_iter(
-                        nodes
-                            .iter()
-                            .map(|node| format!("127.0.0.1:{}", node.endpoint_ports()[0])),
-                    )
-                    .join(",");
-                    let Record { endpoint, database, .. } = sandbox.record();
-                    let endpoint = endpoint
-                        .iter()
-                        .map(|_| format!("endpoint  postgresql://postgres@{hosts}/{database}\n"));
-                    nodes
-                        .iter()
-                        .map(|node| format!("{}  {}\n", node.name, node.dsn))
-                        .chain(endpoint)
-                        .collect()
-                })?;
+                output.print(sandbox.record(), || addresses(sandbox.record()))?;
             }
             Sandbox::Down { dir, keep_data } => library::Sandbox::open(&dir)?.down(keep_data, &narrate).await?,
             Sandbox::Add {
@@ -167,24 +150,27 @@ impl Sandbox {
                     .add_to(cell, &name, &pg_bin.unwrap_or_default(), &narrate)
                     .await?;
             }
-            Sandbox::Stop(one) => {
-                library::Sandbox::open(&one.dir)?
-                    .stop(&one.node, one.what.into(), &narrate)
-                    .await?
-            }
-            Sandbox::Start(one) => {
-                library::Sandbox::open(&one.dir)?
-                    .start(&one.node, one.what.into(), &narrate)
-                    .await?
-            }
-            Sandbox::Kill(one) => {
-                library::Sandbox::open(&one.dir)?
-                    .kill(&one.node, one.what.into(), &narrate)
-                    .await?
-            }
+            Sandbox::Stop(one) => one.open()?.stop(&one.node, one.what.into(), &narrate).await?,
+            Sandbox::Start(one) => one.open()?.start(&one.node, one.what.into(), &narrate).await?,
+            Sandbox::Kill(one) => one.open()?.kill(&one.node, one.what.into(), &narrate).await?,
             Sandbox::Sql(sql) => sql.run(output).await?,
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(Exit::Done)
+    }
+}
+
+fn addresses(record: &Record) -> String {
+    let nodes = record.nodes.iter().map(|node| format!("{}  {}\n", node.name, node.dsn));
+    let endpoint = record
+        .endpoint
+        .iter()
+        .map(|_| format!("endpoint  {}\n", record.endpoint_dsn()));
+    nodes.chain(endpoint).collect()
+}
+
+impl OneNode {
+    fn open(&self) -> library::Result<library::Sandbox> {
+        library::Sandbox::open(&self.dir)
     }
 }
 
@@ -197,12 +183,7 @@ impl Sql {
                 let read = std::fs::read_to_string(file);
                 read.with_context(|| format!("cannot read {}", file.display()))?
             }
-            (None, None) => {
-                return Err(Error::Usage {
-                    what: "give SQL or -f FILE".to_owned(),
-                }
-                .into());
-            }
+            (None, None) => bail!("give SQL or -f FILE"),
         };
         let nodes: Vec<&NodeRecord> = match &self.node {
             Some(name) => vec![record.node(name)?],

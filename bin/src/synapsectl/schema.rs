@@ -3,8 +3,6 @@
 mod diff;
 mod migrations;
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
 use synapse_bin_console::Output;
 use synapse_engine_migrate::{Error, Version};
@@ -47,7 +45,7 @@ pub(crate) enum Schema {
 }
 
 impl Schema {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let done = match self {
             Schema::Diff { object } => return diff::run(object, reach, output),
             Schema::Apply { migrations, to } => migrations.apply(to.map(Version), output).await,
@@ -59,7 +57,7 @@ impl Schema {
                 confirm,
             } => migrations.roll_back(to.map(Version), confirm, output).await,
         };
-        done.map(ExitCode::from).map_err(|error| {
+        done.map_err(|error| {
             let exit = match error.downcast_ref() {
                 Some(Error::File { .. }) | None => Exit::Usage,
                 Some(Error::Refused(_)) => Exit::Refused,

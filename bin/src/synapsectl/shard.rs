@@ -5,22 +5,21 @@ mod rebalancing;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, bytes, counted, row};
+use synapse_bin_console::columns::{bytes, row, table};
 use synapse_shard_tables::{Kind, Location, Plan, ShardSize, Sizes, TableKind};
 
-use crate::api::{PATIENCE, Reach, escaped};
+use crate::api::{Reach, escaped, read};
 use crate::exit::{Exit, Failure};
 pub(crate) use rebalancing::rebalance;
 
 /// A plan may join whole tables.
-const SCAN_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
+const SCAN_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
 /// So many shards show whether one tenant outweighs the others.
 const LARGEST: usize = 5;
 
@@ -60,10 +59,10 @@ pub(crate) enum Shard {
 }
 
 impl Shard {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Shard::List { all } => {
-                let (sizes, body) = reach.ask::<Sizes>("/v1/shards", SCAN_PATIENCE)?;
+                let (sizes, body) = reach.ask_within::<Sizes>("/v1/shards", SCAN_TIMEOUT)?;
                 output.pass(&body, || format!("{}\n{}", cells(&sizes), shards(&sizes, all)))?;
             }
             Shard::Move(command) => return command.run(reach, output).await,
@@ -74,17 +73,17 @@ impl Shard {
             Shard::Resume => rebalancing::pause(false, reach, output).await?,
             Shard::Cancel => moving::cancel(reach, output)?,
             Shard::Of { key } => {
-                let (found, body) =
-                    reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&key)), PATIENCE)?;
+                let (found, body) = reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&key)))?;
                 let line = |it: &Location| {
                     let cell = it.cell.as_deref().unwrap_or_default();
                     row([&it.shard.to_string(), cell, &it.key_type, &it.tables.join(", ")])
                 };
-                let rows = std::iter::once(row(["SHARD", "CELL", "AS", "TABLES"])).chain(found.iter().map(line));
-                output.pass(&body, || aligned(&Vec::from_iter(rows)))?;
+                output.pass(&body, || {
+                    table(["SHARD", "CELL", "AS", "TABLES"], found.iter().map(line))
+                })?;
             }
         }
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }
 
@@ -106,7 +105,7 @@ impl Tables {
         per_cell: bool,
         reach: &Reach,
         output: Output,
-    ) -> anyhow::Result<ExitCode> {
+    ) -> anyhow::Result<Exit> {
         let sharded = |name: &String| {
             let (table, key) = name
                 .rsplit_once(':')
@@ -127,7 +126,7 @@ impl Tables {
         self.send(&tables?, reach, output)
     }
 
-    pub(crate) fn make(&self, kind: Kind, by_schema: bool, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn make(&self, kind: Kind, by_schema: bool, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let tables = self.names.iter().map(|table| TableKind {
             table: table.clone(),
             kind,
@@ -138,27 +137,22 @@ impl Tables {
         self.send(&Vec::from_iter(tables), reach, output)
     }
 
-    fn send(&self, tables: &[TableKind], reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    fn send(&self, tables: &[TableKind], reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (request, mut body) = (json!({ "tables": tables, "confirm": self.confirm }), String::new());
         reach
             .changing("/v1/tables/kind", &request)?
-            .follow(SCAN_PATIENCE, |line| {
+            .follow(SCAN_TIMEOUT, |line| {
                 body.push_str(&line);
                 true
             })?;
-        let plan: Plan = serde_json::from_str(&body).context("cannot read the daemon's answer")?;
+        let plan: Plan = read(&body)?;
         output.pass(&body, || text(&plan))?;
-        match plan.obstacles.len() as u64 {
-            0 if plan.done => Ok(Exit::Done.into()),
-            0 => Err(Failure::new(Exit::Refused, "nothing was changed")
-                .hint("add --confirm")
-                .into()),
-            count => Err(Failure::new(
-                Exit::No,
-                format!("nothing was changed, because of {}", counted(count, "obstacle")),
-            )
-            .into()),
-        }
+        let obstacles = plan.obstacles.len();
+        ensure!(
+            plan.done && obstacles == 0,
+            Failure::not_done("nothing was changed", obstacles)
+        );
+        Ok(Exit::Done)
     }
 }
 
@@ -168,9 +162,8 @@ fn text(plan: &Plan) -> String {
     } else {
         "TABLE"
     };
-    let mut rows = vec![row([what, if plan.done { "IS NOW" } else { "WOULD BE" }])];
-    rows.extend(plan.tables.iter().map(|it| row([&it.table, &it.to_string()])));
-    let mut parts = vec![aligned(&rows)];
+    let rows = plan.tables.iter().map(|it| row([&it.table, &it.to_string()]));
+    let mut parts = vec![table([what, if plan.done { "IS NOW" } else { "WOULD BE" }], rows)];
     if plan.tables.iter().any(|it| it.kind == Kind::Sharded) {
         parts.push(shards(&plan.sizes, false));
         let notes = plan
@@ -196,8 +189,7 @@ fn cells(sizes: &Sizes) -> String {
             .or_default()
             .push(shard);
     }
-    let mut rows = vec![row(["CELL", "SHARDS", "ROWS", "SIZE"])];
-    rows.extend(cells.iter().map(|(cell, shards)| {
+    let rows = cells.iter().map(|(cell, shards)| {
         let sum = |of: fn(&ShardSize) -> u64| shards.iter().map(|it| of(it)).sum::<u64>();
         row([
             cell,
@@ -205,8 +197,8 @@ fn cells(sizes: &Sizes) -> String {
             &sum(|it| it.rows).to_string(),
             &bytes(sum(|it| it.bytes)),
         ])
-    }));
-    aligned(&rows)
+    });
+    table(["CELL", "SHARDS", "ROWS", "SIZE"], rows)
 }
 
 fn shards(sizes: &Sizes, all: bool) -> String {
@@ -221,8 +213,7 @@ fn shards(sizes: &Sizes, all: bool) -> String {
             format!("{used} of {} shards have rows. The largest:\n", sizes.shards.len())
         }
     };
-    let mut rows = vec![row(["SHARD", "CELL", "ROWS", "SIZE", "SHARE"])];
-    rows.extend(shown.iter().map(|it| {
+    let rows = shown.iter().map(|it| {
         let tenths = (it.bytes * 1_000 + total / 2) / total.max(1);
         let (cell, share) = (
             it.cell.as_deref().unwrap_or_default(),
@@ -235,11 +226,14 @@ fn shards(sizes: &Sizes, all: bool) -> String {
             &bytes(it.bytes),
             &share,
         ])
-    }));
+    });
     let method = if sizes.sampled {
         "The figures are estimated from a sample.\n"
     } else {
         ""
     };
-    format!("{heading}{}{method}", aligned(&rows))
+    format!(
+        "{heading}{}{method}",
+        table(["SHARD", "CELL", "ROWS", "SIZE", "SHARE"], rows)
+    )
 }

@@ -1,15 +1,13 @@
 //! `status`: the state of a node, with the most important facts first.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
-use std::process::ExitCode;
 
 use serde::Deserialize;
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::Exit;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, bytes, counted, has_key, row, seconds};
+use synapse_bin_console::columns::{bytes, counted, has_key, listed, row, seconds, table};
 
 #[derive(Deserialize)]
 struct Status {
@@ -83,75 +81,57 @@ struct PeerError {
 }
 
 /// Exits with 1 if something is blocked that an operator must see.
-pub(crate) fn run(reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-    let (status, body) = reach.ask::<Status>("/v1/status", PATIENCE)?;
+pub(crate) fn run(reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+    let (status, body) = reach.ask::<Status>("/v1/status")?;
     output.pass(&body, || text(&status))?;
     let well = status.problems.is_empty() && !matches!(status.state.as_str(), "degraded" | "stopped");
-    Ok(if well { Exit::Done } else { Exit::No }.into())
+    Ok(Exit::of_check(well))
 }
 
 fn text(status: &Status) -> String {
     let Status {
         node,
-        state,
         cluster,
         version,
         pg_version,
+        slot,
         ..
     } = status;
-    let mut text = format!(
-        "{node}  {}  cluster {cluster}, PostgreSQL {pg_version}{}, synapsed {version}\n",
-        state.to_uppercase(),
-        status
-            .schema_changes
-            .as_ref()
-            .map_or_else(String::new, |mode| format!(", schema changes: {mode}"))
-    );
-    let mut line = |args: std::fmt::Arguments<'_>| writeln!(text, "{args}").expect("writing to a String cannot fail");
-    for problem in &status.problems {
-        line(format_args!("PROBLEM: {problem}"));
-    }
-    for warning in &status.warnings {
-        line(format_args!("warning: {warning}"));
-    }
-    let Slot {
-        name,
-        confirmed_lsn,
-        retained_bytes,
-    } = &status.slot;
-    if let Some(members) = &status.membership {
-        line(format_args!("members    {}", members.line()));
-    }
-    if let Some(writer) = &status.writer {
-        line(format_args!("writer     {writer}"));
-    }
-    for text in status.sharding.iter().flat_map(crate::cell::lines) {
-        line(format_args!("{text}"));
-    }
-    line(format_args!("captured   {}", status.captured_lsn));
-    line(format_args!(
-        "slot       {name}: confirmed {confirmed_lsn}, WAL retained {}",
-        bytes(*retained_bytes)
-    ));
-    line(format_args!(
-        "journal    {} of {}",
-        bytes(status.journal_bytes),
-        bytes(status.journal_limit_bytes)
-    ));
-    line(format_args!("memory     {}", bytes(status.memory_bytes)));
-    line(format_args!("conflicts  {}", status.conflicts.text()));
+    let state = status.state.to_uppercase();
+    let mode = status
+        .schema_changes
+        .as_ref()
+        .map(|it| format!(", schema changes: {it}"));
+    let mode = mode.unwrap_or_default();
+    let mut lines = vec![format!(
+        "{node}  {state}  cluster {cluster}, PostgreSQL {pg_version}{mode}, synapsed {version}"
+    )];
+    lines.extend(status.problems.iter().map(|it| format!("PROBLEM: {it}")));
+    lines.extend(status.warnings.iter().map(|it| format!("warning: {it}")));
+    lines.extend(status.membership.iter().map(|it| format!("members    {}", it.line())));
+    lines.extend(status.writer.iter().map(|it| format!("writer     {it}")));
+    lines.extend(status.sharding.iter().flat_map(crate::cell::lines));
+    let (confirmed, retained) = (&slot.confirmed_lsn, bytes(slot.retained_bytes));
+    let (journal, limit) = (bytes(status.journal_bytes), bytes(status.journal_limit_bytes));
+    lines.extend([
+        format!("captured   {}", status.captured_lsn),
+        format!(
+            "slot       {}: confirmed {confirmed}, WAL retained {retained}",
+            slot.name
+        ),
+        format!("journal    {journal} of {limit}"),
+        format!("memory     {}", bytes(status.memory_bytes)),
+        format!("conflicts  {}", status.conflicts.text()),
+    ]);
     if status.displaced > 0 {
         let rows = counted(status.displaced, "row");
-        line(format_args!("displaced  {rows}; hint: SELECT * FROM synapse.displaced"));
+        lines.push(format!("displaced  {rows}; hint: SELECT * FROM synapse.displaced"));
     }
     if let Some(archive) = &status.archive {
-        line(format_args!("archive    {}", archive.text()));
-        if let Some(backup) = &archive.backup {
-            line(format_args!("backup     {}", backup.newest()));
-        }
+        lines.push(format!("archive    {}", archive.text()));
+        lines.extend(archive.backup.iter().map(|it| format!("backup     {}", it.newest())));
     }
-    text.push('\n');
-    text + &peers(status)
+    lines.join("\n") + "\n\n" + &peers(status)
 }
 
 impl Archive {
@@ -164,25 +144,15 @@ impl Archive {
 
 impl Conflicts {
     fn text(&self) -> String {
-        let Conflicts {
-            total,
-            per_second,
-            left_out,
-            ..
-        } = self;
-        if *total == 0 {
+        if self.total == 0 {
             return "0".to_owned();
         }
-        let kinds: Vec<String> = self
-            .by_kind
-            .iter()
-            .map(|(kind, count)| format!("{kind} {count}"))
-            .collect();
-        let left_out = match left_out {
+        let kinds = listed(self.by_kind.iter().map(|(kind, count)| format!("{kind} {count}")));
+        let left_out = match self.left_out {
             0 => String::new(),
-            _ => format!(", {left_out} not in the log"),
+            count => format!(", {count} not in the log"),
         };
-        format!("{total} ({}), {per_second:.1}/s{left_out}", kinds.join(", "))
+        format!("{} ({kinds}), {:.1}/s{left_out}", self.total, self.per_second)
     }
 }
 
@@ -190,17 +160,16 @@ fn peers(status: &Status) -> String {
     if status.peers.is_empty() {
         return "no peers\n".to_owned();
     }
-    let mut rows = vec![row(["PEER", "STATE", "LAG", "AGE", "APPLIED", "CLOCK"])];
-    rows.extend(status.peers.iter().map(|peer| {
+    let rows = status.peers.iter().map(|peer| {
         let clock = peer
             .clock_skew_seconds
             .map_or("-".to_owned(), |skew| format!("{skew:+.3} s"));
         let (lag, age) = peer.lag();
         row([peer.node.as_str(), &peer.state, &lag, &age, &peer.applied_lsn, &clock])
-    }));
+    });
     // A peer's problems are printed below the peer's line.
-    let table = aligned(&rows);
-    let mut lines = table.lines();
+    let peers = table(["PEER", "STATE", "LAG", "AGE", "APPLIED", "CLOCK"], rows);
+    let mut lines = peers.lines();
     let mut text = lines.next().unwrap_or_default().to_owned() + "\n";
     for (line, peer) in lines.zip(&status.peers) {
         text += line;

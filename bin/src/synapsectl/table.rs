@@ -2,15 +2,13 @@
 
 mod restore;
 
-use std::process::ExitCode;
-
 use clap::{ArgGroup, Subcommand};
 use serde::Deserialize;
 use serde_json::json;
 use synapse_engine_node::PolicyChange;
 use synapse_shard_tables::{Kind, TableKind};
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::Exit;
 use crate::shard::Tables;
 use synapse_bin_console::Output;
@@ -74,19 +72,15 @@ struct Listed {
 }
 
 impl Table {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Table::Restore(restore) => restore.run(reach, output).await,
             Table::List => {
-                let (tables, body) = reach.ask::<Vec<Listed>>("/v1/tables", PATIENCE)?;
+                let (tables, body) = reach.ask::<Vec<Listed>>("/v1/tables")?;
                 output.pass(&body, || text(&tables))?;
-                Ok(Exit::Done.into())
+                Ok(Exit::Done)
             }
-            Table::Shard {
-                tables,
-                by_schema: true,
-                ..
-            } => tables.make(Kind::Sharded, true, reach, output),
+            Table::Shard { tables, by_schema, .. } if by_schema => tables.make(Kind::Sharded, true, reach, output),
             Table::Shard {
                 tables, by, per_cell, ..
             } => tables.shard(by.as_deref(), per_cell, reach, output),
@@ -103,7 +97,7 @@ impl Table {
                 };
                 let (set, body) = reach.change::<PolicyChange>("/v1/tables/policy", &request)?;
                 output.pass(&body, || format!("{set}\n"))?;
-                Ok(Exit::Done.into())
+                Ok(Exit::Done)
             }
         }
     }

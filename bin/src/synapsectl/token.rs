@@ -1,15 +1,13 @@
 //! `token`: named tokens of the HTTP API.
 
-use std::process::ExitCode;
-
 use clap::Subcommand;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{row, table};
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::{ANSWER_TIMEOUT, Reach};
 use crate::exit::Exit;
 
 /// Create, list and revoke named tokens of the HTTP API, for all nodes
@@ -50,7 +48,7 @@ struct Listed {
 }
 
 impl Token {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         match self {
             Token::Create { name, scope } => {
                 let (created, body) =
@@ -58,16 +56,15 @@ impl Token {
                 output.pass(&body, || created.token)?;
             }
             Token::List => {
-                let (Tokens { tokens }, body) = reach.ask_with_token("/v1/tokens", PATIENCE)?;
-                let mut rows = vec![row(["NAME", "SCOPE", "CREATED"])];
-                rows.extend(tokens.iter().map(|it| row([it.name.as_str(), &it.scope, &it.created])));
-                output.pass(&body, || aligned(&rows))?;
+                let (Tokens { tokens }, body) = reach.ask_with_token("/v1/tokens", ANSWER_TIMEOUT)?;
+                let rows = tokens.iter().map(|it| row([it.name.as_str(), &it.scope, &it.created]));
+                output.pass(&body, || table(["NAME", "SCOPE", "CREATED"], rows))?;
             }
             Token::Revoke { name } => {
                 let (IgnoredAny, body) = reach.change("/v1/tokens/revoke", &json!({ "name": name }))?;
                 output.pass(&body, || format!("the token {name} is revoked"))?;
             }
         }
-        Ok(Exit::Done.into())
+        Ok(Exit::Done)
     }
 }

@@ -4,7 +4,6 @@ mod order;
 mod plan;
 mod shell;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -70,17 +69,12 @@ struct Report {
 }
 
 impl Upgrade {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (Upgrade::Plan(nodes) | Upgrade::Run(Run { nodes, .. })) = &self;
         let plan = Plan::make(reach, &nodes.only, &nodes.order)?;
         let Upgrade::Run(run) = self else {
             output.print(&plan, || plan.text())?;
-            return Ok(if plan.obstacles.is_empty() {
-                Exit::Done
-            } else {
-                Exit::No
-            }
-            .into());
+            return Ok(Exit::of_check(plan.obstacles.is_empty()));
         };
         narrate(plan.text().trim_end());
         if !plan.obstacles.is_empty() || !run.confirm {
@@ -93,12 +87,7 @@ impl Upgrade {
         }
         let report = run.all(reach, &plan).await;
         output.print(&report, || report.text())?;
-        Ok(if report.failures.is_empty() {
-            Exit::Done
-        } else {
-            Exit::No
-        }
-        .into())
+        Ok(Exit::of_check(report.failures.is_empty()))
     }
 }
 

@@ -4,23 +4,20 @@ mod repair;
 mod token;
 mod verdict;
 
-use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
 use clap::Args;
 use serde_json::value::RawValue;
 
-use crate::api::{Reach, escaped};
+use crate::api::{Reach, escaped, read};
 use crate::exit::Exit;
 use crate::follow::{Ended, Followed, follow};
-use repair::{How, Repair};
 use synapse_bin_console::Output;
 use token::{SoFar, Token};
 use verdict::Verdict;
 
 /// Reading all rows of all nodes may take long. Only a daemon that hangs is given up.
-const PATIENCE: Duration = Duration::from_secs(24 * 3600);
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Compare the rows of a cell's nodes, also while they are written, and repair those that differ
 #[derive(Args)]
@@ -52,34 +49,20 @@ struct RepairOptions {
 }
 
 impl Verify {
-    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let Verify { tables, resume, repair } = self;
-        let RepairOptions {
-            repair,
-            from,
-            by_policy: _,
-            confirm,
-        } = repair;
-        if repair {
-            let how = from.map_or(How::ByPolicy, How::From);
-            let repair = Repair {
-                tables,
-                how,
-                confirm,
-                resume,
-            };
-            return repair.run(reach, output).await;
+    pub(crate) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+        match self.repair.repair {
+            true => repair::run(self, reach, output).await,
+            false => compare(reach, output, &self.tables, self.resume).await,
         }
-        compare(reach, output, &tables, resume).await
     }
 }
 
-async fn compare(reach: &Reach, output: Output, tables: &[String], resume: Option<Token>) -> anyhow::Result<ExitCode> {
+async fn compare(reach: &Reach, output: Output, tables: &[String], resume: Option<Token>) -> anyhow::Result<Exit> {
     let mut query = vec!["follow=true".to_owned()];
     query.extend(tables.iter().map(|table| format!("table={}", escaped(table))));
     query.extend(resume.iter().map(|token| format!("after={}", escaped(&token.after))));
     let call = reach.question(&format!("/v1/verify?{}", query.join("&")))?;
-    let Followed { tables, ended } = follow(call, PATIENCE).await?;
+    let Followed { tables, ended } = follow(call, VERIFY_TIMEOUT).await?;
     let before = SoFar::of(resume.as_ref());
     match ended {
         Ended::Done(done) => {
@@ -89,7 +72,7 @@ async fn compare(reach: &Reach, output: Output, tables: &[String], resume: Optio
             };
             let json = format!("{{\"equal\":{},\"tables\":[{}]}}", verdict.equal, joined(&tables));
             output.pass(&json, || verdict.text())?;
-            Ok(if verdict.equal { Exit::Done } else { Exit::No }.into())
+            Ok(Exit::of_check(verdict.equal))
         }
         cut @ (Ended::Failed(_) | Ended::Interrupted) => {
             let verdict = Verdict {
@@ -107,27 +90,25 @@ async fn compare(reach: &Reach, output: Output, tables: &[String], resume: Optio
 }
 
 /// Reports that the run was cut off, and how to resume it.
-fn cut_off(ended: Ended, token: Option<Token>) -> anyhow::Result<ExitCode> {
+fn cut_off(ended: Ended, token: Option<Token>) -> anyhow::Result<Exit> {
     let hint = token.map(|token| format!("`--resume {token}` continues after {}", token.after));
     match (ended, hint) {
         (Ended::Failed(failure), None) => Err(failure.into()),
         (Ended::Failed(failure), Some(hint)) => Err(failure.and_hint(&hint).into()),
-        (Ended::Done(_), _) => Ok(Exit::Done.into()),
+        (Ended::Done(_), _) => Ok(Exit::Done),
         (Ended::Interrupted, hint) => {
             synapse_bin_console::narrate("interrupted");
             if let Some(hint) = hint {
                 synapse_bin_console::narrate(&format!("hint: {hint}"));
             }
-            Ok(ExitCode::from(Exit::INTERRUPTED))
+            Ok(Exit::Interrupted)
         }
     }
 }
 
 /// Parses the results that the daemon sent.
 fn parsed<T: serde::de::DeserializeOwned>(tables: &[Box<RawValue>]) -> anyhow::Result<Vec<T>> {
-    let texts = tables.iter().map(|table| table.get());
-    let parsed = texts.map(|text| serde_json::from_str(text).context("cannot read the daemon's answer"));
-    parsed.collect()
+    tables.iter().map(|table| read(table.get())).collect()
 }
 
 /// Joins the results exactly as the daemon sent them, so that no digit of a number is lost.

@@ -1,12 +1,11 @@
 //! `wait`: waits until every node has applied what all nodes had committed.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::{ANSWER_TIMEOUT, Reach};
 use crate::exit::Exit;
 use synapse_bin_console::Output;
 use synapse_bin_console::columns::bytes;
@@ -42,11 +41,11 @@ struct Behind {
 }
 
 impl Wait {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let path = format!("/v1/wait?timeout_ms={}", self.timeout.as_millis());
-        let (waited, body) = reach.ask::<Waited>(&path, self.timeout.saturating_add(PATIENCE))?;
+        let (waited, body) = reach.ask_within::<Waited>(&path, self.timeout.saturating_add(ANSWER_TIMEOUT))?;
         output.pass(&body, || waited.text())?;
-        Ok(waited.exit().into())
+        Ok(waited.exit())
     }
 }
 

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::json;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{row, table};
 
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::Exit;
 
 /// Show the current writer, or switch over to another node
@@ -72,16 +71,16 @@ impl fmt::Display for Status {
 }
 
 impl Writer {
-    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(crate) fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         if let Writer::Move { to, timeout, force } = self {
             let wanted = json!({ "to": to, "timeout_ms": u64::try_from(timeout.as_millis())?, "force": force });
             let (moved, body) = reach.change::<Moved>("/v1/writer/move", &wanted)?;
             output.pass(&body, || format!("{} is the writer", moved.writer))?;
-            return Ok(Exit::Done.into());
+            return Ok(Exit::Done);
         }
-        let (overview, body) = reach.ask::<Overview>("/v1/writer", PATIENCE)?;
+        let (overview, body) = reach.ask::<Overview>("/v1/writer")?;
         output.pass(&body, || overview.text())?;
-        Ok(if overview.has_writer() { Exit::Done } else { Exit::No }.into())
+        Ok(Exit::of_check(overview.has_writer()))
     }
 }
 
@@ -98,32 +97,22 @@ impl Overview {
     }
 
     fn text(&self) -> String {
-        let mut rows = vec![row(["NODE", "CONNECTIONS", "STATE"])];
-        for (node, standing) in &self.nodes {
+        let rows = self.nodes.iter().map(|(node, standing)| {
             let state = match standing {
                 None => "does not answer".to_owned(),
                 Some(Standing { writes: true, .. }) => "writes".to_owned(),
                 Some(Standing { unfit: Some(why), .. }) => format!("cannot write: {why}"),
                 Some(Standing { unfit: None, .. }) => "can write".to_owned(),
             };
-            rows.push(row([
-                node.as_str(),
-                &standing
-                    .as_ref()
-                    .map_or("-".to_owned(), |it| it.connections.to_string()),
-                &state,
-            ]));
-        }
+            let connections = standing.as_ref().map(|it| it.connections.to_string());
+            row([node, connections.as_deref().unwrap_or("-"), &state])
+        });
         let writer = self.writer.as_ref().map_or("none".to_owned(), Status::to_string);
         let lacks_majority = 2 * self.nodes.values().flatten().count() <= self.nodes.len();
-        format!(
-            "writer: {writer}\n{}{}",
-            aligned(&rows),
-            if lacks_majority {
-                "a new writer needs a majority of the members\n"
-            } else {
-                ""
-            }
-        )
+        let mut text = format!("writer: {writer}\n{}", table(["NODE", "CONNECTIONS", "STATE"], rows));
+        if lacks_majority {
+            text += "a new writer needs a majority of the members\n";
+        }
+        text
     }
 }

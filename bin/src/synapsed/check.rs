@@ -42,14 +42,10 @@ pub(crate) async fn run(config: &Config, output: Output) -> ExitCode {
             if let Some(why) = &checked.replication {
                 println!("unmet    no replication connection: {why}");
             }
-            println!(
-                "{}",
-                if unmet == 0 {
-                    "all requirements are met".to_owned()
-                } else {
-                    format!("{unmet} requirements are not met")
-                }
-            );
+            match unmet {
+                0 => println!("all requirements are met"),
+                _ => println!("{unmet} requirements are not met"),
+            }
         }
     }
     if unmet == 0 {
@@ -90,9 +86,5 @@ fn restart(finding: &Finding) -> &'static str {
 }
 
 fn as_json(finding: &Finding) -> serde_json::Value {
-    let level = match finding.level {
-        Level::Unmet => "unmet",
-        Level::Warning => "warning",
-    };
-    serde_json::json!({ "level": level, "what": finding.what, "fix": finding.fix, "restart": restart(finding) })
+    serde_json::json!({ "level": finding.level, "what": finding.what, "fix": finding.fix, "restart": restart(finding) })
 }

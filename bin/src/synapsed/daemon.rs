@@ -16,10 +16,15 @@ pub(crate) async fn run<F: Future<Output = Result<(), Error>>>(
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!(%error, "the daemon is exiting");
-            eprintln!("error: {error}");
-            ExitCode::from(if error.class() == ErrorClass::Definite { 2 } else { 1 })
+            failed(error)
         }
     }
+}
+
+/// Prints the error. Exit codes: 2 configuration, 1 any other.
+pub(crate) fn failed(error: Error) -> ExitCode {
+    eprintln!("error: {error}");
+    ExitCode::from(if error.class() == ErrorClass::Definite { 2 } else { 1 })
 }
 
 /// SIGTERM and SIGINT stop the daemon. SIGHUP makes it read its files again.

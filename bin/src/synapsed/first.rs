@@ -5,9 +5,10 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use synapse_engine_node::{
-    Config, Dsn, Error, ErrorClass, JoinToken, begin_cluster, fetch_identity, issue_identity, run_admin_script,
+    Config, Dsn, Error, JoinToken, begin_cluster, fetch_identity, issue_identity, run_admin_script,
 };
 
+use crate::daemon::failed;
 use crate::guided::Shape;
 
 #[derive(Debug, Subcommand)]
@@ -94,9 +95,4 @@ async fn prepare(config: &Config, admin_dsn: &str) -> Result<(), Error> {
         dsn.user()
     );
     Ok(())
-}
-
-fn failed(error: Error) -> ExitCode {
-    eprintln!("error: {error}");
-    ExitCode::from(if error.class() == ErrorClass::Definite { 2 } else { 1 })
 }

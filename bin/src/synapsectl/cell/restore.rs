@@ -1,8 +1,9 @@
 //! `cell restore`.
 
+use anyhow::ensure;
 use clap::Args;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, counted, row};
+use synapse_bin_console::columns::{row, table};
 use synapse_engine_node::{Dsn, restore_cells};
 use synapse_engine_setup::{Promoted, Restored, RestoredCell};
 
@@ -39,25 +40,19 @@ impl Restore {
         let restored = restored.map_err(|error| Failure::new(Exit::Unreachable, error.to_string()))?;
         output.print(&restored, || text(&restored))?;
         let not = "the cluster was not restored";
-        match (restored.done, restored.obstacles.len() as u64) {
-            (true, _) => Ok(()),
-            (false, 0) => Err(Failure::new(Exit::Refused, not).hint("add --confirm").into()),
-            (false, count) => {
-                Err(Failure::new(Exit::No, format!("{not}, because of {}", counted(count, "obstacle"))).into())
-            }
-        }
+        ensure!(restored.done, Failure::not_done(not, restored.obstacles.len()));
+        Ok(())
     }
 }
 
 fn text(restored: &Restored) -> String {
     let line = |it: &RestoredCell| row([&it.cell, &it.shards.to_string(), &it.point]);
-    let mut rows = vec![row(["CELL", "SHARDS", "RESTORE POINT"])];
-    rows.extend(restored.cells.iter().map(line));
+    let cells = table(["CELL", "SHARDS", "RESTORE POINT"], restored.cells.iter().map(line));
     let next = restored.cells.first().filter(|_| restored.done).map(|it| {
         format!(
             "Now run `synapsed prepare` for each server, and start its daemon with an empty data-dir and max-nodes = {}. Begin with main.\n",
             it.max_nodes
         )
     });
-    [aligned(&rows), obstacles(&restored.obstacles), next.unwrap_or_default()].concat()
+    [cells, obstacles(&restored.obstacles), next.unwrap_or_default()].concat()
 }

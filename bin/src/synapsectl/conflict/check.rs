@@ -3,7 +3,7 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::exit::Exit;
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{row, table};
 use synapse_bin_console::printable;
 
 /// The result of checking a function for `custom`.
@@ -49,19 +49,18 @@ struct Side {
 impl Checked {
     /// The exit code. It is 1 if the function breaks a law.
     pub(super) fn exit(&self) -> Exit {
-        if self.holds { Exit::Done } else { Exit::No }
+        Exit::of_check(self.holds)
     }
 
     pub(super) fn text(&self) -> String {
         let Checked { function, rows, .. } = self;
-        let table = printable(&self.table);
-        let mut text = format!("{function} on {table}: {rows} rows of the table, and rows made from them\n");
-        let mut lines = vec![row(["LAW", "HOLDS", "CASES"])];
-        lines.extend(self.laws.iter().map(|law| {
+        let name = printable(&self.table);
+        let mut text = format!("{function} on {name}: {rows} rows of the table, and rows made from them\n");
+        let rows = self.laws.iter().map(|law| {
             let holds = if law.holds { "yes" } else { "no" };
             row([law.law.as_str(), holds, &law.tried.to_string()])
-        }));
-        text += &aligned(&lines);
+        });
+        text += &table(["LAW", "HOLDS", "CASES"], rows);
         if !self.complete {
             text += "the time limit was reached before all cases were tried\n";
         }

@@ -1,8 +1,7 @@
 use serde::Deserialize;
 
 use super::LeftOut;
-use synapse_bin_console::columns::{aligned, row};
-use synapse_bin_console::printable;
+use synapse_bin_console::columns::{row, table};
 
 /// Numbers of conflicts, in descending order.
 #[derive(Deserialize)]
@@ -26,18 +25,10 @@ impl Stats {
         if self.groups.is_empty() {
             return "no conflicts\n".to_owned() + &self.left_out.text();
         }
-        let mut rows = vec![row(["TABLE", "KIND", "POLICY", "VERDICT", "COUNT", "LAST"])];
-        rows.extend(self.groups.iter().map(|group| {
-            let (table, count) = (printable(&group.table), group.count.to_string());
-            row([
-                table.as_str(),
-                &group.kind,
-                &group.policy,
-                &group.verdict,
-                &count,
-                &group.last,
-            ])
-        }));
-        aligned(&rows) + &self.left_out.text()
+        let rows = self.groups.iter().map(|it| {
+            let count = it.count.to_string();
+            row([&it.table, &it.kind, &it.policy, &it.verdict, &count, &it.last])
+        });
+        table(["TABLE", "KIND", "POLICY", "VERDICT", "COUNT", "LAST"], rows) + &self.left_out.text()
     }
 }

@@ -9,8 +9,9 @@ fn the_numbers_are_those_that_scripts_rely_on() {
         Exit::Unreachable,
         Exit::TimedOut,
         Exit::Refused,
+        Exit::Interrupted,
     ];
-    assert_eq!(all.map(Exit::number), [0, 1, 2, 3, 4, 5]);
+    assert_eq!(all.map(|exit| exit as u8), [0, 1, 2, 3, 4, 5, 130]);
 }
 
 #[test]

@@ -1,19 +1,18 @@
 //! `schema diff`: where the nodes' schemas and roles differ.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::ExitCode;
 use std::time::Duration;
 
 use serde::Deserialize;
 use synapse_bin_console::Output;
-use synapse_bin_console::columns::{aligned, counted};
+use synapse_bin_console::columns::{aligned, counted, row};
 
 use crate::api::{Reach, escaped};
 use crate::exit::Exit;
 use synapse_bin_console::printable;
 
 /// Enough for a hundred thousand tables.
-const PATIENCE: Duration = Duration::from_secs(600);
+const DIFF_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Deserialize)]
 struct Diff {
@@ -38,11 +37,11 @@ struct Variant {
     definition: Option<String>,
 }
 
-pub(super) fn run(object: Option<String>, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+pub(super) fn run(object: Option<String>, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
     let path = format!("/v1/schema/diff?object={}", escaped(&object.unwrap_or_default()));
-    let (diff, body) = reach.ask::<Diff>(&path, PATIENCE)?;
+    let (diff, body) = reach.ask_within::<Diff>(&path, DIFF_TIMEOUT)?;
     output.pass(&body, || diff.text())?;
-    Ok(diff.verdict().0.into())
+    Ok(diff.verdict().0)
 }
 
 impl Diff {
@@ -62,20 +61,16 @@ impl Diff {
         }
         for (node, statements) in &self.statements {
             text += &format!("\nTo make {node} match the other nodes, run this on it in psql. It sets no passwords.\n");
-            text.extend(
-                statements
-                    .iter()
-                    .map(|statement| format!("    {}\n", printable(statement))),
-            );
+            for statement in statements {
+                text += &format!("    {}\n", printable(statement));
+            }
         }
         if !text.is_empty() {
             text.push('\n');
         }
-        text.extend(
-            self.unanswered
-                .iter()
-                .map(|why| format!("not compared: {}\n", printable(why))),
-        );
+        for why in &self.unanswered {
+            text += &format!("not compared: {}\n", printable(why));
+        }
         if self.nodes.values().collect::<BTreeSet<_>>().len() > 1 {
             text += "not compared: the text of views, rules and SQL bodies between major versions\n";
         }
@@ -114,11 +109,9 @@ impl Difference {
                     .collect(),
             };
             let mut nodes = format!("    {}", variant.nodes.join(", "));
-            rows.extend(
-                lines
-                    .iter()
-                    .map(|line| vec![std::mem::take(&mut nodes), printable(line)]),
-            );
+            for line in lines {
+                rows.push(row([&std::mem::take(&mut nodes), line]));
+            }
         }
         let part = if self.part.is_empty() {
             String::new()

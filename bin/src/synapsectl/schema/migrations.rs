@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
-use synapse_bin_console::columns::{aligned, counted, row};
+use synapse_bin_console::columns::{counted, listed, row, table};
 use synapse_bin_console::{Output, narrate};
 use synapse_engine_migrate::{Database, Direction, Entry, Error, Migration, Plan, State, Version};
 
@@ -69,11 +69,9 @@ impl Migrations {
             database.statements(file.script(Direction::Down)).await?;
         }
         if !confirm && !order.is_empty() {
-            let titles = order.iter().copied().map(title).collect::<Vec<_>>().join(", ");
-            return Err(Error::Refused(format!(
-                "this would roll back {titles} on all nodes\nhint: add --confirm"
-            ))
-            .into());
+            let titles = listed(order.iter().copied().map(title));
+            let why = format!("this would roll back {titles} on all nodes\nhint: add --confirm");
+            return Err(Error::Refused(why).into());
         }
         for (before, file) in order.iter().enumerate() {
             narrate(&format!("rolling back {}", title(file)));
@@ -100,7 +98,7 @@ impl Migrations {
         if !has_files {
             entries.iter_mut().for_each(|entry| entry.state = State::Applied);
         }
-        output.print(&json!({ "migrations": entries }), || table(&entries))?;
+        output.print(&json!({ "migrations": entries }), || list(&entries))?;
         Ok(Exit::Done)
     }
 
@@ -115,13 +113,13 @@ impl Migrations {
         let problem = pending.as_ref().err().map(Error::to_string);
         let text = || match &pending {
             Ok(pending) => format!("verified: {} applied, {} pending", applied.len(), pending.len()),
-            Err(error) => format!("{}{error}", table(&entries)),
+            Err(error) => format!("{}{error}", list(&entries)),
         };
         output.print(
             &json!({ "verified": pending.is_ok(), "problem": problem, "migrations": entries }),
             text,
         )?;
-        Ok(if pending.is_ok() { Exit::Done } else { Exit::No })
+        Ok(Exit::of_check(pending.is_ok()))
     }
 }
 
@@ -129,14 +127,13 @@ fn title(migration: &Migration) -> String {
     format!("{} ({})", migration.version, printable(&migration.name))
 }
 
-fn table(entries: &[Entry<'_>]) -> String {
+fn list(entries: &[Entry<'_>]) -> String {
     let lines = entries.iter().map(|entry| {
         let (version, state) = (entry.version.to_string(), format!("{:?}", entry.state).to_lowercase());
         let [at, on, by] = entry
             .applied
             .map_or([""; 3], |applied| [&applied.at, &applied.on, &applied.by]);
-        row([&version, &printable(entry.name), &state, at, on, &printable(by)])
+        row([&version, entry.name, &state, at, on, by])
     });
-    let heading = row(["NUMBER", "NAME", "STATE", "AT", "ON", "BY"]);
-    aligned(&[heading].into_iter().chain(lines).collect::<Vec<_>>())
+    table(["NUMBER", "NAME", "STATE", "AT", "ON", "BY"], lines)
 }

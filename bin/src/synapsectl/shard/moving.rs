@@ -1,19 +1,18 @@
 //! `shard move` and `shard cancel`.
 
-use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use synapse_bin_console::columns::{aligned, bytes, counted, row};
+use synapse_bin_console::columns::{bytes, row, table};
 use synapse_bin_console::{Output, narrate};
 use synapse_shard_cells::{Cell, Plan, PlannedMove};
 use synapse_shard_map::ShardSet;
 
-use super::SCAN_PATIENCE;
-use crate::api::{PATIENCE, Reach};
+use super::SCAN_TIMEOUT;
+use crate::api::Reach;
 use crate::cell::{doing, obstacles};
 use crate::exit::{Exit, Failure};
 
@@ -43,7 +42,7 @@ struct Moved {
 }
 
 impl Move {
-    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let mut moved = Vec::new();
         let left = self.carry_out(reach, &mut moved).await?;
         let done = format!("Cell {} serves the shards {}.\n", self.to, self.shards);
@@ -69,15 +68,15 @@ impl Move {
 }
 
 pub(super) fn ask(reach: &Reach, path: &str, request: &serde_json::Value) -> anyhow::Result<Plan> {
-    Ok(reach.change_slowly(path, request, SCAN_PATIENCE)?.0)
+    Ok(reach.change_slowly(path, request, SCAN_TIMEOUT)?.0)
 }
 
-fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::Result<ExitCode> {
+fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::Result<Exit> {
     if left.moves.is_empty() && left.obstacles.is_empty() {
         output.print(&json!({ "moved": moved }), || {
             String::from_iter(moved.iter().map(line)) + done
         })?;
-        return Ok(Exit::Done.into());
+        return Ok(Exit::Done);
     }
     let rest = if moved.is_empty() {
         "nothing was moved"
@@ -87,13 +86,9 @@ fn report(moved: &[Moved], left: &Plan, done: &str, output: Output) -> anyhow::R
     not_begun(left, rest, output)
 }
 
-pub(super) fn not_begun(left: &Plan, rest: &str, output: Output) -> anyhow::Result<ExitCode> {
+pub(super) fn not_begun(left: &Plan, rest: &str, output: Output) -> anyhow::Result<Exit> {
     output.print(left, || text(left))?;
-    Err(match left.obstacles.len() as u64 {
-        0 => Failure::new(Exit::Refused, rest).hint("add --confirm"),
-        count => Failure::new(Exit::No, format!("{rest}, because of {}", counted(count, "obstacle"))),
-    }
-    .into())
+    Err(Failure::not_done(rest, left.obstacles.len()).into())
 }
 
 /// Waits until both cells have ended a move, and returns its pause. Only their placements say how it has ended.
@@ -105,9 +100,7 @@ async fn follow(reach: &Reach, it: &PlannedMove) -> anyhow::Result<Option<u64>> 
     // The cells answer at different moments, so one look can miss the move in both.
     let mut was_over = false;
     loop {
-        let (cells, _) = reach
-            .ask::<Vec<Cell>>("/v1/cells", PATIENCE)
-            .context("the move goes on unseen")?;
+        let (cells, _) = reach.ask::<Vec<Cell>>("/v1/cells").context("the move goes on unseen")?;
         let find = |name| {
             cells
                 .iter()
@@ -163,8 +156,7 @@ fn line(Moved { it, pause_ms }: &Moved) -> String {
 }
 
 fn text(plan: &Plan) -> String {
-    let mut rows = vec![row(["FROM", "TO", "SHARDS", "ROWS", "SIZE"])];
-    rows.extend(plan.moves.iter().map(|it| {
+    let rows = plan.moves.iter().map(|it| {
         row([
             it.source.as_str(),
             it.target.as_str(),
@@ -172,8 +164,8 @@ fn text(plan: &Plan) -> String {
             &it.rows.to_string(),
             &bytes(it.bytes),
         ])
-    }));
-    aligned(&rows) + &obstacles(&plan.obstacles)
+    });
+    table(["FROM", "TO", "SHARDS", "ROWS", "SIZE"], rows) + &obstacles(&plan.obstacles)
 }
 
 #[derive(Deserialize)]

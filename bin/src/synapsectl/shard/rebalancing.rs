@@ -1,7 +1,6 @@
 //! `shard rebalance`, `pin`, `unpin`, `pause` and `resume`.
 
 use std::collections::BTreeSet;
-use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -12,7 +11,7 @@ use synapse_shard_cells::{Cell, Rebalancing};
 use synapse_shard_tables::Location;
 
 use super::moving::{Teller, ask, not_begun};
-use crate::api::{PATIENCE, Reach, escaped};
+use crate::api::{Reach, escaped};
 use crate::exit::{Exit, Failure};
 
 /// Move shards until each cell has its share. The cluster goes on with that after ^C
@@ -42,7 +41,7 @@ pub(crate) struct Pin {
 }
 
 impl Rebalance {
-    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let change = json!({ "when": self.when, "overload_seconds": self.overload.map(|it| it.as_secs()) });
         rebalance(reach, output, &change, self.confirm).await
     }
@@ -50,8 +49,8 @@ impl Rebalance {
 
 impl Pin {
     /// A key has a shard for each type of shard keys that can have it.
-    pub(super) async fn run(self, cell: Option<String>, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let (found, _) = reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&self.key)), PATIENCE)?;
+    pub(super) async fn run(self, cell: Option<String>, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+        let (found, _) = reach.ask::<Vec<Location>>(&format!("/v1/shards/of?key={}", escaped(&self.key)))?;
         let shards = BTreeSet::from_iter(found.iter().map(|it| it.shard));
         let pins = serde_json::Map::from_iter(shards.iter().map(|it| (it.to_string(), json!(cell))));
         rebalance(reach, output, &json!({ "pins": pins }), self.confirm).await
@@ -59,12 +58,7 @@ impl Pin {
 }
 
 /// Prints the plan, or has the cluster carry it out and waits for that.
-pub(crate) async fn rebalance(
-    reach: &Reach,
-    output: Output,
-    change: &Value,
-    confirm: bool,
-) -> anyhow::Result<ExitCode> {
+pub(crate) async fn rebalance(reach: &Reach, output: Output, change: &Value, confirm: bool) -> anyhow::Result<Exit> {
     let plan = ask(
         reach,
         "/v1/shards/rebalance",
@@ -77,13 +71,13 @@ pub(crate) async fn rebalance(
         return not_begun(&plan, "nothing was changed", output);
     }
     output.print(&plan, || "The shards are spread as evenly as they can be.\n".to_owned())?;
-    Ok(Exit::Done.into())
+    Ok(Exit::Done)
 }
 
 async fn until_even(reach: &Reach) -> anyhow::Result<()> {
     let mut teller = Teller::new();
     loop {
-        let asked = reach.ask::<Rebalancing>("/v1/shards/rebalancing", PATIENCE);
+        let asked = reach.ask::<Rebalancing>("/v1/shards/rebalancing");
         let (Rebalancing { settings, failure, .. }, _) = asked.context("rebalancing goes on unseen")?;
         match (failure, settings.paused) {
             _ if !settings.due => return Ok(()),
@@ -92,19 +86,11 @@ async fn until_even(reach: &Reach) -> anyhow::Result<()> {
                 return Err(failure.hint("it is retried until `synapsectl shard pause`").into());
             }
             (why, true) => {
-                let what = Vec::from_iter(
-                    ["the request is stored, and rebalancing is paused".to_owned()]
-                        .into_iter()
-                        .chain(why),
-                )
-                .join(": ");
+                let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+                let what = format!("the request is stored, and rebalancing is paused{why}");
                 return Err(Failure::new(Exit::No, what).hint("synapsectl shard resume").into());
             }
-            (None, false) => {
-                teller
-                    .tell_and_wait(&reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?.0)
-                    .await
-            }
+            (None, false) => teller.tell_and_wait(&reach.ask::<Vec<Cell>>("/v1/cells")?.0).await,
         }
     }
 }
@@ -117,7 +103,7 @@ pub(super) async fn pause(paused: bool, reach: &Reach, output: Output) -> anyhow
     }
     let (mut teller, mut was_quiet) = (Teller::new(), false);
     loop {
-        let (cells, _) = reach.ask::<Vec<Cell>>("/v1/cells", PATIENCE)?;
+        let (cells, _) = reach.ask::<Vec<Cell>>("/v1/cells")?;
         let is_quiet = cells.iter().all(|it| it.moving.is_none() && !it.progress.sends);
         if std::mem::replace(&mut was_quiet, is_quiet) && is_quiet {
             return output.pass(&body, || "Rebalancing is paused, and no shard moves.\n".to_owned());

@@ -1,9 +1,8 @@
 //! `table restore`.
 
 use std::path::PathBuf;
-use std::process::ExitCode;
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde::de::IgnoredAny;
 use serde_json::json;
@@ -65,7 +64,7 @@ pub(crate) struct Restore {
 }
 
 impl Restore {
-    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
+    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
         let (live, source) = (parsed("--dsn", &self.dsn)?, self.source(reach)?);
         let at = self.at.map(|it| it.to_string());
         let table = self.table.clone();
@@ -98,16 +97,13 @@ impl Restore {
             narrate(&format!("warning: the end of the restore is not recorded: {error:#}"));
         }
         let Some(plan) = plan else {
-            return Ok(Exit::INTERRUPTED.into());
+            return Ok(Exit::Interrupted);
         };
         let plan = plan.map_err(|error| Failure::new(Exit::No, explain(&error)))?;
         output.print(&plan, || plan.to_string())?;
-        match plan.done || plan.updated + plan.inserted == 0 {
-            true => Ok(Exit::Done.into()),
-            false => Err(Failure::new(Exit::Refused, "no row was written")
-                .hint("add --confirm")
-                .into()),
-        }
+        let is_done = plan.done || plan.updated + plan.inserted == 0;
+        ensure!(is_done, Failure::unconfirmed("no row was written"));
+        Ok(Exit::Done)
     }
 
     fn source(&self, reach: &Reach) -> anyhow::Result<Source> {
@@ -124,9 +120,8 @@ impl Restore {
                 folder_of(&own, node.as_str()).map_or(own, |it| it.0).parse()?
             }
             (None, None) => {
-                return Err(Failure::new(Exit::Usage, "no archive was named")
-                    .hint("give --store, or --config of a node that archives")
-                    .into());
+                let hint = "give --store, or --config of a node that archives";
+                bail!(Failure::new(Exit::Usage, "no archive was named").hint(hint));
             }
         };
         let archives = Archives {

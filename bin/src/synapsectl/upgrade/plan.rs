@@ -6,7 +6,7 @@ use serde_json::Value;
 use synapse_bin_console::columns::{aligned, row};
 
 use super::order::{Limits, Order, Role, Stage};
-use crate::api::{PATIENCE, Reach};
+use crate::api::Reach;
 use crate::exit::{Exit, Failure};
 use crate::writer::Overview;
 
@@ -124,7 +124,7 @@ fn steps(stages: &[Stage], overview: &Overview) -> Vec<Step> {
 }
 
 fn limits(reach: &Reach, overview: &Overview) -> anyhow::Result<Limits> {
-    let (log, _) = reach.ask::<Value>("/v1/raft", PATIENCE)?;
+    let (log, _) = reach.ask::<Value>("/v1/raft")?;
     let voters = log["voters"].as_array().into_iter().flatten();
     // The incarnation follows a voter's name.
     let names = voters.filter_map(|voter| voter.as_str()?.split(':').next());
@@ -137,7 +137,7 @@ fn limits(reach: &Reach, overview: &Overview) -> anyhow::Result<Limits> {
 
 /// Fails unless this node is the writer.
 pub(super) fn still_writes(reach: &Reach, node: &str) -> anyhow::Result<()> {
-    let (overview, _) = reach.ask::<Overview>("/v1/writer", PATIENCE)?;
+    let (overview, _) = reach.ask::<Overview>("/v1/writer")?;
     let standing = overview.nodes.get(node).and_then(Option::as_ref);
     ensure!(standing.is_some_and(|it| it.writes), "it is not the writer any more");
     Ok(())
@@ -145,16 +145,16 @@ pub(super) fn still_writes(reach: &Reach, node: &str) -> anyhow::Result<()> {
 
 /// Healthy: every member answers, replication flows between all of them, none is drained, and one writes.
 fn look(reach: &Reach, drained: &[String]) -> anyhow::Result<(Overview, Vec<String>)> {
-    let (overview, _) = reach.ask::<Overview>("/v1/writer", PATIENCE)?;
+    let (overview, _) = reach.ask::<Overview>("/v1/writer")?;
     let silent = overview.nodes.iter().filter(|(_, standing)| standing.is_none());
     let mut obstacles: Vec<String> = silent.map(|(node, _)| format!("{node} does not answer")).collect();
     if obstacles.is_empty() {
-        let (waited, _) = reach.ask::<Value>("/v1/wait?timeout_ms=20000", PATIENCE)?;
+        let (waited, _) = reach.ask::<Value>("/v1/wait?timeout_ms=20000")?;
         obstacles.extend(
             (waited["done"] != true).then(|| waited["detail"].as_str().unwrap_or("replication is behind").to_owned()),
         );
     }
-    let (view, _) = reach.ask::<Value>("/v1/members", PATIENCE)?;
+    let (view, _) = reach.ask::<Value>("/v1/members")?;
     let members = view["members"].as_array().into_iter().flatten();
     let others = members
         .filter(|it| it["drained"] == true)

@@ -1,32 +1,17 @@
 //! `verify --repair`: makes rows equal that differ between nodes.
 
 use std::collections::BTreeMap;
-use std::process::ExitCode;
 
 use serde::Deserialize;
 use serde_json::json;
 
 use super::token::{SoFar, Token};
-use super::{PATIENCE, cut_off, joined, parsed};
+use super::{VERIFY_TIMEOUT, Verify, cut_off, joined, parsed};
 use crate::api::Reach;
 use crate::exit::Exit;
 use crate::follow::{Ended, Followed, follow};
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{listed, row, table};
 use synapse_bin_console::{Output, narrate};
-
-/// How the right row is chosen.
-pub(super) enum How {
-    From(String),
-    ByPolicy,
-}
-
-/// What to repair, and how.
-pub(super) struct Repair {
-    pub(super) tables: Vec<String>,
-    pub(super) how: How,
-    pub(super) confirm: bool,
-    pub(super) resume: Option<Token>,
-}
 
 #[derive(Deserialize)]
 struct Table {
@@ -63,59 +48,35 @@ struct Report {
     tables: Vec<Table>,
 }
 
-impl Repair {
-    pub(super) async fn run(self, reach: &Reach, output: Output) -> anyhow::Result<ExitCode> {
-        let Repair {
-            tables,
-            how,
-            confirm,
-            resume,
-        } = self;
-        let (from, by_policy) = match how {
-            How::From(node) => (Some(node), false),
-            How::ByPolicy => (None, true),
-        };
-        let after = resume.as_ref().map(|token| &token.after);
-        let wanted = json!({ "tables": tables, "from": from, "by_policy": by_policy, "confirm": confirm,
-            "after": after, "follow": true });
-        let call = reach.changing("/v1/repair", &wanted)?;
-        let Followed { tables: raw, ended } = follow(call, PATIENCE).await?;
-        let tables: Vec<Table> = parsed(&raw)?;
-        let before = SoFar::of(resume.as_ref());
-        match ended {
-            Ended::Done(done) => {
-                let report = Report {
-                    equal: done.equal && before == SoFar::Equal,
-                    confirmed: confirm,
-                    tables,
-                };
-                let json = format!(
-                    "{{\"equal\":{},\"confirmed\":{confirm},\"tables\":[{}]}}",
-                    report.equal,
-                    joined(&raw)
-                );
-                output.pass(&json, || report.text())?;
-                let exit = report.exit();
-                if exit == Exit::Refused {
-                    narrate("nothing was done\nhint: add --confirm");
-                }
-                Ok(exit.into())
-            }
-            cut @ (Ended::Failed(_) | Ended::Interrupted) => {
-                let equal = tables.iter().all(|table| table.equal);
-                let last = tables.last().map(|table| table.table.clone());
-                if output == Output::Text && last.is_some() {
-                    let report = Report {
-                        equal,
-                        confirmed: confirm,
-                        tables,
-                    };
-                    output.pass("", || report.tables_text())?;
-                }
-                cut_off(cut, Token::after(last, equal, resume))
-            }
+pub(super) async fn run(options: Verify, reach: &Reach, output: Output) -> anyhow::Result<Exit> {
+    let Verify { tables, resume, repair } = options;
+    let (after, confirm) = (resume.as_ref().map(|token| &token.after), repair.confirm);
+    let wanted = json!({ "tables": tables, "from": repair.from, "by_policy": repair.by_policy, "confirm": confirm,
+        "after": after, "follow": true });
+    let call = reach.changing("/v1/repair", &wanted)?;
+    let Followed { tables: raw, ended } = follow(call, VERIFY_TIMEOUT).await?;
+    let before = SoFar::of(resume.as_ref());
+    let report = Report {
+        equal: matches!(&ended, Ended::Done(done) if done.equal) && before == SoFar::Equal,
+        confirmed: confirm,
+        tables: parsed(&raw)?,
+    };
+    if let Ended::Failed(_) | Ended::Interrupted = ended {
+        let equal = report.tables.iter().all(|table| table.equal);
+        let last = report.tables.last().map(|table| table.table.clone());
+        if output == Output::Text && last.is_some() {
+            output.pass("", || report.tables_text())?;
         }
+        return cut_off(ended, Token::after(last, equal, resume));
     }
+    let (equal, tables) = (report.equal, joined(&raw));
+    let json = format!("{{\"equal\":{equal},\"confirmed\":{confirm},\"tables\":[{tables}]}}");
+    output.pass(&json, || report.text())?;
+    let exit = report.exit();
+    if exit == Exit::Refused {
+        narrate("nothing was done\nhint: add --confirm");
+    }
+    Ok(exit)
 }
 
 impl Report {
@@ -140,20 +101,10 @@ impl Report {
     }
 
     fn tables_text(&self) -> String {
-        let mut rows = vec![row(["TABLE", "DIFFERENT", "RESULT"])];
-        let line = |table: &Table| {
-            row([
-                table.table.as_str(),
-                &table.different.to_string(),
-                &table.result(self.confirmed),
-            ])
-        };
-        rows.extend(self.tables.iter().map(line));
-        let listed = self
-            .tables
-            .iter()
-            .filter(|table| !table.rows.is_empty() && !self.confirmed);
-        aligned(&rows) + &listed.map(Table::details).collect::<String>()
+        let line = |it: &Table| row([&it.table, &it.different.to_string(), &it.result(self.confirmed)]);
+        let planned = self.tables.iter().filter(|it| !it.rows.is_empty() && !self.confirmed);
+        let details: String = planned.map(Table::details).collect();
+        table(["TABLE", "DIFFERENT", "RESULT"], self.tables.iter().map(line)) + &details
     }
 }
 
@@ -190,7 +141,7 @@ impl Table {
             .deletes
             .iter()
             .map(|(node, rows)| format!("{node} would delete {rows}"));
-        sends.chain(deletes).collect::<Vec<_>>().join(", ")
+        listed(sends.chain(deletes))
     }
 
     fn details(&self) -> String {
@@ -202,9 +153,9 @@ impl Table {
             };
             text += &format!("  {key}  {node} {what}\n");
         }
-        let listed = self.rows.len() as u64;
-        if self.different > listed {
-            text += &format!("  and {} more\n", self.different - listed);
+        let shown = self.rows.len() as u64;
+        if self.different > shown {
+            text += &format!("  and {} more\n", self.different - shown);
         }
         text + "\n"
     }

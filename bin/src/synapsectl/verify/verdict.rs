@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use synapse_bin_console::columns::{aligned, row};
+use synapse_bin_console::columns::{listed, row, table};
 
 /// Whether all tables are equal, and the result for each.
 pub(super) struct Verdict {
@@ -44,14 +44,10 @@ impl Verdict {
 
     /// The tables without the overall verdict, for a run that was cut off.
     pub(super) fn tables_text(&self) -> String {
-        let mut rows = vec![row(["TABLE", "ROWS", "RESULT"])];
-        rows.extend(
-            self.tables
-                .iter()
-                .map(|table| row([table.table.as_str(), &table.count(), &table.result()])),
-        );
+        let line = |it: &Table| row([&it.table, &it.count(), &it.result()]);
         let differing = self.tables.iter().filter(|table| table.has_details());
-        aligned(&rows) + &differing.map(Table::details).collect::<String>()
+        table(["TABLE", "ROWS", "RESULT"], self.tables.iter().map(line))
+            + &differing.map(Table::details).collect::<String>()
     }
 }
 
@@ -61,14 +57,7 @@ impl Table {
         let mut counts = self.rows.values();
         match counts.next() {
             Some(first) if counts.all(|count| count == first) => first.to_string(),
-            Some(_) | None => {
-                let each: Vec<String> = self
-                    .rows
-                    .iter()
-                    .map(|(node, count)| format!("{node} {count}"))
-                    .collect();
-                each.join(", ")
-            }
+            Some(_) | None => listed(self.rows.iter().map(|(node, count)| format!("{node} {count}"))),
         }
     }
 
@@ -104,9 +93,9 @@ impl Table {
                 text += &format!("    {node}: {value}\n");
             }
         }
-        let listed = self.differences.len() as u64;
-        if self.differences_total > listed {
-            text += &format!("  and {} more\n", self.differences_total - listed);
+        let shown = self.differences.len() as u64;
+        if self.differences_total > shown {
+            text += &format!("  and {} more\n", self.differences_total - shown);
         }
         text + "\n"
     }
