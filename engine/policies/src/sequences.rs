@@ -5,6 +5,7 @@
 mod place;
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -16,6 +17,7 @@ use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
 use synapse_engine_identity::Origin;
 use synapse_engine_setup::{bring_back, guard_tables, install, shared_sequences, stray_sequences, stray_sequences_of};
+use synapse_wal_retry::Failures;
 use tokio_postgres::Client;
 
 use place::{Claim, Place, decide};
@@ -28,15 +30,15 @@ const REST_MIN: Duration = Duration::from_millis(50);
 /// The longest pause. A check may have been slow only because the server was busy for a moment.
 const REST_MAX: Duration = Duration::from_secs(5);
 /// The time until the next check, if capture reports no new rows earlier.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause between two attempts to reach the server.
-const AGAIN_EVERY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How often tables are given the triggers that they could not get at once.
 const GUARDS_INTERVAL: Duration = Duration::from_secs(15);
 /// How many tables with new rows one check covers.
 const TABLES_MAX: usize = 16;
 /// How long to wait for a peer that has the same place and should take another. Version 0.1.0 never does.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DISPUTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reported while a peer may still have the place that this node has by its configuration.
 const UNHEARD: &str = "the ordinals of the other nodes are not known yet";
@@ -113,33 +115,22 @@ impl Sequences {
 /// None: failures are retried.
 pub fn run(sequences: Arc<Sequences>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
-        let shared = &sequences.shared;
-        let mut said = String::new();
+        let (shared, mut failures) = (&sequences.shared, Failures::to("check sequences"));
         // The place for which the database is set up. The daemon's start has done that for the current place.
         let mut placed = shared.state().ordinal;
-        loop {
-            let ended = tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                ended = watch(&sequences, &mut placed) => ended,
-            };
-            if let Err(error) = ended {
-                let text = error.to_string();
-                if text == said {
-                    tracing::debug!(error = %text, "still cannot check sequences");
-                } else {
-                    tracing::warn!(error = %text, "cannot check sequences; retrying");
-                    said = text;
-                }
+        let watching = async {
+            loop {
+                let Err(error) = watch(&sequences, &mut placed).await;
+                failures.add(&error);
+                tokio::time::sleep(RETRY_DELAY).await;
             }
-            tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                () = tokio::time::sleep(AGAIN_EVERY) => {}
-            }
-        }
+        };
+        shared.shutdown.run_until_cancelled(watching).await;
+        Ok(())
     })
 }
 
-async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
+async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<Infallible, Error> {
     let shared = &sequences.shared;
     let mut client = sql::connect(shared, "sequences").await?;
     // If version 0.1.0 set up the database, and no superuser has done so since, its sequences count in steps and not in
@@ -161,7 +152,7 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
         let began = Instant::now();
         // The node's readiness depends on its place, so that does not wait for the end of a pause.
         if began < due {
-            tokio::time::sleep((due - began).min(LOOK_EVERY)).await;
+            tokio::time::sleep((due - began).min(POLL_INTERVAL)).await;
             continue;
         }
         if windows {
@@ -176,7 +167,7 @@ async fn watch(sequences: &Sequences, placed: &mut u16) -> Result<(), Error> {
         due = Instant::now() + rest;
         tokio::select! {
             () = sequences.heard.numbered.more() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
@@ -204,7 +195,7 @@ fn resolve_place(sequences: &Sequences, disputed: &mut Option<Instant>) -> Resul
             })
         })
         .collect();
-    let waited = disputed.is_some_and(|since: Instant| since.elapsed() > PATIENCE);
+    let waited = disputed.is_some_and(|since: Instant| since.elapsed() > DISPUTE_TIMEOUT);
     let place = decide(own, &others, shared.config.replication.max_nodes, waited);
     let unplaced = match place {
         Place::Own => (others.len() + 1 < members.count()).then(|| UNHEARD.to_owned()),

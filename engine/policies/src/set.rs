@@ -24,7 +24,7 @@ use super::{PolicyChange, foreign_keys};
 /// as long.
 pub(super) const LOCK_TIMEOUT_MS: u32 = 3_000;
 /// How long to wait until the policy is in force on every node. It gets there even if this time runs out.
-const EVERYWHERE_PATIENCE: Duration = Duration::from_secs(10);
+const EVERYWHERE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a policy was not set. In that case nothing has changed on any node.
 #[derive(Debug, thiserror::Error)]
@@ -132,7 +132,7 @@ pub fn set_in_cell<'a>(
                 (epoch, None, Some(rule))
             }
         };
-        let everywhere = applied_everywhere(shared, first(shared), EVERYWHERE_PATIENCE).await;
+        let everywhere = applied_everywhere(shared, first(shared), EVERYWHERE_TIMEOUT).await;
         Ok(PolicyChange {
             table: format!("{schema}.{table}"),
             policy,

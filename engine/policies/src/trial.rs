@@ -26,7 +26,7 @@ use laws::{LAWS, Trial};
 use rows::Shape;
 
 /// How long to try cases, because a person is waiting. Cases that are left after this time are not tried.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time limit for one statement, which makes a few dozen calls.
 const STATEMENT_TIMEOUT: &str = "SET LOCAL statement_timeout = '5s'";
 
@@ -119,7 +119,7 @@ pub fn check<'a>(
         let families = rows::permitted(&mut transaction, &shape, families).await?;
         let names: Vec<String> = shared.nodes().iter().map(ToString::to_string).collect();
         let stamps = rows::stamps(&transaction, &names).await?;
-        let mut trial = Trial::new(&shape, function, stamps, Instant::now() + PATIENCE);
+        let mut trial = Trial::new(&shape, function, stamps, Instant::now() + TRIAL_TIMEOUT);
         for law in LAWS {
             trial.run(&mut transaction, law, &families).await?;
         }

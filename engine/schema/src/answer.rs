@@ -12,7 +12,9 @@ use synapse_engine_context::{captured, parts};
 use synapse_engine_identity::{TxnId, VersionVector};
 use synapse_engine_links::peer_rpc::ask_one;
 use synapse_engine_setup::HAS_KINDS;
+use synapse_wal_retry::poll;
 use tokio::time::{sleep, timeout};
+use tokio_postgres::Client;
 
 use crate::changes::{Changes, PAUSE};
 use crate::obstacle;
@@ -21,11 +23,11 @@ const HAS_ROLE: &str = "SELECT FROM pg_roles WHERE coalesce(rolname = $2, synaps
 /// How long one answer waits for the applier.
 const CATCH_UP_MS: u32 = 1_000;
 /// How soon it is noticed that the applier has done its part.
-const LOOK_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// How long one answer waits for capture.
 const CAPTURE_MAX: Duration = Duration::from_secs(3);
 /// How often a node looks whether its transaction has ended, for a peer that has fenced tables for it.
-pub(crate) const OVER_EVERY: Duration = Duration::from_millis(10);
+const END_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Changes {
     /// Answers a node, which may be this one.
@@ -134,11 +136,7 @@ impl Changes {
         if turn.holder != self.shared.me {
             return Ok(Reply::Joining);
         }
-        let client = self.session().await?;
-        let is_open = client.prepare("SELECT synapse.is_open($1)").await?;
-        while client.query_one(&is_open, &[&turn.xid]).await?.try_get(0)? {
-            sleep(OVER_EVERY).await;
-        }
+        until_ended(&*self.session().await?, turn.xid).await?;
         self.last_transaction().await
     }
 
@@ -156,7 +154,7 @@ impl Changes {
     async fn await_applied(&self, wanted: &VersionVector) -> Result<(), Error> {
         let wanted = wanted.iter().filter(|(origin, _)| *origin != self.shared.me).collect();
         loop {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             let Some(kernel) = self.shared.stream.kernel() else {
                 continue;
             };
@@ -175,11 +173,11 @@ impl Changes {
         let sql = "SELECT WHERE (SELECT count(*) FROM synapse.ddl_jobs) = 1 AND EXISTS ( \
             SELECT FROM pg_stat_activity a JOIN pg_locks l ON l.pid = ANY (pg_blocking_pids(a.pid)) \
              WHERE (a.application_name, a.wait_event) = ('synapsed job', 'virtualxid') AND l.relation = 'synapse.ddl_key'::regclass AND l.mode = 'ShareUpdateExclusiveLock')";
-        while !self.shared.schema.work.borrow().is_done() && self.session().await?.query_opt(sql, &[]).await?.is_none()
-        {
-            sleep(PAUSE).await;
-        }
-        Ok(())
+        let may_go_on = || async {
+            let is_done = self.shared.schema.work.borrow().is_done();
+            Ok(is_done || self.session().await?.query_opt(sql, &[]).await?.is_some())
+        };
+        poll("the indexes of peers", PAUSE, may_go_on).await.map(drop)
     }
 
     async fn catch_up(
@@ -211,4 +209,11 @@ impl Changes {
             None => Reply::Working,
         })
     }
+}
+
+/// Waits for the end of a transaction of this node.
+pub(crate) async fn until_ended(client: &Client, xid: i64) -> Result<(), Error> {
+    let is_open = client.prepare("SELECT synapse.is_open($1)").await?;
+    let has_ended = || async { Ok(!client.query_one(&is_open, &[&xid]).await?.try_get::<_, bool>(0)?) };
+    poll("a schema change to end", END_INTERVAL, has_ended).await.map(drop)
 }

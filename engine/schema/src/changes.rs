@@ -11,8 +11,9 @@ use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_context::sql;
 use synapse_engine_identity::NodeId;
 use synapse_engine_membership::Membership;
+use synapse_wal_retry::{Failures, any_error, retry};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use crate::fences::Fences;
@@ -84,15 +85,15 @@ impl Changes {
         Box::pin(async move {
             tokio::select! {
                 () = self.shared.shutdown.cancelled() => {}
-                () = again("follow the mode", || self.follow_mode()) => {}
-                () = again("leave the key", || self.leave_key()) => {}
-                () = again("serve requests", || self.serve()) => {}
-                () = again("settle the turns of peers", || self.settle_turns()) => {}
-                () = again("record the end of a turn", || self.end_records()) => {}
-                () = again("lower fences", || self.lower_fences()) => {}
-                () = again("check the event triggers", || self.watch_triggers()) => {}
-                () = again("run jobs", || self.run_jobs()) => {}
-                () = again("refresh views", || self.run_refreshes()) => {}
+                () = keep_running("follow the mode of schema changes", || self.follow_mode()) => {}
+                () = keep_running("leave the key in the database", || self.leave_key()) => {}
+                () = keep_running("serve schema changes", || self.serve()) => {}
+                () = keep_running("settle the turns of peers", || self.settle_turns()) => {}
+                () = keep_running("record the end of a turn", || self.end_records()) => {}
+                () = keep_running("lower fences", || self.lower_fences()) => {}
+                () = keep_running("check the event triggers", || self.watch_triggers()) => {}
+                () = keep_running("build the indexes of peers", || self.run_jobs()) => {}
+                () = keep_running("refresh views", || self.run_refreshes()) => {}
             }
             self.fences.open_gates().await;
             Ok(())
@@ -179,16 +180,9 @@ pub(crate) async fn is_installed(client: &Client) -> Result<bool, Error> {
     Ok(client.query_one(sql, &[]).await?.try_get(0)?)
 }
 
-async fn again<F: Future<Output = Result<(), Error>>>(what: &str, task: impl Fn() -> F) {
-    let mut said = None;
+/// A task returns when there may be more to do, so only a failure is followed by a pause.
+async fn keep_running<F: Future<Output = Result<(), Error>>>(what: &'static str, task: impl Fn() -> F) {
     loop {
-        let failure = task().await.err().map(|error| error.to_string());
-        if let Some(error) = &failure {
-            if said != failure {
-                tracing::warn!(%error, "schema changes: cannot {what}; retrying");
-            }
-            sleep(PAUSE).await;
-        }
-        said = failure;
+        retry(Failures::to(what), PAUSE, any_error, &task).await.ok();
     }
 }

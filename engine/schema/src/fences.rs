@@ -7,6 +7,7 @@ use synapse_engine_context::parts;
 use synapse_engine_context::schema::{Fenced, Question, Reply, Turn};
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::TxnId;
+use synapse_wal_retry::poll;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Client;
@@ -19,7 +20,7 @@ use crate::obstacle;
 /// For how long applications wait at the gates for a change that does not come.
 const STALLED_MAX: Duration = Duration::from_secs(3);
 /// How often a disabled fence is dropped while a long reader is in the way. Each attempt holds others up for a moment.
-const DROP_EVERY: Duration = Duration::from_secs(5);
+const DROP_INTERVAL: Duration = Duration::from_secs(5);
 /// The oldest transaction that uses one of some tables.
 const USER: &str = "SELECT l.relation::regclass::text, coalesce('process ' || l.pid, 'a prepared transaction') \
      FROM pg_locks l JOIN pg_database d ON d.oid = l.database AND d.datname = current_database() LEFT JOIN pg_stat_activity a USING (pid) \
@@ -104,7 +105,10 @@ impl Changes {
         let raised = self.fences.raised.lock().await;
         let again = raised.is_none() && self.drop_fences().await?;
         drop(raised);
-        while timeout(DROP_EVERY, self.shared.schema.fenced.notified()).await.is_err() {
+        while timeout(DROP_INTERVAL, self.shared.schema.fenced.notified())
+            .await
+            .is_err()
+        {
             self.fences.spare.close();
             if again {
                 break;
@@ -158,15 +162,10 @@ impl Changes {
                 }
             }
         };
-        let recorded = async {
-            while self.recorded_end(turn).await?.is_none() {
-                sleep(PAUSE).await;
-            }
-            Ok(None)
-        };
+        let recorded = poll("the end of a peer's schema change", PAUSE, || self.recorded_end(turn));
         tokio::select! {
             last = told => Ok(last),
-            recorded = recorded => recorded,
+            recorded = recorded => recorded.map(|_| None),
         }
     }
 

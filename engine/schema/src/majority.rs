@@ -9,6 +9,7 @@ use synapse_engine_context::schema::{Question, Reply, Turn};
 use synapse_engine_context::stream::lock;
 use synapse_engine_identity::{NodeId, Origin, TxnId};
 use synapse_engine_links::peer_rpc::ask_one;
+use synapse_wal_retry::poll;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Row;
 use tokio_postgres::types::ToSql;
@@ -30,7 +31,7 @@ const LEAVE_OUT: &str = "WITH noted AS (UPDATE synapse.ddl_turns SET missed = CA
     WHERE missed IS NOT NULL OR origin = ANY ($2)) SELECT setval('synapse.ddl_missed', CASE WHEN $2 = '{}' THEN 0 ELSE $1 END)";
 const LEFT_OUT: &str = "SELECT split_part(origin, ':', 1) FROM synapse.ddl_turns WHERE missed = $1";
 /// How soon a new link is noticed.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Changes {
     async fn on_turns(&self, sql: &str, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Error> {
@@ -81,7 +82,7 @@ impl Changes {
     /// Whether a peer or its server has been down for longer than a restart takes.
     pub(crate) async fn is_away(&self, node: NodeId, since: Instant) -> bool {
         let asked = ask_one(&self.shared, node, Request::SchemaChange(Question::Shards));
-        if node == self.shared.me.node || matches!(timeout(LOOK_EVERY * 2, asked).await, Ok(Ok(_))) {
+        if node == self.shared.me.node || matches!(timeout(POLL_INTERVAL * 2, asked).await, Ok(Ok(_))) {
             return false;
         }
         self.notes().away.entry(node).or_insert(since).elapsed() > UNFIT_MAX
@@ -96,7 +97,7 @@ impl Changes {
         if !is_settled {
             sleep(PAUSE).await;
         }
-        while is_settled && timeout(LOOK_EVERY, self.claimed.notified()).await.is_err() {
+        while is_settled && timeout(POLL_INTERVAL, self.claimed.notified()).await.is_err() {
             is_settled = self.linked_members() == linked;
         }
         Ok(())
@@ -121,18 +122,12 @@ impl Changes {
         let Reply::Done(Some(last)) = self.ask(origin.node, Question::Idle(None)).await else {
             return Ok(false);
         };
-        let is_applied = || {
-            self.shared
-                .stream
-                .kernel()
-                .is_some_and(|it| lock(&it).frontier().covers(last))
+        let is_applied = || async {
+            let kernel = self.shared.stream.kernel();
+            kernel.is_some_and(|kernel| lock(&kernel).frontier().covers(last))
         };
-        let applied = async {
-            while !is_applied() {
-                sleep(PAUSE / 10).await;
-            }
-        };
-        if last.origin != origin || timeout(LOOK_EVERY, applied).await.is_err() {
+        let applied = poll("a peer's last transaction", PAUSE / 10, is_applied);
+        if last.origin != origin || timeout(POLL_INTERVAL, applied).await.is_err() {
             return Ok(false);
         }
         let (asked, lsn): (i64, i64) = (row.try_get(0)?, last.lsn.0.cast_signed());

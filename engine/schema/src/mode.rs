@@ -16,7 +16,7 @@ use crate::{Difference, diff, obstacle};
 
 /// The name of the setting in the metadata log.
 const SETTING: &str = "schema-changes";
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// For how long a new node keeps applications waiting for the mode.
 const UNDECIDED_MAX: Duration = Duration::from_secs(10);
 /// For how long a new node leaves the first comparison to the leader. Each comparison reads the catalogues of all nodes.
@@ -123,7 +123,7 @@ impl Changes {
                     }
                 }
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

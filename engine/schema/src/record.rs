@@ -11,7 +11,7 @@ use synapse_engine_identity::{Origin, TxnId};
 use tokio::time::sleep;
 use tokio_postgres::types::Type;
 
-use crate::answer::OVER_EVERY;
+use crate::answer::until_ended;
 use crate::changes::{Changes, PAUSE};
 use crate::obstacle;
 use crate::serve::Wanted;
@@ -111,13 +111,7 @@ impl Changes {
             return Ok(());
         };
         let client = self.session().await?;
-        while client
-            .query_one("SELECT synapse.is_open($1)", &[&xid])
-            .await?
-            .try_get(0)?
-        {
-            sleep(OVER_EVERY).await;
-        }
+        until_ended(&client, xid).await?;
         let (last, mut quorum) = (
             captured::last(&self.shared, &client).await?,
             self.shared.stream.quorum.subscribe(),

@@ -27,7 +27,7 @@ const NOTE_LATE: &str = "UPDATE synapse.stale_views SET why = 'late' WHERE view 
 const STALE: &str =
     "SELECT view::text, why, synapse.is_writer() FROM synapse.stale_views JOIN pg_class c ON c.oid = view ORDER BY 1";
 /// A refresh on this node ends a warning, and does not tell the daemon.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The last of the rows of `synapse.ddl_jobs` that have one statement.
 struct Job {
@@ -61,7 +61,7 @@ impl Changes {
         });
         self.shared.wake_applier();
         let mut changes = work.subscribe();
-        let patience = if has_stale_views { LOOK_AGAIN } else { Duration::MAX };
+        let patience = if has_stale_views { POLL_INTERVAL } else { Duration::MAX };
         match timeout(patience, changes.wait_for(|work| work.refresh != Refresh::Idle)).await {
             Ok(Err(_)) => Err(Error::Stopping),
             Ok(Ok(_)) | Err(_) => Ok(()),

@@ -39,7 +39,7 @@ const WATCH: &str = "WITH RECURSIVE waiting AS ( \
         SELECT pid FROM waiting WHERE name LIKE 'synapsed %' \
         UNION SELECT unnest(pg_blocking_pids(pid)) FROM awaited JOIN waiting USING (pid)) \
     SELECT pid IN (TABLE awaited) FROM synapse.ddl_request() WHERE digest = $1";
-const WATCH_EVERY: Duration = Duration::from_millis(100);
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 /// A transaction gives way when the daemon has waited for it this long.
 const BLOCKING_MAX: Duration = Duration::from_secs(1);
 /// A peer's daemon restarts within this time.
@@ -136,7 +136,7 @@ impl Changes {
     async fn watch(&self, client: &Client, wanted: &Wanted) -> Result<Obstacle, Error> {
         let (mut blocking, mut linked) = (Duration::ZERO, Instant::now());
         loop {
-            sleep(WATCH_EVERY).await;
+            sleep(WATCH_INTERVAL).await;
             let Some(row) = client.query_opt(WATCH, &[&wanted.digest]).await? else {
                 return Ok(obstacle::unfit(self.shared.me.node, "the statement was cancelled"));
             };
@@ -145,7 +145,7 @@ impl Changes {
                 continue;
             }
             if row.try_get(0)? {
-                blocking += WATCH_EVERY;
+                blocking += WATCH_INTERVAL;
             }
             let (mut unlinked, me) = (self.shared.nodes(), self.shared.me.node);
             let members = unlinked.len();

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use synapse_engine_membership::Membership;
+use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::local::Local;
 
 /// Changes when the server's defaults may have.
@@ -15,7 +15,8 @@ const REVISION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Has the server's defaults read again when they have changed. That takes a new session.
 pub(crate) async fn watch(local: &Local, membership: &Membership) {
-    let (mut failing, mut known) = (Failing::default(), String::new());
+    let mut failures = Failures::to("read the defaults of the server").if_lasting();
+    let mut known = String::new();
     loop {
         let read = async {
             let revision: String = local
@@ -30,7 +31,7 @@ pub(crate) async fn watch(local: &Local, membership: &Membership) {
             }
             Ok::<_, Error>(())
         };
-        failing.note("read the defaults of the server", read.await);
+        failures.note(read.await);
         sleep(REVISION_INTERVAL).await;
     }
 }

@@ -5,11 +5,11 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use synapse_wal_retry::{Failures, any_error, retry};
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
-use crate::failing::Failing;
 use crate::gates::Gates;
 use crate::local::Local;
 use crate::positions::Positions;
@@ -63,16 +63,9 @@ impl Exposed {
 
     /// Waits until a quorum has all provisional commits that the server has made so far.
     async fn until_all_stand(&self) {
-        let mut failing = Failing::default();
-        loop {
-            let read = self.positions.committed().await;
-            let is_read = read.is_ok();
-            failing.note("see what has committed", read);
-            if is_read {
-                break;
-            }
-            sleep(self.local.tick()).await;
-        }
+        let failures = Failures::to("see what has committed").if_lasting();
+        let read = retry(failures, self.local.tick(), any_error, || self.positions.committed());
+        read.await.expect("the schedule has no end");
         let last = Lsn(self.local.shared.stream.provisional.load(Ordering::SeqCst));
         let mut fates = self.local.shared.fates.subscribe();
         while self.local.shared.standing() < last {

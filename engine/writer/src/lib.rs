@@ -27,7 +27,6 @@ mod digest;
 mod endpoints;
 mod error;
 mod exposed;
-mod failing;
 mod fence;
 mod gates;
 mod handover;

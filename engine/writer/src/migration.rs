@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use synapse_engine_failover::handover::Move;
 use synapse_engine_identity::{NodeId, Origin, VersionVector};
+use synapse_wal_retry::poll;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::types::Type;
 
@@ -100,9 +101,8 @@ impl Migrations<'_> {
 
     /// A new writer's rows are later than the last writer's `REFRESH`, just as the applier's are.
     pub(crate) async fn until_views_have_snapshots(&self) {
-        while self.local.shared.schema.holds_rows_back() {
-            sleep(POLL_INTERVAL).await;
-        }
+        let have_snapshots = || async { !self.local.shared.schema.holds_rows_back() };
+        poll("the snapshots of refreshed views", POLL_INTERVAL, have_snapshots).await;
     }
 
     /// Locks that are taken later do not count: workers of a queue take new ones all the time.

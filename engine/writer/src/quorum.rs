@@ -10,13 +10,13 @@ use synapse_engine_context::peer::SPARE_REST;
 use synapse_engine_failover::quorum::{self, count};
 use synapse_engine_failover::{Clock, DISK_TIMEOUT, Host, Journal};
 use synapse_engine_identity::Origin;
+use synapse_wal_retry::Failures;
 use synapse_wal_types::Lsn;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::host::FailoverHost;
 use crate::local::Local;
 use crate::messages::PeerRequest;
@@ -53,7 +53,7 @@ impl QuorumCount {
     }
 
     pub(crate) async fn run(self: &Arc<Self>) {
-        let mut failing = Failing::default();
+        let mut failures = Failures::to("look for commits that block the applier").if_lasting();
         loop {
             let members: Vec<Origin> = self.local.shared.members().origins().collect();
             let mut tasks = JoinSet::new();
@@ -62,7 +62,7 @@ impl QuorumCount {
                 tasks.spawn(Arc::clone(self).ask_applied(*peer));
             }
             while self.local.shared.members().origins().eq(members.iter().copied()) {
-                failing.note("look for commits that block the applier", self.watch_waits().await);
+                failures.note(self.watch_waits().await);
             }
         }
     }

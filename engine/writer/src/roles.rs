@@ -12,11 +12,11 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{DISK_TIMEOUT, Host, witness};
 use synapse_engine_identity::Origin;
 use synapse_shard_control::{Appended, Role};
+use synapse_wal_retry::Failures;
 use tokio_postgres::types::Type;
 
 use crate::digest::digest;
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::gates::Gates;
 use crate::local::Local;
 use crate::messages::PeerRequest;
@@ -127,13 +127,10 @@ impl Roles {
     }
 
     pub(crate) async fn follow_passwords(&self, host: &impl Host, peers: Peers<'_>) {
-        let mut failing = Failing::default();
+        let mut failures = Failures::to("compare the passwords with the writer's").if_lasting();
         loop {
             if let Some(writer) = witness::lease(host).and_then(|lease| lease.holder) {
-                failing.note(
-                    "compare the passwords with the writer's",
-                    self.take_passwords(peers, writer).await,
-                );
+                failures.note(self.take_passwords(peers, writer).await);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

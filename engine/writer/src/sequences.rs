@@ -17,10 +17,10 @@ use synapse_engine_failover::{DISK_TIMEOUT, Host};
 use synapse_engine_identity::fill_in_locks;
 use synapse_engine_membership::Membership;
 use synapse_engine_setup::{guard_tables, has_writer_sequences};
+use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::gates::Gates;
 use crate::local::Local;
 use crate::peers::Peers;
@@ -78,7 +78,8 @@ impl Sequences {
 
     /// Runs for ever on each node that may write.
     pub(crate) async fn reserve(&self, host: &impl Host, peers: Peers<'_>) {
-        let (mut failing, mut next_attempt) = (Failing::default(), Instant::now());
+        let mut failures = Failures::to("reserve the numbers of sequences").if_lasting();
+        let mut next_attempt = Instant::now();
         loop {
             let mut slot = self.reserver.lock().await;
             let writes = self.gates.writer().is_some();
@@ -107,7 +108,7 @@ impl Sequences {
                 }
             };
             drop(slot);
-            if failing.note("reserve the numbers of sequences", done).is_none() {
+            if failures.note(done).is_none() {
                 sleep(POLL_INTERVAL).await;
             }
         }
@@ -115,7 +116,7 @@ impl Sequences {
 
     /// The triggers refuse numbers that are not reserved. So the server itself leaves the writers' numbers if this process dies.
     pub(crate) async fn keep_watchdog(&self) {
-        let mut failing = Failing::default();
+        let mut failures = Failures::to("keep the watchdog of sequences").if_lasting();
         loop {
             sleep(5 * POLL_INTERVAL).await;
             if self.gates.writer().is_some() && self.has_reserved() {
@@ -126,7 +127,7 @@ impl Sequences {
                         .await?;
                     Ok::<_, Error>(session.batch_execute(&fill_in_locks(WATCHDOG)).await?)
                 };
-                if failing.note("keep the watchdog of sequences", watched.await).is_none() {
+                if failures.note(watched.await).is_none() {
                     sleep(RETRY_DELAY).await;
                 }
             }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use synapse_shard_control::Gate;
+use synapse_wal_retry::poll;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
@@ -119,9 +120,7 @@ impl Tenure {
         if !session.query_typed_one(MARK, &[]).await?.try_get::<_, bool>(0)? {
             return Err(self.over());
         }
-        while !self.gate.is_held() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        poll("the writer lease", POLL_INTERVAL, || async { self.gate.is_held() }).await;
         session.batch_execute("COMMIT").await?;
         // The server's own wait proves nothing: a cancel ends it with a mere warning.
         self.positions.until_quorum_has_all().await

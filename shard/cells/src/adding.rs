@@ -27,7 +27,7 @@ use crate::placement;
 use crate::rebalance::balance::{Balance, BalanceChange, CAPACITY, When};
 use crate::rebalance::settings::Balancer;
 use crate::status::Progress;
-use crate::writers::{PATIENCE, SCAN_PATIENCE, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
 
 /// So many differences of the schemas are named.
 const NAMED_MAX: usize = 10;
@@ -121,7 +121,7 @@ impl Roster {
         {
             in_cell(
                 cell,
-                node.ask_writer::<()>(cell, OfWriter::Follow(row.try_get(0)?), SCAN_PATIENCE)
+                node.ask_writer::<()>(cell, OfWriter::Follow(row.try_get(0)?), SCAN_TIMEOUT)
                     .await,
             )?;
         }
@@ -146,7 +146,7 @@ impl Roster {
         let references = texts(&session, REFERENCE_TABLES).await?;
         node.keep(session);
         let question = OfWriter::Candidate(Snapshot::take(&node.shared, "").await?, references);
-        let mut theirs: Vec<String> = in_cell(cell, node.ask_writer(cell, question, SCAN_PATIENCE).await)?;
+        let mut theirs: Vec<String> = in_cell(cell, node.ask_writer(cell, question, SCAN_TIMEOUT).await)?;
         let unlike = node.membership.unlike_main(cell).await;
         theirs.extend(unlike.problems.into_iter().chain(unlike.warnings));
         theirs.extend(self.other_passwords(cell).await?);
@@ -157,7 +157,8 @@ impl Roster {
     }
 
     async fn other_passwords(&self, cell: CellName) -> Result<Option<String>, Error> {
-        let theirs: BTreeMap<String, Vec<u8>> = match self.node.ask_writer(cell, OfWriter::Passwords, PATIENCE).await {
+        let theirs: BTreeMap<String, Vec<u8>> = match self.node.ask_writer(cell, OfWriter::Passwords, ASK_TIMEOUT).await
+        {
             // Version 0.2.0 does not know the question.
             Err(error) if error.to_string().starts_with("cannot read a peer's message") => return Ok(None),
             answer => in_cell(cell, answer)?,
@@ -200,7 +201,7 @@ impl Roster {
                 false => {
                     in_cell(
                         other,
-                        node.ask_writer::<(Placement, Progress)>(other, OfWriter::Status, PATIENCE)
+                        node.ask_writer::<(Placement, Progress)>(other, OfWriter::Status, ASK_TIMEOUT)
                             .await,
                     )?
                     .0

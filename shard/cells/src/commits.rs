@@ -16,6 +16,7 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_writer::Tenure;
 use synapse_shard_control::{Answer, WriterRequest};
 use synapse_shard_twophase::{Decision, Id, PreparedBranch, Settler, forget};
+use synapse_wal_retry::{Failures, poll};
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
@@ -27,11 +28,13 @@ pub(crate) use carrier::offer_carriers;
 pub(crate) use member::{admit_here, open_here};
 
 /// A branch that has lost its endpoint keeps its locks for up to twice this time.
-const SETTLE_EVERY: Duration = Duration::from_millis(500);
+const SETTLE_INTERVAL: Duration = Duration::from_millis(500);
 /// Before the gate opens, clients wait for each attempt.
-const OPEN_EVERY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How soon it is noticed that an administrator has installed the tables.
+const INSTALL_INTERVAL: Duration = Duration::from_secs(5);
 /// Failures for a shorter time are no problem: the other cell may fail over.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REPORT_AFTER: Duration = Duration::from_secs(5);
 /// A writer gives way when its sessions have hung so often in turn, or a branch could not be written for so long.
 const HANGS_MAX: u32 = 3;
 const UNWRITTEN_MAX: Duration = Duration::from_secs(20);
@@ -74,26 +77,24 @@ impl Branches {
     }
 
     async fn open_and_settle(&self) {
-        while !self.attempt(self.inherit().await) {
-            sleep(OPEN_EVERY).await;
-        }
+        let have_ended = || async { self.attempt(self.inherit().await) };
+        poll("the prepared branches of earlier terms", RETRY_DELAY, have_ended).await;
         self.seen.lock().expect(UNPOISONED).is_open = true;
         self.tenure.open();
         while !self.is_installed().await.unwrap_or(false) {
-            sleep(PATIENCE).await;
+            sleep(INSTALL_INTERVAL).await;
         }
         let settling = async {
             loop {
-                sleep(SETTLE_EVERY).await;
+                sleep(SETTLE_INTERVAL).await;
                 self.attempt(self.settle(None).await.map(|_| true));
             }
         };
         let forgetting = async {
+            let mut failures = Failures::to("delete the decisions on another cell's branches").if_lasting();
             loop {
-                sleep(SETTLE_EVERY).await;
-                if let Err(error) = forget(self).await {
-                    tracing::debug!(%error, "cannot delete the decisions on another cell's parts; retrying");
-                }
+                sleep(SETTLE_INTERVAL).await;
+                failures.note(forget(self).await);
             }
         };
         tokio::join!(settling, forgetting, self.pauses.run(&self.node));
@@ -131,7 +132,10 @@ impl Branches {
 
     pub(crate) fn problem(&self) -> Option<String> {
         let seen = self.seen.lock().expect(UNPOISONED);
-        let (_, why) = seen.failing.as_ref().filter(|(since, _)| since.elapsed() > PATIENCE)?;
+        let (_, why) = seen
+            .failing
+            .as_ref()
+            .filter(|(since, _)| since.elapsed() > REPORT_AFTER)?;
         let effect = match seen.is_open {
             true => "its rows stay locked",
             false => "this cell takes no writes",

@@ -13,9 +13,9 @@ use tokio_postgres::types::Type;
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
-use crate::writers::{PATIENCE, SCAN_PATIENCE, Writers, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, Writers, in_cell};
 
-const EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Fewer failures in a row come with each failover and each migration.
 const FAILURES_MAX: u32 = 100;
 /// One transaction locks the tables of so many sequences.
@@ -83,7 +83,7 @@ pub(crate) async fn ids_met(node: &Node, ahead: &str) -> Result<Vec<(String, Str
 pub(crate) async fn watch(writers: &Writers) {
     let (mut watch, mut failures) = (IdWatch::default(), 0_u32);
     loop {
-        sleep(EVERY).await;
+        sleep(POLL_INTERVAL).await;
         let agreed = writers.node.membership.state().unwrap_or_default();
         let cells = agreed.cells().filter(|(_, members)| members.count() > 0);
         let cells = BTreeSet::from_iter(cells.map(|(cell, _)| cell));
@@ -104,7 +104,7 @@ impl Sequences for Writers {
     type Mark = Mark;
 
     async fn written(&self, cell: CellName, since: Option<Mark>) -> Result<Written<Self>, Error> {
-        in_cell(cell, self.ask(cell, OfWriter::Written(since), SCAN_PATIENCE).await)
+        in_cell(cell, self.ask(cell, OfWriter::Written(since), SCAN_TIMEOUT).await)
     }
 
     async fn pass(&self, cell: CellName, names: &BTreeSet<String>) -> Result<(), Error> {
@@ -112,7 +112,7 @@ impl Sequences for Writers {
         for names in Vec::from_iter(names).chunks(SEQUENCES_MAX) {
             let sql = "SELECT synapse.ids_ahead($1)::text";
             let ahead = session.query_typed_one(sql, &[(&names, Type::TEXT_ARRAY)]).await?;
-            let met = self.ask::<Vec<(String, String)>>(cell, OfWriter::IdsMet(ahead.try_get(0)?), PATIENCE);
+            let met = self.ask::<Vec<(String, String)>>(cell, OfWriter::IdsMet(ahead.try_get(0)?), ASK_TIMEOUT);
             for (name, number) in in_cell(cell, met.await)? {
                 let (sql, parameters) = (
                     "SELECT synapse.pass_id($1, $2::numeric)",

@@ -12,6 +12,7 @@ use std::time::Duration;
 use synapse_engine_identity::CellName;
 use synapse_engine_writer::Tenure;
 use synapse_shard_map::{Error as MoveError, Mover, Placement, Reply, Request, ShardSet};
+use synapse_wal_retry::Failures;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -22,11 +23,11 @@ use crate::messages::OfWriter;
 use crate::moves::term::Term;
 use crate::node::Node;
 use crate::placement;
-use crate::service::RECOVER_EVERY;
+use crate::service::RECOVER_INTERVAL;
 use crate::status::Progress;
 use crate::tables::Tables;
 use crate::tables::changes::Rows;
-use crate::writers::{SCAN_PATIENCE, in_cell};
+use crate::writers::{SCAN_TIMEOUT, in_cell};
 
 /// Fewer failures in a row are no problem: a question can meet a step of the other cell, or its failover.
 const FAILURES_MAX: u32 = 3;
@@ -98,11 +99,10 @@ impl MoveRunner {
 
     pub(crate) async fn run(&self, roster: &Roster) {
         let (mut mover, mut ordered, mut failures) = (Mover::new(&self.term), self.order.subscribe(), 0_u32);
+        let mut removals = Failures::to("remove a cell that has no member").if_lasting();
         loop {
             let problem = mover.recover().await.err().map(|error| error.to_string());
-            if let Err(error) = roster.forget_ended_cells().await {
-                tracing::debug!(%error, "cannot remove a cell that has no member; retrying");
-            }
+            removals.note(roster.forget_ended_cells().await);
             failures = problem.as_ref().map_or(0, |_| failures.saturating_add(1));
             if failures == FAILURES_MAX {
                 tracing::warn!(problem, "cannot end or undo a move of shards; retrying");
@@ -112,7 +112,7 @@ impl MoveRunner {
             let order = ordered.borrow_and_update().clone();
             match order {
                 Some(order) => self.send(&mut mover, order).await,
-                None => drop(tokio::time::timeout(RECOVER_EVERY, ordered.changed()).await),
+                None => drop(tokio::time::timeout(RECOVER_INTERVAL, ordered.changed()).await),
             }
         }
     }
@@ -198,7 +198,7 @@ impl MoveRunner {
             let added = self
                 .term
                 .node
-                .ask_writer(CellName::MAIN, OfWriter::Added(true), SCAN_PATIENCE)
+                .ask_writer(CellName::MAIN, OfWriter::Added(true), SCAN_TIMEOUT)
                 .await;
             let added: BTreeSet<CellName> = in_cell(CellName::MAIN, added)?;
             added.get(&now.cell).ok_or(Error::NotAdded(now.cell))?;

@@ -18,6 +18,7 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
 use synapse_shard_map::{Placement, ShardSet};
 use synapse_shard_twophase::{Id, Point, mark_all};
+use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 
 use crate::adding::Roster;
@@ -25,9 +26,9 @@ use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::points::archive::{Archive, MemberStep};
 use crate::points::hold::WriterStep;
-use crate::writers::{PATIENCE, Writers, in_cell};
+use crate::writers::{ASK_TIMEOUT, Writers, in_cell};
 
-const EVERY: Duration = Duration::from_secs(60);
+const POINT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long distributed transactions wait for a point.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 /// An attempt fails if it meets a switch of shards, or a busy node.
@@ -75,9 +76,9 @@ pub(crate) struct PointMaker<'a> {
 
 impl<'a> PointMaker<'a> {
     pub(crate) async fn run(self) {
-        let mut has_made_one = false;
+        let (mut failures, mut has_made_one) = (Failures::to("make a restore point of all cells"), false);
         loop {
-            sleep(EVERY).await;
+            sleep(POINT_INTERVAL).await;
             let why = match self.roster.added(false).await.is_ok_and(|added| added.len() == 1) {
                 true => None,
                 false => match self.make(None).await {
@@ -88,11 +89,8 @@ impl<'a> PointMaker<'a> {
                     }
                 },
             };
-            let why = why.map(|error| error.to_string());
-            if let Some(why) = &why {
-                tracing::warn!(why, "cannot make a restore point of all cells; retrying later");
-            }
-            *self.points.failure.lock().expect(UNPOISONED) = why;
+            failures.note(why.as_ref().map_or(Ok(()), Err));
+            *self.points.failure.lock().expect(UNPOISONED) = why.map(|error| error.to_string());
         }
     }
 
@@ -172,7 +170,7 @@ impl<'a> PointMaker<'a> {
     }
 
     async fn step<T: DeserializeOwned>(self, cell: CellName, step: WriterStep) -> Result<T, Error> {
-        in_cell(cell, self.writers.ask(cell, OfWriter::OfPoint(step), PATIENCE).await)
+        in_cell(cell, self.writers.ask(cell, OfWriter::OfPoint(step), ASK_TIMEOUT).await)
     }
 }
 

@@ -14,9 +14,9 @@ use tokio::time::sleep;
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
-use crate::writers::PATIENCE;
+use crate::writers::ASK_TIMEOUT;
 
-const EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const LATEST: &str = "SELECT schema_name, table_name, (array_agg(policy ORDER BY epoch DESC))[1], \
         (array_agg(foreign_keys ORDER BY epoch DESC) FILTER (WHERE foreign_keys IS NOT NULL))[1] \
     FROM synapse.policies JOIN pg_class c ON relname = table_name JOIN pg_namespace n ON (n.oid, nspname) = (relnamespace, schema_name) \
@@ -56,9 +56,12 @@ impl PolicyFollower {
 
     pub(crate) async fn run(&self) {
         loop {
-            sleep(EVERY).await;
+            sleep(POLL_INTERVAL).await;
             // Whether `main` answers is told elsewhere.
-            let asked = self.node.ask_writer(CellName::MAIN, OfWriter::Policies, PATIENCE).await;
+            let asked = self
+                .node
+                .ask_writer(CellName::MAIN, OfWriter::Policies, ASK_TIMEOUT)
+                .await;
             if let Ok(wanted) = asked {
                 let why = self.take_policies(wanted).await.err().map(|error| error.to_string());
                 *self.failure.lock().expect(UNPOISONED) = why;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use synapse_engine_identity::CellName;
 use synapse_shard_map::{Shard, ShardSet};
+use synapse_wal_retry::{Failures, Schedule};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::adding::Roster;
@@ -20,10 +21,11 @@ use crate::rebalance::settings::Balancer;
 use crate::rebalance::survey::Survey;
 use crate::writers::{Writers, in_cell};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-const FOLLOW_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const FOLLOW_INTERVAL: Duration = Duration::from_millis(200);
 /// The pause after a failure doubles from the first to the second.
-const RETRY_AFTER: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 /// An overloaded cell has to be found so in this many looks in a row. Each reads a sample of all sharded tables.
 const LOOKS: u32 = 6;
 
@@ -89,25 +91,26 @@ impl<'a> Rebalancer<'a> {
     }
 
     pub(crate) async fn run(self) {
-        let mut pause = RETRY_AFTER.0;
+        let (mut failures, mut retries) = (
+            Failures::to("rebalance"),
+            Schedule::doubling(RETRY_DELAY, RETRY_DELAY_MAX),
+        );
         loop {
-            let outcome = self.even_if_due().await;
-            let why = outcome.err().map(|error| error.to_string());
-            if let Some(why) = &why {
-                tracing::warn!(why, ?pause, "rebalancing has failed; retrying");
-            }
-            let wait = if why.is_some() { pause } else { LOOK_EVERY };
-            pause = if why.is_some() {
-                (2 * pause).min(RETRY_AFTER.1)
-            } else {
-                RETRY_AFTER.0
-            };
+            let (outcome, changed) = (self.even_if_due().await, self.balancer.changed.notified());
+            failures.note(outcome.as_ref());
             self.balancer.state().moves_left = 0;
             // A difference of the copy stays on show while it has paused rebalancing.
-            if why.is_some() {
-                self.balancer.state().failure = why;
+            if let Err(error) = outcome {
+                self.balancer.state().failure = Some(error.to_string());
+                tokio::select! {
+                    biased;
+                    _ = retries.wait() => {}
+                    () = changed => {}
+                }
+            } else {
+                retries.reset();
+                timeout(POLL_INTERVAL, changed).await.ok();
             }
-            timeout(wait, self.balancer.changed.notified()).await.ok();
         }
     }
 
@@ -156,7 +159,7 @@ impl<'a> Rebalancer<'a> {
     async fn until_moved(self, planned: &PlannedMove) -> Result<(), Error> {
         let (shards, mut was_over): (ShardSet, _) = (planned.shards.parse().map_err(Error::Move)?, false);
         loop {
-            sleep(FOLLOW_EVERY).await;
+            sleep(FOLLOW_INTERVAL).await;
             let (source, target) =
                 tokio::join!(self.writers.status(planned.source), self.writers.status(planned.target));
             let ((from, sent), (to, _)) = (in_cell(planned.source, source)?, in_cell(planned.target, target)?);

@@ -21,9 +21,9 @@ use crate::writing::Writing;
 use crate::{commits, ids};
 
 /// How often a writer looks for a move that nobody runs.
-pub(crate) const RECOVER_EVERY: Duration = Duration::from_secs(1);
+pub(crate) const RECOVER_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a node asks the writers of all cells, for its status.
-const OVERVIEW_EVERY: Duration = Duration::from_secs(2);
+const OVERVIEW_INTERVAL: Duration = Duration::from_secs(2);
 /// A warning. It is a problem if new sessions have hung too.
 const HUNG: &str = "a process of the server has not answered the daemon, and commits in several cells may have waited; \
     hint: look for stopped processes named `synapsed move` or `synapsed parts` in pg_stat_activity";
@@ -137,7 +137,7 @@ impl Moves {
         Box::pin(async move {
             let sessions = async {
                 loop {
-                    sleep(RECOVER_EVERY).await;
+                    sleep(RECOVER_INTERVAL).await;
                     self.writers.node.close_idle_sessions();
                 }
             };
@@ -155,7 +155,7 @@ impl Moves {
 
     async fn keep_overview(&self) {
         loop {
-            sleep(OVERVIEW_EVERY).await;
+            sleep(OVERVIEW_INTERVAL).await;
             if self.has_cells() {
                 let (cell, (cells, rebalancing)) = (
                     self.writers.node.shared.cell(),
@@ -174,12 +174,12 @@ impl Moves {
 
     async fn offer_carriers(&self) {
         loop {
-            sleep(RECOVER_EVERY / 4).await;
+            sleep(RECOVER_INTERVAL / 4).await;
             if self.writers.knows_cells()
                 && let Err(error) = commits::offer_carriers(&self.writers.node).await
             {
                 tracing::debug!(%error, "cannot say that this node knows carriers; retrying");
-                sleep(RECOVER_EVERY * 5).await;
+                sleep(RECOVER_INTERVAL * 5).await;
             }
         }
     }

@@ -15,9 +15,9 @@ use crate::node::Node;
 use crate::status::Progress;
 use crate::writing::Writing;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 /// A sample reads 128 MB, and the catalogue may be large.
-pub(crate) const SCAN_PATIENCE: Duration = Duration::from_secs(600);
+pub(crate) const SCAN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The writers of all cells, as this node reaches them.
 #[derive(Debug)]
@@ -67,12 +67,12 @@ impl Writers {
 
     /// The cells that can have shards: `main`, and those that were added.
     pub(crate) async fn added(&self) -> Result<BTreeSet<CellName>, Error> {
-        let added = self.ask(CellName::MAIN, OfWriter::Added(false), PATIENCE).await;
+        let added = self.ask(CellName::MAIN, OfWriter::Added(false), ASK_TIMEOUT).await;
         in_cell(CellName::MAIN, added)
     }
 
     pub(crate) async fn status(&self, cell: CellName) -> Result<(Placement, Progress), Error> {
-        self.ask(cell, OfWriter::Status, PATIENCE).await
+        self.ask(cell, OfWriter::Status, ASK_TIMEOUT).await
     }
 
     /// Asks a cell's writer, which may be this node.

@@ -23,7 +23,7 @@ use crate::points::{PointMaker, Points};
 use crate::policies::PolicyFollower;
 use crate::rebalance::Rebalancer;
 use crate::rebalance::settings::Balancer;
-use crate::service::RECOVER_EVERY;
+use crate::service::RECOVER_INTERVAL;
 use crate::writers::Writers;
 
 /// What lives as long as one term.
@@ -72,7 +72,7 @@ impl Writing {
             self.tenure.open();
         }
         while !writers.has_cells() {
-            sleep(RECOVER_EVERY).await;
+            sleep(RECOVER_INTERVAL).await;
         }
         let of_cell = async {
             if self.node.shared.cell().is_main() {

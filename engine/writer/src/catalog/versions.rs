@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep_until};
 
 use crate::catalog::announce::{Announcements, Announcer};
@@ -10,7 +11,6 @@ use crate::catalog::routes;
 use crate::cells::CellView;
 use crate::digest::digest;
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::local::Local;
 
 /// How soon any change is noticed. New code is announced before it commits.
@@ -87,8 +87,8 @@ impl Versions {
     }
 
     pub(crate) async fn run(&self) {
-        let (mut failing, mut due) = (Failing::default(), Instant::now());
-        let (mut announcer, mut rest) = (None::<Announcer>, (0, 0));
+        let mut failures = Failures::to("look for changed functions").if_lasting();
+        let (mut announcer, mut rest, mut due) = (None::<Announcer>, (0, 0), Instant::now());
         loop {
             let looked = async {
                 if announcer.is_none() {
@@ -108,7 +108,7 @@ impl Versions {
                 Ok::<_, Error>(())
             };
             // Without the lock, code commits unannounced.
-            if failing.note("look for changed functions", looked.await).is_none() {
+            if failures.note(looked.await).is_none() {
                 if announcer.is_some() {
                     self.announcements.begin().await;
                 }

@@ -7,6 +7,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use synapse_engine_context::sql;
+use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 
 use crate::error::Error;
@@ -25,15 +26,13 @@ pub(crate) struct CaptureWatch<'a> {
 
 impl CaptureWatch<'_> {
     pub(crate) async fn run(self) {
-        let mut said = String::new();
+        let mut failures = Failures::to("look for commits that block capture");
         loop {
             sleep(POLL_INTERVAL).await;
             if self.local.is_synchronous() {
                 let Err(error) = self.watch_capture().await;
                 self.health.impairments().stall = None;
-                if std::mem::replace(&mut said, error.to_string()) != said {
-                    tracing::warn!(%error, "cannot look for commits that block capture; retrying");
-                }
+                failures.add(&error);
                 sleep(10 * POLL_INTERVAL).await;
             }
         }

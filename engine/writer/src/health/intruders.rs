@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
+use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep};
 use tokio_postgres::types::Type;
 
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::local::Local;
 
 /// So long a session can hold others up. It is twice that if the lock could be taken for a moment in good faith.
@@ -51,15 +51,15 @@ impl Intruders {
     }
 
     pub(crate) async fn run(&self) {
-        let mut failing = Failing::default();
+        let mut failures = Failures::to("see who holds the cluster's advisory locks").if_lasting();
         loop {
-            let Err(error) = self.end_intruders(&mut failing).await;
-            failing.note("see who holds the cluster's advisory locks", Err::<(), _>(error));
+            let Err(error) = self.end_intruders(&mut failures).await;
+            failures.add(&error);
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn end_intruders(&self, failing: &mut Failing) -> Result<Infallible, Error> {
+    async fn end_intruders(&self, failures: &mut Failures) -> Result<Infallible, Error> {
         while self
             .local
             .session()
@@ -96,7 +96,7 @@ impl Intruders {
                 let shown_until = Instant::now() + shown_for;
                 *self.last.lock().expect(UNPOISONED) = Some(Intruder { warning, shown_until });
             }
-            *failing = Failing::No;
+            failures.reset();
         }
     }
 }

@@ -10,6 +10,7 @@ use synapse_engine_context::stream::lock;
 use synapse_engine_failover::GIVE_UP;
 use synapse_engine_membership::Membership;
 use synapse_engine_setup::WAITS_FOR_ALL_STANDBYS;
+use synapse_wal_retry::poll;
 use synapse_wal_types::Lsn;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Row;
@@ -57,9 +58,13 @@ impl Pinger<'_> {
             self.gates.shut();
             if is_of_logins {
                 tracing::warn!(why, "this node takes no clients of endpoints");
-                while self.logins.refusal().await.is_some() {
-                    sleep(self.local.config.failover_after).await;
-                }
+                let takes_logins = || async { self.logins.refusal().await.is_none() };
+                poll(
+                    "the server to take connections",
+                    self.local.config.failover_after,
+                    takes_logins,
+                )
+                .await;
             }
             sleep(self.local.tick()).await;
         }

@@ -4,11 +4,11 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use synapse_engine_context::sql::{Server, Tls};
+use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::health::Health;
 use crate::local::Local;
 
@@ -31,21 +31,22 @@ pub(crate) struct ReadOnlyWatch<'a> {
 
 impl ReadOnlyWatch<'_> {
     pub(crate) async fn run(self) {
-        let mut failing = Failing::default();
+        let mut failures = Failures::to("see whether the server is read-only").if_lasting();
         loop {
-            let Err(error) = self.follow(&mut failing).await;
-            failing.note("see whether the server is read-only", Err::<(), _>(error));
+            let Err(error) = self.follow(&mut failures).await;
+            failures.add(&error);
             sleep(2 * POLL_INTERVAL).await;
         }
     }
 
-    async fn follow(&self, failing: &mut Failing) -> Result<Infallible, Error> {
+    async fn follow(&self, failures: &mut Failures) -> Result<Infallible, Error> {
         let Server { config, tls } = Server::of(&self.local.shared.config.postgres.dsn)?;
         let session = connect(config, tls).await?;
         let query = session.prepare(IS_READ_ONLY).await?;
         loop {
             let is_read_only = session.query_one(&query, &[]).await?.try_get(0)?;
-            (self.health.impairments().is_read_only, *failing) = (is_read_only, Failing::No);
+            self.health.impairments().is_read_only = is_read_only;
+            failures.reset();
             sleep(POLL_INTERVAL).await;
         }
     }

@@ -10,12 +10,12 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::NodeId;
 use synapse_shard_control::Appended;
+use synapse_wal_retry::Failures;
 use tokio::time::{sleep, timeout};
 
 use super::NAMED_MAX;
 use crate::digest::digest;
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::local::Local;
 use crate::messages::PeerRequest;
 use crate::peers::Peers;
@@ -97,10 +97,10 @@ impl Profiles {
     }
 
     pub(crate) async fn compare(&self, peers: Peers<'_>) {
-        let mut failing = Failing::default();
+        let mut failures = Failures::to("compare roles and settings with the other nodes").if_lasting();
         loop {
             sleep(POLL_INTERVAL).await;
-            if let Some(own) = failing.note("compare roles and settings with the other nodes", self.profile().await) {
+            if let Some(own) = failures.note(self.profile().await) {
                 let others: BTreeMap<NodeId, Option<Profile>> =
                     peers.ask_all(&PeerRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
                 let differing = others

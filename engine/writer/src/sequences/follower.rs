@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use synapse_engine_identity::NodeId;
 use synapse_engine_setup::has_writer_sequences;
+use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 use tokio_postgres::Client;
 
 use crate::digest::digest;
 use crate::error::Error;
-use crate::failing::Failing;
 use crate::local::Local;
 use crate::messages::PeerRequest;
 use crate::peers::Peers;
@@ -32,7 +32,8 @@ pub(super) struct Follower<'a> {
 
 impl Follower<'_> {
     pub(super) async fn run(self) {
-        let (mut failing, mut digests, mut version) = (Failing::default(), BTreeMap::new(), (0, 0));
+        let mut failures = Failures::to("learn how far the other nodes have drawn from sequences").if_lasting();
+        let (mut digests, mut version) = (BTreeMap::new(), (0, 0));
         let mut tables = self.local.shared.directory().fingerprint;
         loop {
             sleep(POLL_INTERVAL).await;
@@ -49,10 +50,7 @@ impl Follower<'_> {
                 }
                 Ok::<_, Error>(())
             };
-            failing.note(
-                "learn how far the other nodes have drawn from sequences",
-                followed.await,
-            );
+            failures.note(followed.await);
         }
     }
 

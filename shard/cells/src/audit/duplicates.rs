@@ -12,7 +12,7 @@ use tokio_postgres::types::Type;
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
-use crate::writers::{SCAN_PATIENCE, Writers, in_cell};
+use crate::writers::{SCAN_TIMEOUT, Writers, in_cell};
 
 /// The unique indexes whose equal values can lie in two cells, or the one named `$1`. Each has a query for the page after a row,
 /// and one for the first row that meets a page.
@@ -54,7 +54,7 @@ pub(super) async fn find(writers: &Writers, cells: &BTreeSet<CellName>) -> Resul
         let index: &str = index.try_get("name")?;
         let ask = async |cell, question| -> Result<Option<(String, String)>, Error> {
             let question = OfWriter::Keys(index.to_owned(), question);
-            in_cell(cell, writers.ask(cell, question, SCAN_PATIENCE).await)
+            in_cell(cell, writers.ask(cell, question, SCAN_TIMEOUT).await)
         };
         for &cell in cells {
             let (mut others, mut after) = (

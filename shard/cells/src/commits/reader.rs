@@ -20,7 +20,7 @@ use crate::error::Error;
 use crate::node::Node;
 
 /// How often the server hears that it may remove its WAL.
-const RELEASE_EVERY: Duration = Duration::from_secs(1);
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 /// A WAL sender that is asked for an answer and stays silent for so long counts as hung. It may have to read a large transaction
 /// back from its disk.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
@@ -118,7 +118,7 @@ impl<'a> Reader<'a> {
                 }
             };
             (heard, read) = (Instant::now(), read.max(at));
-            if released.elapsed() > RELEASE_EVERY {
+            if released.elapsed() > RELEASE_INTERVAL {
                 stream
                     .status(Feedback::all(read), clock::now(), Reply::NotNeeded)
                     .await?;

@@ -11,7 +11,7 @@ use synapse_shard_tables::{ShardSize, Sizes};
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::readiness::{Readiness, difference};
-use crate::writers::{PATIENCE, SCAN_PATIENCE, Writers, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, Writers, in_cell};
 
 /// The moves that would bring shards into a cell, or even the cells.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -93,11 +93,14 @@ impl Planner<'_> {
     /// Has the source's writer begin a move.
     pub(crate) async fn begin(self, planned: &PlannedMove) -> Result<(), Error> {
         let order = OfWriter::Send(planned.shards.parse().map_err(Error::Move)?, planned.target);
-        in_cell(planned.source, self.writers.ask(planned.source, order, PATIENCE).await)
+        in_cell(
+            planned.source,
+            self.writers.ask(planned.source, order, ASK_TIMEOUT).await,
+        )
     }
 
     async fn cut(self, shards: ShardSet, source: CellName, target: CellName) -> Result<Vec<PlannedMove>, Error> {
-        let sizes: Sizes = in_cell(source, self.writers.ask(source, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+        let sizes: Sizes = in_cell(source, self.writers.ask(source, OfWriter::Sizes, SCAN_TIMEOUT).await)?;
         let sized = ShardSet::ALL
             .iter()
             .zip(&sizes.shards)
@@ -132,7 +135,7 @@ impl Planner<'_> {
         let (mut found, mut wanted) = (BTreeSet::new(), None);
         for &Placement { cell, moving, .. } in cells {
             let Readiness { definitions, obstacles } =
-                in_cell(cell, self.writers.ask(cell, OfWriter::Readiness, SCAN_PATIENCE).await)?;
+                in_cell(cell, self.writers.ask(cell, OfWriter::Readiness, SCAN_TIMEOUT).await)?;
             let (target, tables) = wanted.get_or_insert_with(|| (cell, definitions.clone()));
             found.extend(difference([(*target, tables), (cell, &definitions)]));
             found.extend(obstacles.iter().map(|obstacle| format!("in cell {cell}: {obstacle}")));

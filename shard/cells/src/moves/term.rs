@@ -35,7 +35,7 @@ const STEP_MAX: Duration = Duration::from_secs(24 * 3_600);
 const STAGE_MAX: Duration = Duration::from_secs(10);
 /// How long a move waits for a writer to end its branches. That takes milliseconds if their deciding cells answer.
 const INHERITED_MAX: Duration = Duration::from_secs(5);
-const BRANCH_EVERY: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 const OPEN_BRANCHES: &str = "SELECT id FROM synapse.distributed_transactions WHERE coalesce(id = ANY ($1), true)";
 /// One transaction deletes the strays of so many pages. The cell's other commits wait while capture reads it.
 const DELETE_PAGES: u32 = 32;
@@ -257,7 +257,7 @@ impl Host for Term {
             let mut open = None::<Vec<i64>>;
             while open.as_ref().is_none_or(|ids| !ids.is_empty()) {
                 if open.is_some() {
-                    sleep(BRANCH_EVERY).await;
+                    sleep(POLL_INTERVAL).await;
                 }
                 let rows = self.node.read(OPEN_BRANCHES, &[(&open, Type::INT8_ARRAY)]).await?;
                 if open.is_none() {

@@ -15,10 +15,10 @@ use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::service::Moves;
 use crate::status::{Cell, Moving, Progress};
-use crate::writers::{SCAN_PATIENCE, in_cell};
+use crate::writers::{SCAN_TIMEOUT, in_cell};
 
 /// A new cell gets all reference tables.
-const ADD_PATIENCE: Duration = Duration::from_secs(3_600);
+const ADD_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 impl Moves {
     /// Asks the writers of all cells.
@@ -76,7 +76,7 @@ impl Moves {
                 .filter(|cell| *cell != self.writers.node.shared.cell())
             {
                 if sizes.shards.iter().any(|size| size.cell.is_none()) {
-                    let theirs: Sizes = in_cell(cell, self.writers.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+                    let theirs: Sizes = in_cell(cell, self.writers.ask(cell, OfWriter::Sizes, SCAN_TIMEOUT).await)?;
                     sizes.sampled |= theirs.sampled;
                     for (ours, theirs) in sizes.shards.iter_mut().zip(theirs.shards) {
                         if theirs.cell.is_some() {
@@ -116,7 +116,7 @@ impl Moves {
             match self.writers.names().contains(&cell) {
                 true => self
                     .writers
-                    .ask(CellName::MAIN, OfWriter::Add(cell, capacity, confirm), ADD_PATIENCE)
+                    .ask(CellName::MAIN, OfWriter::Add(cell, capacity, confirm), ADD_TIMEOUT)
                     .await
                     .map(Some),
                 false => Ok(None),
@@ -139,7 +139,7 @@ impl Moves {
             match agreed.is_some_and(|agreed| agreed.cells().any(|(name, _)| name == cell)) {
                 true => self
                     .writers
-                    .ask(CellName::MAIN, OfWriter::Remove(cell, confirm), SCAN_PATIENCE)
+                    .ask(CellName::MAIN, OfWriter::Remove(cell, confirm), SCAN_TIMEOUT)
                     .await
                     .map(Some),
                 false => Ok(None),
@@ -169,7 +169,7 @@ impl Moves {
         let ours = Snapshot::take(&self.writers.node.shared, filter).await?;
         for cell in cells {
             let question = OfWriter::Compare(ours.clone(), filter.to_owned());
-            diff.extend(in_cell(cell, self.writers.ask(cell, question, SCAN_PATIENCE).await)?);
+            diff.extend(in_cell(cell, self.writers.ask(cell, question, SCAN_TIMEOUT).await)?);
         }
         Ok(())
     }

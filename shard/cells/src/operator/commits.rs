@@ -13,7 +13,7 @@ use crate::messages::OfWriter;
 use crate::points::{POINT_PATIENCE, RestorePoint};
 use crate::service::Moves;
 use crate::status::OpenPart;
-use crate::writers::{PATIENCE, SCAN_PATIENCE, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
 
 /// Who waits for whom on the writers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -67,7 +67,7 @@ impl Moves {
     pub fn open_parts(&self) -> BoxFuture<'_, Vec<OpenPart>> {
         let of = async |cell| {
             self.writers
-                .ask::<Vec<OpenPart>>(cell, OfWriter::OpenBranches, PATIENCE)
+                .ask::<Vec<OpenPart>>(cell, OfWriter::OpenBranches, ASK_TIMEOUT)
                 .await
         };
         Box::pin(async move {
@@ -92,7 +92,7 @@ impl Moves {
                 }
                 let settled = self
                     .writers
-                    .ask::<bool>(part.cell, OfWriter::Settle(id, decision), SCAN_PATIENCE);
+                    .ask::<bool>(part.cell, OfWriter::Settle(id, decision), SCAN_TIMEOUT);
                 in_cell(part.cell, settled.await)?;
             }
             Ok(parts)
@@ -116,7 +116,12 @@ impl Moves {
     /// Asks the writers of all cells.
     pub fn waits(&self) -> BoxFuture<'_, Waits> {
         type Answer = (Vec<Wait>, Vec<(Duration, Vec<Wait>)>);
-        let of = async |cell| (cell, self.writers.ask::<Answer>(cell, OfWriter::Waits, PATIENCE).await);
+        let of = async |cell| {
+            (
+                cell,
+                self.writers.ask::<Answer>(cell, OfWriter::Waits, ASK_TIMEOUT).await,
+            )
+        };
         Box::pin(async move {
             let mut all = Waits::default();
             for (cell, answer) in join_all(self.writers.names().into_iter().map(of)).await {

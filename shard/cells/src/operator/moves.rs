@@ -9,7 +9,7 @@ use crate::messages::OfWriter;
 use crate::moves::plan::{Plan, PlannedMove, Planner};
 use crate::rebalance::balance::{BalanceChange, Rebalancing};
 use crate::service::Moves;
-use crate::writers::{PATIENCE, SCAN_PATIENCE, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
 
 impl Moves {
     /// Changes nothing. `None` if there is no such cell.
@@ -34,7 +34,7 @@ impl Moves {
     /// When a cell does not answer. The others were told all the same.
     pub fn cancel(&self) -> BoxFuture<'_, Result<Vec<CellName>, Error>> {
         let cancel = async |cell| {
-            let was_sending: bool = in_cell(cell, self.writers.ask(cell, OfWriter::Cancel, PATIENCE).await)?;
+            let was_sending: bool = in_cell(cell, self.writers.ask(cell, OfWriter::Cancel, ASK_TIMEOUT).await)?;
             Ok(was_sending.then_some(cell))
         };
         Box::pin(async move {
@@ -51,7 +51,7 @@ impl Moves {
     pub fn rebalance(&self, change: BalanceChange, confirm: bool) -> BoxFuture<'_, Result<Plan, Error>> {
         Box::pin(
             self.writers
-                .ask(CellName::MAIN, OfWriter::Rebalance(change, confirm), SCAN_PATIENCE),
+                .ask(CellName::MAIN, OfWriter::Rebalance(change, confirm), SCAN_TIMEOUT),
         )
     }
 
@@ -64,7 +64,7 @@ impl Moves {
             in_cell(
                 CellName::MAIN,
                 self.writers
-                    .ask::<()>(CellName::MAIN, OfWriter::Pause(paused), PATIENCE)
+                    .ask::<()>(CellName::MAIN, OfWriter::Pause(paused), ASK_TIMEOUT)
                     .await,
             )?;
             if paused { self.cancel().await.map(drop) } else { Ok(()) }
@@ -80,7 +80,9 @@ impl Moves {
             match self.writers.has_cells() || self.writers.node.membership.state().is_none() {
                 true => in_cell(
                     CellName::MAIN,
-                    self.writers.ask(CellName::MAIN, OfWriter::Rebalancing, PATIENCE).await,
+                    self.writers
+                        .ask(CellName::MAIN, OfWriter::Rebalancing, ASK_TIMEOUT)
+                        .await,
                 ),
                 false => Ok(Rebalancing::default()),
             }

@@ -15,9 +15,9 @@ use crate::members;
 use crate::messages::{Question, Response};
 use crate::node::Node;
 use crate::points::RestorePoint;
-use crate::writers::{PATIENCE, in_cell};
+use crate::writers::{ASK_TIMEOUT, in_cell};
 
-const ARCHIVE_PATIENCE: Duration = Duration::from_secs(90);
+const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Why an archive has failed.
 pub type ArchiveError = Box<dyn std::error::Error + Send + Sync>;
@@ -93,8 +93,8 @@ impl Archive {
     ) -> Result<(CellName, Vec<(Origin, T)>), Error> {
         let outcomes = steps.into_iter().map(|(member, step)| async move {
             let patience = match step {
-                MemberStep::HasArchive | MemberStep::CatchUp(_) | MemberStep::Mark(..) => PATIENCE,
-                MemberStep::Archive(_) | MemberStep::Note(_) => ARCHIVE_PATIENCE,
+                MemberStep::HasArchive | MemberStep::CatchUp(_) | MemberStep::Mark(..) => ASK_TIMEOUT,
+                MemberStep::Archive(_) | MemberStep::Note(_) => ARCHIVE_TIMEOUT,
             };
             let answer = match member == self.node.shared.me {
                 true => self

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::CellName;
 use synapse_shard_twophase::{Host, Id};
-use tokio::time::{Instant, sleep};
+use synapse_wal_retry::{Schedule, poll};
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
@@ -18,6 +18,7 @@ use crate::messages::Response;
 use crate::node::Node;
 use crate::placement;
 
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 const UNFINISHED: &str = "SELECT FROM synapse.distributed_transactions WHERE id = ANY ($1) LIMIT 1";
 
 /// What the writer of each cell does. Each names the type of its answer.
@@ -62,17 +63,14 @@ impl Hold {
                 if time.is_some() && time != held {
                     return Err(Error::WriterChanged);
                 }
-                let (session, began) = (node.session().await?, Instant::now());
-                let ids = Vec::from_iter(decided.iter().map(|id| id.0));
-                while !session
-                    .query_typed(UNFINISHED, &[(&ids, Type::INT8_ARRAY)])
-                    .await?
-                    .is_empty()
-                {
-                    if began.elapsed() > HOLD_MAX {
-                        return Err(Error::BranchUncommitted);
-                    }
-                    sleep(Duration::from_millis(2)).await;
+                let (session, ids) = (node.session().await?, Vec::from_iter(decided.iter().map(|id| id.0)));
+                let have_ended = || async {
+                    let left = session.query_typed(UNFINISHED, &[(&ids, Type::INT8_ARRAY)]).await;
+                    left.map(|left| left.is_empty())
+                };
+                let schedule = Schedule::every(POLL_INTERVAL).within(HOLD_MAX);
+                if !poll("prepared branches to commit", schedule, have_ended).await? {
+                    return Err(Error::BranchUncommitted);
                 }
                 node.keep(session);
                 let position = node.writer.positions.committed().await?;

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::moves::plan::PlannedMove;
 use crate::rebalance::balance::{Balance, When};
-use crate::writers::{SCAN_PATIENCE, Writers, in_cell};
+use crate::writers::{SCAN_TIMEOUT, Writers, in_cell};
 
 /// The cells as they are.
 pub(super) struct Survey {
@@ -23,7 +23,7 @@ impl Survey {
         let (mut placements, mut served) = (Vec::new(), BTreeMap::new());
         for &cell in cells {
             let (placement, _) = in_cell(cell, writers.status(cell).await)?;
-            let sizes: Sizes = in_cell(cell, writers.ask(cell, OfWriter::Sizes, SCAN_PATIENCE).await)?;
+            let sizes: Sizes = in_cell(cell, writers.ask(cell, OfWriter::Sizes, SCAN_TIMEOUT).await)?;
             let own = ShardSet::ALL.iter().zip(sizes.shards);
             served.extend(
                 own.filter(|(shard, _)| placement.serves.contains(*shard))
