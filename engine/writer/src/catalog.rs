@@ -13,9 +13,8 @@ use synapse_engine_context::sql;
 use synapse_shard_classify::{Catalog, Code, Effect, Function, Use};
 use synapse_shard_oids::{Form, Type, Types};
 
-use crate::catalog::versions::Versions;
-use crate::cells::CellView;
 use crate::error::Error;
+use crate::host::FailoverHost;
 use crate::local::Local;
 
 /// A domain has the `typsend` of its base type. The name of an array's own type may differ between nodes.
@@ -59,51 +58,39 @@ const ANSWERING: &str = r"SELECT relname::text FROM pg_rewrite r JOIN pg_class c
 /// One reading of the catalogue, for all endpoints. It outlasts a question that has timed out.
 type Reading = future::Shared<BoxFuture<'static, Result<Catalog, Arc<Error>>>>;
 
-/// Answers the questions of endpoints about the catalogue.
-#[derive(Debug)]
+/// Reads the catalogue once for each of its versions.
+#[derive(Debug, Default)]
 pub(crate) struct CatalogReader {
-    local: Arc<Local>,
-    cell: Arc<CellView>,
-    versions: Arc<Versions>,
     /// The last reading, with the versions that it was begun for.
     last: Mutex<Option<([u64; 2], Reading)>>,
 }
 
 impl CatalogReader {
-    pub(crate) fn new(local: &Arc<Local>, cell: &Arc<CellView>, versions: &Arc<Versions>) -> Self {
-        CatalogReader {
-            local: Arc::clone(local),
-            cell: Arc::clone(cell),
-            versions: Arc::clone(versions),
-            last: Mutex::default(),
-        }
-    }
-
-    pub(crate) async fn types(&self) -> Result<Types, Error> {
-        let mut types = Types::default();
-        for row in self.local.session().await?.query(TYPES, &[]).await? {
-            let form = match (row.try_get(2)?, row.try_get(3)?) {
-                (true, _) => Form::Array,
-                (_, true) => Form::Row,
-                _ => Form::Plain,
-            };
-            let name = row.try_get(1)?;
-            types.0.insert(row.try_get(0)?, Type { name, form });
-        }
-        Ok(types)
-    }
-
-    pub(crate) async fn catalog(&self) -> Result<Catalog, Error> {
-        let version = [self.versions.of_code().await?, self.versions.of_rest().await?];
-        let has_cells = self.cell.report().is_some();
+    pub(crate) async fn catalog(&self, host: &FailoverHost) -> Result<Catalog, Error> {
+        let version = [versions::of_code(host).await?, versions::of_rest(&host.local).await?];
+        let has_cells = host.cell.report().is_some();
         let reading = {
-            let (mut last, shared) = (self.last.lock().expect(UNPOISONED), Arc::clone(&self.local.shared));
+            let (mut last, shared) = (self.last.lock().expect(UNPOISONED), Arc::clone(&host.local.shared));
             last.take_if(|(of, reading)| *of != version || matches!(reading.peek(), Some(Err(_))));
             let new = async move { read(&shared, has_cells).await.map_err(Arc::new) };
             last.get_or_insert_with(|| (version, new.boxed().shared())).1.clone()
         };
         reading.await.map_err(Error::Catalog)
     }
+}
+
+pub(crate) async fn types(local: &Local) -> Result<Types, Error> {
+    let mut types = Types::default();
+    for row in local.session().await?.query(TYPES, &[]).await? {
+        let form = match (row.try_get(2)?, row.try_get(3)?) {
+            (true, _) => Form::Array,
+            (_, true) => Form::Row,
+            _ => Form::Plain,
+        };
+        let name = row.try_get(1)?;
+        types.0.insert(row.try_get(0)?, Type { name, form });
+    }
+    Ok(types)
 }
 
 /// The reading takes seconds with ten thousand tables. So it has its own session, and logins do not wait for it.

@@ -7,15 +7,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use synapse_engine_context::shared::{Shared, UNPOISONED};
+use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_identity::CellName;
-use synapse_engine_membership::Membership;
 use synapse_shard_control::{CellsReport, Report};
 use synapse_shard_map::{Move, MoveId, Placement, Shard, ShardSet, Stage, Version};
 use tokio_postgres::Client;
 
 use crate::error::Error;
-use crate::gates::Gates;
+use crate::local::Local;
 
 /// A database that version 0.1.0 has set up lacks it.
 const IS_INSTALLED: &str = "SELECT WHERE to_regclass('synapse.present_placement') IS NOT NULL";
@@ -87,18 +86,14 @@ pub async fn read_placement(session: &Client) -> Result<Placement, Error> {
 /// This cell's placement, and the endpoints that route by it.
 #[derive(Debug)]
 pub struct CellView {
-    shared: Arc<Shared>,
-    membership: Arc<Membership>,
-    gates: Arc<Gates>,
+    local: Arc<Local>,
     state: Mutex<State>,
 }
 
 impl CellView {
-    pub(crate) fn new(shared: &Arc<Shared>, membership: &Arc<Membership>, gates: &Arc<Gates>) -> Self {
+    pub(crate) fn new(local: &Arc<Local>) -> Self {
         CellView {
-            shared: Arc::clone(shared),
-            membership: Arc::clone(membership),
-            gates: Arc::clone(gates),
+            local: Arc::clone(local),
             state: Mutex::default(),
         }
     }
@@ -140,7 +135,7 @@ impl CellView {
             && state.placement.replace(placement) != Some(placement)
         {
             state.changes += 1;
-            self.gates.announce();
+            self.local.gates.announce();
         }
     }
 
@@ -157,8 +152,8 @@ impl CellView {
 
     /// Whether the metadata log has had a second cell.
     pub(crate) fn knows_other_cells(&self) -> bool {
-        let agreed = self.membership.state();
-        !self.shared.cell().is_main() || agreed.is_some_and(|agreed| agreed.cells().nth(1).is_some())
+        let agreed = self.local.membership.state();
+        !self.local.shared.cell().is_main() || agreed.is_some_and(|agreed| agreed.cells().nth(1).is_some())
     }
 
     /// Whether shards have ever moved in this node's cell.
@@ -173,7 +168,8 @@ impl CellView {
         if placement.version == Version(0) && !self.knows_other_cells() {
             return None;
         }
-        let (agreed, addresses) = (self.membership.state(), self.shared.other_cells.borrow().clone());
+        let agreed = self.local.membership.state();
+        let addresses = self.local.shared.other_cells.borrow().clone();
         let of_cell = |(node, address)| Some((agreed.as_ref()?.cell_of(node)?, node, address));
         let others = addresses.into_iter().filter_map(of_cell).collect();
         Some(CellsReport { placement, others })

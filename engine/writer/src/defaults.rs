@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use synapse_engine_membership::Membership;
 use synapse_wal_retry::Failures;
 use tokio::time::sleep;
 
@@ -14,19 +13,14 @@ const REVISION: &str = "SELECT concat(pg_conf_load_time(), array(SELECT xmin FRO
 const REVISION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Has the server's defaults read again when they have changed. That takes a new session.
-pub(crate) async fn watch(local: &Local, membership: &Membership) {
+pub(crate) async fn watch(local: &Local) {
     let mut failures = Failures::to("read the defaults of the server").if_lasting();
     let mut known = String::new();
     loop {
         let read = async {
-            let revision: String = local
-                .session()
-                .await?
-                .query_typed_one(REVISION, &[])
-                .await?
-                .try_get(0)?;
+            let revision: String = local.value(REVISION).await?;
             if revision != known {
-                membership.read_computing().await?;
+                local.membership.read_computing().await?;
                 known = revision;
             }
             Ok::<_, Error>(())

@@ -1,9 +1,9 @@
 //! Serves endpoints: their control connections, and their way to the server.
 
-pub(crate) mod answers;
+mod answers;
 pub(crate) mod audit;
-pub(crate) mod control;
-pub(crate) mod report;
+mod control;
+mod report;
 
 use std::collections::HashMap;
 use std::io;
@@ -13,38 +13,36 @@ use futures_util::future::BoxFuture;
 use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_transport::Tunnel;
-use synapse_shard_control::{Node, Opening, connect, receive, send};
+use synapse_shard_control::{Node, Opening, Signal, connect, receive, send};
 use synapse_wal_client::Duplex;
 use tokio::io::{copy_bidirectional, duplex};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio::time::timeout;
 
-use crate::endpoints::control::Control;
-use crate::gates::Gates;
-use crate::health::logins::Logins;
-use crate::local::Local;
+use crate::catalog::CatalogReader;
+use crate::host::FailoverHost;
 
+/// An endpoint that is further behind misses signals.
+const SIGNALS_MAX: usize = 256;
 const NO_GATE: &str = "the node takes no clients at the moment";
 
 /// This node, as endpoints reach it: through a tunnel, or within this process.
 #[derive(Debug)]
 pub struct Endpoints {
-    local: Arc<Local>,
-    gates: Arc<Gates>,
-    logins: Arc<Logins>,
-    control: Control,
+    host: Arc<FailoverHost>,
+    catalog: CatalogReader,
+    signals: broadcast::Sender<Signal>,
     runtime: tokio::runtime::Handle,
     /// Each is dropped when the control connection with that number ends.
     connected: Mutex<HashMap<u64, watch::Sender<()>>>,
 }
 
 impl Endpoints {
-    pub(crate) fn new(control: Control, logins: &Arc<Logins>) -> Self {
+    pub(crate) fn new(host: &Arc<FailoverHost>) -> Self {
         Endpoints {
-            local: Arc::clone(&control.local),
-            gates: Arc::clone(&control.gates),
-            logins: Arc::clone(logins),
-            control,
+            host: Arc::clone(host),
+            catalog: CatalogReader::default(),
+            signals: broadcast::Sender::new(SIGNALS_MAX),
             runtime: tokio::runtime::Handle::current(),
             connected: Mutex::default(),
         }
@@ -54,7 +52,7 @@ impl Endpoints {
     pub fn serve(self: Arc<Self>, tunnel: Tunnel) {
         tokio::spawn(async move {
             tokio::select! {
-                () = self.local.shared.shutdown.cancelled() => {}
+                () = self.host.local.shared.shutdown.cancelled() => {}
                 () = tunnel.revoked() => {}
                 ended = self.open(Box::new(tunnel.stream)) => tracing::debug!(?ended, "a tunnel has ended"),
             }
@@ -69,14 +67,14 @@ impl Endpoints {
         match timeout(DISK_TIMEOUT, receive(&mut tunnel)).await?? {
             Opening::Control(number) => {
                 self.connected().insert(number, watch::Sender::default());
-                let ended = self.control.converse(tunnel).await;
+                let ended = self.converse(tunnel).await;
                 self.connected().remove(&number);
                 ended
             }
             Opening::Cancel => timeout(DISK_TIMEOUT, self.pass(tunnel, None)).await?,
             Opening::Session { control, gate: id } => {
                 let control = self.connected().get(&control).map(watch::Sender::subscribe);
-                let (Some(mut control), Some(gate)) = (control, self.gates.with_id(id)) else {
+                let (Some(mut control), Some(gate)) = (control, self.host.local.gates.with_id(id)) else {
                     return send(&mut tunnel, &Err::<(), _>(NO_GATE)).await;
                 };
                 tokio::select! {
@@ -103,21 +101,22 @@ impl Node for Endpoints {
         let (near, far) = duplex(64 << 10);
         self.runtime
             .clone()
-            .spawn(async move { self.control.converse(Box::new(far)).await });
+            .spawn(async move { self.converse(Box::new(far)).await });
         Box::new(near)
     }
 
     fn enter(&self, gate: Option<u64>) -> BoxFuture<'_, Result<Box<dyn Duplex>, String>> {
         Box::pin(async move {
-            if !self.local.has_endpoint() {
+            let local = &self.host.local;
+            if !local.has_endpoint() {
                 return Err(NO_GATE.to_owned());
             }
-            self.logins.wanted.notify_one();
-            let server = connect(&self.local.shared.config.postgres.dsn)
+            self.host.login_wanted.notify_one();
+            let server = connect(&local.shared.config.postgres.dsn)
                 .await
                 .map_err(|error| error.to_string())?;
             match gate {
-                Some(id) => self
+                Some(id) => local
                     .gates
                     .with_id(id)
                     .and_then(|gate| gate.admit(server))

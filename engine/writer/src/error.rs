@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use synapse_engine_context::error::Error as LocalError;
 use synapse_engine_identity::{InvalidCellName, NodeId, Origin};
-use synapse_wal_types::ErrorClass;
 use tokio::task::JoinError;
 use tokio::time::error::Elapsed;
 
@@ -70,20 +69,6 @@ pub enum Error {
     OlderSchema,
     #[error("some of its sequences are locked")]
     SequencesLocked,
-}
-
-impl Error {
-    /// How a retry loop treats this error.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        if let Error::Local(error) = self {
-            error.class()
-        } else if matches!(self, Error::NoMonitor | Error::BuildsIndex { .. }) {
-            ErrorClass::Definite
-        } else {
-            ErrorClass::Transient
-        }
-    }
 }
 
 impl<E: Into<LocalError>> From<E> for Error {

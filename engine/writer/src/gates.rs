@@ -1,6 +1,7 @@
 //! The two gates between endpoints and this node's server: the general one, and the writer's.
 
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use synapse_engine_context::shared::{Shared, UNPOISONED};
 use synapse_engine_failover::Memory;
@@ -10,7 +11,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::fence::WriteFence;
-use crate::local::Local;
 
 /// Opens and shuts the gates, and has the endpoints told of it.
 #[derive(Debug)]
@@ -41,10 +41,10 @@ pub(crate) enum Liveness {
 }
 
 impl Gates {
-    pub(crate) fn new(local: &Local) -> Self {
+    pub(crate) fn new(shared: &Arc<Shared>, failover_after: Duration) -> Self {
         Gates {
-            shared: Arc::clone(&local.shared),
-            memory: Memory::new(Monotonic(0), local.config.failover_after),
+            shared: Arc::clone(shared),
+            memory: Memory::new(Monotonic(0), failover_after),
             general: Mutex::new(General {
                 gate: None,
                 server: Liveness::Down("it starts".to_owned()),

@@ -40,14 +40,14 @@ impl Writer {
                 return Err(NotMoved::Silent(holder.node));
             }
             let limit = wanted.patience + 12 * DISK_TIMEOUT;
-            Ok(self.host.peers().ask(holder, &PeerRequest::Move(wanted), limit).await?)
+            Ok(self.host.ask(holder, &PeerRequest::Move(wanted), limit).await?)
         })
     }
 
     /// Sends all clients of this node's server to other nodes, until [`Writer::admit`].
     pub fn empty(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (gates, deadline) = (&self.host.gates, Instant::now() + Move::AWAY.patience);
+            let (gates, deadline) = (&self.host.local.gates, Instant::now() + Move::AWAY.patience);
             let general = gates.leave();
             gates.announce();
             if let Err(why) = hand_over(&*self.host, Move::AWAY).await
@@ -67,7 +67,7 @@ impl Writer {
 
     /// Takes clients again.
     pub fn admit(&self) {
-        self.host.gates.general().leaving = false;
+        self.host.local.gates.general().leaving = false;
     }
 }
 

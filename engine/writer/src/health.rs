@@ -8,7 +8,7 @@ pub(crate) mod read_only;
 pub(crate) mod stall;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::Quorum;
@@ -17,7 +17,7 @@ use synapse_engine_context::shared::UNPOISONED;
 use synapse_engine_failover::{Fitness, GIVE_UP};
 use tokio::time::Instant;
 
-use crate::gates::{Gates, Liveness};
+use crate::gates::Liveness;
 use crate::health::read_only::READ_ONLY;
 use crate::health::stall::Stall;
 use crate::local::Local;
@@ -42,24 +42,13 @@ pub(crate) struct Impairments {
 }
 
 /// What the watching tasks have found, and what follows from it.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Health {
-    local: Arc<Local>,
-    gates: Arc<Gates>,
     impairments: Mutex<Impairments>,
     has_streamed: AtomicBool,
 }
 
 impl Health {
-    pub(crate) fn new(local: &Arc<Local>, gates: &Arc<Gates>) -> Self {
-        Health {
-            local: Arc::clone(local),
-            gates: Arc::clone(gates),
-            impairments: Mutex::default(),
-            has_streamed: AtomicBool::default(),
-        }
-    }
-
     pub(crate) fn impairments(&self) -> MutexGuard<'_, Impairments> {
         self.impairments.lock().expect(UNPOISONED)
     }
@@ -73,68 +62,23 @@ impl Health {
         self.has_streamed.load(Ordering::SeqCst)
     }
 
-    /// Whether the server has missed a few pings. It may be frozen.
-    pub(crate) fn is_silent(&self) -> bool {
-        matches!(self.gates.general().server, Liveness::Up(at) if at.elapsed() > self.local.config.failover_after / 3)
-    }
-
-    pub(crate) fn fitness(&self) -> Fitness {
-        let unable = self.unable().map(Fitness::Unable);
+    pub(crate) fn fitness(&self, local: &Local) -> Fitness {
+        let unable = unable(local).map(Fitness::Unable);
         unable
-            .or_else(|| self.unfit().map(Fitness::Unfit))
-            .or_else(|| self.impaired().map(Fitness::Impaired))
+            .or_else(|| unfit(local).map(Fitness::Unfit))
+            .or_else(|| self.impaired(local).map(Fitness::Impaired))
             .unwrap_or(Fitness::Fit)
     }
 
-    /// Why this node cannot go on as the writer.
-    pub(crate) fn unable(&self) -> Option<String> {
-        let waits = self.local.config.quorum == Quorum::Off || self.local.is_synchronous();
-        match &self.gates.general().server {
-            _ if !self.local.has_endpoint() => Some("its configuration has no [endpoint]".to_owned()),
-            Liveness::Down(why) => Some(why.clone()),
-            Liveness::Up(_) => (!waits).then(|| NOT_SYNCHRONOUS.to_owned()),
-        }
-    }
-
-    /// A node whose term is still open may become the writer: that ends the term.
-    fn cannot_rewind(&self) -> Option<String> {
-        let (term, fates) = (self.local.shared.state().term?, self.local.shared.fates.borrow());
-        fates.terms().end(self.local.shared.me, term.epoch)?;
-        fates
-            .rewinding
-            .as_ref()
-            .map(|why| format!("it cannot undo its void commits: {why}"))
-    }
-
-    /// Why this node should not become the writer.
-    fn unfit(&self) -> Option<String> {
-        let leaving = self.gates.general().leaving;
-        let stopped = self
-            .local
-            .shared
-            .peers()
-            .iter()
-            .find(|(_, peer)| peer.stop.is_some())
-            .map(|(node, _)| *node);
-        leaving
-            .then(|| "it is drained".to_owned())
-            .or_else(|| self.is_silent().then(|| "its server does not answer".to_owned()))
-            .or_else(|| (self.local.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
-            .or_else(|| self.cannot_rewind())
-            .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
-            // The priority comes last, so it says that the node is well otherwise.
-            .or_else(|| (self.local.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
-    }
-
     /// Why writes on this node fail or wait.
-    fn impaired(&self) -> Option<String> {
+    fn impaired(&self, local: &Local) -> Option<String> {
         let state = self.impairments();
-        let limit = self.local.config.failover_after * GIVE_UP;
+        let limit = local.config.failover_after * GIVE_UP;
         let is_stalled = state.stall.as_ref().is_some_and(|stall| stall.has_outlasted(limit));
         let why = [
             (state.is_read_only, READ_ONLY),
             (
-                self.local.shared.logs.journal.space().is_full(),
+                local.shared.logs.journal.space().is_full(),
                 "the disk of its journal is full",
             ),
             (
@@ -152,4 +96,48 @@ impl Health {
         let found = why.into_iter().find_map(|(holds, why)| holds.then(|| why.to_owned()));
         found.or_else(|| gave_way.map(|(_, why)| why.clone()))
     }
+}
+
+/// Whether the server has missed a few pings. It may be frozen.
+pub(crate) fn is_silent(local: &Local) -> bool {
+    matches!(local.gates.general().server, Liveness::Up(at) if at.elapsed() > local.config.failover_after / 3)
+}
+
+/// Why this node cannot go on as the writer.
+pub(crate) fn unable(local: &Local) -> Option<String> {
+    let waits = local.config.quorum == Quorum::Off || local.is_synchronous();
+    match &local.gates.general().server {
+        _ if !local.has_endpoint() => Some("its configuration has no [endpoint]".to_owned()),
+        Liveness::Down(why) => Some(why.clone()),
+        Liveness::Up(_) => (!waits).then(|| NOT_SYNCHRONOUS.to_owned()),
+    }
+}
+
+/// A node whose term is still open may become the writer: that ends the term.
+fn cannot_rewind(local: &Local) -> Option<String> {
+    let (term, fates) = (local.shared.state().term?, local.shared.fates.borrow());
+    fates.terms().end(local.shared.me, term.epoch)?;
+    fates
+        .rewinding
+        .as_ref()
+        .map(|why| format!("it cannot undo its void commits: {why}"))
+}
+
+/// Why this node should not become the writer.
+fn unfit(local: &Local) -> Option<String> {
+    let leaving = local.gates.general().leaving;
+    let stopped = local
+        .shared
+        .peers()
+        .iter()
+        .find(|(_, peer)| peer.stop.is_some())
+        .map(|(node, _)| *node);
+    leaving
+        .then(|| "it is drained".to_owned())
+        .or_else(|| is_silent(local).then(|| "its server does not answer".to_owned()))
+        .or_else(|| (local.shared.server.phase() != Phase::Streaming).then(|| "it starts".to_owned()))
+        .or_else(|| cannot_rewind(local))
+        .or_else(|| stopped.map(|node| format!("it cannot apply a transaction of {node}")))
+        // The priority comes last, so it says that the node is well otherwise.
+        .or_else(|| (local.config.priority == 0).then(|| "its [endpoint] priority is 0".to_owned()))
 }

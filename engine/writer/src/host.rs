@@ -13,77 +13,71 @@ use synapse_engine_failover::{
     Answer, Clock, Error, Fitness, Host, Journal, Memory, Network, Request, Server, Settings, Unfinished,
 };
 use synapse_engine_identity::{CellName, NodeId, Origin, VersionVector};
-use synapse_engine_membership::Membership;
 use synapse_engine_replication::{Members, Monotonic};
 use synapse_shard_control::Gate;
 use synapse_wal_types::Lsn;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::branches::Branches;
+use crate::catalog::announce::Announcements;
+use crate::cells::CellView;
+use crate::endpoints::audit::EndpointLogs;
 use crate::exposed::Exposed;
 use crate::fence::WriteFence;
-use crate::gates::Gates;
-use crate::health::Health;
+use crate::health::{self, Health};
 use crate::local::Local;
-use crate::migration::Migrations;
-use crate::outcome::Outcomes;
-use crate::peers::Peers;
+use crate::outcome::Vouchers;
 use crate::positions::Positions;
 use crate::prepared::Prepared;
 use crate::roles::Roles;
 use crate::roles::alike::Profiles;
 use crate::sequences::Sequences;
-use crate::term::Terms;
-use crate::unlogged;
+use crate::waits::LockWaits;
+use crate::{migration, roles, term, unlogged};
 
-/// This node, as the protocol sees it. It owns the parts that the protocol and other nodes call on.
+/// This node, as the protocol sees it. It owns the state that several tasks use. Each part has its own lock.
 #[derive(Debug)]
 pub(crate) struct FailoverHost {
     pub(crate) local: Arc<Local>,
-    pub(crate) membership: Arc<Membership>,
-    pub(crate) gates: Arc<Gates>,
     pub(crate) positions: Arc<Positions>,
-    pub(crate) health: Arc<Health>,
-    pub(crate) exposed: Arc<Exposed>,
-    pub(crate) outcomes: Arc<Outcomes>,
-    pub(crate) roles: Arc<Roles>,
+    pub(crate) cell: Arc<CellView>,
+    pub(crate) lock_waits: Arc<LockWaits>,
+    pub(crate) branches: Arc<Branches>,
+    pub(crate) endpoint_logs: Arc<EndpointLogs>,
+    pub(crate) announcements: Announcements,
+    pub(crate) health: Health,
+    pub(crate) exposed: Exposed,
+    pub(crate) vouchers: Vouchers,
+    pub(crate) roles: Roles,
     pub(crate) profiles: Profiles,
-    pub(crate) terms: Terms,
     pub(crate) prepared: Prepared,
     pub(crate) sequences: Sequences,
+    /// An endpoint has wanted a new connection to the server.
+    pub(crate) login_wanted: Notify,
     /// The zero of the protocol's clock.
     started: Instant,
 }
 
 impl FailoverHost {
-    pub(crate) fn new(local: Arc<Local>, membership: Arc<Membership>) -> Self {
-        let (gates, positions) = (Arc::new(Gates::new(&local)), Arc::new(Positions::new(&local)));
-        let exposed = Arc::new(Exposed::new(&local, &gates, &positions));
-        let roles = Arc::new(Roles::new(&local, &gates));
+    pub(crate) fn new(local: Arc<Local>) -> Self {
         FailoverHost {
-            health: Arc::new(Health::new(&local, &gates)),
-            outcomes: Arc::new(Outcomes::new(&local, &gates, &positions, &exposed)),
-            profiles: Profiles::new(&local, &roles),
-            terms: Terms::new(&local, &membership, &positions),
-            prepared: Prepared::new(&local),
-            sequences: Sequences::new(&local, &membership, &gates),
+            positions: Arc::new(Positions::new(&local)),
+            cell: Arc::new(CellView::new(&local)),
+            lock_waits: Arc::new(LockWaits::new(&local)),
+            branches: Arc::default(),
+            endpoint_logs: Arc::default(),
+            announcements: Announcements::default(),
+            health: Health::default(),
+            exposed: Exposed::default(),
+            vouchers: Vouchers::default(),
+            roles: Roles::default(),
+            profiles: Profiles::default(),
+            prepared: Prepared::default(),
+            sequences: Sequences::new(&local),
+            login_wanted: Notify::new(),
             started: Instant::now(),
             local,
-            membership,
-            gates,
-            positions,
-            exposed,
-            roles,
-        }
-    }
-
-    pub(crate) fn peers(&self) -> Peers<'_> {
-        Peers::new(self)
-    }
-
-    pub(crate) fn migrations(&self) -> Migrations<'_> {
-        Migrations {
-            local: &self.local,
-            positions: &self.positions,
         }
     }
 }
@@ -107,7 +101,7 @@ impl Host for FailoverHost {
     }
 
     fn memory(&self) -> &Memory<WriteFence> {
-        &self.gates.memory
+        &self.local.gates.memory
     }
 }
 
@@ -141,15 +135,15 @@ impl Network for FailoverHost {
     }
 
     async fn send(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
-        self.peers().request(to, request, limit).await
+        self.request(to, request, limit).await
     }
 
     fn agreed(&self) -> Option<Arc<State>> {
-        self.membership.state()
+        self.local.membership.state()
     }
 
     fn until_agreed(&self) -> impl Future<Output = ()> {
-        let states = self.membership.states();
+        let states = self.local.membership.states();
         async move {
             if let Some(mut states) = states
                 && states.changed().await.is_ok()
@@ -161,15 +155,15 @@ impl Network for FailoverHost {
     }
 
     fn leader(&self) -> Option<NodeId> {
-        self.membership.leader().map(|leader| leader.node)
+        self.local.membership.leader().map(|leader| leader.node)
     }
 
     async fn agree(&self, command: Command) -> Result<(), Error> {
-        self.membership.agree(command).await.map_err(Error::Host)
+        self.local.membership.agree(command).await.map_err(Error::Host)
     }
 
     async fn remember(&self) -> Result<(), Error> {
-        self.membership.remember().await.map_err(Error::Host)
+        self.local.membership.remember().await.map_err(Error::Host)
     }
 }
 
@@ -222,8 +216,8 @@ impl Journal for FailoverHost {
     }
 
     async fn mark_commits(&self, epoch: u64) -> Result<(), Error> {
-        self.terms.fence_late_commits(epoch).await.map_err(failed)?;
-        self.terms.begin_marks(epoch).await.map_err(failed)
+        term::fence_late_commits(&self.local, epoch).await.map_err(failed)?;
+        term::begin_marks(&self.local, epoch).await.map_err(failed)
     }
 
     fn note_epoch(&self, epoch: u64) {
@@ -236,7 +230,7 @@ impl Server for FailoverHost {
     type Fence = WriteFence;
 
     fn fitness(&self) -> Fitness {
-        self.health.fitness()
+        self.health.fitness(&self.local)
     }
 
     fn lag(&self) -> Option<String> {
@@ -246,7 +240,7 @@ impl Server for FailoverHost {
     }
 
     fn is_silent(&self) -> bool {
-        self.health.is_silent()
+        health::is_silent(&self.local)
     }
 
     fn new_fence(&self) -> WriteFence {
@@ -257,15 +251,15 @@ impl Server for FailoverHost {
     }
 
     fn has_run_since(&self, fence: &WriteFence) -> bool {
-        self.gates.general().server_run() == fence.gate.state().map(|state| state.server_run)
+        self.local.gates.general().server_run() == fence.gate.state().map(|state| state.server_run)
     }
 
     fn announce(&self) {
-        self.gates.announce();
+        self.local.gates.announce();
     }
 
     fn end_reads(&self) {
-        self.gates.end_reads();
+        self.local.gates.end_reads();
     }
 
     fn release(&self, told: Reached, durable: Lsn, certain: Option<Certain>) {
@@ -273,15 +267,14 @@ impl Server for FailoverHost {
             durable: told.durable,
             applied: told.applied,
         };
-        let stream = &self.local.shared.stream;
-        stream
+        let shared = &self.local.shared;
+        shared
+            .stream
             .quorum
             .send_if_modified(|before| std::mem::replace(before, told) != told);
         if let Some(Certain { epoch, until }) = certain {
-            let until = until.min(*self.local.shared.logs.shippable.borrow());
-            self.local
-                .shared
-                .hear_certain(self.local.shared.me, Certain { epoch, until });
+            let until = until.min(*shared.logs.shippable.borrow());
+            shared.hear_certain(shared.me, Certain { epoch, until });
         }
         self.positions
             .held
@@ -293,23 +286,23 @@ impl Server for FailoverHost {
     }
 
     async fn unfinished(&self) -> Result<Unfinished, Error> {
-        self.prepared.read_unfinished().await.map_err(failed)
+        self.prepared.read_unfinished(&self.local).await.map_err(failed)
     }
 
     async fn take_sequences(&self, epoch: u64) -> Result<(), Error> {
-        let taken = self.sequences.take_over(self.peers(), epoch).await;
+        let taken = self.sequences.take_over(self, epoch).await;
         taken.map_err(|error| failed(format_args!("it cannot take over the sequences: {error}")))
     }
 
     async fn discard_outdated(&self) -> Result<(), Error> {
-        self.migrations().until_views_have_snapshots().await;
+        migration::until_views_have_snapshots(&self.local).await;
         let emptied = unlogged::empty(&self.local).await;
         emptied.map_err(|error| failed(format_args!("it cannot empty its unlogged tables: {error}")))
     }
 
     async fn take_over(&self, from: Vec<Origin>) {
         for peer in from {
-            if let Err(error) = self.roles.inherit_passwords(self.peers(), peer).await {
+            if let Err(error) = roles::inherit_passwords(self, peer).await {
                 tracing::debug!(%peer, %error, "cannot look for newer passwords");
             }
         }

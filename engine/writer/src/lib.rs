@@ -10,14 +10,14 @@
 //! endpoints   <- endpoints: tunnels, reports, answers    uses catalog, cells, outcome, branches, waits
 //! host        <- the protocol; witness <- other nodes    uses term, sequences, roles, migration, prepared, unlogged
 //! quorum      -> capture's confirm                       health -> general gate
-//! gates, positions, local                                what all of these stand on
+//! gates, positions, local                                what all of these build on
 //! ```
 //!
 //! *The laws.* Those of the protocol. And: a commit counts as synchronous only if the server cannot release it without capture.
 //!
 //! *What it is not.* It decides nothing about a failover. It promotes nothing: every server is writable at all times.
 //!
-//! *Where to start.* `writer`, then `host`. Each part owns its state, and asks other nodes through the `Peers` that it is lent.
+//! *Where to start.* `writer`, then `host`. Each part owns its state, and is lent the `Local` or the `FailoverHost`.
 
 mod branches;
 mod catalog;

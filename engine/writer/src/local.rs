@@ -1,4 +1,4 @@
-//! This node's server and its `[endpoint]` section, as each task of this crate uses them.
+//! This node's server, its gates and its `[endpoint]` section, as each task of this crate uses them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,10 +8,13 @@ use synapse_engine_context::config::endpoint::{EndpointSection, Quorum};
 use synapse_engine_context::shared::Shared;
 use synapse_engine_context::sql;
 use synapse_engine_failover::Settings;
+use synapse_engine_membership::Membership;
 use tokio::sync::Mutex;
-use tokio_postgres::Client;
+use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
+use tokio_postgres::{Client, Row};
 
 use crate::error::Error;
+use crate::gates::Gates;
 
 /// The node that this daemon runs.
 #[derive(Debug)]
@@ -19,15 +22,20 @@ pub(crate) struct Local {
     pub(crate) shared: Arc<Shared>,
     /// The defaults on a node without `[endpoint]`.
     pub(crate) config: EndpointSection,
+    pub(crate) membership: Arc<Membership>,
+    pub(crate) gates: Gates,
     session: Mutex<Option<Arc<Client>>>,
 }
 
 impl Local {
-    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, membership: Arc<Membership>) -> Self {
+        let config = shared.config.endpoint.clone().unwrap_or_default();
         Local {
-            config: shared.config.endpoint.clone().unwrap_or_default(),
+            gates: Gates::new(&shared, config.failover_after),
             session: Mutex::default(),
             shared,
+            config,
+            membership,
         }
     }
 
@@ -67,5 +75,15 @@ impl Local {
         Ok(Arc::clone(
             session.insert(Arc::new(sql::connect(&self.shared, "endpoint").await?)),
         ))
+    }
+
+    /// The rows of a short question.
+    pub(crate) async fn rows(&self, sql: &str, parameters: &[(&(dyn ToSql + Sync), Type)]) -> Result<Vec<Row>, Error> {
+        Ok(self.session().await?.query_typed(sql, parameters).await?)
+    }
+
+    /// The answer to a short question that has one value.
+    pub(crate) async fn value<T: FromSqlOwned>(&self, sql: &str) -> Result<T, Error> {
+        Ok(self.session().await?.query_typed_one(sql, &[]).await?.try_get(0)?)
     }
 }

@@ -1,4 +1,4 @@
-//! Asks other nodes, or this one.
+//! Asks the members of this node's cell. A request to this node itself is answered without a link.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,26 +14,16 @@ use tokio::time::timeout;
 use crate::host::{FailoverHost, failed};
 use crate::messages::{NodeStatus, PeerRequest, Response};
 
-/// The members of this node's cell. A request to this node itself is answered without a link.
-#[derive(Clone, Copy)]
-pub(crate) struct Peers<'a> {
-    host: &'a FailoverHost,
-}
-
-impl<'a> Peers<'a> {
-    pub(crate) fn new(host: &'a FailoverHost) -> Self {
-        Peers { host }
-    }
-
+impl FailoverHost {
     /// Sends a request of the protocol.
-    pub(crate) async fn request(self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
+    pub(crate) async fn request(&self, to: Origin, request: &Request, limit: Duration) -> Result<Answer, Error> {
         let question = match request.clone() {
             Request::Candidate => PeerRequest::NodeStatus,
             Request::Renew { epoch, valid } => PeerRequest::Renew { epoch, valid },
             Request::Resign => PeerRequest::Resign,
             Request::Seal(epoch) => PeerRequest::Seal { epoch },
             Request::Hold(until) => PeerRequest::Hold {
-                server_run: self.host.local.server_run(),
+                server_run: self.local.server_run(),
                 until,
             },
             Request::Keep(txn) => PeerRequest::Keep(txn),
@@ -70,36 +60,36 @@ impl<'a> Peers<'a> {
 
     /// Asks a node, perhaps this one. A newer epoch in the answer has shut the gate by the time that this returns.
     pub(crate) async fn ask<T: DeserializeOwned>(
-        self,
+        &self,
         to: Origin,
         question: &PeerRequest,
         limit: Duration,
     ) -> Result<T, Error> {
         let (epoch, answer) = read(to, &self.exchange(to, question, limit).await?)?;
-        witness::learn(self.host, epoch);
+        witness::learn(self, epoch);
         Ok(answer)
     }
 
     /// Asks all members at once. Returns the answers that have come in time.
     pub(crate) async fn ask_all<T: DeserializeOwned>(
-        self,
+        &self,
         question: &PeerRequest,
         limit: Duration,
     ) -> BTreeMap<NodeId, T> {
         gather(
-            &self.host.local.shared.members(),
+            &self.local.shared.members(),
             |to| self.ask(to, question, limit),
             |_| false,
         )
         .await
     }
 
-    async fn exchange(self, to: Origin, question: &PeerRequest, limit: Duration) -> Result<Response, Error> {
-        if to == self.host.local.shared.me {
-            let answer = timeout(limit, self.host.witness(to, question.clone())).await;
+    async fn exchange(&self, to: Origin, question: &PeerRequest, limit: Duration) -> Result<Response, Error> {
+        if to == self.local.shared.me {
+            let answer = timeout(limit, self.witness(to, question.clone())).await;
             return answer.map_err(|_| Error::NoAnswer(to.node))?;
         }
-        let answer = self.host.membership.request(to, question, limit);
+        let answer = self.local.membership.request(to, question, limit);
         answer.await.map_err(failed)
     }
 }

@@ -85,13 +85,8 @@ impl Positions {
 
     /// Waits until these transactions are applied, or are lost with removed nodes.
     pub async fn until_applied(&self, wanted: &VersionVector) {
-        let has_applied = || {
-            self.local
-                .shared
-                .stream
-                .kernel()
-                .is_some_and(|kernel| lock(&kernel).has_applied(wanted))
-        };
+        let kernel = || self.local.shared.stream.kernel();
+        let has_applied = || kernel().is_some_and(|kernel| lock(&kernel).has_applied(wanted));
         self.until_applier(has_applied).await;
     }
 
@@ -153,32 +148,21 @@ impl Positions {
     }
 
     async fn fetch_blocks(&self, from: NodeId, origin: Origin, until: Lsn) -> Result<(), Error> {
-        let (log, mut grown) = (
-            self.local.shared.logs.journal.log(origin)?,
-            self.local.shared.logs.growth.of(origin),
-        );
-
+        let shared = &self.local.shared;
+        let (log, mut grown) = (shared.logs.journal.log(origin)?, shared.logs.growth.of(origin));
         while log.end() < until {
             if timeout(SHIPPING, grown.changed()).await.is_ok() {
                 continue;
             }
-            let mut asked = peer_rpc::ask(
-                &self.local.shared,
-                from,
-                Request::Blocks {
-                    origin,
-                    after: log.end(),
-                    until,
-                },
-            )
-            .await?;
+            let after = log.end();
+            let mut asked = peer_rpc::ask(shared, from, Request::Blocks { origin, after, until }).await?;
             while let Some(part) = asked.next().await? {
                 if matches!(part, Answer::Held { begin, .. } if begin > log.end()) {
                     return Err(Error::Pruned { of: origin, from });
                 }
                 if let Answer::Block(bytes) = part {
                     log.append(&EncodedBlock::from_bytes(bytes)?)?;
-                    self.local.shared.logs.log_appended(origin);
+                    shared.logs.log_appended(origin);
                 }
             }
         }

@@ -1,6 +1,6 @@
 //! The transactions that applications have prepared on this node's server. They stay here when the writer changes.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use synapse_engine_context::provisional::committing;
 use synapse_engine_context::shared::UNPOISONED;
@@ -16,21 +16,13 @@ const PREPARED: &str =
     "SELECT ARRAY(SELECT gid FROM pg_prepared_xacts WHERE database = current_database() ORDER BY prepared)";
 
 /// What was last seen of the server's prepared transactions.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Prepared {
-    local: Arc<Local>,
     /// `None` if there are too many to report.
     names: Mutex<Option<Vec<String>>>,
 }
 
 impl Prepared {
-    pub(crate) fn new(local: &Arc<Local>) -> Self {
-        Prepared {
-            local: Arc::clone(local),
-            names: Mutex::default(),
-        }
-    }
-
     pub(crate) fn names(&self) -> Option<Vec<String>> {
         self.names.lock().expect(UNPOISONED).clone()
     }
@@ -41,8 +33,8 @@ impl Prepared {
         *self.names.lock().expect(UNPOISONED) = (names.len() <= PREPARED_MAX).then_some(names);
     }
 
-    pub(crate) async fn read_unfinished(&self) -> Result<Unfinished, Error> {
-        let session = self.local.session().await?;
+    pub(crate) async fn read_unfinished(&self, local: &Local) -> Result<Unfinished, Error> {
+        let session = local.session().await?;
         // In this order, because PREPARE takes a transaction from one to the other.
         let is_committing = committing(&session).await?.is_some();
         let names: Vec<String> = session.query_one(PREPARED, &[]).await?.try_get(0)?;

@@ -5,11 +5,11 @@
 pub(crate) mod alike;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
-use synapse_engine_failover::{DISK_TIMEOUT, Host, witness};
+use synapse_engine_failover::{DISK_TIMEOUT, witness};
 use synapse_engine_identity::Origin;
 use synapse_shard_control::{Appended, Role};
 use synapse_wal_retry::Failures;
@@ -17,10 +17,9 @@ use tokio_postgres::types::Type;
 
 use crate::digest::digest;
 use crate::error::Error;
-use crate::gates::Gates;
+use crate::host::FailoverHost;
 use crate::local::Local;
 use crate::messages::PeerRequest;
-use crate::peers::Peers;
 
 /// How many roles a warning names.
 const NAMED_MAX: usize = 5;
@@ -48,24 +47,14 @@ pub(crate) type Passwords = BTreeMap<String, (Option<String>, String, bool)>;
 /// When each role was changed last, as far as the server remembers.
 pub(crate) type Changed = BTreeMap<String, Option<i64>>;
 
-/// Reads this node's roles, and gives them the writer's passwords.
-#[derive(Debug)]
+/// Gives this node's roles the writer's passwords.
+#[derive(Debug, Default)]
 pub(crate) struct Roles {
-    local: Arc<Local>,
-    gates: Arc<Gates>,
     /// Roles that can sign in on the writer, and not in the same way here.
     odd: Mutex<Vec<String>>,
 }
 
 impl Roles {
-    pub(crate) fn new(local: &Arc<Local>, gates: &Arc<Gates>) -> Self {
-        Roles {
-            local: Arc::clone(local),
-            gates: Arc::clone(gates),
-            odd: Mutex::default(),
-        }
-    }
-
     pub(crate) fn warning(&self) -> Option<String> {
         let odd = self.odd.lock().expect(UNPOISONED);
         odd.chunks(NAMED_MAX).next().map(|named| {
@@ -76,122 +65,109 @@ impl Roles {
         })
     }
 
-    pub(crate) async fn role(&self, name: &str) -> Result<Option<Role>, Error> {
-        let Some(row) = self
-            .local
-            .session()
-            .await?
-            .query_typed(ROLE, &[(&name, Type::TEXT)])
-            .await?
-            .pop()
-        else {
-            return Ok(None);
-        };
-        Ok(Some(Role {
-            secret: row.try_get(0)?,
-            may_connect: row.try_get(1)?,
-            superuser: row.try_get(2)?,
-            monitors: row.try_get(3)?,
-            signals: row.try_get(4)?,
-            revision: row.try_get(5)?,
-            number: row.try_get(6)?,
-            may_log_in: row.try_get(7)?,
-            has_login_trigger: Appended(row.try_get(8)?),
-            awaits_apply: Appended(row.try_get(9)?),
-            own_settings: Appended(row.try_get(10)?),
-        }))
-    }
-
-    pub(crate) async fn passwords(&self) -> Result<(Passwords, Changed), Error> {
-        let rows = self
-            .local
-            .session()
-            .await?
-            .query_typed(PASSWORDS, &[(&self.local.config.superusers, Type::BOOL)])
-            .await?;
-        rows.iter()
-            .map(|row| {
-                Ok((
-                    (row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?)),
-                    (row.try_get(0)?, row.try_get(4)?),
-                ))
-            })
-            .collect()
-    }
-
-    pub(crate) async fn passwords_unless(&self, known: u64) -> Result<Option<Passwords>, Error> {
-        if self.gates.writer().is_none() {
-            return Err(Error::NotWriter);
-        }
-        Ok(Some(self.passwords().await?.0).filter(|passwords| digest(passwords) != known))
-    }
-
-    pub(crate) async fn follow_passwords(&self, host: &impl Host, peers: Peers<'_>) {
+    pub(crate) async fn follow_passwords(&self, host: &FailoverHost) {
         let mut failures = Failures::to("compare the passwords with the writer's").if_lasting();
         loop {
             if let Some(writer) = witness::lease(host).and_then(|lease| lease.holder) {
-                failures.note(self.take_passwords(peers, writer).await);
+                failures.note(self.take_passwords(host, writer).await);
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    pub(crate) async fn take_passwords(&self, peers: Peers<'_>, writer: Origin) -> Result<(), Error> {
-        let odd = self.compare_passwords(peers, writer).await?;
+    pub(crate) async fn take_passwords(&self, host: &FailoverHost, writer: Origin) -> Result<(), Error> {
+        let odd = compare_passwords(host, writer).await?;
         *self.odd.lock().expect(UNPOISONED) = odd;
         Ok(())
     }
+}
 
-    /// Returns the roles that still differ.
-    async fn compare_passwords(&self, peers: Peers<'_>, writer: Origin) -> Result<Vec<String>, Error> {
-        if writer == self.local.shared.me || !self.local.has_endpoint() {
-            return Ok(Vec::new());
+pub(crate) async fn role(local: &Local, name: &str) -> Result<Option<Role>, Error> {
+    let Some(row) = local.rows(ROLE, &[(&name, Type::TEXT)]).await?.pop() else {
+        return Ok(None);
+    };
+    Ok(Some(Role {
+        secret: row.try_get(0)?,
+        may_connect: row.try_get(1)?,
+        superuser: row.try_get(2)?,
+        monitors: row.try_get(3)?,
+        signals: row.try_get(4)?,
+        revision: row.try_get(5)?,
+        number: row.try_get(6)?,
+        may_log_in: row.try_get(7)?,
+        has_login_trigger: Appended(row.try_get(8)?),
+        awaits_apply: Appended(row.try_get(9)?),
+        own_settings: Appended(row.try_get(10)?),
+    }))
+}
+
+pub(crate) async fn passwords(local: &Local) -> Result<(Passwords, Changed), Error> {
+    let rows = local.rows(PASSWORDS, &[(&local.config.superusers, Type::BOOL)]).await?;
+    rows.iter()
+        .map(|row| {
+            Ok((
+                (row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?, row.try_get(3)?)),
+                (row.try_get(0)?, row.try_get(4)?),
+            ))
+        })
+        .collect()
+}
+
+pub(crate) async fn passwords_unless(local: &Local, known: u64) -> Result<Option<Passwords>, Error> {
+    if local.gates.writer().is_none() {
+        return Err(Error::NotWriter);
+    }
+    Ok(Some(passwords(local).await?.0).filter(|passwords| digest(passwords) != known))
+}
+
+/// Returns the roles that still differ.
+async fn compare_passwords(host: &FailoverHost, writer: Origin) -> Result<Vec<String>, Error> {
+    let local = &*host.local;
+    if writer == local.shared.me || !local.has_endpoint() {
+        return Ok(Vec::new());
+    }
+    let (own, _) = passwords(local).await?;
+    let theirs: Option<Passwords> = host
+        .ask(writer, &PeerRequest::Passwords(digest(&own)), DISK_TIMEOUT)
+        .await
+        .map_err(Error::Protocol)?;
+    set_passwords(local, &own, theirs.unwrap_or_default(), writer).await
+}
+
+/// A successor that has been away must not bring old passwords back.
+pub(crate) async fn inherit_passwords(host: &FailoverHost, from: Origin) -> Result<(), Error> {
+    let local = &*host.local;
+    let asked = host.ask(
+        from,
+        &PeerRequest::DatedPasswords,
+        local.config.failover_after.min(DISK_TIMEOUT),
+    );
+    let (mut theirs, their_times): (Passwords, Changed) = asked.await.map_err(Error::Protocol)?;
+    let (own, times) = passwords(local).await?;
+    theirs.retain(|role, _| their_times.get(role) > times.get(role));
+    set_passwords(local, &own, theirs, from).await.map(drop)
+}
+
+async fn set_passwords(local: &Local, own: &Passwords, theirs: Passwords, from: Origin) -> Result<Vec<String>, Error> {
+    let (session, mut odd) = (local.session().await?, Vec::new());
+    for (role, (secret, until, login)) in theirs
+        .into_iter()
+        .filter(|(role, password)| own.get(role) != Some(password))
+    {
+        let follow = async {
+            let sql = "SELECT synapse.follow_password($1, $2, $3, $4, $5)";
+            let key = &local.shared.schema.key[..];
+            let row = session.query_one(sql, &[&key, &role, &secret, &until, &login]).await;
+            // `status` names the role.
+            row.and_then(|row| row.try_get(0))
+                .inspect_err(|error| tracing::debug!(%error, role, "cannot set a password"))
+                .unwrap_or(false)
+        };
+        if local.config.follow_passwords && own.contains_key(&role) && follow.await {
+            tracing::info!(role, from = %from.node, "took a role's password from another node");
+        } else if login {
+            odd.push(role.clone());
         }
-        let (own, _) = self.passwords().await?;
-        let theirs: Option<Passwords> = peers
-            .ask(writer, &PeerRequest::Passwords(digest(&own)), DISK_TIMEOUT)
-            .await
-            .map_err(Error::Protocol)?;
-        self.set_passwords(&own, theirs.unwrap_or_default(), writer).await
     }
-
-    /// A successor that has been away must not bring old passwords back.
-    pub(crate) async fn inherit_passwords(&self, peers: Peers<'_>, from: Origin) -> Result<(), Error> {
-        let asked = peers.ask(
-            from,
-            &PeerRequest::DatedPasswords,
-            self.local.config.failover_after.min(DISK_TIMEOUT),
-        );
-        let (mut theirs, their_times): (Passwords, Changed) = asked.await.map_err(Error::Protocol)?;
-        let (own, times) = self.passwords().await?;
-        theirs.retain(|role, _| their_times.get(role) > times.get(role));
-        self.set_passwords(&own, theirs, from).await.map(drop)
-    }
-
-    async fn set_passwords(&self, own: &Passwords, theirs: Passwords, from: Origin) -> Result<Vec<String>, Error> {
-        let (session, mut odd) = (self.local.session().await?, Vec::new());
-        for (role, (secret, until, login)) in theirs
-            .into_iter()
-            .filter(|(role, password)| own.get(role) != Some(password))
-        {
-            let follow = async {
-                let row = session
-                    .query_one(
-                        "SELECT synapse.follow_password($1, $2, $3, $4, $5)",
-                        &[&&self.local.shared.schema.key[..], &role, &secret, &until, &login],
-                    )
-                    .await;
-                // `status` names the role.
-                row.and_then(|row| row.try_get(0))
-                    .inspect_err(|error| tracing::debug!(%error, role, "cannot set a password"))
-                    .unwrap_or(false)
-            };
-            if self.local.config.follow_passwords && own.contains_key(&role) && follow.await {
-                tracing::info!(role, from = %from.node, "took a role's password from another node");
-            } else if login {
-                odd.push(role.clone());
-            }
-        }
-        Ok(odd)
-    }
+    Ok(odd)
 }

@@ -3,7 +3,7 @@
 //! `engine/setup/sql/sequence/writer.sql` is the server's side, and [`synapse_engine_failover::sequences`] has the law.
 
 pub(crate) mod drawn;
-mod follower;
+pub(crate) mod follower;
 mod reservation;
 mod reserver;
 
@@ -13,19 +13,16 @@ use std::time::Duration;
 
 use synapse_engine_context::config::endpoint::Writes;
 use synapse_engine_context::sql;
-use synapse_engine_failover::{DISK_TIMEOUT, Host};
+use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_identity::fill_in_locks;
-use synapse_engine_membership::Membership;
 use synapse_engine_setup::{guard_tables, has_writer_sequences};
 use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep};
 
 use crate::error::Error;
-use crate::gates::Gates;
+use crate::host::FailoverHost;
 use crate::local::Local;
-use crate::peers::Peers;
 use crate::sequences::drawn::Draws;
-use crate::sequences::follower::Follower;
 use crate::sequences::reservation::ReservationFile;
 use crate::sequences::reserver::{Reserver, take};
 
@@ -38,9 +35,6 @@ const WATCHDOG: &str = include_str!("../sql/watchdog.sql");
 /// This node's sequences, as a writer and as a member.
 #[derive(Debug)]
 pub(crate) struct Sequences {
-    local: Arc<Local>,
-    membership: Arc<Membership>,
-    gates: Arc<Gates>,
     pub(crate) file: Arc<ReservationFile>,
     pub(crate) draws: Draws,
     reserver: tokio::sync::Mutex<Option<Reserver>>,
@@ -48,13 +42,10 @@ pub(crate) struct Sequences {
 }
 
 impl Sequences {
-    pub(crate) fn new(local: &Arc<Local>, membership: &Arc<Membership>, gates: &Arc<Gates>) -> Self {
+    pub(crate) fn new(local: &Local) -> Self {
         Sequences {
-            local: Arc::clone(local),
-            membership: Arc::clone(membership),
-            gates: Arc::clone(gates),
             file: ReservationFile::new(&local.shared.config.node.data_dir, local.shared.me.incarnation),
-            draws: Draws::new(local),
+            draws: Draws::default(),
             reserver: tokio::sync::Mutex::default(),
             has_reserved: AtomicBool::new(false),
         }
@@ -65,38 +56,28 @@ impl Sequences {
         self.has_reserved.load(Ordering::SeqCst)
     }
 
-    /// Runs for ever on each node.
-    pub(crate) async fn follow(&self, peers: Peers<'_>) {
-        let follower = Follower {
-            local: &self.local,
-            peers,
-            file: &self.file,
-            reserver: &self.reserver,
-        };
-        follower.run().await;
-    }
-
     /// Runs for ever on each node that may write.
-    pub(crate) async fn reserve(&self, host: &impl Host, peers: Peers<'_>) {
+    pub(crate) async fn reserve(&self, host: &FailoverHost) {
+        let local = &*host.local;
         let mut failures = Failures::to("reserve the numbers of sequences").if_lasting();
         let mut next_attempt = Instant::now();
         loop {
             let mut slot = self.reserver.lock().await;
-            let writes = self.gates.writer().is_some();
-            let epoch = self.gates.memory.lock().epoch();
+            let writes = local.gates.writer().is_some();
+            let epoch = local.gates.memory.lock().epoch();
             let done = match slot.take() {
                 Some(mut reserver) if reserver.epoch == epoch && (writes || Instant::now() < reserver.opens_by) => {
                     if writes {
                         reserver.opens_by = Instant::now();
                     }
-                    let served = reserver.serve(host, || self.writers_place()).await;
+                    let served = reserver.serve(host).await;
                     *slot = Some(reserver).filter(|reserver| !reserver.session.is_closed());
                     served
                 }
                 Some(reserver) => reserver.session.batch_execute(RESIGN).await.map_err(Error::from),
                 None if writes && Instant::now() >= next_attempt => {
                     next_attempt = Instant::now() + RETRY_DELAY;
-                    self.begin_reserving(peers, &mut slot, epoch, DISK_TIMEOUT).await
+                    self.begin_reserving(host, &mut slot, epoch, DISK_TIMEOUT).await
                 }
                 None => {
                     if !writes {
@@ -115,13 +96,13 @@ impl Sequences {
     }
 
     /// The triggers refuse numbers that are not reserved. So the server itself leaves the writers' numbers if this process dies.
-    pub(crate) async fn keep_watchdog(&self) {
+    pub(crate) async fn keep_watchdog(&self, local: &Local) {
         let mut failures = Failures::to("keep the watchdog of sequences").if_lasting();
         loop {
             sleep(5 * POLL_INTERVAL).await;
-            if self.gates.writer().is_some() && self.has_reserved() {
+            if local.gates.writer().is_some() && self.has_reserved() {
                 let watched = async {
-                    let session = sql::connect(&self.local.shared, "sequence watchdog").await?;
+                    let session = sql::connect(&local.shared, "sequence watchdog").await?;
                     session
                         .batch_execute("SET client_connection_check_interval = 0")
                         .await?;
@@ -135,50 +116,49 @@ impl Sequences {
     }
 
     /// Runs before the writer's gate opens.
-    pub(crate) async fn take_over(&self, peers: Peers<'_>, epoch: u64) -> Result<(), Error> {
+    pub(crate) async fn take_over(&self, host: &FailoverHost, epoch: u64) -> Result<(), Error> {
         // A new cluster waits for all members, so that its ids begin at 1. A failover does not.
         let patience = if epoch == 1 {
             DISK_TIMEOUT
         } else {
-            self.local.tick().min(RETRY_DELAY)
+            host.local.tick().min(RETRY_DELAY)
         };
-        self.begin_reserving(peers, &mut *self.reserver.lock().await, epoch, patience)
+        self.begin_reserving(host, &mut *self.reserver.lock().await, epoch, patience)
             .await
     }
 
     async fn begin_reserving(
         &self,
-        peers: Peers<'_>,
+        host: &FailoverHost,
         slot: &mut Option<Reserver>,
         epoch: u64,
         patience: Duration,
     ) -> Result<(), Error> {
-        let (reservation, members) = (
-            self.file.stored().await.map_err(Error::Protocol)?,
-            self.local.shared.members(),
-        );
+        let local = &*host.local;
+        let reservation = self.file.stored().await.map_err(Error::Protocol)?;
+        let members = local.shared.members();
         // In another cell, a node's first windows would lie within that of the writers of `main`.
-        let is_alone = members.count() == 1 && self.local.shared.cell().is_main();
-        if self.local.config.writes != Writes::One || is_alone && !reservation.exists() {
+        let is_alone = members.count() == 1 && local.shared.cell().is_main();
+        if local.config.writes != Writes::One || is_alone && !reservation.exists() {
             return Ok(());
         }
         let is_ready = if reservation.exists() {
-            has_writer_sequences(&*self.local.session().await?).await?
+            has_writer_sequences(&*local.session().await?).await?
         } else {
-            self.draws.all_leave_to_writers(peers, patience).await?
+            self.draws.all_leave_to_writers(host, patience).await?
         };
         if !is_ready {
             return Ok(());
         }
         let session = match slot.take().filter(|reserver| !reserver.session.is_closed()) {
             Some(last) => last.session,
-            None => sql::connect(&self.local.shared, "writer's sequences").await?,
+            None => sql::connect(&local.shared, "writer's sequences").await?,
         };
         // The server's own clients must not wait for a daemon that is frozen.
-        let idle_ms = (2 * (DISK_TIMEOUT + self.local.config.failover_after)).as_millis();
+        let idle_ms = (2 * (DISK_TIMEOUT + local.config.failover_after)).as_millis();
         let begin = format!(
             "SET idle_session_timeout = {idle_ms}; SELECT synapse.begin_writing({})",
-            self.writers_place()
+            writers_place(local)
         );
         drawn::note_reserved(&session, &reservation).await?;
         session.batch_execute(&begin).await?;
@@ -190,25 +170,18 @@ impl Sequences {
         }
         *slot = Some(Reserver::new(session, epoch));
         self.has_reserved.store(true, Ordering::SeqCst);
-        self.gates.announce();
+        local.gates.announce();
         Ok(())
     }
+}
 
-    /// The cell's own place, which a member gets last. If one has it, each writer takes its own windows, and ids leap.
-    fn writers_place(&self) -> u16 {
-        let (members, last) = (
-            self.local.shared.members(),
-            self.local.shared.config.replication.max_nodes - 1,
-        );
-        let agreed = self.membership.state();
-        let place = agreed
-            .and_then(|agreed| agreed.writers_place(self.local.shared.cell()))
-            .unwrap_or(last);
-        let is_taken = members.iter().any(|(_, member)| member.ordinal == Some(place));
-        if is_taken {
-            self.local.shared.state().ordinal
-        } else {
-            place
-        }
-    }
+/// The cell's own place, which a member gets last. If one has it, each writer takes its own windows, and ids leap.
+fn writers_place(local: &Local) -> u16 {
+    let (members, last) = (local.shared.members(), local.shared.config.replication.max_nodes - 1);
+    let agreed = local.membership.state();
+    let place = agreed
+        .and_then(|agreed| agreed.writers_place(local.shared.cell()))
+        .unwrap_or(last);
+    let is_taken = members.iter().any(|(_, member)| member.ordinal == Some(place));
+    if is_taken { local.shared.state().ordinal } else { place }
 }

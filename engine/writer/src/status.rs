@@ -1,6 +1,7 @@
 //! What operators see of the writer.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 use futures_util::future::BoxFuture;
@@ -13,7 +14,7 @@ use synapse_engine_identity::NodeId;
 
 use crate::health::logins::NO_LOGINS;
 use crate::health::read_only::READ_ONLY;
-use crate::health::{FROZEN, LACKS_STANDBY, NOT_SYNCHRONOUS};
+use crate::health::{self, FROZEN, LACKS_STANDBY, NOT_SYNCHRONOUS};
 use crate::messages::{NodeStatus, PeerRequest};
 use crate::writer::Writer;
 
@@ -57,7 +58,7 @@ impl Writer {
             .filter(|_| !witness::misses_writer(host))
             .map(|holder| holder.node);
         let quorum = host.local.is_synchronous().then(|| quorum::size(host));
-        let memory = host.gates.memory.lock();
+        let memory = host.local.gates.memory.lock();
         let ((epoch, seen), mut shown) = (memory.seen(), self.shown.lock().expect(UNPOISONED));
         if shown.0 != epoch {
             let ago = Duration::from_micros(host.now().0.saturating_sub(seen.0));
@@ -69,30 +70,24 @@ impl Writer {
             since: humantime::format_rfc3339_seconds(shown.1).to_string(),
             quorum,
             degraded: memory.count().is_degraded(),
-            deadlocks: self.quorum.deadlocks(),
+            deadlocks: self.deadlocks.load(Ordering::Relaxed),
         })
     }
 
     /// Whether this node takes the writes of endpoints. One that has the lease and still catches up does not.
     #[must_use]
     pub fn is_writer(&self) -> bool {
-        self.host.gates.writer().is_some()
+        self.host.local.gates.writer().is_some()
     }
 
     /// Asks all members.
     pub fn overview(&self) -> BoxFuture<'_, Overview> {
         Box::pin(async move {
-            let mut answers = self.host.peers().ask_all(&PeerRequest::NodeStatus, USUAL).await;
+            let mut answers = self.host.ask_all(&PeerRequest::NodeStatus, USUAL).await;
+            let nodes = self.host.local.shared.nodes().into_iter();
             Overview {
                 writer: self.status(),
-                nodes: self
-                    .host
-                    .local
-                    .shared
-                    .nodes()
-                    .into_iter()
-                    .map(|node| (node, answers.remove(&node)))
-                    .collect(),
+                nodes: nodes.map(|node| (node, answers.remove(&node))).collect(),
             }
         })
     }
@@ -102,7 +97,7 @@ impl Writer {
     pub fn problems(&self) -> Vec<String> {
         let (host, shared) = (&self.host, &self.host.local.shared);
         let lasts = |why: &String| why == NOT_SYNCHRONOUS || why == FROZEN || why.starts_with(NO_LOGINS);
-        let mut problems = Vec::from_iter(host.health.unable().filter(lasts));
+        let mut problems = Vec::from_iter(health::unable(&host.local).filter(lasts));
         if self.status().is_some_and(|status| status.node.is_none()) {
             problems.push(
                 "this node hears of no writer, so endpoints take no writes; hint: `synapsectl writer show` says why"
@@ -112,7 +107,7 @@ impl Writer {
         problems.extend(shared.fates.borrow().rewinding.iter().map(|why| {
             format!("this node applies nothing, because its last commits as the writer may have to be undone: {why}")
         }));
-        let memory = host.gates.memory.lock();
+        let memory = host.local.gates.memory.lock();
         let state = host.health.impairments();
         if state.is_read_only && memory.fence().is_some() {
             problems.push(format!("this node is the writer, and {READ_ONLY}"));

@@ -9,13 +9,8 @@ use synapse_wal_retry::poll;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
-use crate::branches::Branches;
 use crate::error::Error;
-use crate::gates::Gates;
-use crate::health::Health;
 use crate::host::FailoverHost;
-use crate::local::Local;
-use crate::positions::Positions;
 
 /// How often a commit looks whether a lapsed lease has been renewed.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -25,28 +20,18 @@ const MARK: &str =
 /// This node as the writer, until its gate shuts.
 #[derive(Clone, Debug)]
 pub struct Tenure {
-    local: Arc<Local>,
-    gates: Arc<Gates>,
-    positions: Arc<Positions>,
-    health: Arc<Health>,
-    branches: Arc<Branches>,
+    host: Arc<FailoverHost>,
     gate: Arc<Gate>,
 }
 
 impl Tenure {
     /// Waits until this node writes.
-    pub(crate) async fn next(host: &FailoverHost, branches: &Arc<Branches>) -> Self {
-        let mut changed = host.gates.changed.subscribe();
+    pub(crate) async fn next(host: &Arc<FailoverHost>) -> Self {
+        let mut changed = host.local.gates.changed.subscribe();
         loop {
-            if let Some(gate) = host.gates.writer().filter(|gate| gate.state().is_some()) {
-                return Tenure {
-                    local: Arc::clone(&host.local),
-                    gates: Arc::clone(&host.gates),
-                    positions: Arc::clone(&host.positions),
-                    health: Arc::clone(&host.health),
-                    branches: Arc::clone(branches),
-                    gate,
-                };
+            if let Some(gate) = host.local.gates.writer().filter(|gate| gate.state().is_some()) {
+                let host = Arc::clone(host);
+                return Tenure { host, gate };
             }
             changed.changed().await.expect("the gates have the sender");
         }
@@ -66,8 +51,8 @@ impl Tenure {
 
     /// Lets endpoints begin transactions: the branches that it has inherited have ended.
     pub fn open(&self) {
-        self.branches.note_settled(&self.gate);
-        self.gates.announce();
+        self.host.branches.note_settled(&self.gate);
+        self.host.local.gates.announce();
     }
 
     /// Ends this term. The next one, of whichever node, begins from what stands.
@@ -78,13 +63,13 @@ impl Tenure {
 
     /// Has the writer move soon, if another node is fit for it.
     pub fn give_way(&self, why: String) {
-        self.health.impairments().gave_way = Some((Instant::now(), why));
+        self.host.health.impairments().gave_way = Some((Instant::now(), why));
     }
 
     /// Waits until [`Tenure::open`] was called.
     pub async fn until_open(&self) {
-        let mut changed = self.gates.changed.subscribe();
-        while self.gate.state().is_none_or(|gate| self.branches.are_unsettled(gate)) {
+        let (branches, mut changed) = (&self.host.branches, self.host.local.gates.changed.subscribe());
+        while self.gate.state().is_none_or(|gate| branches.are_unsettled(gate)) {
             changed.changed().await.expect("the gates have the sender");
         }
     }
@@ -94,8 +79,8 @@ impl Tenure {
     /// # Errors
     /// With what the configuration lacks.
     pub fn require_quorum_commit(&self) -> Result<(), Error> {
-        let shared = &self.local.shared;
-        if shared.state().term.is_some_and(|term| term.marks) && self.local.is_synchronous() {
+        let shared = &self.host.local.shared;
+        if shared.state().term.is_some_and(|term| term.marks) && self.host.local.is_synchronous() {
             return Ok(());
         }
         Err(Error::NoQuorumCommit(shared.me.node))
@@ -123,10 +108,10 @@ impl Tenure {
         poll("the writer lease", POLL_INTERVAL, || async { self.gate.is_held() }).await;
         session.batch_execute("COMMIT").await?;
         // The server's own wait proves nothing: a cancel ends it with a mere warning.
-        self.positions.until_quorum_has_all().await
+        self.host.positions.until_quorum_has_all().await
     }
 
     fn over(&self) -> Error {
-        Error::TermOver(self.local.shared.me.node)
+        Error::TermOver(self.host.local.shared.me.node)
     }
 }

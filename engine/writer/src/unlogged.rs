@@ -14,7 +14,7 @@ pub(crate) async fn empty(local: &Local) -> Result<(), Error> {
     if local.config.writes != Writes::One {
         return Ok(());
     }
-    let Some(installed) = local.session().await?.query_typed(HAS_UNLOGGED, &[]).await?.pop() else {
+    let Some(installed) = local.rows(HAS_UNLOGGED, &[]).await?.pop() else {
         return Ok(());
     };
     // Emptying may wait for locks, and logins must not wait with it.

@@ -5,7 +5,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
-use synapse_engine_membership::Membership;
 use synapse_shard_twophase::{Name, Process, ServerProcess, Wait};
 use tokio::time::Instant;
 
@@ -30,17 +29,15 @@ const WAITS: &str = "WITH a AS MATERIALIZED (\
 #[derive(Debug)]
 pub struct LockWaits {
     local: Arc<Local>,
-    membership: Arc<Membership>,
     /// The transactions of the processes that endpoints have named, and when they last did.
     names: Mutex<BTreeMap<ServerProcess, (Name, Instant)>>,
     deadlocks: Mutex<VecDeque<(Instant, Vec<Wait>)>>,
 }
 
 impl LockWaits {
-    pub(crate) fn new(local: &Arc<Local>, membership: &Arc<Membership>) -> Self {
+    pub(crate) fn new(local: &Arc<Local>) -> Self {
         LockWaits {
             local: Arc::clone(local),
-            membership: Arc::clone(membership),
             names: Mutex::default(),
             deadlocks: Mutex::default(),
         }
@@ -69,8 +66,8 @@ impl LockWaits {
             names.retain(|_, (_, heard)| now - *heard < NAMED_FOR);
             names.extend(named.into_iter().map(|(backend, name)| (backend, (name, now))));
         }
-        let rows = self.local.session().await?.query_typed(WAITS, &[]).await?;
-        let agreed = self.membership.state().unwrap_or_default();
+        let rows = self.local.rows(WAITS, &[]).await?;
+        let agreed = self.local.membership.state().unwrap_or_default();
         let is_late = rows.iter().any(|row| row.get(5)) && !self.local.shared.late_turns(&agreed).await?.is_empty();
         let names = self.names.lock().expect(UNPOISONED);
         let wait = |row: &tokio_postgres::Row| {

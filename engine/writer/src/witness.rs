@@ -13,6 +13,9 @@ use synapse_shard_control::Appended;
 
 use crate::host::{FailoverHost, failed};
 use crate::messages::{NodeStatus, PeerRequest, Response};
+use crate::roles::alike;
+use crate::sequences::drawn;
+use crate::{health, migration, roles, term};
 
 impl Respondent for FailoverHost {
     type Request = PeerRequest;
@@ -35,6 +38,7 @@ impl FailoverHost {
     pub(crate) fn witness(&self, from: Origin, question: PeerRequest) -> BoxFuture<'_, Result<Response, Error>> {
         Box::pin(async move {
             witness::admit(self, from)?;
+            let local = &*self.local;
             let request = match question {
                 PeerRequest::NodeStatus => Request::Candidate,
                 PeerRequest::Renew { epoch, valid } => Request::Renew { epoch, valid },
@@ -42,52 +46,35 @@ impl FailoverHost {
                 PeerRequest::Seal { epoch } => Request::Seal(epoch),
                 PeerRequest::Keep(txn) => Request::Keep(txn),
                 PeerRequest::Hold { server_run, until } => {
-                    self.outcomes.vouch(from, server_run, until);
+                    self.vouchers.vouch(from, server_run, until);
                     Request::Hold(until)
                 }
                 PeerRequest::CatchUp(wanted) => {
                     // A failure shows in the next regular comparison.
-                    self.roles.take_passwords(self.peers(), from).await.ok();
+                    self.roles.take_passwords(self, from).await.ok();
                     Request::CatchUp(wanted)
                 }
                 PeerRequest::Reserve(reservation) => Request::Reserve(Arc::new(reservation)),
-                PeerRequest::Drawn(known) => {
-                    return Ok(self.with_epoch(self.sequences.draws.own_unless(known).await.map_err(failed)?));
-                }
-                PeerRequest::LeaveSequences => {
-                    return Ok(self.with_epoch(self.sequences.draws.leave_to_writers().await.map_err(failed)?));
-                }
-                PeerRequest::Job(after) => {
-                    return Ok(self.with_epoch(self.migrations().job(&after).await.map_err(failed)?));
-                }
-                PeerRequest::Certain(writer) => return Ok(self.with_epoch(self.terms.certain(writer))),
+                PeerRequest::Drawn(known) => return self.respond(drawn::own_unless(local, known).await),
+                PeerRequest::LeaveSequences => return self.respond(drawn::leave_to_writers(local).await),
+                PeerRequest::Job(after) => return self.respond(migration::job(self, &after).await),
+                PeerRequest::Certain(writer) => return self.respond(Ok(term::certain(local, writer))),
                 PeerRequest::Applied(until, certain) => {
-                    self.local.shared.hear_certain(from, certain);
-                    self.positions
-                        .has_applied(&VersionVector::from_iter([(from, until)]), POLL_TIMEOUT)
-                        .await;
-                    return Ok(self.with_epoch(self.positions.applied().get(from)));
+                    local.shared.hear_certain(from, certain);
+                    let wanted = VersionVector::from_iter([(from, until)]);
+                    self.positions.has_applied(&wanted, POLL_TIMEOUT).await;
+                    return self.respond(Ok(self.positions.applied().get(from)));
                 }
                 PeerRequest::Move(wanted) => {
-                    let wanted = self
-                        .migrations()
-                        .until_ended(self.peers(), wanted)
-                        .await
-                        .map_err(failed)?;
-                    return Ok(self.with_epoch(hand_over(self, wanted).await?));
+                    let wanted = migration::until_ended(self, wanted).await.map_err(failed)?;
+                    return self.respond(Ok(hand_over(self, wanted).await?));
                 }
-                PeerRequest::DatedPasswords if self.health.is_silent() || !self.local.has_endpoint() => {
+                PeerRequest::DatedPasswords if health::is_silent(local) || !local.has_endpoint() => {
                     return Err(failed("it has no passwords to give"));
                 }
-                PeerRequest::DatedPasswords => {
-                    return Ok(self.with_epoch(self.roles.passwords().await.map_err(failed)?));
-                }
-                PeerRequest::Profile(known) => {
-                    return Ok(self.with_epoch(self.profiles.own_unless(known).await.map_err(failed)?));
-                }
-                PeerRequest::Passwords(known) => {
-                    return Ok(self.with_epoch(self.roles.passwords_unless(known).await.map_err(failed)?));
-                }
+                PeerRequest::DatedPasswords => return self.respond(roles::passwords(local).await),
+                PeerRequest::Profile(known) => return self.respond(alike::own_unless(local, known).await),
+                PeerRequest::Passwords(known) => return self.respond(roles::passwords_unless(local, known).await),
             };
             let Answer { epoch, reply } = witness::answer(self, from, request).await?;
             Ok(match reply {
@@ -103,17 +90,20 @@ impl FailoverHost {
         })
     }
 
-    fn with_epoch(&self, answer: impl Serialize) -> Response {
-        Response::of(&(self.gates.memory.lock().epoch(), answer))
+    /// Puts this node's epoch before an answer.
+    fn respond(&self, answer: Result<impl Serialize, crate::Error>) -> Result<Response, Error> {
+        let answer = answer.map_err(failed)?;
+        Ok(Response::of(&(self.local.gates.memory.lock().epoch(), answer)))
     }
 
     fn standing(&self, candidate: Candidate) -> NodeStatus {
+        let gates = self.local.gates.all();
         NodeStatus {
             writes: candidate.writes,
             unfit: candidate.unfit,
             misses_writer: candidate.misses_writer,
             priority: Appended(Some(candidate.priority)),
-            connections: self.gates.all().iter().map(|gate| *gate.connections().borrow()).sum(),
+            connections: gates.iter().map(|gate| *gate.connections().borrow()).sum(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             pg_version: self.local.shared.server.version.lock().expect(UNPOISONED).clone(),
         }

@@ -2,7 +2,7 @@
 //!
 //! `engine/setup/sql/code.sql` is the server's side.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
@@ -14,6 +14,7 @@ use tokio_postgres::types::Type;
 
 use crate::error::Error;
 use crate::gates::Gates;
+use crate::host::FailoverHost;
 use crate::local::Local;
 
 /// An endpoint that hangs must not hold up migrations. The transaction itself waits for three seconds.
@@ -49,7 +50,7 @@ pub(crate) struct Announcer {
 
 impl Announcer {
     pub(crate) async fn connect(local: &Local) -> Result<Option<Self>, Error> {
-        if local.session().await?.query_typed(IS_INSTALLED, &[]).await?.is_empty() {
+        if local.rows(IS_INSTALLED, &[]).await?.is_empty() {
             return Ok(None);
         }
         Ok(Some(Announcer {
@@ -63,12 +64,12 @@ impl Announcer {
     }
 
     /// Returns within a quarter of a second, and says whether the announced transactions have just ended.
-    pub(crate) async fn step(&mut self, announcements: &Announcements) -> Result<bool, Error> {
+    pub(crate) async fn step(&mut self, host: &FailoverHost) -> Result<bool, Error> {
         let was = [(&!self.holds_lock as _, Type::BOOL)];
         let row = self.session.query_typed_one("SELECT synapse.await_code($1)", &was);
         let is_changing: bool = row.await?.try_get(0)?;
         if is_changing && self.holds_lock {
-            announcements.begin().await;
+            host.announcements.begin(&host.local.gates).await;
             self.session.batch_execute("SELECT pg_advisory_unlock_all()").await?;
         }
         Ok(!std::mem::replace(&mut self.holds_lock, !is_changing) && !is_changing)
@@ -76,22 +77,12 @@ impl Announcer {
 }
 
 /// What the endpoints have been told, and have confirmed.
-#[derive(Debug)]
-pub(crate) struct Announcements {
-    gates: Arc<Gates>,
-    state: Mutex<State>,
-}
+#[derive(Debug, Default)]
+pub(crate) struct Announcements(Mutex<State>);
 
 impl Announcements {
-    pub(crate) fn new(gates: &Arc<Gates>) -> Self {
-        Announcements {
-            gates: Arc::clone(gates),
-            state: Mutex::default(),
-        }
-    }
-
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect(UNPOISONED)
+        self.0.lock().expect(UNPOISONED)
     }
 
     pub(crate) fn announced(&self) -> Announced {
@@ -107,23 +98,23 @@ impl Announcements {
     }
 
     /// Only a change of the code is reported at once.
-    pub(super) fn set_versions(&self, catalog: u64, code: u64) {
+    pub(super) fn set_versions(&self, gates: &Gates, catalog: u64, code: u64) {
         let announced = &mut self.state().announced;
         announced.catalog = catalog;
         if std::mem::replace(&mut announced.code, code) != code {
-            self.gates.announce();
+            gates.announce();
         }
     }
 
     /// Returns when the endpoints know that their catalogue proves nothing.
-    pub(crate) async fn begin(&self) {
+    pub(crate) async fn begin(&self, gates: &Gates) {
         let (number, endpoints) = {
             let mut state = self.state();
             state.count += 1;
             state.announced.open = state.count;
             (state.count, state.heard.clone())
         };
-        self.gates.announce();
+        gates.announce();
         let heard = async {
             for mut endpoint in endpoints {
                 // An endpoint that has left has lost its server connections.
@@ -136,9 +127,9 @@ impl Announcements {
     }
 
     /// The catalogue's versions were read under the lock.
-    pub(crate) fn end(&self) {
+    pub(crate) fn end(&self, gates: &Gates) {
         if std::mem::take(&mut self.state().announced.open) != 0 {
-            self.gates.announce();
+            gates.announce();
         }
     }
 }

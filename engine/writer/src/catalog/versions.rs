@@ -1,16 +1,15 @@
 //! Notices changes of the catalogue, by digests of its rows.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use synapse_wal_retry::Failures;
 use tokio::time::{Instant, sleep_until};
 
-use crate::catalog::announce::{Announcements, Announcer};
+use crate::catalog::announce::Announcer;
 use crate::catalog::routes;
-use crate::cells::CellView;
 use crate::digest::digest;
 use crate::error::Error;
+use crate::host::FailoverHost;
 use crate::local::Local;
 
 /// How soon any change is noticed. New code is announced before it commits.
@@ -42,95 +41,72 @@ const VERSION: &str = "WITH kept AS (SELECT oid, xmin FROM pg_namespace WHERE ns
     UNION ALL SELECT s.xmin FROM pg_sequence s JOIN pg_class c ON c.oid = seqrelid WHERE relpersistence <> 't' \
     UNION ALL SELECT xmin FROM pg_inherits) all_rows";
 
-/// Reads the versions of the catalogue, and has them announced.
-#[derive(Debug)]
-pub(crate) struct Versions {
-    local: Arc<Local>,
-    cell: Arc<CellView>,
-    announcements: Arc<Announcements>,
+async fn version(local: &Local, sql: &str) -> Result<u64, Error> {
+    Ok(digest(&local.value::<i64>(sql).await?))
 }
 
-impl Versions {
-    pub(crate) fn new(local: &Arc<Local>, cell: &Arc<CellView>, announcements: &Arc<Announcements>) -> Self {
-        Versions {
-            local: Arc::clone(local),
-            cell: Arc::clone(cell),
-            announcements: Arc::clone(announcements),
-        }
-    }
+/// With several cells no statement has a route until the endpoint knows of a changed table.
+pub(super) async fn of_code(host: &FailoverHost) -> Result<u64, Error> {
+    let code = version(&host.local, CODE_VERSION).await?;
+    Ok(match host.cell.report() {
+        Some(_) => digest(&(code, version(&host.local, routes::VERSION).await?)),
+        None => code,
+    })
+}
 
-    async fn version(&self, sql: &str) -> Result<u64, Error> {
-        let sum: i64 = self
-            .local
-            .session()
-            .await?
-            .query_typed_one(sql, &[])
-            .await?
-            .try_get(0)?;
-        Ok(digest(&sum))
-    }
+pub(super) async fn of_rest(local: &Local) -> Result<u64, Error> {
+    Ok(digest(&(
+        version(local, VERSION).await?,
+        local.shared.directory().fingerprint,
+    )))
+}
 
-    /// With several cells no statement has a route until the endpoint knows of a changed table.
-    pub(super) async fn of_code(&self) -> Result<u64, Error> {
-        let code = self.version(CODE_VERSION).await?;
-        Ok(match self.cell.report() {
-            Some(_) => digest(&(code, self.version(routes::VERSION).await?)),
-            None => code,
-        })
-    }
-
-    pub(super) async fn of_rest(&self) -> Result<u64, Error> {
-        Ok(digest(&(
-            self.version(VERSION).await?,
-            self.local.shared.directory().fingerprint,
-        )))
-    }
-
-    pub(crate) async fn run(&self) {
-        let mut failures = Failures::to("look for changed functions").if_lasting();
-        let (mut announcer, mut rest, mut due) = (None::<Announcer>, (0, 0), Instant::now());
-        loop {
-            let looked = async {
-                if announcer.is_none() {
-                    announcer = Announcer::connect(&self.local).await?;
-                }
-                let has_changed = match &mut announcer {
-                    Some(announcer) => announcer.step(&self.announcements).await?,
-                    None => false,
-                };
-                if has_changed || Instant::now() >= due {
-                    due = Instant::now() + POLL_INTERVAL;
-                    self.read_versions(&mut rest).await?;
-                }
-                if announcer.as_ref().is_none_or(Announcer::holds_lock) {
-                    self.announcements.end();
-                }
-                Ok::<_, Error>(())
-            };
-            // Without the lock, code commits unannounced.
-            if failures.note(looked.await).is_none() {
-                if announcer.is_some() {
-                    self.announcements.begin().await;
-                }
-                (announcer, due) = (None, Instant::now() + RETRY_DELAY);
-            }
+/// Reads the versions of the catalogue, and has them announced.
+pub(crate) async fn run(host: &FailoverHost) {
+    let mut failures = Failures::to("look for changed functions").if_lasting();
+    let (mut announcer, mut rest, mut due) = (None::<Announcer>, (0, 0), Instant::now());
+    loop {
+        let looked = async {
             if announcer.is_none() {
-                sleep_until(due).await;
+                announcer = Announcer::connect(&host.local).await?;
             }
+            let has_changed = match &mut announcer {
+                Some(announcer) => announcer.step(host).await?,
+                None => false,
+            };
+            if has_changed || Instant::now() >= due {
+                due = Instant::now() + POLL_INTERVAL;
+                read_versions(host, &mut rest).await?;
+            }
+            if announcer.as_ref().is_none_or(Announcer::holds_lock) {
+                host.announcements.end(&host.local.gates);
+            }
+            Ok::<_, Error>(())
+        };
+        // Without the lock, code commits unannounced.
+        if failures.note(looked.await).is_none() {
+            if announcer.is_some() {
+                host.announcements.begin(&host.local.gates).await;
+            }
+            (announcer, due) = (None, Instant::now() + RETRY_DELAY);
+        }
+        if announcer.is_none() {
+            sleep_until(due).await;
         }
     }
+}
 
-    /// `rest` keeps [`Self::of_rest`] and [`EXPRESSIONS_VERSION`] from one call to the next.
-    async fn read_versions(&self, rest: &mut (u64, u64)) -> Result<(), Error> {
-        let now = self.of_rest().await?;
-        if now != rest.0 {
-            *rest = (now, self.version(EXPRESSIONS_VERSION).await?);
-        }
-        if self.cell.knows_other_cells() {
-            self.cell.look_at_placement(&*self.local.session().await?).await?;
-        }
-        let code = digest(&(self.of_code().await?, rest.1));
-        self.announcements.set_versions(digest(&(code, now)), code);
-        Ok(())
+/// `rest` keeps [`of_rest`] and [`EXPRESSIONS_VERSION`] from one call to the next.
+async fn read_versions(host: &FailoverHost, rest: &mut (u64, u64)) -> Result<(), Error> {
+    let now = of_rest(&host.local).await?;
+    if now != rest.0 {
+        *rest = (now, version(&host.local, EXPRESSIONS_VERSION).await?);
     }
+    if host.cell.knows_other_cells() {
+        host.cell.look_at_placement(&*host.local.session().await?).await?;
+    }
+    let code = digest(&(of_code(host).await?, rest.1));
+    host.announcements
+        .set_versions(&host.local.gates, digest(&(code, now)), code);
+    Ok(())
 }

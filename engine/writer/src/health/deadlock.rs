@@ -18,39 +18,32 @@ use crate::local::Local;
 /// All commits that wait for a quorum may stall for so long.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The task that frees capture, and looks for a [`Stall`].
-pub(crate) struct CaptureWatch<'a> {
-    pub(crate) local: &'a Local,
-    pub(crate) health: &'a Health,
-}
-
-impl CaptureWatch<'_> {
-    pub(crate) async fn run(self) {
-        let mut failures = Failures::to("look for commits that block capture");
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if self.local.is_synchronous() {
-                let Err(error) = self.watch_capture().await;
-                self.health.impairments().stall = None;
-                failures.add(&error);
-                sleep(10 * POLL_INTERVAL).await;
-            }
+/// Frees capture, and looks for a [`Stall`].
+pub(crate) async fn run(local: &Local, health: &Health) {
+    let mut failures = Failures::to("look for commits that block capture");
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if local.is_synchronous() {
+            let Err(error) = watch_capture(local, health).await;
+            health.impairments().stall = None;
+            failures.add(&error);
+            sleep(10 * POLL_INTERVAL).await;
         }
     }
+}
 
-    /// The watch has a session of its own, because the shared one may wait for the same lock.
-    async fn watch_capture(&self) -> Result<Infallible, Error> {
-        let session = sql::connect(&self.local.shared, "deadlocks").await?;
-        let free = session.prepare("SELECT synapse.free_capture($1)").await?;
-        loop {
-            for row in session.query(&free, &[&&self.local.shared.schema.key[..]]).await? {
-                tracing::info!(
-                    pid = row.try_get::<_, i32>(0)?,
-                    "cancelled the wait of a commit for its quorum, because capture needs one of its locks"
-                );
-            }
-            Stall::look(&self.local.shared, self.health, &session).await?;
-            sleep(POLL_INTERVAL).await;
+/// The watch has a session of its own, because the shared one may wait for the same lock.
+async fn watch_capture(local: &Local, health: &Health) -> Result<Infallible, Error> {
+    let session = sql::connect(&local.shared, "deadlocks").await?;
+    let free = session.prepare("SELECT synapse.free_capture($1)").await?;
+    loop {
+        for row in session.query(&free, &[&&local.shared.schema.key[..]]).await? {
+            tracing::info!(
+                pid = row.try_get::<_, i32>(0)?,
+                "cancelled the wait of a commit for its quorum, because capture needs one of its locks"
+            );
         }
+        Stall::look(&local.shared, health, &session).await?;
+        sleep(POLL_INTERVAL).await;
     }
 }

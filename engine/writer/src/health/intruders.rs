@@ -3,7 +3,7 @@
 //! `engine/setup/sql/locks.sql` says which sessions these are.
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
@@ -30,51 +30,36 @@ struct Intruder {
 }
 
 /// Watches the advisory locks, and remembers the last intruder for `status`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Intruders {
-    local: Arc<Local>,
     last: Mutex<Option<Intruder>>,
 }
 
 impl Intruders {
-    pub(crate) fn new(local: &Arc<Local>) -> Self {
-        Intruders {
-            local: Arc::clone(local),
-            last: Mutex::default(),
-        }
-    }
-
     pub(crate) fn warning(&self) -> Option<String> {
         let last = self.last.lock().expect(UNPOISONED);
         let shown = last.as_ref().filter(|last| Instant::now() < last.shown_until)?;
         Some(shown.warning.clone())
     }
 
-    pub(crate) async fn run(&self) {
+    pub(crate) async fn run(&self, local: &Local) {
         let mut failures = Failures::to("see who holds the cluster's advisory locks").if_lasting();
         loop {
-            let Err(error) = self.end_intruders(&mut failures).await;
+            let Err(error) = self.end_intruders(local, &mut failures).await;
             failures.add(&error);
             sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn end_intruders(&self, failures: &mut Failures) -> Result<Infallible, Error> {
-        while self
-            .local
-            .session()
-            .await?
-            .query_typed(IS_INSTALLED, &[])
-            .await?
-            .is_empty()
-        {
+    async fn end_intruders(&self, local: &Local, failures: &mut Failures) -> Result<Infallible, Error> {
+        while local.rows(IS_INSTALLED, &[]).await?.is_empty() {
             sleep(10 * POLL_INTERVAL).await;
         }
         let mut suspects = Vec::<i32>::new();
         loop {
             sleep(POLL_INTERVAL).await;
-            let (session, before) = (self.local.session().await?, std::mem::take(&mut suspects));
-            for row in session.query_typed(END, &[(&before, Type::INT4_ARRAY)]).await? {
+            let before = std::mem::take(&mut suspects);
+            for row in local.rows(END, &[(&before, Type::INT4_ARRAY)]).await? {
                 let (role, key): (Option<&str>, &str) = (row.try_get(1)?, row.try_get(2)?);
                 let (warning, shown_for) = match (row.try_get::<_, Option<i32>>(0)?, row.try_get(3)?) {
                     (Some(process), false) => {

@@ -8,20 +8,16 @@ use synapse_engine_context::server::Phase;
 use synapse_engine_context::sql;
 use synapse_engine_context::stream::lock;
 use synapse_engine_failover::GIVE_UP;
-use synapse_engine_membership::Membership;
 use synapse_engine_setup::WAITS_FOR_ALL_STANDBYS;
 use synapse_wal_retry::poll;
 use synapse_wal_types::Lsn;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_postgres::Row;
 
-use crate::cells::CellView;
 use crate::error::Error;
-use crate::gates::{Gates, Liveness};
-use crate::health::Health;
-use crate::health::logins::Logins;
-use crate::local::Local;
-use crate::prepared::Prepared;
+use crate::gates::Liveness;
+use crate::health::logins;
+use crate::host::FailoverHost;
 
 /// Whether commits wait for capture, the prepared transactions, and whether a standby is missing. It locks no table of the
 /// catalogue. The session's name is read by `synapse.applied_by_all`.
@@ -34,102 +30,83 @@ const PING: &str = "SELECT w.sync_state IN ('sync', 'quorum') AND {waits for all
 /// Capture starts again after many a passing error. Clients stay for this long meanwhile.
 const RECAPTURE_MAX: Duration = Duration::from_secs(15);
 
-/// The task that opens and shuts the general gate.
-pub(crate) struct Pinger<'a> {
-    pub(crate) local: &'a Local,
-    pub(crate) membership: &'a Membership,
-    pub(crate) gates: &'a Gates,
-    pub(crate) health: &'a Health,
-    pub(crate) logins: &'a Logins,
-    pub(crate) cell: &'a CellView,
-    pub(crate) prepared: &'a Prepared,
-    /// Why applications should not use this node.
-    pub(crate) unusable: &'a (dyn Fn() -> Option<String> + Send + Sync),
+/// Says why applications should not use this node.
+type Unusable = dyn Fn() -> Option<String> + Send + Sync;
+
+pub(crate) async fn run(host: &FailoverHost, unusable: &Unusable) {
+    let local = &*host.local;
+    loop {
+        let (why, is_of_logins) = tokio::select! {
+            Err(why) = ping(host, unusable) => (why.to_string(), false),
+            why = logins::until_refused(local, &host.login_wanted) => (why, true),
+        };
+        local.gates.general().server = Liveness::Down(why.clone());
+        local.gates.shut();
+        if is_of_logins {
+            tracing::warn!(why, "this node takes no clients of endpoints");
+            let takes_logins = || async { logins::refusal(local).await.is_none() };
+            poll("the server's logins", local.config.failover_after, takes_logins).await;
+        }
+        sleep(local.tick()).await;
+    }
 }
 
-impl Pinger<'_> {
-    pub(crate) async fn run(self) {
-        loop {
-            let (why, is_of_logins) = tokio::select! {
-                Err(why) = self.ping() => (why.to_string(), false),
-                why = self.logins.until_refused() => (why, true),
-            };
-            self.gates.general().server = Liveness::Down(why.clone());
-            self.gates.shut();
-            if is_of_logins {
-                tracing::warn!(why, "this node takes no clients of endpoints");
-                let takes_logins = || async { self.logins.refusal().await.is_none() };
-                poll(
-                    "the server to take connections",
-                    self.local.config.failover_after,
-                    takes_logins,
-                )
-                .await;
-            }
-            sleep(self.local.tick()).await;
-        }
-    }
-
-    async fn ping(&self) -> Result<Infallible, Error> {
-        let (shared, unusable) = (&self.local.shared, self.unusable);
-        let kernel = || {
-            shared
-                .stream
-                .kernel()
-                .filter(|_| shared.server.phase() == Phase::Streaming)
-        };
-        let not_captured = || Error::Unusable(unusable().unwrap_or_else(|| "it starts".to_owned()));
-        let is_whole = || self.membership.lacks().map_or(Ok(()), |why| Err(Error::Unusable(why)));
-        kernel().ok_or_else(not_captured)?;
-        self.health.note_streaming();
-        is_whole()?;
-        // As long as this session lives, the server has not restarted.
-        let client = sql::connect(shared, "quorum 0/0").await?;
-        let server_run = match sql::server_run(&client).await? {
-            0 => return Err(Error::NoMonitor),
-            run if run != self.local.server_run() => return Err(not_captured()),
-            run => run,
-        };
-        // No gate opens before the endpoints can know that they have to route.
-        self.cell.look_at_placement(&client).await?;
-        client.batch_execute("SET lock_timeout = 0").await?;
-        let ping = PING.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
-        let (ping, slot) = (client.prepare(&ping).await?, shared.server.slot.to_string());
-        let (mut captured, mut applied) = (Instant::now(), Lsn::ZERO);
-        loop {
-            is_whole()?;
-            if let Some(kernel) = kernel() {
-                (captured, applied) = (
-                    Instant::now(),
-                    lock(&kernel).applied_elsewhere(&shared.drained.borrow()),
-                );
-            } else if captured.elapsed() > RECAPTURE_MAX || matches!(shared.server.phase(), Phase::Stopped(_)) {
-                return Err(not_captured());
-            }
-            let name = format!("synapsed quorum {applied}");
-            let row = timeout(
-                self.local.config.failover_after * GIVE_UP,
-                client.query_opt(&ping, &[&slot, &name]),
-            )
-            .await;
-            if let Some(row) = row.map_err(|_| Error::Frozen)?? {
-                self.note_ping(&row)?;
-            }
-            self.gates.answered(server_run, unusable());
-            sleep(self.local.tick()).await;
-        }
-    }
-
-    fn note_ping(&self, row: &Row) -> Result<(), Error> {
-        let is_synchronous = row.try_get(0)?;
-        self.local
-            .shared
+async fn ping(host: &FailoverHost, unusable: &Unusable) -> Result<Infallible, Error> {
+    let (local, shared) = (&*host.local, &host.local.shared);
+    let kernel = || {
+        shared
             .stream
-            .synchronous
-            .store(is_synchronous, Ordering::Relaxed);
-        self.prepared.note(&row.try_get::<_, Vec<String>>(1)?);
-        let (lacks, mut found) = (is_synchronous && row.try_get(3)?, self.health.impairments());
-        found.lacks_standby = lacks.then(|| found.lacks_standby.unwrap_or_else(Instant::now));
-        Ok(())
+            .kernel()
+            .filter(|_| shared.server.phase() == Phase::Streaming)
+    };
+    let not_captured = || Error::Unusable(unusable().unwrap_or_else(|| "it starts".to_owned()));
+    let is_whole = || local.membership.lacks().map_or(Ok(()), |why| Err(Error::Unusable(why)));
+    kernel().ok_or_else(not_captured)?;
+    host.health.note_streaming();
+    is_whole()?;
+    // As long as this session lives, the server has not restarted.
+    let client = sql::connect(shared, "quorum 0/0").await?;
+    let server_run = match sql::server_run(&client).await? {
+        0 => return Err(Error::NoMonitor),
+        run if run != local.server_run() => return Err(not_captured()),
+        run => run,
+    };
+    // No gate opens before the endpoints can know that they have to route.
+    host.cell.look_at_placement(&client).await?;
+    client.batch_execute("SET lock_timeout = 0").await?;
+    let ping = PING.replace("{waits for all}", WAITS_FOR_ALL_STANDBYS);
+    let (ping, slot) = (client.prepare(&ping).await?, shared.server.slot.to_string());
+    let (mut captured, mut applied) = (Instant::now(), Lsn::ZERO);
+    loop {
+        is_whole()?;
+        if let Some(kernel) = kernel() {
+            (captured, applied) = (
+                Instant::now(),
+                lock(&kernel).applied_elsewhere(&shared.drained.borrow()),
+            );
+        } else if captured.elapsed() > RECAPTURE_MAX || matches!(shared.server.phase(), Phase::Stopped(_)) {
+            return Err(not_captured());
+        }
+        let name = format!("synapsed quorum {applied}");
+        let row = timeout(
+            local.config.failover_after * GIVE_UP,
+            client.query_opt(&ping, &[&slot, &name]),
+        )
+        .await;
+        if let Some(row) = row.map_err(|_| Error::Frozen)?? {
+            note_ping(host, &row)?;
+        }
+        local.gates.answered(server_run, unusable());
+        sleep(local.tick()).await;
     }
+}
+
+fn note_ping(host: &FailoverHost, row: &Row) -> Result<(), Error> {
+    let is_synchronous = row.try_get(0)?;
+    let synchronous = &host.local.shared.stream.synchronous;
+    synchronous.store(is_synchronous, Ordering::Relaxed);
+    host.prepared.note(&row.try_get::<_, Vec<String>>(1)?);
+    let (lacks, mut found) = (is_synchronous && row.try_get(3)?, host.health.impairments());
+    found.lacks_standby = lacks.then(|| found.lacks_standby.unwrap_or_else(Instant::now));
+    Ok(())
 }

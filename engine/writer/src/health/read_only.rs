@@ -23,32 +23,24 @@ const IS_READ_ONLY: &str = "SELECT coalesce( \
     (SELECT source NOT IN ('user', 'database user', 'database', 'client') FROM pg_catalog.pg_settings \
       WHERE name = 'default_transaction_read_only') END, false)";
 
-/// The task that reads the setting.
-pub(crate) struct ReadOnlyWatch<'a> {
-    pub(crate) local: &'a Local,
-    pub(crate) health: &'a Health,
+pub(crate) async fn run(local: &Local, health: &Health) {
+    let mut failures = Failures::to("see whether the server is read-only").if_lasting();
+    loop {
+        let Err(error) = follow(local, health, &mut failures).await;
+        failures.add(&error);
+        sleep(2 * POLL_INTERVAL).await;
+    }
 }
 
-impl ReadOnlyWatch<'_> {
-    pub(crate) async fn run(self) {
-        let mut failures = Failures::to("see whether the server is read-only").if_lasting();
-        loop {
-            let Err(error) = self.follow(&mut failures).await;
-            failures.add(&error);
-            sleep(2 * POLL_INTERVAL).await;
-        }
-    }
-
-    async fn follow(&self, failures: &mut Failures) -> Result<Infallible, Error> {
-        let Server { config, tls } = Server::of(&self.local.shared.config.postgres.dsn)?;
-        let session = connect(config, tls).await?;
-        let query = session.prepare(IS_READ_ONLY).await?;
-        loop {
-            let is_read_only = session.query_one(&query, &[]).await?.try_get(0)?;
-            self.health.impairments().is_read_only = is_read_only;
-            failures.reset();
-            sleep(POLL_INTERVAL).await;
-        }
+async fn follow(local: &Local, health: &Health, failures: &mut Failures) -> Result<Infallible, Error> {
+    let Server { config, tls } = Server::of(&local.shared.config.postgres.dsn)?;
+    let session = connect(config, tls).await?;
+    let query = session.prepare(IS_READ_ONLY).await?;
+    loop {
+        let is_read_only = session.query_one(&query, &[]).await?.try_get(0)?;
+        health.impairments().is_read_only = is_read_only;
+        failures.reset();
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -16,10 +16,10 @@ use tokio::time::{sleep, timeout};
 use super::NAMED_MAX;
 use crate::digest::digest;
 use crate::error::Error;
+use crate::host::FailoverHost;
 use crate::local::Local;
 use crate::messages::PeerRequest;
-use crate::peers::Peers;
-use crate::roles::Roles;
+use crate::roles;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const HAS_RIGHTS: &str = "SELECT WHERE to_regproc('synapse.role_digests') IS NOT NULL";
@@ -36,73 +36,24 @@ pub(crate) struct Profile {
 }
 
 /// Compares this node's profile with those of the others.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Profiles {
-    local: Arc<Local>,
-    roles: Arc<Roles>,
     /// Warnings of what other nodes do not have as this one.
     differences: Mutex<Vec<String>>,
 }
 
 impl Profiles {
-    pub(crate) fn new(local: &Arc<Local>, roles: &Arc<Roles>) -> Self {
-        Profiles {
-            local: Arc::clone(local),
-            roles: Arc::clone(roles),
-            differences: Mutex::default(),
-        }
-    }
-
     pub(crate) fn warnings(&self) -> Vec<String> {
         self.differences.lock().expect(UNPOISONED).clone()
     }
 
-    async fn profile(&self) -> Result<Profile, Error> {
-        let (config, (passwords, _)) = (&self.local.config, self.roles.passwords().await?);
-        let time = |time: Duration| humantime::format_duration(time).to_string();
-        let keys = [
-            ("writes", Some(format!("{:?}", config.writes).to_lowercase())),
-            ("quorum", Some(format!("{:?}", config.quorum).to_lowercase())),
-            ("quorum-size", config.quorum_size.map(|size| size.to_string())),
-            ("quorum-degrade-after", config.quorum_degrade_after.map(time)),
-        ];
-        let keys = keys.map(|(key, value)| (key.to_owned(), value.unwrap_or_else(|| "not set".to_owned())));
-        let roles = passwords.into_iter().filter(|(_, (_, _, login))| *login);
-        Ok(Profile {
-            keys: keys.into(),
-            roles: roles.map(|(role, _)| role).collect(),
-            rights: Appended(self.rights().await?),
-        })
-    }
-
-    async fn rights(&self) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-        let session = self.local.session().await?;
-        if session.query_typed(HAS_RIGHTS, &[]).await?.is_empty() {
-            return Ok(BTreeMap::new());
-        }
-        let rows = session.query_typed("SELECT * FROM synapse.role_digests()", &[]).await?;
-        rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
-    }
-
-    pub(crate) async fn own_unless(&self, known: u64) -> Result<Option<Profile>, Error> {
-        if !self.local.has_endpoint() {
-            return Ok(None);
-        }
-        // Questions that wait for a server that hangs would fill the link.
-
-        let profile = timeout(DISK_TIMEOUT, self.profile())
-            .await
-            .map_err(|_| Error::Silent)??;
-        Ok((digest(&profile) != known).then_some(profile))
-    }
-
-    pub(crate) async fn compare(&self, peers: Peers<'_>) {
+    pub(crate) async fn compare(&self, host: &FailoverHost) {
         let mut failures = Failures::to("compare roles and settings with the other nodes").if_lasting();
         loop {
             sleep(POLL_INTERVAL).await;
-            if let Some(own) = failures.note(self.profile().await) {
+            if let Some(own) = failures.note(profile(&host.local).await) {
                 let others: BTreeMap<NodeId, Option<Profile>> =
-                    peers.ask_all(&PeerRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
+                    host.ask_all(&PeerRequest::Profile(digest(&own)), DISK_TIMEOUT).await;
                 let differing = others
                     .iter()
                     .filter_map(|(node, theirs)| Some((*node, theirs.as_ref()?)));
@@ -113,6 +64,44 @@ impl Profiles {
             }
         }
     }
+}
+
+pub(crate) async fn own_unless(local: &Local, known: u64) -> Result<Option<Profile>, Error> {
+    if !local.has_endpoint() {
+        return Ok(None);
+    }
+    // Questions that wait for a server that hangs would fill the link.
+    let profile = timeout(DISK_TIMEOUT, profile(local))
+        .await
+        .map_err(|_| Error::Silent)??;
+    Ok((digest(&profile) != known).then_some(profile))
+}
+
+async fn profile(local: &Local) -> Result<Profile, Error> {
+    let (config, (passwords, _)) = (&local.config, roles::passwords(local).await?);
+    let time = |time: Duration| humantime::format_duration(time).to_string();
+    let keys = [
+        ("writes", Some(format!("{:?}", config.writes).to_lowercase())),
+        ("quorum", Some(format!("{:?}", config.quorum).to_lowercase())),
+        ("quorum-size", config.quorum_size.map(|size| size.to_string())),
+        ("quorum-degrade-after", config.quorum_degrade_after.map(time)),
+    ];
+    let keys = keys.map(|(key, value)| (key.to_owned(), value.unwrap_or_else(|| "not set".to_owned())));
+    let roles = passwords.into_iter().filter(|(_, (_, _, login))| *login);
+    Ok(Profile {
+        keys: keys.into(),
+        roles: roles.map(|(role, _)| role).collect(),
+        rights: Appended(rights(local).await?),
+    })
+}
+
+async fn rights(local: &Local) -> Result<BTreeMap<String, Vec<u8>>, Error> {
+    let session = local.session().await?;
+    if session.query_typed(HAS_RIGHTS, &[]).await?.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let rows = session.query_typed("SELECT * FROM synapse.role_digests()", &[]).await?;
+    rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
 impl Profile {

@@ -1,6 +1,6 @@
 //! Each node keeps how far the others have drawn from their sequences: for the first writer, and for a node that replaces one.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
@@ -14,9 +14,9 @@ use tokio_postgres::Client;
 
 use crate::digest::digest;
 use crate::error::Error;
+use crate::host::FailoverHost;
 use crate::local::Local;
 use crate::messages::PeerRequest;
-use crate::peers::Peers;
 
 /// The place of the writers in `synapse.drawn`.
 const WRITERS: i32 = -1;
@@ -60,22 +60,39 @@ pub(super) async fn know_of_writers(session: &Client) -> Result<(), Error> {
     Ok(session.batch_execute(sql).await?)
 }
 
-/// This node's own windows of the sequences, and how all members leave the first numbers to the writers.
-#[derive(Debug)]
+pub(crate) async fn own_unless(local: &Local, known: u64) -> Result<Option<Drawn>, Error> {
+    let own = async {
+        let session = local.session().await?;
+        if !has_writer_sequences(&session).await? {
+            return Err(Error::OlderSchema);
+        }
+        read(&session, "synapse.own_drawn()").await
+    };
+    // Questions that wait for a server that hangs would fill the link.
+    let own = timeout(DISK_TIMEOUT, own).await.map_err(Error::TimedOut)??;
+    Ok((digest(&own) != known).then_some(own))
+}
+
+/// Leaves the first numbers of each sequence to the writers. Returns how far this node had drawn.
+pub(crate) async fn leave_to_writers(local: &Local) -> Result<Drawn, Error> {
+    let mut session = sql::connect(&local.shared, "sequences").await?;
+    know_of_writers(&session).await?;
+    align_sequences(&mut session).await?;
+    guard_tables(&session).await?;
+    if !session.query_typed(STILL_ALONE, &[]).await?.is_empty() {
+        return Err(Error::SequencesLocked);
+    }
+    of_writers(&session).await
+}
+
+/// How all members leave the first numbers to the writers.
+#[derive(Debug, Default)]
 pub(crate) struct Draws {
-    local: Arc<Local>,
     /// The members because of which sequences do not follow the writer yet.
     missing: Mutex<Vec<NodeId>>,
 }
 
 impl Draws {
-    pub(crate) fn new(local: &Arc<Local>) -> Self {
-        Draws {
-            local: Arc::clone(local),
-            missing: Mutex::default(),
-        }
-    }
-
     pub(crate) fn warning(&self) -> Option<String> {
         let missing = self.missing.lock().expect(UNPOISONED);
         missing.first().map(|node| {
@@ -90,49 +107,18 @@ impl Draws {
         self.missing.lock().expect(UNPOISONED).clear();
     }
 
-    pub(crate) async fn own_unless(&self, known: u64) -> Result<Option<Drawn>, Error> {
-        let own = async {
-            let session = self.local.session().await?;
-            if !has_writer_sequences(&session).await? {
-                return Err(Error::OlderSchema);
-            }
-            read(&session, "synapse.own_drawn()").await
-        };
-        // Questions that wait for a server that hangs would fill the link.
-        let own = timeout(DISK_TIMEOUT, own).await.map_err(Error::TimedOut)??;
-        Ok((digest(&own) != known).then_some(own))
-    }
-
-    /// Leaves the first numbers of each sequence to the writers. Returns how far this node had drawn.
-    pub(crate) async fn leave_to_writers(&self) -> Result<Drawn, Error> {
-        let mut session = sql::connect(&self.local.shared, "sequences").await?;
-        know_of_writers(&session).await?;
-        align_sequences(&mut session).await?;
-        guard_tables(&session).await?;
-        if !session.query_typed(STILL_ALONE, &[]).await?.is_empty() {
-            return Err(Error::SequencesLocked);
-        }
-        of_writers(&session).await
-    }
-
-    /// Returns whether all members have done that. None begins unless all can.
-    pub(crate) async fn all_leave_to_writers(&self, peers: Peers<'_>, patience: Duration) -> Result<bool, Error> {
-        let (members, able) = (
-            self.local.shared.members(),
-            peers.ask_all::<Option<Drawn>>(&PeerRequest::Drawn(0), patience).await,
-        );
-        let mut missing = Vec::from_iter(
-            members
-                .origins()
-                .map(|member| member.node)
-                .filter(|node| !able.contains_key(node)),
-        );
+    /// Returns whether all members have called [`leave_to_writers`]. None begins unless all can.
+    pub(crate) async fn all_leave_to_writers(&self, host: &FailoverHost, patience: Duration) -> Result<bool, Error> {
+        let (local, members) = (&*host.local, host.local.shared.members());
+        let able = host.ask_all::<Option<Drawn>>(&PeerRequest::Drawn(0), patience).await;
+        let nodes = members.origins().map(|member| member.node);
+        let mut missing = Vec::from_iter(nodes.filter(|node| !able.contains_key(node)));
         let asked = members
             .origins()
-            .filter(|peer| *peer != self.local.shared.me && missing.is_empty());
+            .filter(|peer| *peer != local.shared.me && missing.is_empty());
         for peer in Vec::from_iter(asked) {
-            match peers.ask(peer, &PeerRequest::LeaveSequences, DISK_TIMEOUT).await {
-                Ok(drawn) => note(&*self.local.session().await?, drawn, false).await?,
+            match host.ask(peer, &PeerRequest::LeaveSequences, DISK_TIMEOUT).await {
+                Ok(drawn) => note(&*local.session().await?, drawn, false).await?,
                 Err(error) => {
                     tracing::debug!(%peer, %error, "a node has not left its sequences to the writer yet");
                     missing.push(peer.node);

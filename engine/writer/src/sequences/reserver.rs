@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use synapse_engine_failover::DISK_TIMEOUT;
 use synapse_engine_failover::sequences::reserve;
-use synapse_engine_failover::{DISK_TIMEOUT, Host};
 use synapse_engine_replication::Members;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::error::Error;
-use crate::sequences::drawn;
+use crate::host::FailoverHost;
+use crate::sequences::{drawn, writers_place};
 
 /// After a look at all sequences it rests this many times as long. Sessions that cannot wait for that ask.
 const REST: u32 = 50;
@@ -41,11 +42,11 @@ impl Reserver {
         }
     }
 
-    /// Waits a moment for sessions that need numbers, and reserves those. `writers_place` is asked when the members have changed.
-    pub(super) async fn serve(&mut self, host: &impl Host, writers_place: impl Fn() -> u16) -> Result<(), Error> {
+    /// Waits a moment for sessions that need numbers, and reserves those.
+    pub(super) async fn serve(&mut self, host: &FailoverHost) -> Result<(), Error> {
         let row = self.session.query_typed_one(AWAIT, &[]).await?;
         let (is_asked, wal_end, began): (bool, i64, _) = (row.try_get(0)?, row.try_get(1)?, Instant::now());
-        let members = host.members();
+        let members = host.local.shared.members();
         let is_told = self
             .told
             .as_ref()
@@ -75,7 +76,7 @@ impl Reserver {
             .batch_execute(&format!("SELECT synapse.confirm_reservation({wal_end})"))
             .await?;
         if !is_told {
-            let place = format!("UPDATE synapse.node SET writer_place = {}", writers_place());
+            let place = format!("UPDATE synapse.node SET writer_place = {}", writers_place(&host.local));
             self.session.batch_execute(&place).await?;
             self.told = Some(members);
         }
