@@ -1,7 +1,6 @@
 //! How nodes agree on a table's settings: one node writes a setting, once every node has confirmed that it can be in
 //! force there.
 
-use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::try_join_all;
@@ -14,21 +13,14 @@ use synapse_engine_links::peer_rpc::ask_one;
 use super::set::SetError;
 
 /// The kinds of settings that a table has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum Setting {
     /// Its conflict policy.
+    #[strum(to_string = "policy")]
     Policy,
     /// The rule for its foreign keys.
+    #[strum(to_string = "rule for foreign keys")]
     ForeignKeys,
-}
-
-impl fmt::Display for Setting {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Setting::Policy => "policy",
-            Setting::ForeignKeys => "rule for foreign keys",
-        })
-    }
 }
 
 /// Has the node whose name sorts first write a setting. That node gets `request`; if it is this node, `give` is run

@@ -15,7 +15,7 @@ use synapse_engine_replication::Policy;
 use tokio_postgres::Client;
 
 use super::agree::{Setting, by_the_first, nothing_in_the_way};
-use super::set::{LOCK_TIMEOUT_MS, SetError};
+use super::set::{SetError, commit, lock_policies};
 
 /// The rule of each table, by schema and name.
 pub type Rules = BTreeMap<(String, String), Rule>;
@@ -89,21 +89,11 @@ pub fn rules<'a>(shared: &'a Shared) -> BoxFuture<'a, Result<Rules, Error>> {
 
 /// Writes the rule in one ordinary transaction of this node, which replicates like any other.
 async fn write(client: &mut Client, schema: &str, table: &str, rule: Rule) -> Result<Epoch, Error> {
-    let transaction = client.transaction().await?;
-    let settings = format!(
-        "SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; \
-         LOCK TABLE synapse.policies IN SHARE ROW EXCLUSIVE MODE"
-    );
-    transaction.batch_execute(&settings).await?;
+    let transaction = lock_policies(client).await?;
     let sql = "INSERT INTO synapse.policies (epoch, schema_name, table_name, policy, foreign_keys) \
                SELECT coalesce(max(epoch), 0) + 1, $1, $2, coalesce((SELECT policy FROM synapse.policies \
                WHERE schema_name = $1 AND table_name = $2 ORDER BY epoch DESC LIMIT 1), $3), $4 \
                FROM synapse.policies RETURNING epoch";
     let default = Policy::default().to_string();
-    let row = transaction
-        .query_one(sql, &[&schema, &table, &default, &rule.name()])
-        .await?;
-    let epoch: i32 = row.try_get(0)?;
-    transaction.commit().await?;
-    Ok(Epoch(u32::try_from(epoch).unwrap_or(u32::MAX)))
+    commit(transaction, sql, &[&schema, &table, &default, &rule.name()]).await
 }

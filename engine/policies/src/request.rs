@@ -31,20 +31,15 @@ struct Request {
 /// None. If a request cannot be answered, the session that waits for the answer reports that.
 pub fn run(shared: Arc<Shared>, heard: Arc<Heard>) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
-        loop {
-            let text = tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                text = heard.requests.next() => text,
-            };
-            let Some(text) = text else { return Ok(()) };
-            let answered = tokio::select! {
-                () = shared.shutdown.cancelled() => return Ok(()),
-                answered = answer(&shared, &text) => answered,
-            };
-            if let Err(error) = answered {
-                tracing::warn!(%error, "cannot answer synapse.set_conflict_policy");
+        let answering = async {
+            while let Some(text) = heard.requests.next().await {
+                if let Err(error) = answer(&shared, &text).await {
+                    tracing::warn!(%error, "cannot answer synapse.set_conflict_policy");
+                }
             }
-        }
+        };
+        shared.shutdown.run_until_cancelled(answering).await;
+        Ok(())
     })
 }
 

@@ -51,7 +51,7 @@ pub struct Sequences {
     status: Mutex<SequenceStatus>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct SequenceStatus {
     /// Why this node has no place of its own among the nodes.
     unplaced: Option<String>,
@@ -63,24 +63,16 @@ struct SequenceStatus {
     trouble: Option<String>,
 }
 
-impl Default for SequenceStatus {
-    fn default() -> Self {
-        SequenceStatus {
-            unplaced: Some(UNHEARD.to_owned()),
-            shared: Vec::new(),
-            unguarded: Vec::new(),
-            trouble: None,
-        }
-    }
-}
-
 impl Sequences {
     /// A watch that has not checked anything yet.
     pub fn new(shared: Arc<Shared>, heard: Arc<Heard>) -> Sequences {
         Sequences {
             shared,
             heard,
-            status: Mutex::default(),
+            status: Mutex::new(SequenceStatus {
+                unplaced: Some(UNHEARD.to_owned()),
+                ..SequenceStatus::default()
+            }),
         }
     }
 

@@ -15,14 +15,15 @@ use synapse_engine_context::sql;
 use synapse_engine_identity::{Epoch, NodeId};
 use synapse_engine_replication::{InvalidPolicy, Policy};
 use synapse_engine_setup::Act;
-use tokio_postgres::Client;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Transaction};
 
 use super::agree::{Setting, by_the_first, first, nothing_in_the_way};
 use super::{PolicyChange, foreign_keys};
 
 /// How long to wait for the lock on a table that somebody else writes to. Sessions that queue behind this request wait
 /// as long.
-pub(super) const LOCK_TIMEOUT_MS: u32 = 3_000;
+const LOCK_TIMEOUT_MS: u32 = 3_000;
 /// How long to wait until the policy is in force on every node. It gets there even if this time runs out.
 const EVERYWHERE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -179,12 +180,7 @@ pub fn give<'a>(
 
 /// Writes the policy in one ordinary transaction of this node, which replicates like any other.
 async fn write(client: &mut Client, schema: &str, table: &str, policy: &Policy) -> Result<Epoch, Error> {
-    let transaction = client.transaction().await?;
-    let settings = format!("SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}");
-    transaction.batch_execute(&settings).await?;
-    transaction
-        .batch_execute("LOCK TABLE synapse.policies IN SHARE ROW EXCLUSIVE MODE")
-        .await?;
+    let transaction = lock_policies(client).await?;
     if policy.needs_old_rows() {
         let there = "SELECT FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace \
                      WHERE n.nspname = $1 AND c.relname = $2 AND c.relreplident <> 'f'";
@@ -195,10 +191,27 @@ async fn write(client: &mut Client, schema: &str, table: &str, policy: &Policy) 
     }
     let sql = "INSERT INTO synapse.policies (epoch, schema_name, table_name, policy) \
                SELECT coalesce(max(epoch), 0) + 1, $1, $2, $3 FROM synapse.policies RETURNING epoch";
-    let row = transaction
-        .query_one(sql, &[&schema, &table, &policy.to_string()])
-        .await?;
-    let epoch: i32 = row.try_get(0)?;
+    commit(transaction, sql, &[&schema, &table, &policy.to_string()]).await
+}
+
+/// Begins the transaction that writes a setting.
+pub(super) async fn lock_policies(client: &mut Client) -> Result<Transaction<'_>, Error> {
+    let transaction = client.transaction().await?;
+    let settings = format!(
+        "SET LOCAL synchronous_commit = local; SET LOCAL lock_timeout = {LOCK_TIMEOUT_MS}; \
+         LOCK TABLE synapse.policies IN SHARE ROW EXCLUSIVE MODE"
+    );
+    transaction.batch_execute(&settings).await?;
+    Ok(transaction)
+}
+
+/// Ends that transaction with `insert`, which returns the setting's epoch.
+pub(super) async fn commit(
+    transaction: Transaction<'_>,
+    insert: &str,
+    values: &[&(dyn ToSql + Sync)],
+) -> Result<Epoch, Error> {
+    let epoch: i32 = transaction.query_one(insert, values).await?.try_get(0)?;
     transaction.commit().await?;
     Ok(Epoch(u32::try_from(epoch).unwrap_or(u32::MAX)))
 }

@@ -59,15 +59,13 @@ impl Changes {
             .await?
             .execute_typed(RECORDED, &[(&xid, Type::INT8)])
             .await?;
-        let commit = None;
-        self.put(Some(&TurnRecord {
+        let record = TurnRecord {
             holder,
             xid,
             epoch,
-            commit,
-        }))
-        .await
-        .map(drop)
+            commit: None,
+        };
+        self.put(Some(&record)).await.map(drop)
     }
 
     pub(crate) async fn ask_to_commit(&self, wanted: &Wanted) -> Result<(), Obstacle> {
@@ -112,16 +110,11 @@ impl Changes {
         };
         let client = self.session().await?;
         until_ended(&client, xid).await?;
-        let (last, mut quorum) = (
-            captured::last(&self.shared, &client).await?,
-            self.shared.stream.quorum.subscribe(),
-        );
+        let last = captured::last(&self.shared, &client).await?;
         if self.shared.config.endpoint.is_some() {
-            quorum
-                .wait_for(|it| it.durable >= last)
-                .await
-                .map(drop)
-                .map_err(|_| Error::Stopping)?;
+            let mut quorum = self.shared.stream.quorum.subscribe();
+            let durable = quorum.wait_for(|it| it.durable >= last).await.map(drop);
+            durable.map_err(|_| Error::Stopping)?;
         }
         let _recording = self.recording.lock().await;
         let record = self.membership.latest().await?.turn_of(self.shared.me);

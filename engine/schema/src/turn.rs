@@ -62,12 +62,13 @@ impl Changes {
         if wanted.commits {
             return self.ask_to_commit(wanted).await;
         }
+        let me = self.shared.me.node;
+        let failed = |error: Error| obstacle::unfit(me, &error.to_string());
         if wanted.first {
             // Other nodes get their chance between two turns of this one.
             *lease = None;
             // A claim from before a restart would hold up the node that has the lease.
-            let given_up = self.give_up_claim(wanted.turn).await;
-            given_up.map_err(|error| obstacle::unfit(self.shared.me.node, &error.to_string()))?;
+            self.give_up_claim(wanted.turn).await.map_err(failed)?;
             *lease = self.lease().await?;
         }
         let limit = if wanted.first { TURN_MAX } else { FENCE_MAX };
@@ -76,20 +77,14 @@ impl Changes {
             limit,
         };
         if wanted.first {
-            let failed = |error: Error| obstacle::unfit(self.shared.me.node, &error.to_string());
             let term = self.term_for_turn().await.map_err(failed)?;
             self.open(wanted, &mut patience).await?;
             if let Some(epoch) = term {
                 self.record(wanted.turn, epoch).await.map_err(failed)?;
             }
         }
-        let (me, present) = (self.shared.me.node, self.present(wanted.turn).await);
-        let present = present.map_err(|error| obstacle::unfit(me, &error.to_string()))?;
-        for node in present
-            .clone()
-            .into_iter()
-            .filter(|node| *node != me && !wanted.roles.is_empty())
-        {
+        let present = self.present(wanted.turn).await.map_err(failed)?;
+        for &node in present.iter().filter(|node| **node != me && !wanted.roles.is_empty()) {
             loop {
                 let reply = self.ask(node, Question::Roles(wanted.roles.clone())).await;
                 if matches!(reply, Reply::Done(_)) {

@@ -67,7 +67,8 @@ pub async fn read_placement(session: &Client) -> Result<Placement, Error> {
         name.map_err(Error::CellName)
     };
     let version = |at| Ok::<_, Error>(Version(row.try_get::<_, i64>(at)?.cast_unsigned()));
-    let moving = match row.try_get::<_, Option<&str>>(4)?.and_then(Stage::named) {
+    let stage: Option<&str> = row.try_get(4)?;
+    let moving = match stage.and_then(|name| name.parse::<Stage>().ok()) {
         None => None,
         Some(stage) => {
             let (source, after, target) = (cell(5)?, version(6)?, cell(7)?);

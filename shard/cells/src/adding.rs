@@ -12,10 +12,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use synapse_engine_identity::CellName;
 use synapse_engine_schema::Snapshot;
-use synapse_engine_writer::Tenure;
-use synapse_shard_map::{Placement, ShardSet};
+use synapse_shard_map::ShardSet;
 use synapse_shard_twophase::Host;
-use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 
 use crate::commits::Branches;
@@ -32,7 +30,7 @@ use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
 /// So many differences of the schemas are named.
 const NAMED_MAX: usize = 10;
 const REPLACE: &str = "INSERT INTO synapse.cells (others) VALUES ($1) ON CONFLICT (only_row) DO UPDATE SET others = $1";
-const REFERENCE_TABLES: &str = "SELECT relation::text FROM synapse.kinds WHERE kind = 'reference'";
+const REFERENCE_TABLES: &str = "SELECT ARRAY(SELECT relation::text FROM synapse.kinds WHERE kind = 'reference')";
 
 /// What it takes to add or to remove a cell.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -47,7 +45,6 @@ pub struct CellPlan {
 #[derive(Debug)]
 pub(crate) struct Roster {
     node: Arc<Node>,
-    tenure: Tenure,
     branches: Arc<Branches>,
     balancer: Arc<Balancer>,
     /// Held while a cell is added or removed.
@@ -55,24 +52,18 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    pub(crate) fn new(node: Arc<Node>, tenure: Tenure, branches: Arc<Branches>, balancer: Arc<Balancer>) -> Self {
+    pub(crate) fn new(branches: &Arc<Branches>, balancer: &Arc<Balancer>) -> Self {
         Roster {
-            node,
-            tenure,
-            branches,
-            balancer,
+            node: Arc::clone(&branches.node),
+            branches: Arc::clone(branches),
+            balancer: Arc::clone(balancer),
             changing: tokio::sync::Mutex::default(),
         }
     }
 
     /// Includes `main`.
     async fn read_added(&self) -> Result<BTreeSet<CellName>, Error> {
-        let session = self.node.session().await?;
-        let others: Vec<String> = session
-            .query_typed_one("SELECT synapse.other_cells()", &[])
-            .await?
-            .try_get(0)?;
-        self.node.keep(session);
+        let others: Vec<String> = self.node.value("SELECT synapse.other_cells()", &[]).await?;
         let others = others.iter().filter_map(|name| name.parse().ok());
         Ok(others.chain([CellName::MAIN]).collect())
     }
@@ -92,7 +83,7 @@ impl Roster {
         let session = self.node.session().await?;
         session.batch_execute("BEGIN").await?;
         session.execute_typed(REPLACE, &[(&others, Type::TEXT_ARRAY)]).await?;
-        Ok(self.tenure.commit(&session).await?)
+        Ok(self.branches.tenure.commit(&session).await?)
     }
 
     pub(crate) async fn add(&self, cell: CellName, capacity: Option<u16>, confirm: bool) -> Result<CellPlan, Error> {
@@ -114,16 +105,10 @@ impl Roster {
         if !obstacles.is_empty() {
             return Ok(CellPlan::of(obstacles));
         }
-        while let Some(row) = holder
-            .query_typed("SELECT batch FROM synapse.take_broadcast(false)", &[])
-            .await?
-            .pop()
-        {
-            in_cell(
-                cell,
-                node.ask_writer::<()>(cell, OfWriter::Follow(row.try_get(0)?), SCAN_TIMEOUT)
-                    .await,
-            )?;
+        let take = "SELECT batch FROM synapse.take_broadcast(false)";
+        while let Some(row) = holder.query_typed(take, &[]).await?.pop() {
+            let batch = OfWriter::Follow(row.try_get(0)?);
+            node.ask_cell::<()>(cell, batch, SCAN_TIMEOUT).await?;
         }
         // In this order no failure leaves a cell that gets no share, or that gets one against the operator's word.
         let (has_tables, capacity) = (self.balancer.has_sharded_tables().await?, capacity.unwrap_or(CAPACITY));
@@ -142,23 +127,22 @@ impl Roster {
 
     async fn obstacles_to_adding(&self, cell: CellName) -> Result<Vec<String>, Error> {
         let node = &self.node;
-        let session = node.session().await?;
-        let references = texts(&session, REFERENCE_TABLES).await?;
-        node.keep(session);
+        let references = node.value(REFERENCE_TABLES, &[]).await?;
         let question = OfWriter::Candidate(Snapshot::take(&node.shared, "").await?, references);
-        let mut theirs: Vec<String> = in_cell(cell, node.ask_writer(cell, question, SCAN_TIMEOUT).await)?;
+        let mut theirs: Vec<String> = node.ask_cell(cell, question, SCAN_TIMEOUT).await?;
         let unlike = node.membership.unlike_main(cell).await;
         theirs.extend(unlike.problems.into_iter().chain(unlike.warnings));
         theirs.extend(self.other_passwords(cell).await?);
-        let all = [(CellName::MAIN, unfitness(node, &self.tenure).await?), (cell, theirs)].into_iter();
+        let ours = unfitness(node, &self.branches.tenure).await?;
+        let all = [(CellName::MAIN, ours), (cell, theirs)].into_iter();
         Ok(all
             .flat_map(|(cell, all)| all.into_iter().map(move |why| format!("in cell {cell}: {why}")))
             .collect())
     }
 
     async fn other_passwords(&self, cell: CellName) -> Result<Option<String>, Error> {
-        let theirs: BTreeMap<String, Vec<u8>> = match self.node.ask_writer(cell, OfWriter::Passwords, ASK_TIMEOUT).await
-        {
+        let answer = self.node.ask_writer(cell, OfWriter::Passwords, ASK_TIMEOUT).await;
+        let theirs: BTreeMap<String, Vec<u8>> = match answer {
             // Version 0.2.0 does not know the question.
             Err(error) if error.to_string().starts_with("cannot read a peer's message") => return Ok(None),
             answer => in_cell(cell, answer)?,
@@ -196,16 +180,9 @@ impl Roster {
     async fn obstacles_to_removing(&self, cell: CellName, others: &BTreeSet<CellName>) -> Result<Vec<String>, Error> {
         let (node, mut left) = (&self.node, ShardSet::ALL);
         for &other in others.iter().filter(|other| !node.has_ended(**other)) {
-            let placement = match other.is_main() {
-                true => placement::read(node).await?,
-                false => {
-                    in_cell(
-                        other,
-                        node.ask_writer::<(Placement, Progress)>(other, OfWriter::Status, ASK_TIMEOUT)
-                            .await,
-                    )?
-                    .0
-                }
+            let (placement, _) = match other.is_main() {
+                true => (placement::read(node).await?, Progress::default()),
+                false => node.ask_cell(other, OfWriter::Status, ASK_TIMEOUT).await?,
             };
             if placement.moving.is_some() {
                 return Ok(vec![format!(
@@ -227,12 +204,8 @@ impl Roster {
         let node = &self.node;
         let agreed = node.membership.state().unwrap_or_default();
         if node.shared.cell().is_main() && agreed.cells().any(|(cell, _)| node.has_ended(cell)) {
-            for cell in self
-                .read_added()
-                .await?
-                .into_iter()
-                .filter(|cell| node.has_ended(*cell))
-            {
+            let added = self.read_added().await?;
+            for cell in added.into_iter().filter(|cell| node.has_ended(*cell)) {
                 self.remove(cell, true).await?;
             }
         }
@@ -251,9 +224,4 @@ impl CellPlan {
             done: true,
         }
     }
-}
-
-async fn texts(session: &Client, sql: &str) -> Result<Vec<String>, Error> {
-    let rows = session.query_typed(sql, &[]).await?;
-    rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
 }

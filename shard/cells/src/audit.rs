@@ -17,7 +17,7 @@ use crate::adding::Roster;
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
-use crate::writers::{Writers, in_cell};
+use crate::writers::Writers;
 
 /// How long reading all rows may take.
 pub const AUDIT_PATIENCE: Duration = Duration::from_secs(24 * 3_600);
@@ -64,14 +64,11 @@ impl Contents {
         };
         for table in session.query(QUERIES, &[&is_first]).await? {
             let answer: Option<String> = session.query_typed_one(table.try_get(2)?, &[]).await?.try_get(0)?;
-            let (name, all) = (
-                table.try_get(0)?,
-                if table.try_get(1)? {
-                    &mut contents.digests
-                } else {
-                    &mut contents.strays
-                },
-            );
+            let name = table.try_get(0)?;
+            let all = match table.try_get(1)? {
+                true => &mut contents.digests,
+                false => &mut contents.strays,
+            };
             all.extend(answer.map(|answer| (name, answer)));
         }
         Ok(contents)
@@ -79,51 +76,36 @@ impl Contents {
 }
 
 /// Compares the cells, on the writer of `main`.
-#[derive(Clone, Copy)]
-pub(crate) struct Auditor<'a> {
-    pub(crate) writers: &'a Writers,
-    pub(crate) roster: &'a Roster,
+pub(crate) fn run<'a>(writers: &'a Writers, roster: &'a Roster) -> BoxFuture<'a, Result<Audit, Error>> {
+    Box::pin(async move {
+        let cells = roster.added(false).await?;
+        let first = contents(writers, &cells, true).await?;
+        let mut findings = differences(&first);
+        if !findings.is_empty() {
+            // It is rolled back when it is dropped.
+            let holder = writers.node.session().await?;
+            holder.batch_execute(&format!("BEGIN; {BROADCAST_LOCK}")).await?;
+            findings = differences(&contents(writers, &cells, false).await?);
+        }
+        for Contents { placement, strays, .. } in &first {
+            findings.extend(strays.iter().map(|(table, rows)| {
+                format!(
+                    "in cell {}, {table} has {rows} row(s) of shards that the cell does not serve; hint: save them, and delete them under SET session_replication_role = replica",
+                    placement.cell
+                )
+            }));
+        }
+        findings.extend(duplicates::find(writers, &cells).await?);
+        Ok(Audit {
+            cells: cells.into_iter().collect(),
+            findings,
+        })
+    })
 }
 
-impl<'a> Auditor<'a> {
-    pub(crate) fn run(self) -> BoxFuture<'a, Result<Audit, Error>> {
-        Box::pin(async move {
-            let cells = self.roster.added(false).await?;
-            let first = self.contents(&cells, true).await?;
-            let mut findings = differences(&first);
-            if !findings.is_empty() {
-                // It is rolled back when it is dropped.
-                let holder = self.writers.node.session().await?;
-                holder.batch_execute(&format!("BEGIN; {BROADCAST_LOCK}")).await?;
-                findings = differences(&self.contents(&cells, false).await?);
-            }
-            for Contents { placement, strays, .. } in &first {
-                findings.extend(strays.iter().map(|(table, rows)| {
-                    format!(
-                        "in cell {}, {table} has {rows} row(s) of shards that the cell does not serve; hint: save them, and delete them under SET session_replication_role = replica",
-                        placement.cell
-                    )
-                }));
-            }
-            findings.extend(duplicates::find(self.writers, &cells).await?);
-            Ok(Audit {
-                cells: cells.into_iter().collect(),
-                findings,
-            })
-        })
-    }
-
-    async fn contents(self, cells: &BTreeSet<CellName>, is_first: bool) -> Result<Vec<Contents>, Error> {
-        let of = |cell| async move {
-            in_cell(
-                cell,
-                self.writers
-                    .ask(cell, OfWriter::Contents(is_first), AUDIT_PATIENCE)
-                    .await,
-            )
-        };
-        try_join_all(cells.iter().copied().map(of)).await
-    }
+async fn contents(writers: &Writers, cells: &BTreeSet<CellName>, is_first: bool) -> Result<Vec<Contents>, Error> {
+    let of = |cell| writers.ask_cell(cell, OfWriter::Contents(is_first), AUDIT_PATIENCE);
+    try_join_all(cells.iter().copied().map(of)).await
 }
 
 /// The cells are read at different moments, so a shard that moves counts for none of them.

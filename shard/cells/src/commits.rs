@@ -41,8 +41,8 @@ const UNWRITTEN_MAX: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub(crate) struct Branches {
-    node: Arc<Node>,
-    tenure: Tenure,
+    pub(crate) node: Arc<Node>,
+    pub(crate) tenure: Tenure,
     store: Store,
     pauses: Pauses,
     settler: tokio::sync::Mutex<Settler>,
@@ -158,36 +158,24 @@ impl Branches {
 
     pub(crate) async fn answer(&self, request: WriterRequest) -> Result<Answer, Error> {
         match request {
-            WriterRequest::Ready => Ok(self.store.ready().await),
-            WriterRequest::ReadyToCarry(id) => Ok(self.store.ready_to_carry(id).await),
-            WriterRequest::Carry(branch) => match self.carry(branch).await? {
-                Some(stands) => Ok(Answer::Whether(stands)),
-                None => Err(Error::StillReading),
-            },
-            WriterRequest::Stored(stream, id) => self.store.has(stream, id).await,
-            WriterRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid)
-                .await
-                .map(|()| Answer::Whether(true)),
-            WriterRequest::AdmitStored(digests) => {
-                member::admit(&self.node, digests).await.map(|()| Answer::Whether(true))
+            WriterRequest::Ready => return Ok(self.store.ready().await),
+            WriterRequest::ReadyToCarry(id) => return Ok(self.store.ready_to_carry(id).await),
+            WriterRequest::Carry(branch) => {
+                let is_carried = self.carry(branch).await?.ok_or(Error::StillReading)?;
+                return Ok(Answer::Whether(is_carried));
             }
-            WriterRequest::Pause(read) => {
-                self.pauses.begin(read, Held::Decisions).await;
-                Ok(Answer::Whether(true))
-            }
-            WriterRequest::PauseAll(read) => {
-                self.pauses.begin(read, Held::All).await;
-                Ok(Answer::Whether(true))
-            }
-            WriterRequest::Resume(read) => {
-                self.pauses.end(read);
-                Ok(Answer::Whether(true))
-            }
-            WriterRequest::Even => Err(Error::NotMain),
+            WriterRequest::Stored(stream, id) => return self.store.has(stream, id).await,
+            WriterRequest::Even => return Err(Error::NotMain),
             WriterRequest::Settle(id) => {
                 let left = self.settle(Some(id)).await?;
-                Ok(Answer::Whether(left.iter().all(|branch| branch.id != id)))
+                return Ok(Answer::Whether(left.iter().all(|branch| branch.id != id)));
             }
+            WriterRequest::Admit(digest, pid) => admit_here(&self.node, &[digest], pid).await?,
+            WriterRequest::AdmitStored(digests) => member::admit(&self.node, digests).await?,
+            WriterRequest::Pause(read) => self.pauses.begin(read, Held::Decisions).await,
+            WriterRequest::PauseAll(read) => self.pauses.begin(read, Held::All).await,
+            WriterRequest::Resume(read) => self.pauses.end(read),
         }
+        Ok(Answer::Whether(true))
     }
 }

@@ -8,7 +8,6 @@ use synapse_engine_policies::set::SetError;
 use synapse_shard_control::Answer;
 use synapse_shard_map::{Error as MoveError, ShardSet};
 use synapse_shard_twophase::PreparedBranch;
-use synapse_wal_types::ErrorClass;
 
 use crate::points::archive::ArchiveError;
 
@@ -194,15 +193,6 @@ pub enum ChangeError {
 }
 
 impl Error {
-    /// How a retry loop treats this error. Each step of this crate can be repeated.
-    #[must_use]
-    pub fn class(&self) -> ErrorClass {
-        let Error::Node(error) = self else {
-            return ErrorClass::Transient;
-        };
-        error.class()
-    }
-
     pub(crate) fn value(error: impl std::error::Error + Send + Sync + 'static) -> Self {
         Error::Value(Box::new(error))
     }

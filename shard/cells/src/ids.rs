@@ -13,7 +13,7 @@ use tokio_postgres::types::Type;
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
-use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, Writers, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, Writers};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Fewer failures in a row come with each failover and each migration.
@@ -74,9 +74,8 @@ impl Inserts {
 }
 
 pub(crate) async fn ids_met(node: &Node, ahead: &str) -> Result<Vec<(String, String)>, Error> {
-    let (session, sql) = (node.session().await?, "SELECT * FROM synapse.ids_met($1::jsonb)");
-    let rows = session.query_typed(sql, &[(&ahead, Type::TEXT)]).await?;
-    node.keep(session);
+    let sql = "SELECT * FROM synapse.ids_met($1::jsonb)";
+    let rows = node.rows(sql, &[(&ahead, Type::TEXT)]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }
 
@@ -104,7 +103,7 @@ impl Sequences for Writers {
     type Mark = Mark;
 
     async fn written(&self, cell: CellName, since: Option<Mark>) -> Result<Written<Self>, Error> {
-        in_cell(cell, self.ask(cell, OfWriter::Written(since), SCAN_TIMEOUT).await)
+        self.ask_cell(cell, OfWriter::Written(since), SCAN_TIMEOUT).await
     }
 
     async fn pass(&self, cell: CellName, names: &BTreeSet<String>) -> Result<(), Error> {
@@ -112,12 +111,10 @@ impl Sequences for Writers {
         for names in Vec::from_iter(names).chunks(SEQUENCES_MAX) {
             let sql = "SELECT synapse.ids_ahead($1)::text";
             let ahead = session.query_typed_one(sql, &[(&names, Type::TEXT_ARRAY)]).await?;
-            let met = self.ask::<Vec<(String, String)>>(cell, OfWriter::IdsMet(ahead.try_get(0)?), ASK_TIMEOUT);
-            for (name, number) in in_cell(cell, met.await)? {
-                let (sql, parameters) = (
-                    "SELECT synapse.pass_id($1, $2::numeric)",
-                    [(&name as _, Type::TEXT), (&number as _, Type::TEXT)],
-                );
+            let met = self.ask_cell::<Vec<(String, String)>>(cell, OfWriter::IdsMet(ahead.try_get(0)?), ASK_TIMEOUT);
+            for (name, number) in met.await? {
+                let sql = "SELECT synapse.pass_id($1, $2::numeric)";
+                let parameters = [(&name as _, Type::TEXT), (&number as _, Type::TEXT)];
                 // A sequence that a long transaction uses does not hold up the others.
                 outcome = outcome.and(session.execute_typed(sql, &parameters).await.map(drop));
             }

@@ -27,7 +27,7 @@ use crate::service::RECOVER_INTERVAL;
 use crate::status::Progress;
 use crate::tables::Tables;
 use crate::tables::changes::Rows;
-use crate::writers::{SCAN_TIMEOUT, in_cell};
+use crate::writers::SCAN_TIMEOUT;
 
 /// Fewer failures in a row are no problem: a question can meet a step of the other cell, or its failover.
 const FAILURES_MAX: u32 = 3;
@@ -190,21 +190,19 @@ impl MoveRunner {
 
     /// An undo would delete rows that are here already.
     async fn require_room(&self, shards: ShardSet) -> Result<(), Error> {
-        let now = placement::read(&self.term.node).await?;
+        let node = &self.term.node;
+        let now = placement::read(node).await?;
         if now.moving.is_some() || self.order.borrow().is_some() {
             return Err(Error::Move(MoveError::Busy(now.cell)));
         }
         if !now.cell.is_main() {
-            let added = self
-                .term
-                .node
-                .ask_writer(CellName::MAIN, OfWriter::Added(true), SCAN_TIMEOUT)
-                .await;
-            let added: BTreeSet<CellName> = in_cell(CellName::MAIN, added)?;
+            let added: BTreeSet<CellName> = node
+                .ask_cell(CellName::MAIN, OfWriter::Added(true), SCAN_TIMEOUT)
+                .await?;
             added.get(&now.cell).ok_or(Error::NotAdded(now.cell))?;
         }
-        for (name, table) in Tables::of_cell(&self.term.node, shards - now.serves).await?.0 {
-            if table.pages(&self.term.node).await?.is_some() {
+        for (name, table) in Tables::of_cell(node, shards - now.serves).await?.0 {
+            if table.pages(node).await?.is_some() {
                 return Err(Error::HasRows(name));
             }
         }

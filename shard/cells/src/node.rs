@@ -1,6 +1,6 @@
 //! What a move uses of this node: its sessions, and the way to other nodes.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -13,11 +13,13 @@ use synapse_engine_membership::Membership;
 use synapse_engine_writer::Writer;
 use synapse_wal_client::{Connection, Kind, Session};
 use tokio::time::{Instant, sleep, timeout};
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use tokio_postgres::{Client, Row};
 
 use crate::error::Error;
 use crate::messages::{CHUNK_BYTES, OfWriter, Question, Response};
+use crate::points::archive::Archiver;
+use crate::writers::in_cell;
 
 /// A lock on the placement is held for as long as a commit waits for its quorum.
 const SETTINGS: &str = "SET lock_timeout = '30s'; SET jit = off";
@@ -35,6 +37,7 @@ pub(crate) struct Node {
     pub(crate) shared: Arc<Shared>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) writer: Arc<Writer>,
+    pub(crate) archiver: OnceLock<Weak<dyn Archiver>>,
     idle: Mutex<Vec<(Client, Instant)>>,
     /// When a process was last found hung, and how often that has happened in turn.
     hung: Mutex<Option<(Instant, u32)>>,
@@ -46,6 +49,7 @@ impl Node {
             shared,
             membership,
             writer,
+            archiver: OnceLock::new(),
             idle: Mutex::default(),
             hung: Mutex::default(),
         }
@@ -108,15 +112,25 @@ impl Node {
             .map_or(0, |(_, times)| times)
     }
 
+    /// The rows of one statement, which may take long.
+    pub(crate) async fn rows(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
+        let session = self.session().await?;
+        let rows = session.query_typed(sql, parameters).await?;
+        self.keep(session);
+        Ok(rows)
+    }
+
+    /// The same for a statement that has one value.
+    pub(crate) async fn value<T: FromSqlOwned>(&self, sql: &str, parameters: &Parameters<'_>) -> Result<T, Error> {
+        let session = self.session().await?;
+        let row = session.query_typed_one(sql, parameters).await?;
+        self.keep(session);
+        Ok(row.try_get(0)?)
+    }
+
     /// The rows of one short statement.
     pub(crate) async fn read(&self, sql: &str, parameters: &Parameters<'_>) -> Result<Vec<Row>, Error> {
-        self.briefly(async {
-            let session = self.session().await?;
-            let rows = session.query_typed(sql, parameters).await?;
-            self.keep(session);
-            Ok(rows)
-        })
-        .await
+        self.briefly(self.rows(sql, parameters)).await
     }
 
     /// A connection for a temporary slot, in the encoding of this session. It need not be read for a long time.
@@ -172,6 +186,16 @@ impl Node {
     ) -> Result<T, Error> {
         self.ask(self.writer_of(cell)?, &Question::Writer(question), patience)
             .await
+    }
+
+    /// The same, and an error names the cell.
+    pub(crate) async fn ask_cell<T: DeserializeOwned>(
+        &self,
+        cell: CellName,
+        question: OfWriter,
+        patience: Duration,
+    ) -> Result<T, Error> {
+        in_cell(cell, self.ask_writer(cell, question, patience).await)
     }
 
     /// Asks another node.

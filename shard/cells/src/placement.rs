@@ -41,7 +41,7 @@ pub(crate) async fn replace(session: &Client, version: Version, new: &Placement)
             &ongoing.map_or(ShardSet::EMPTY, |ongoing| ongoing.shards).bits() as _,
             Type::TEXT,
         ),
-        (&new.moving.map(|(_, stage)| stage.name()) as _, Type::TEXT),
+        (&new.moving.map(|(_, stage)| stage.to_string()) as _, Type::TEXT),
         (&ongoing.map(|ongoing| ongoing.id.source.to_string()) as _, Type::TEXT),
         (
             &ongoing.map(|ongoing| ongoing.id.after.0.cast_signed()) as _,

@@ -24,9 +24,9 @@ use tokio::time::sleep;
 use crate::adding::Roster;
 use crate::error::Error;
 use crate::messages::OfWriter;
-use crate::points::archive::{Archive, MemberStep};
+use crate::points::archive::{MemberStep, on_some};
 use crate::points::hold::WriterStep;
-use crate::writers::{ASK_TIMEOUT, Writers, in_cell};
+use crate::writers::{ASK_TIMEOUT, Writers};
 
 const POINT_INTERVAL: Duration = Duration::from_secs(60);
 /// How long distributed transactions wait for a point.
@@ -70,7 +70,6 @@ type Archivers = BTreeMap<CellName, Vec<Origin>>;
 pub(crate) struct PointMaker<'a> {
     pub(crate) writers: &'a Writers,
     pub(crate) roster: &'a Roster,
-    pub(crate) archive: &'a Archive,
     pub(crate) points: &'a Points,
 }
 
@@ -98,15 +97,9 @@ impl<'a> PointMaker<'a> {
     pub(crate) fn make(self, name: Option<String>) -> BoxFuture<'a, Result<Option<RestorePoint>, Error>> {
         Box::pin(async move {
             let (_alone, mut attempts) = (self.points.making.lock().await, 0);
-            let members = Vec::from_iter(
-                self.writers
-                    .node
-                    .shared
-                    .members()
-                    .origins()
-                    .map(|member| (member, MemberStep::HasArchive)),
-            );
-            let (_, answers) = self.archive.on_some::<bool>(CellName::MAIN, members).await?;
+            let (node, members) = (&*self.writers.node, self.writers.node.shared.members());
+            let steps = Vec::from_iter(members.origins().map(|member| (member, MemberStep::HasArchive)));
+            let (_, answers) = on_some::<bool>(node, CellName::MAIN, steps).await?;
             if !answers.iter().any(|(_, has_archive)| *has_archive) {
                 return Ok(None);
             }
@@ -126,14 +119,10 @@ impl<'a> PointMaker<'a> {
                 }
             };
             let archived = marks.into_iter().map(|(cell, marks)| {
-                self.archive.on_some(
-                    cell,
-                    Vec::from_iter(
-                        marks
-                            .into_iter()
-                            .map(|(member, end)| (member, MemberStep::Archive(end))),
-                    ),
-                )
+                let steps = marks
+                    .into_iter()
+                    .map(|(member, end)| (member, MemberStep::Archive(end)));
+                on_some(node, cell, steps.collect())
             });
             let archived: BTreeMap<_, Vec<(Origin, ())>> = try_join_all(archived).await?.into_iter().collect();
             point.nodes = archived.values().flatten().map(|(member, ())| member.node).collect();
@@ -141,7 +130,7 @@ impl<'a> PointMaker<'a> {
                 let notes = nodes
                     .into_iter()
                     .map(|(member, ())| (member, MemberStep::Note(point.clone())));
-                self.archive.on_some::<()>(cell, notes.collect()).await?;
+                on_some::<()>(node, cell, notes.collect()).await?;
             }
             *self.points.failure.lock().expect(UNPOISONED) = None;
             Ok(Some(point))
@@ -157,12 +146,9 @@ impl<'a> PointMaker<'a> {
             let steps = members
                 .into_iter()
                 .map(|member| (member, MemberStep::CatchUp(position.clone())));
-            let (_, answers) = self.archive.on_some::<bool>(cell, steps.collect()).await?;
-            let ready = Vec::from_iter(
-                answers
-                    .into_iter()
-                    .filter_map(|(member, is_ready)| is_ready.then_some(member)),
-            );
+            let (_, answers) = on_some::<bool>(&self.writers.node, cell, steps.collect()).await?;
+            let ready = answers.into_iter().filter(|(_, is_ready)| *is_ready);
+            let ready = Vec::from_iter(ready.map(|(member, _)| member));
             ready.first().ok_or(Error::NoArchive(cell))?;
             all.insert(cell, ready);
         }
@@ -170,7 +156,7 @@ impl<'a> PointMaker<'a> {
     }
 
     async fn step<T: DeserializeOwned>(self, cell: CellName, step: WriterStep) -> Result<T, Error> {
-        in_cell(cell, self.writers.ask(cell, OfWriter::OfPoint(step), ASK_TIMEOUT).await)
+        self.writers.ask_cell(cell, OfWriter::OfPoint(step), ASK_TIMEOUT).await
     }
 }
 
@@ -190,10 +176,7 @@ impl Point for Attempt<'_> {
     }
 
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
-        let served = placements
-            .iter()
-            .fold(ShardSet::EMPTY, |all, placement| all | placement.serves);
-        let are_all = served == ShardSet::ALL && self.maker.roster.added(false).await?.iter().eq(self.archivers.keys());
+        let are_all = serve_all(&placements) && self.maker.roster.added(false).await?.iter().eq(self.archivers.keys());
         are_all.then_some(()).ok_or(Error::PointInTransit)
     }
 
@@ -202,12 +185,17 @@ impl Point for Attempt<'_> {
         let (position, _): (VersionVector, Vec<Origin>) = self.maker.step(cell, step).await?;
         let mark = |member: &Origin| (*member, MemberStep::Mark(position.clone(), self.point.target.clone()));
         let marks = self.archivers[&cell].iter().map(mark).collect();
-        self.maker.archive.on_some(cell, marks).await
+        on_some(&self.maker.writers.node, cell, marks).await
     }
 
     async fn release(&self, cell: CellName) -> Result<(), Error> {
         self.maker.step(cell, WriterStep::Release(self.point.unix_micros)).await
     }
+}
+
+fn serve_all(placements: &[Placement]) -> bool {
+    let served = placements.iter().map(|placement| placement.serves);
+    served.fold(ShardSet::EMPTY, |all, served| all | served) == ShardSet::ALL
 }
 
 impl RestorePoint {

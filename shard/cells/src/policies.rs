@@ -3,7 +3,7 @@
 //! Each writer compares regularly. So a cell that was down, or is added later, needs no further step.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use synapse_engine_context::shared::UNPOISONED;
@@ -17,6 +17,7 @@ use crate::node::Node;
 use crate::writers::ASK_TIMEOUT;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
+const IS_ADDED: &str = "SELECT synapse.other_cells() <> '{}'";
 const LATEST: &str = "SELECT schema_name, table_name, (array_agg(policy ORDER BY epoch DESC))[1], \
         (array_agg(foreign_keys ORDER BY epoch DESC) FILTER (WHERE foreign_keys IS NOT NULL))[1] \
     FROM synapse.policies JOIN pg_class c ON relname = table_name JOIN pg_namespace n ON (n.oid, nspname) = (relnamespace, schema_name) \
@@ -26,82 +27,60 @@ const LATEST: &str = "SELECT schema_name, table_name, (array_agg(policy ORDER BY
 pub(crate) type Policies = BTreeMap<(String, String), (String, Option<String>)>;
 
 /// Keeps this cell's policies equal to those of `main`.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PolicyFollower {
-    node: Arc<Node>,
     /// Why this cell lacks a policy of `main`.
     failure: Mutex<Option<String>>,
 }
 
 impl PolicyFollower {
-    pub(crate) fn new(node: Arc<Node>) -> Self {
-        PolicyFollower {
-            node,
-            failure: Mutex::default(),
-        }
-    }
-
     pub(crate) fn failure(&self) -> Option<String> {
         self.failure.lock().expect(UNPOISONED).clone()
     }
 
-    pub(crate) async fn read(&self) -> Result<Policies, Error> {
-        let session = self.node.session().await?;
-        let rows = session.query_typed(LATEST, &[]).await?;
-        self.node.keep(session);
-        let entry =
-            |row: &tokio_postgres::Row| Ok(((row.try_get(0)?, row.try_get(1)?), (row.try_get(2)?, row.try_get(3)?)));
-        rows.iter().map(entry).collect()
-    }
-
-    pub(crate) async fn run(&self) {
+    pub(crate) async fn run(&self, node: &Node) {
         loop {
             sleep(POLL_INTERVAL).await;
             // Whether `main` answers is told elsewhere.
-            let asked = self
-                .node
-                .ask_writer(CellName::MAIN, OfWriter::Policies, ASK_TIMEOUT)
-                .await;
+            let asked = node.ask_writer(CellName::MAIN, OfWriter::Policies, ASK_TIMEOUT).await;
             if let Ok(wanted) = asked {
-                let why = self.take_policies(wanted).await.err().map(|error| error.to_string());
+                let why = take_policies(node, wanted).await.err().map(|error| error.to_string());
                 *self.failure.lock().expect(UNPOISONED) = why;
             }
         }
     }
+}
 
-    async fn take_policies(&self, wanted: Policies) -> Result<(), Error> {
-        if wanted.is_empty() || !self.is_added().await? {
-            return Ok(());
-        }
-        let own = self.read().await?;
-        for (name, (policy, rule)) in wanted {
-            let (own_policy, own_rule) = own
-                .get(&name)
-                .map_or((None, None), |(policy, rule)| (Some(policy), rule.as_ref()));
-            let policy = Some(policy)
-                .filter(|policy| Some(policy) != own_policy)
-                .map(PolicyRequest::Policy);
-            let rule = rule
-                .filter(|rule| Some(rule) != own_rule)
-                .map(PolicyRequest::ForeignKeys);
-            for request in policy.into_iter().chain(rule) {
-                let set = set_in_cell(&self.node.shared, &name.0, &name.1, request).await;
-                set.map_err(|error| Error::Policy {
-                    schema: name.0.clone(),
-                    table: name.1.clone(),
-                    error: Box::new(error),
-                })?;
-            }
-        }
-        Ok(())
-    }
+pub(crate) async fn read(node: &Node) -> Result<Policies, Error> {
+    let rows = node.rows(LATEST, &[]).await?;
+    let entry =
+        |row: &tokio_postgres::Row| Ok(((row.try_get(0)?, row.try_get(1)?), (row.try_get(2)?, row.try_get(3)?)));
+    rows.iter().map(entry).collect()
+}
 
-    async fn is_added(&self) -> Result<bool, Error> {
-        let session = self.node.session().await?;
-        let row = session
-            .query_typed_one("SELECT synapse.other_cells() <> '{}'", &[])
-            .await?;
-        self.node.keep(session);
-        Ok(row.try_get(0)?)
+async fn take_policies(node: &Node, wanted: Policies) -> Result<(), Error> {
+    if wanted.is_empty() || !node.value::<bool>(IS_ADDED, &[]).await? {
+        return Ok(());
     }
+    let own = read(node).await?;
+    for (name, (policy, rule)) in wanted {
+        let (own_policy, own_rule) = own
+            .get(&name)
+            .map_or((None, None), |(policy, rule)| (Some(policy), rule.as_ref()));
+        let policy = Some(policy)
+            .filter(|policy| Some(policy) != own_policy)
+            .map(PolicyRequest::Policy);
+        let rule = rule
+            .filter(|rule| Some(rule) != own_rule)
+            .map(PolicyRequest::ForeignKeys);
+        for request in policy.into_iter().chain(rule) {
+            let set = set_in_cell(&node.shared, &name.0, &name.1, request).await;
+            set.map_err(|error| Error::Policy {
+                schema: name.0.clone(),
+                table: name.1.clone(),
+                error: Box::new(error),
+            })?;
+        }
+    }
+    Ok(())
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::adding::Roster;
 use crate::error::Error;
-use crate::moves::plan::{Plan, PlannedMove, Planner};
+use crate::moves::plan::{self, Plan, PlannedMove};
 use crate::rebalance::balance::{Balance, BalanceChange, When};
 use crate::rebalance::settings::Balancer;
 use crate::rebalance::survey::Survey;
@@ -38,10 +38,6 @@ pub(crate) struct Rebalancer<'a> {
 }
 
 impl<'a> Rebalancer<'a> {
-    fn planner(self) -> Planner<'a> {
-        Planner { writers: self.writers }
-    }
-
     /// The future is boxed because it asks the cells by [`Writers::ask`], which is what has called it.
     pub(crate) fn answer(self, change: BalanceChange, confirm: bool) -> BoxFuture<'a, Result<Plan, Error>> {
         Box::pin(async move {
@@ -81,8 +77,8 @@ impl<'a> Rebalancer<'a> {
         for placement in &mut survey.placements {
             placement.moving = None;
         }
-        let mut obstacles = Vec::from_iter(self.planner().obstacles(&survey.placements).await?);
-        obstacles.extend(self.planner().other_locales(&moves).await);
+        let mut obstacles = Vec::from_iter(plan::obstacles(self.writers, &survey.placements).await?);
+        obstacles.extend(plan::other_locales(self.writers, &moves).await);
         Ok(Plan {
             moves,
             obstacles,
@@ -91,10 +87,8 @@ impl<'a> Rebalancer<'a> {
     }
 
     pub(crate) async fn run(self) {
-        let (mut failures, mut retries) = (
-            Failures::to("rebalance"),
-            Schedule::doubling(RETRY_DELAY, RETRY_DELAY_MAX),
-        );
+        let mut failures = Failures::to("rebalance");
+        let mut retries = Schedule::doubling(RETRY_DELAY, RETRY_DELAY_MAX);
         loop {
             let (outcome, changed) = (self.even_if_due().await, self.balancer.changed.notified());
             failures.note(outcome.as_ref());
@@ -145,7 +139,7 @@ impl<'a> Rebalancer<'a> {
                 if self.balancer.read().await? != settings {
                     return Ok(());
                 }
-                self.planner().begin(planned).await?;
+                plan::begin(self.writers, planned).await?;
             }
             self.balancer.has_begun(moves.len() - done);
             self.until_moved(planned).await?;
@@ -183,10 +177,8 @@ impl<'a> Rebalancer<'a> {
         if at.elapsed() < Duration::from_secs(settings.overload_seconds) / LOOKS {
             return Ok(());
         }
-        let (survey, new) = (
-            Survey::take(self.writers, cells).await?,
-            self.writers.node.writer.cell.take_load(),
-        );
+        let survey = Survey::take(self.writers, cells).await?;
+        let new = self.writers.node.writer.cell.take_load();
         let is_due = {
             let mut state = self.balancer.state();
             let sum = |at| state.load.get(at).unwrap_or(&0) / 2 + new.get(at).unwrap_or(&0);

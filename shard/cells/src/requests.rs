@@ -13,34 +13,35 @@ use synapse_shard_control::{Answer, WriterRequest};
 
 use crate::error::Error;
 use crate::messages::{Question, Response};
-use crate::node::Node;
-use crate::points::archive::Archive;
+use crate::points::archive;
 use crate::writers::Writers;
 use crate::{commits, members};
 
 /// A question in chunks has a row of PostgreSQL's largest size at most, and little else.
 const QUESTION_BYTES_MAX: usize = 5 << 28;
 
-/// Answers on every node. A request for the writer fails unless this node writes.
-#[derive(Debug)]
-pub(crate) struct Requests {
-    node: Arc<Node>,
-    writers: Arc<Writers>,
-    archive: Arc<Archive>,
-    /// The long question that each node is asking, with its number.
-    unfinished: Mutex<BTreeMap<NodeId, (u64, Vec<u8>)>>,
+/// The long question that each node is asking, with its number.
+#[derive(Debug, Default)]
+pub(crate) struct Chunks(Mutex<BTreeMap<NodeId, (u64, Vec<u8>)>>);
+
+impl Chunks {
+    fn collect(&self, from: NodeId, number: u64, chunk: &[u8]) -> Result<(), Error> {
+        let mut unfinished = self.0.lock().expect(UNPOISONED);
+        let (known, bytes) = unfinished.entry(from).or_default();
+        if std::mem::replace(known, number) != number {
+            bytes.clear();
+        }
+        if bytes.len() + chunk.len() > QUESTION_BYTES_MAX {
+            *bytes = Vec::new();
+            return Err(Error::RowTooLarge);
+        }
+        bytes.extend_from_slice(chunk);
+        Ok(())
+    }
 }
 
-impl Requests {
-    pub(crate) fn new(writers: &Arc<Writers>, archive: &Arc<Archive>) -> Self {
-        Requests {
-            node: Arc::clone(&writers.node),
-            writers: Arc::clone(writers),
-            archive: Arc::clone(archive),
-            unfinished: Mutex::default(),
-        }
-    }
-
+impl Writers {
+    /// Answers on every node. A request for the writer fails unless this node writes.
     async fn answer_node(&self, from: Origin, question: Result<Question, Malformed>) -> Result<Response, Error> {
         let agreed = self.node.membership.state().unwrap_or_default();
         let cell = agreed
@@ -56,36 +57,23 @@ impl Requests {
                     return Ok(Response::of(&commits::admit_here(&self.node, &digests, 0).await?));
                 }
                 Question::Admit(_) => return Err(Error::OtherCell(from)),
-                Question::OfPoint(step) => return self.archive.step(step).await,
-                Question::Writer(question) => return self.writers.answer_as_writer(cell, question).await,
+                Question::OfPoint(step) => return archive::step(&self.node, step).await,
+                Question::Writer(question) => return self.answer_as_writer(cell, question).await,
                 Question::Chunk(number, chunk) => {
-                    return self.collect(from.node, number, &chunk).map(|()| Response::of(&()));
+                    self.chunks.collect(from.node, number, &chunk)?;
+                    return Ok(Response::of(&()));
                 }
                 Question::LastChunk(number, chunk) => {
-                    self.collect(from.node, number, &chunk)?;
-                    let whole = self.unfinished.lock().expect(UNPOISONED).remove(&from.node);
+                    self.chunks.collect(from.node, number, &chunk)?;
+                    let whole = self.chunks.0.lock().expect(UNPOISONED).remove(&from.node);
                     decode(&whole.unwrap_or_default().1)?
                 }
             };
         }
     }
-
-    fn collect(&self, from: NodeId, number: u64, chunk: &[u8]) -> Result<(), Error> {
-        let mut unfinished = self.unfinished.lock().expect(UNPOISONED);
-        let (known, bytes) = unfinished.entry(from).or_default();
-        if std::mem::replace(known, number) != number {
-            bytes.clear();
-        }
-        if bytes.len() + chunk.len() > QUESTION_BYTES_MAX {
-            *bytes = Vec::new();
-            return Err(Error::RowTooLarge);
-        }
-        bytes.extend_from_slice(chunk);
-        Ok(())
-    }
 }
 
-impl Respondent for Requests {
+impl Respondent for Writers {
     type Request = Question;
     type Error = Error;
 
@@ -98,20 +86,16 @@ impl Respondent for Requests {
     }
 }
 
-impl BranchKeeper for Requests {
+impl BranchKeeper for Writers {
     fn answer(
         self: Arc<Self>,
         request: WriterRequest,
     ) -> BoxFuture<'static, Result<Answer, Box<dyn std::error::Error + Send + Sync>>> {
         Box::pin(async move {
-            let writing = self.writers.own()?;
+            let writing = self.own()?;
             let answer = async {
                 if matches!(request, WriterRequest::Even) && self.node.shared.cell().is_main() {
-                    return writing
-                        .point_maker(&self.writers)
-                        .even_digests()
-                        .await
-                        .map(Answer::Whether);
+                    return writing.point_maker(&self).even_digests().await.map(Answer::Whether);
                 }
                 writing.branches.answer(request).await
             };

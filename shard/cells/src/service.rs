@@ -13,8 +13,7 @@ use synapse_shard_map::Shard;
 use tokio::time::sleep;
 
 use crate::node::Node;
-use crate::points::archive::{Archive, Archiver};
-use crate::requests::Requests;
+use crate::points::archive::Archiver;
 use crate::status::{Cell, Overview};
 use crate::writers::Writers;
 use crate::writing::Writing;
@@ -32,9 +31,6 @@ const HUNG: &str = "a process of the server has not answered the daemon, and com
 #[derive(Debug)]
 pub struct Moves {
     pub(crate) writers: Arc<Writers>,
-    archive: Arc<Archive>,
-    #[expect(dead_code, reason = "membership and the writer call it, through weak references")]
-    requests: Arc<Requests>,
     overview: Mutex<Option<Overview>>,
 }
 
@@ -42,22 +38,18 @@ impl Moves {
     /// From now on the questions of other nodes are answered.
     #[must_use]
     pub fn new(shared: Arc<Shared>, membership: Arc<Membership>, writer: Arc<Writer>) -> Arc<Self> {
-        let node = Arc::new(Node::new(shared, membership, writer));
-        let (writers, archive) = (Arc::new(Writers::new(Arc::clone(&node))), Arc::new(Archive::new(&node)));
-        let requests = Arc::new(Requests::new(&writers, &archive));
-        node.membership.answered_by(&requests);
-        node.writer.branches.kept_by(Arc::downgrade(&requests) as _);
+        let writers = Arc::new(Writers::new(Arc::new(Node::new(shared, membership, writer))));
+        writers.node.membership.answered_by(&writers);
+        writers.node.writer.branches.kept_by(Arc::downgrade(&writers) as _);
         Arc::new(Moves {
             writers,
-            archive,
-            requests,
             overview: Mutex::default(),
         })
     }
 
     /// From now on this node takes part in restore points.
     pub fn archived_by(&self, archiver: Weak<dyn Archiver>) {
-        self.archive.archiver.get_or_init(|| archiver);
+        self.writers.node.archiver.get_or_init(|| archiver);
     }
 
     /// Why the last restore point has failed. Only the writer of `main` knows.
@@ -79,25 +71,19 @@ impl Moves {
         let Ok(writing) = self.writers.own() else {
             return Vec::new();
         };
-        let alone = self.overview().filter(|overview| {
-            !self.writers.knows_cells()
-                && overview
-                    .cells
-                    .iter()
-                    .filter_map(Cell::counts)
-                    .any(|(served, _)| served < Shard::COUNT)
-        });
+        let lacks_shards = |cell: &Cell| cell.counts().is_some_and(|(served, _)| served < Shard::COUNT);
+        let alone = self
+            .overview()
+            .filter(|overview| !self.writers.knows_cells() && overview.cells.iter().any(lacks_shards));
         let alone =
             alone.map(|_| "a cell with shards has not joined this restored cluster; hint: start its node".to_owned());
         let why = writing.moves.problem();
         let of_move =
             why.map(|why| format!("a move of shards cannot end: {why}; hint: `synapsectl cell list` shows it"));
         let hung = (self.writers.node.hangs() > 1).then(|| HUNG.to_owned());
-        of_move
+        [of_move, writing.branches.problem(), hung, alone]
             .into_iter()
-            .chain(writing.branches.problem())
-            .chain(hung)
-            .chain(alone)
+            .flatten()
             .collect()
     }
 
@@ -157,15 +143,11 @@ impl Moves {
         loop {
             sleep(OVERVIEW_INTERVAL).await;
             if self.has_cells() {
-                let (cell, (cells, rebalancing)) = (
-                    self.writers.node.shared.cell(),
-                    tokio::join!(self.cells(), self.rebalancing()),
-                );
-                let rebalancing = rebalancing.ok();
+                let (cells, rebalancing) = tokio::join!(self.cells(), self.rebalancing());
                 *self.overview.lock().expect(UNPOISONED) = Some(Overview {
-                    cell,
+                    cell: self.writers.node.shared.cell(),
                     cells,
-                    rebalancing,
+                    rebalancing: rebalancing.ok(),
                     point_failed: self.point_failure().is_some(),
                 });
             }
@@ -188,7 +170,7 @@ impl Moves {
         loop {
             let tenure = self.writers.node.writer.tenure().await;
             self.writers.node.forget_hangs();
-            let writing = Arc::new(Writing::new(&self.writers.node, &self.archive, tenure));
+            let writing = Arc::new(Writing::new(&self.writers.node, tenure));
             self.writers.set_own(Some(Arc::clone(&writing)));
             let ended = writing.tenure.during(writing.run(&self.writers)).await;
             tracing::debug!(?ended, "this node no longer runs the moves of its cell");

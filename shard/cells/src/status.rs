@@ -120,7 +120,7 @@ impl Moving {
             source: ongoing.id.source,
             target: ongoing.target,
             shards: ongoing.shards.to_string(),
-            stage: stage.name().to_owned(),
+            stage: stage.to_string(),
         })
     }
 }

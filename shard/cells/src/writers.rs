@@ -12,6 +12,7 @@ use synapse_shard_map::Placement;
 use crate::error::Error;
 use crate::messages::{OfWriter, Response};
 use crate::node::Node;
+use crate::requests::Chunks;
 use crate::status::Progress;
 use crate::writing::Writing;
 
@@ -25,6 +26,7 @@ pub(crate) struct Writers {
     pub(crate) node: Arc<Node>,
     /// This node's present term as a writer.
     own: Mutex<Option<Arc<Writing>>>,
+    pub(crate) chunks: Chunks,
 }
 
 impl Writers {
@@ -32,6 +34,7 @@ impl Writers {
         Writers {
             node,
             own: Mutex::default(),
+            chunks: Chunks::default(),
         }
     }
 
@@ -67,8 +70,7 @@ impl Writers {
 
     /// The cells that can have shards: `main`, and those that were added.
     pub(crate) async fn added(&self) -> Result<BTreeSet<CellName>, Error> {
-        let added = self.ask(CellName::MAIN, OfWriter::Added(false), ASK_TIMEOUT).await;
-        in_cell(CellName::MAIN, added)
+        self.ask_cell(CellName::MAIN, OfWriter::Added(false), ASK_TIMEOUT).await
     }
 
     pub(crate) async fn status(&self, cell: CellName) -> Result<(Placement, Progress), Error> {
@@ -87,6 +89,16 @@ impl Writers {
         }
         let response = self.answer_as_writer(cell, question).await?;
         response.read().map_err(Error::Malformed)
+    }
+
+    /// The same, and an error names the cell.
+    pub(crate) async fn ask_cell<T: DeserializeOwned>(
+        &self,
+        cell: CellName,
+        question: OfWriter,
+        patience: Duration,
+    ) -> Result<T, Error> {
+        in_cell(cell, self.ask(cell, question, patience).await)
     }
 
     pub(crate) async fn answer_as_writer(&self, asker: CellName, question: OfWriter) -> Result<Response, Error> {

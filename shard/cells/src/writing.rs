@@ -8,8 +8,8 @@ use synapse_engine_writer::Tenure;
 use tokio::time::sleep;
 
 use crate::adding::Roster;
-use crate::adding::candidate::{self, Candidate};
-use crate::audit::{Auditor, Contents, duplicates};
+use crate::adding::candidate;
+use crate::audit::{self, Contents, duplicates};
 use crate::commits::Branches;
 use crate::error::Error;
 use crate::ids::{self, Inserts};
@@ -17,10 +17,9 @@ use crate::messages::{OfWriter, Response};
 use crate::moves::MoveRunner;
 use crate::moves::readiness::Readiness;
 use crate::node::Node;
-use crate::points::archive::Archive;
 use crate::points::hold::Hold;
 use crate::points::{PointMaker, Points};
-use crate::policies::PolicyFollower;
+use crate::policies::{self, PolicyFollower};
 use crate::rebalance::Rebalancer;
 use crate::rebalance::settings::Balancer;
 use crate::service::RECOVER_INTERVAL;
@@ -30,7 +29,6 @@ use crate::writers::Writers;
 #[derive(Debug)]
 pub(crate) struct Writing {
     node: Arc<Node>,
-    archive: Arc<Archive>,
     pub(crate) tenure: Tenure,
     pub(crate) moves: MoveRunner,
     pub(crate) branches: Arc<Branches>,
@@ -43,22 +41,16 @@ pub(crate) struct Writing {
 }
 
 impl Writing {
-    pub(crate) fn new(node: &Arc<Node>, archive: &Arc<Archive>, tenure: Tenure) -> Self {
+    pub(crate) fn new(node: &Arc<Node>, tenure: Tenure) -> Self {
         let branches = Arc::new(Branches::new(Arc::clone(node), tenure.clone()));
         let balancer = Arc::new(Balancer::new(Arc::clone(node), tenure.clone()));
         Writing {
             node: Arc::clone(node),
-            archive: Arc::clone(archive),
             moves: MoveRunner::new(Arc::clone(node), tenure.clone()),
             points: Points::default(),
-            policies: PolicyFollower::new(Arc::clone(node)),
-            roster: Roster::new(
-                Arc::clone(node),
-                tenure.clone(),
-                Arc::clone(&branches),
-                Arc::clone(&balancer),
-            ),
-            hold: Hold::new(Arc::clone(node), Arc::clone(&branches)),
+            policies: PolicyFollower::default(),
+            roster: Roster::new(&branches, &balancer),
+            hold: Hold::default(),
             inserts: Inserts::default(),
             tenure,
             branches,
@@ -78,7 +70,7 @@ impl Writing {
             if self.node.shared.cell().is_main() {
                 tokio::join!(self.rebalancer(writers).run(), self.point_maker(writers).run());
             } else {
-                self.policies.run().await;
+                self.policies.run(&self.node).await;
             }
         };
         tokio::join!(self.moves.run(&self.roster), self.branches.run(), of_cell);
@@ -113,20 +105,20 @@ impl Writing {
             }
             OfWriter::Pause(paused) => Response::of(&self.balancer.change(|balance| balance.paused = paused).await?),
             OfWriter::Rebalancing => Response::of(&self.balancer.rebalancing().await?),
-            OfWriter::Policies => Response::of(&self.policies.read().await?),
-            OfWriter::Audit => Response::of(&Auditor { writers, roster }.run().await?),
+            OfWriter::Policies => Response::of(&policies::read(node).await?),
+            OfWriter::Audit => Response::of(&audit::run(writers, roster).await?),
             OfWriter::Contents(is_first) => Response::of(&Contents::read(node, is_first).await?),
             OfWriter::Keys(index, question) => Response::of(&duplicates::keys(node, &index, question).await?),
             OfWriter::Written(since) => Response::of(&self.inserts.written(node, since).await?),
             OfWriter::IdsMet(ahead) => Response::of(&ids::ids_met(node, &ahead).await?),
             OfWriter::Point(name) => Response::of(&self.point_maker(writers).make(name).await?),
-            OfWriter::OfPoint(step) => self.hold.step(step).await?,
+            OfWriter::OfPoint(step) => self.hold.step(&self.branches, step).await?,
             OfWriter::Remove(cell, confirm) => Response::of(&roster.remove(cell, confirm).await?),
             OfWriter::Candidate(main, references) => {
-                Response::of(&self.candidate().obstacles(main, &references).await?)
+                Response::of(&candidate::obstacles(&self.branches, main, &references).await?)
             }
             OfWriter::Passwords => Response::of(&candidate::passwords(node).await?),
-            OfWriter::Follow(batch) => Response::of(&self.candidate().follow(&batch).await?),
+            OfWriter::Follow(batch) => Response::of(&candidate::follow(&self.branches, &batch).await?),
             OfWriter::Compare(theirs, filter) => {
                 Response::of(&theirs.compare(Snapshot::take(&node.shared, &filter).await?))
             }
@@ -140,7 +132,6 @@ impl Writing {
         PointMaker {
             writers,
             roster: &self.roster,
-            archive: &self.archive,
             points: &self.points,
         }
     }
@@ -150,14 +141,6 @@ impl Writing {
             writers,
             balancer: &self.balancer,
             roster: &self.roster,
-        }
-    }
-
-    fn candidate(&self) -> Candidate<'_> {
-        Candidate {
-            node: &self.node,
-            tenure: &self.tenure,
-            branches: &self.branches,
         }
     }
 }

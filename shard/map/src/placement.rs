@@ -34,8 +34,9 @@ impl Move {
     pub const SHARDS_MAX: usize = 64;
 }
 
-/// How far a move has come in one of its two cells.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// How far a move has come in one of its two cells. Its text is its name in `synapse.placement`, and for users.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::Display, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum Stage {
     /// The source copies and streams the shards.
     Sending,
@@ -47,29 +48,6 @@ pub enum Stage {
     Receiving,
     /// The target deletes the rows of an undone move. It takes no more, or one could come behind its last look.
     Discarding,
-}
-
-impl Stage {
-    /// The stage's name in `synapse.placement`, and for users.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Stage::Sending => "sending",
-            Stage::Closed => "closed",
-            Stage::Given => "given",
-            Stage::Receiving => "receiving",
-            Stage::Discarding => "discarding",
-        }
-    }
-
-    /// The inverse of [`Stage::name`].
-    #[must_use]
-    pub fn named(name: &str) -> Option<Self> {
-        use Stage::{Closed, Discarding, Given, Receiving, Sending};
-        [Sending, Closed, Given, Receiving, Discarding]
-            .into_iter()
-            .find(|stage| stage.name() == name)
-    }
 }
 
 /// Which shards a cell serves, and its move.

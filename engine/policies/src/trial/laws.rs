@@ -104,12 +104,7 @@ impl<'a> Trial<'a> {
             stamps,
             until,
             complete: true,
-            rows: Outcome {
-                law: "gives a row",
-                tried: 0,
-                holds: true,
-                counterexample: None,
-            },
+            rows: untried("gives a row"),
             laws: Vec::new(),
         }
     }
@@ -130,12 +125,7 @@ impl<'a> Trial<'a> {
         law: &Law,
         families: &[Family],
     ) -> Result<(), Error> {
-        let mut outcome = Outcome {
-            law: law.name,
-            tried: 0,
-            holds: true,
-            counterexample: None,
-        };
+        let mut outcome = untried(law.name);
         let cases: Vec<(usize, [&Row; 3])> = (law.cases)(families).into_iter().enumerate().collect();
         let mut raised = 0;
         for some in cases.chunks(AT_ONCE) {
@@ -270,5 +260,14 @@ impl<'a> Trial<'a> {
                 .collect(),
             error,
         }
+    }
+}
+
+fn untried(law: &'static str) -> Outcome {
+    Outcome {
+        law,
+        tried: 0,
+        holds: true,
+        counterexample: None,
     }
 }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use synapse_engine_identity::NodeId;
 use synapse_engine_schema::{Difference, Snapshot};
-use synapse_engine_writer::Tenure;
 use synapse_shard_twophase::Host;
 use tokio_postgres::types::Type;
 
@@ -19,91 +19,77 @@ const PASSWORDS: &str = "SELECT rolname::text, sha256(convert_to(coalesce(rolpas
 const WITH_ROWS: &str = "SELECT format('%s has rows; hint: TRUNCATE it there, or create the schema without rows', it) \
     FROM synapse.tables_with_rows($1, $2) AS it";
 
-/// The writer of a cell that `main` is about to add.
-pub(crate) struct Candidate<'a> {
-    pub(crate) node: &'a Node,
-    pub(crate) tenure: &'a Tenure,
-    pub(crate) branches: &'a Branches,
+/// What keeps this cell from being added, given the schema of `main` and the names of its reference tables.
+pub(crate) async fn obstacles(
+    branches: &Branches,
+    main: Snapshot,
+    references: &[String],
+) -> Result<Vec<String>, Error> {
+    let node = &*branches.node;
+    let mut obstacles = unfitness(node, &branches.tenure).await?;
+    let diff = main.compare(Snapshot::take(&node.shared, "").await?);
+    let me = node.shared.me.node;
+    let differences = Vec::from_iter(diff.differences.iter().filter_map(|difference| say(me, difference)));
+    if !differences.is_empty() {
+        let more = differences
+            .len()
+            .checked_sub(NAMED_MAX + 1)
+            .map(|rest| format!("{} more", rest + 1));
+        let named = Vec::from_iter(differences.into_iter().take(NAMED_MAX).chain(more)).join("; ");
+        obstacles.push(format!(
+            "its schema is not that of main: {named}; hint: give an empty database there the roles and the schema, with pg_dumpall --roles-only and pg_dump --schema-only"
+        ));
+    }
+    let session = node.session().await?;
+    let parameters = [
+        (&&node.shared.schema.key[..] as _, Type::BYTEA),
+        (&references as _, Type::TEXT_ARRAY),
+    ];
+    let with_rows = session.query_typed(WITH_ROWS, &parameters).await?;
+    for row in with_rows.iter().take(NAMED_MAX) {
+        obstacles.push(row.try_get(0)?);
+    }
+    Ok(obstacles)
 }
 
-impl Candidate<'_> {
-    /// What keeps this cell from being added, given the schema of `main` and the names of its reference tables.
-    pub(crate) async fn obstacles(&self, main: Snapshot, references: &[String]) -> Result<Vec<String>, Error> {
-        let (node, mut obstacles) = (self.node, unfitness(self.node, self.tenure).await?);
-        let diff = main.compare(Snapshot::take(&node.shared, "").await?);
-        let differences = Vec::from_iter(diff.differences.iter().filter_map(|difference| self.say(difference)));
-        if !differences.is_empty() {
-            let more = differences
-                .len()
-                .checked_sub(NAMED_MAX + 1)
-                .map(|rest| format!("{} more", rest + 1));
-            let named = Vec::from_iter(differences.into_iter().take(NAMED_MAX).chain(more)).join("; ");
-            obstacles.push(format!(
-                "its schema is not that of main: {named}; hint: give an empty database there the roles and the schema, with pg_dumpall --roles-only and pg_dump --schema-only"
-            ));
-        }
-        let session = node.session().await?;
-        let parameters = [
-            (&&node.shared.schema.key[..] as _, Type::BYTEA),
-            (&references as _, Type::TEXT_ARRAY),
-        ];
-        for row in session
-            .query_typed(WITH_ROWS, &parameters)
-            .await?
-            .iter()
-            .take(NAMED_MAX)
-        {
-            obstacles.push(row.try_get(0)?);
-        }
-        Ok(obstacles)
+/// `None` for a kind that it will be given, and for a role of its own.
+fn say(me: NodeId, Difference { object, part, variants }: &Difference) -> Option<String> {
+    let [here, there] = [true, false].map(|is_here| {
+        let variant = variants.iter().find(|variant| variant.nodes.contains(&me) == is_here)?;
+        variant.definition.as_deref()
+    });
+    let name = if part.is_empty() {
+        object.clone()
+    } else {
+        format!("{part} of {object}")
+    };
+    match (here, there) {
+        (None, _) if part == "kind" => None,
+        (_, None) if object.starts_with("role ") && part.is_empty() => None,
+        (None, _) => Some(format!("it lacks {name}")),
+        (_, None) => Some(format!("only it has {name}")),
+        (Some(_), Some(_)) => Some(format!("{name} differs")),
     }
+}
 
-    /// `None` for a kind that it will be given, and for a role of its own.
-    fn say(&self, Difference { object, part, variants }: &Difference) -> Option<String> {
-        let me = self.node.shared.me.node;
-        let [here, there] = [true, false].map(|is_here| {
-            let variant = variants.iter().find(|variant| variant.nodes.contains(&me) == is_here)?;
-            variant.definition.as_deref()
-        });
-        let name = if part.is_empty() {
-            object.clone()
-        } else {
-            format!("{part} of {object}")
-        };
-        match (here, there) {
-            (None, _) if part == "kind" => None,
-            (_, None) if object.starts_with("role ") && part.is_empty() => None,
-            (None, _) => Some(format!("it lacks {name}")),
-            (_, None) => Some(format!("only it has {name}")),
-            (Some(_), Some(_)) => Some(format!("{name} differs")),
-        }
+/// Returns once a quorum has this batch of `synapse.take_broadcast`.
+pub(crate) async fn follow(branches: &Branches, batch: &str) -> Result<(), Error> {
+    let session = branches.node.session().await?;
+    let parameters = [
+        (&batch as _, Type::TEXT),
+        (&&branches.node.shared.schema.key[..] as _, Type::BYTEA),
+    ];
+    let admit = "SELECT synapse.admit($2, ARRAY[sha256(textsend($1))], 0)";
+    for sql in [admit, "SELECT synapse.follow($1, $2)"] {
+        session.execute_typed(sql, &parameters).await?;
     }
-
-    /// Returns once a quorum has this batch of `synapse.take_broadcast`.
-    pub(crate) async fn follow(&self, batch: &str) -> Result<(), Error> {
-        let session = self.node.session().await?;
-        let parameters = [
-            (&batch as _, Type::TEXT),
-            (&&self.node.shared.schema.key[..] as _, Type::BYTEA),
-        ];
-        let admit = "SELECT synapse.admit($2, ARRAY[sha256(textsend($1))], 0)";
-        for sql in [admit, "SELECT synapse.follow($1, $2)"] {
-            session.execute_typed(sql, &parameters).await?;
-        }
-        self.branches.confirm().await
-    }
+    branches.confirm().await
 }
 
 /// A digest of the stored password of each role that may use an endpoint.
 pub(crate) async fn passwords(node: &Node) -> Result<BTreeMap<String, Vec<u8>>, Error> {
-    let session = node.session().await?;
-    let superusers = node
-        .shared
-        .config
-        .endpoint
-        .as_ref()
-        .is_some_and(|endpoint| endpoint.superusers);
-    let rows = session.query_typed(PASSWORDS, &[(&superusers, Type::BOOL)]).await?;
-    node.keep(session);
+    let endpoint = node.shared.config.endpoint.as_ref();
+    let superusers = endpoint.is_some_and(|endpoint| endpoint.superusers);
+    let rows = node.rows(PASSWORDS, &[(&superusers, Type::BOOL)]).await?;
     rows.iter().map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).collect()
 }

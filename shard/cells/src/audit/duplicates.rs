@@ -6,13 +6,12 @@
 use std::collections::BTreeSet;
 
 use synapse_engine_identity::CellName;
-use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
 use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::node::Node;
-use crate::writers::{SCAN_TIMEOUT, Writers, in_cell};
+use crate::writers::{SCAN_TIMEOUT, Writers};
 
 /// The unique indexes whose equal values can lie in two cells, or the one named `$1`. Each has a query for the page after a row,
 /// and one for the first row that meets a page.
@@ -27,40 +26,29 @@ pub(crate) enum KeyQuestion {
     Meet(String),
 }
 
-async fn indexes(node: &Node, name: Option<&str>) -> Result<Vec<Row>, Error> {
-    let session = node.session().await?;
-    let rows = session.query_typed(INDEXES, &[(&name, Type::TEXT)]).await?;
-    node.keep(session);
-    Ok(rows)
-}
-
 pub(crate) async fn keys(node: &Node, index: &str, question: KeyQuestion) -> Result<Option<(String, String)>, Error> {
-    let queries = indexes(node, Some(index)).await?.pop();
+    let queries = node.rows(INDEXES, &[(&index, Type::TEXT)]).await?.pop();
     let queries = queries.ok_or_else(|| Error::IndexChanged(index.to_owned()))?;
     let (sql, rows) = match question {
         KeyQuestion::Page(after) => (queries.try_get("page")?, after),
         KeyQuestion::Meet(page) => (queries.try_get("meet")?, Some(page)),
     };
-    let session = node.session().await?;
-    let found = session.query_typed(sql, &[(&rows, Type::TEXT)]).await?.pop();
-    node.keep(session);
+    let found = node.rows(sql, &[(&rows, Type::TEXT)]).await?.pop();
     found.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
 }
 
 /// Names the first duplicate of each index in each pair of cells.
 pub(super) async fn find(writers: &Writers, cells: &BTreeSet<CellName>) -> Result<Vec<String>, Error> {
     let mut findings = Vec::new();
-    for index in indexes(&writers.node, None).await? {
+    for index in writers.node.rows(INDEXES, &[(&None::<&str>, Type::TEXT)]).await? {
         let index: &str = index.try_get("name")?;
         let ask = async |cell, question| -> Result<Option<(String, String)>, Error> {
             let question = OfWriter::Keys(index.to_owned(), question);
-            in_cell(cell, writers.ask(cell, question, SCAN_TIMEOUT).await)
+            writers.ask_cell(cell, question, SCAN_TIMEOUT).await
         };
         for &cell in cells {
-            let (mut others, mut after) = (
-                Vec::from_iter(cells.iter().copied().filter(|other| *other > cell)),
-                None,
-            );
+            let mut others = Vec::from_iter(cells.iter().copied().filter(|other| *other > cell));
+            let mut after = None;
             while !others.is_empty()
                 && let Some((page, last)) = ask(cell, KeyQuestion::Page(after.take())).await?
             {

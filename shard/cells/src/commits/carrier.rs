@@ -43,11 +43,8 @@ enum Stage {
 /// Tells the members, once, that this node can write and end branches with carriers.
 pub(crate) async fn offer_carriers(node: &Node) -> Result<(), Error> {
     let (name, value) = State::carrier_setting(node.shared.me);
-    if node
-        .membership
-        .state()
-        .is_none_or(|agreed| agreed.knows_carriers(node.shared.me))
-    {
+    let agreed = node.membership.state();
+    if agreed.is_none_or(|agreed| agreed.knows_carriers(node.shared.me)) {
         return Ok(());
     } else if node.read(IS_INSTALLED, &[]).await?.is_empty() {
         return Err(Error::OlderSchema);

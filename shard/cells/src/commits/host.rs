@@ -33,11 +33,11 @@ const EVEN: &str = "INSERT INTO synapse.past_commits (cell, digest) VALUES ($1, 
 const CONFIRM: &str = "INSERT INTO synapse.commits VALUES ($1, '', false) RETURNING id";
 const OPEN_BRANCHES: &str = "SELECT id, decider, state, extract(epoch FROM now() - prepared)::float8 FROM synapse.distributed_transactions ORDER BY prepared";
 
-fn numbers(ids: &[Id]) -> Vec<i64> {
+pub(super) fn numbers(ids: &[Id]) -> Vec<i64> {
     ids.iter().map(|id| id.0).collect()
 }
 
-fn ids(rows: &[Row]) -> Result<BTreeSet<Id>, Error> {
+pub(super) fn ids(rows: &[Row]) -> Result<BTreeSet<Id>, Error> {
     rows.iter().map(|row| Ok(Id(row.try_get(0)?))).collect()
 }
 

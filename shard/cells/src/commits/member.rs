@@ -9,6 +9,7 @@ use synapse_shard_twophase::Id;
 use tokio::time::timeout;
 use tokio_postgres::types::Type;
 
+use crate::commits::host;
 use crate::error::Error;
 use crate::messages::Question;
 use crate::node::Node;
@@ -21,9 +22,7 @@ const RECORDED_MAX: usize = 8_192;
 const OPEN: &str = "SELECT id FROM unnest($1) AS id WHERE NOT pg_try_advisory_xact_lock_shared(id)";
 
 pub(super) async fn open_on_server(node: &Node, ids: &[Id]) -> Result<BTreeSet<Id>, Error> {
-    let ids = Vec::from_iter(ids.iter().map(|id| id.0));
-    let rows = node.read(OPEN, &[(&ids, Type::INT8_ARRAY)]).await?;
-    rows.iter().map(|row| Ok(Id(row.try_get(0)?))).collect()
+    host::ids(&node.read(OPEN, &[(&host::numbers(ids), Type::INT8_ARRAY)]).await?)
 }
 
 /// In this order: the position covers a transaction that was no longer open.
@@ -87,11 +86,9 @@ pub(super) async fn admit_recorded(node: &Node) -> Result<(), Error> {
 /// Members of version 0.2.0 do not read the metadata log for that, so each is told too.
 pub(super) async fn admit(node: &Node, digests: Vec<[u8; 32]>) -> Result<(), Error> {
     if digests.len() <= RECORDED_MAX {
-        let (name, text) = (
-            admitted(node) + node.shared.me.node.as_str(),
-            serde_json::to_string(&digests),
-        );
-        node.membership.put(&name, Some(&text.map_err(Error::value)?)).await?;
+        let name = admitted(node) + node.shared.me.node.as_str();
+        let text = serde_json::to_string(&digests).map_err(Error::value)?;
+        node.membership.put(&name, Some(&text)).await?;
     }
     let (members, question) = (node.shared.members(), &Question::Admit(digests.clone()));
     let tell = async |peer: Origin| {

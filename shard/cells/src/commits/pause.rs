@@ -70,14 +70,8 @@ impl Pauses {
 
     async fn hold(&self, node: &Node) -> Result<(), Error> {
         let session = node.session().await?;
-        let held = self
-            .0
-            .borrow()
-            .waiting
-            .values()
-            .copied()
-            .max()
-            .unwrap_or(Held::Decisions);
+        let most = self.0.borrow().waiting.values().copied().max();
+        let held = most.unwrap_or(Held::Decisions);
         let sql = [HOLD, if held == Held::All { HOLD_OTHERS } else { "" }].concat();
         node.briefly(async { Ok(session.batch_execute(&sql).await?) }).await?;
         self.0.send_modify(|reads| {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use synapse_engine_context::clock;
 use synapse_engine_context::parts::{self, CARRIED};
 use synapse_engine_setup::{COMMITS, SCHEMA};
+use synapse_engine_writer::Error as WriterError;
 use synapse_shard_twophase::{CommitKind, PreparedBranch};
 use synapse_wal_client::{Event, Feedback, Reply, Stream};
 use synapse_wal_pgoutput::{InStream, Message, decode};
@@ -109,10 +110,7 @@ impl<'a> Reader<'a> {
                 Event::Keepalive { wal_end, .. } => wal_end,
                 Event::XLogData { data, start, .. } => {
                     if let Some(piece) = self.take(&data).await? {
-                        pieces
-                            .send(piece)
-                            .await
-                            .map_err(|_| Error::Node(synapse_engine_writer::Error::Stopping))?;
+                        pieces.send(piece).await.map_err(|_| WriterError::Stopping)?;
                     }
                     start
                 }
@@ -205,12 +203,8 @@ impl<'a> Reader<'a> {
     }
 
     async fn end(&mut self) -> Result<Option<Piece>, Error> {
-        if self
-            .open
-            .as_ref()
-            .and_then(|open| open.carrier.as_ref())
-            .is_some_and(|carrier| !carrier.is_marked)
-        {
+        let carrier = self.open.as_ref().and_then(|open| open.carrier.as_ref());
+        if carrier.is_some_and(|carrier| !carrier.is_marked) {
             return Ok(self.refuse(Refusal::Unmarked).await);
         }
         let Some(Open { piece, carrier, .. }) = self.open.take() else {
@@ -258,10 +252,8 @@ impl<'a> Reader<'a> {
         let Some(Open { piece, described, .. }) = &mut self.open else {
             return Ok(None);
         };
-        let (relation, is_final) = (
-            self.relations.get_mut(&table).ok_or(Error::Undescribed)?,
-            piece.branch.kind.is_final(),
-        );
+        let relation = self.relations.get_mut(&table).ok_or(Error::Undescribed)?;
+        let is_final = piece.branch.kind.is_final();
         let ours = relation
             .name
             .strip_prefix(SCHEMA)

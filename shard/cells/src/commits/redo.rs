@@ -57,12 +57,8 @@ impl Branches {
         if branch.kind == CommitKind::Final {
             return Ok(Some("SELECT synapse.hold_schema($1)"));
         }
-        for earlier in self
-            .prepared()
-            .await?
-            .into_iter()
-            .filter(|other| other.deciding_cell == self.cell())
-        {
+        let prepared = self.prepared().await?;
+        for earlier in prepared.into_iter().filter(|other| other.deciding_cell == self.cell()) {
             self.end(earlier, true).await?;
         }
         Ok(Some("SELECT synapse.inherit_turn($1)"))
@@ -70,41 +66,30 @@ impl Branches {
 
     /// Commits as a deciding cell does.
     async fn commit_with_carrier(&self, session: &Client) -> Result<(), Error> {
-        let (id, deciding_cell, kind) = (Id(rand::random()), self.cell(), CommitKind::Carried);
-        let (own, ready) = (
-            PreparedBranch {
-                id,
-                deciding_cell,
-                kind,
-            },
-            self.store.ready_to_carry(id).await,
-        );
+        let own = PreparedBranch {
+            id: Id(rand::random()),
+            deciding_cell: self.cell(),
+            kind: CommitKind::Carried,
+        };
+        let ready = self.store.ready_to_carry(own.id).await;
         let Answer::Stream(stream) = ready else {
             return Err(Error::Unreadable(Box::new(ready)));
         };
         let prepare = format!("SELECT pg_logical_emit_message(true, '{CARRIED}', ''); PREPARE TRANSACTION '{own}'");
         session.batch_execute(&prepare).await?;
-        while matches!(self.store.has(stream, id).await?, Answer::Whether(false)) {}
+        while matches!(self.store.has(stream, own.id).await?, Answer::Whether(false)) {}
         let has_committed = self.commit_carried(own).await?;
         has_committed.then_some(()).ok_or(Error::NoCarrier)
     }
 }
 
 /// In the session's open transaction. Returns false if the branch has ended.
-async fn write(
-    node: &Node,
-    session: &Client,
-    PreparedBranch {
-        id: Id(id),
-        deciding_cell,
-        ..
-    }: PreparedBranch,
-) -> Result<bool, Error> {
+async fn write(node: &Node, session: &Client, branch: PreparedBranch) -> Result<bool, Error> {
+    let (Id(id), deciding_cell) = (branch.id, branch.deciding_cell.as_str());
     let pieces = session.query_typed(PIECES, &[(&id, Type::INT8)]).await?;
     if pieces.is_empty() {
         return Ok(false);
     }
-    let deciding_cell = deciding_cell.as_str();
     session
         .execute_typed(NOTE, &[(&id, Type::INT8), (&deciding_cell, Type::TEXT)])
         .await?;

@@ -49,98 +49,88 @@ impl Plan {
     }
 }
 
-/// Runs on any node.
-#[derive(Clone, Copy)]
-pub(crate) struct Planner<'a> {
-    pub(crate) writers: &'a Writers,
+/// Changes nothing. `None` if there is no such cell.
+pub(crate) async fn plan(writers: &Writers, shards: ShardSet, target: CellName) -> Result<Option<Plan>, Error> {
+    if !writers.names().contains(&target) {
+        return Ok((target.is_main()).then(Plan::default));
+    }
+    if !writers.added().await?.contains(&target) {
+        return Ok(Some(Plan::with_obstacle(Error::NotAdded(target).to_string())));
+    }
+    let (to, _) = in_cell(target, writers.status(target).await)?;
+    let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
+    let mut silent = Vec::new();
+    for source in writers.names().into_iter().filter(|cell| *cell != target) {
+        match in_cell(source, writers.status(source).await) {
+            Ok((from, _)) if from.serves & left != ShardSet::EMPTY => {
+                plan.moves
+                    .extend(cut(writers, from.serves & left, source, target).await?);
+                left = left - from.serves;
+                involved.push(from);
+            }
+            Ok(_) => {}
+            Err(error) => silent.push(error),
+        }
+    }
+    if left != ShardSet::EMPTY {
+        silent.into_iter().next().map_or(Ok(()), Err)?;
+        plan.obstacles
+            .push(format!("no cell serves the shards {left}; hint: synapsectl cell list"));
+    }
+    if !plan.moves.is_empty() {
+        plan.obstacles.extend(obstacles(writers, &involved).await?);
+        plan.obstacles.extend(other_locales(writers, &plan.moves).await);
+    }
+    Ok(Some(plan))
 }
 
-impl Planner<'_> {
-    /// Changes nothing. `None` if there is no such cell.
-    pub(crate) async fn plan(self, shards: ShardSet, target: CellName) -> Result<Option<Plan>, Error> {
-        if !self.writers.names().contains(&target) {
-            return Ok((target.is_main()).then(Plan::default));
-        }
-        if !self.writers.added().await?.contains(&target) {
-            return Ok(Some(Plan::with_obstacle(Error::NotAdded(target).to_string())));
-        }
-        let (to, _) = in_cell(target, self.writers.status(target).await)?;
-        let (mut plan, mut left, mut involved) = (Plan::default(), shards - to.serves, vec![to]);
-        let mut silent = Vec::new();
-        for source in self.writers.names().into_iter().filter(|cell| *cell != target) {
-            match in_cell(source, self.writers.status(source).await) {
-                Ok((from, _)) if from.serves & left != ShardSet::EMPTY => {
-                    plan.moves.extend(self.cut(from.serves & left, source, target).await?);
-                    left = left - from.serves;
-                    involved.push(from);
-                }
-                Ok(_) => {}
-                Err(error) => silent.push(error),
-            }
-        }
-        if left != ShardSet::EMPTY {
-            silent.into_iter().next().map_or(Ok(()), Err)?;
-            plan.obstacles
-                .push(format!("no cell serves the shards {left}; hint: synapsectl cell list"));
-        }
-        if !plan.moves.is_empty() {
-            plan.obstacles.extend(self.obstacles(&involved).await?);
-            plan.obstacles.extend(self.other_locales(&plan.moves).await);
-        }
-        Ok(Some(plan))
-    }
+/// Has the source's writer begin a move.
+pub(crate) async fn begin(writers: &Writers, planned: &PlannedMove) -> Result<(), Error> {
+    let order = OfWriter::Send(planned.shards.parse().map_err(Error::Move)?, planned.target);
+    writers.ask_cell(planned.source, order, ASK_TIMEOUT).await
+}
 
-    /// Has the source's writer begin a move.
-    pub(crate) async fn begin(self, planned: &PlannedMove) -> Result<(), Error> {
-        let order = OfWriter::Send(planned.shards.parse().map_err(Error::Move)?, planned.target);
-        in_cell(
-            planned.source,
-            self.writers.ask(planned.source, order, ASK_TIMEOUT).await,
-        )
-    }
+async fn cut(
+    writers: &Writers,
+    shards: ShardSet,
+    source: CellName,
+    target: CellName,
+) -> Result<Vec<PlannedMove>, Error> {
+    let sizes: Sizes = writers.ask_cell(source, OfWriter::Sizes, SCAN_TIMEOUT).await?;
+    let sized = ShardSet::ALL
+        .iter()
+        .zip(&sizes.shards)
+        .filter(|(shard, _)| shards.contains(*shard));
+    let planned = |chunk: &[(_, &ShardSize)]| PlannedMove {
+        source,
+        target,
+        shards: ShardSet::from_iter(chunk.iter().map(|(shard, _)| *shard)).to_string(),
+        rows: chunk.iter().map(|(_, size)| size.rows).sum(),
+        bytes: chunk.iter().map(|(_, size)| size.bytes).sum(),
+    };
+    Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
+}
 
-    async fn cut(self, shards: ShardSet, source: CellName, target: CellName) -> Result<Vec<PlannedMove>, Error> {
-        let sizes: Sizes = in_cell(source, self.writers.ask(source, OfWriter::Sizes, SCAN_TIMEOUT).await)?;
-        let sized = ShardSet::ALL
-            .iter()
-            .zip(&sizes.shards)
-            .filter(|(shard, _)| shards.contains(*shard));
-        let planned = |chunk: &[(_, &ShardSize)]| PlannedMove {
-            source,
-            target,
-            shards: ShardSet::from_iter(chunk.iter().map(|(shard, _)| *shard)).to_string(),
-            rows: chunk.iter().map(|(_, size)| size.rows).sum(),
-            bytes: chunk.iter().map(|(_, size)| size.bytes).sum(),
-        };
-        Ok(Vec::from_iter(sized).chunks(Move::SHARDS_MAX).map(planned).collect())
+/// A cell with another collation than `main` may give its shards away, and gets none.
+pub(crate) async fn other_locales(writers: &Writers, moves: &[PlannedMove]) -> Vec<String> {
+    let mut found = Vec::new();
+    let targets = moves.iter().map(|planned| planned.target);
+    for cell in BTreeSet::from_iter(targets.filter(|cell| !cell.is_main())) {
+        let problems = writers.node.membership.unlike_main(cell).await.problems;
+        found.extend(problems.iter().map(|problem| format!("in cell {cell}: {problem}")));
     }
+    found
+}
 
-    /// A cell with another collation than `main` may give its shards away, and gets none.
-    pub(crate) async fn other_locales(self, moves: &[PlannedMove]) -> Vec<String> {
-        let mut found = Vec::new();
-        for cell in BTreeSet::from_iter(
-            moves
-                .iter()
-                .map(|planned| planned.target)
-                .filter(|cell| !cell.is_main()),
-        ) {
-            let problems = self.writers.node.membership.unlike_main(cell).await.problems;
-            found.extend(problems.iter().map(|problem| format!("in cell {cell}: {problem}")));
-        }
-        found
+/// The first of `cells` is the target.
+pub(crate) async fn obstacles(writers: &Writers, cells: &[Placement]) -> Result<BTreeSet<String>, Error> {
+    let (mut found, mut wanted) = (BTreeSet::new(), None);
+    for &Placement { cell, moving, .. } in cells {
+        let Readiness { definitions, obstacles } = writers.ask_cell(cell, OfWriter::Readiness, SCAN_TIMEOUT).await?;
+        let (target, tables) = wanted.get_or_insert_with(|| (cell, definitions.clone()));
+        found.extend(difference([(*target, tables), (cell, &definitions)]));
+        found.extend(obstacles.iter().map(|obstacle| format!("in cell {cell}: {obstacle}")));
+        found.extend(moving.map(|_| synapse_shard_map::Error::Busy(cell).to_string()));
     }
-
-    /// The first of `cells` is the target.
-    pub(crate) async fn obstacles(self, cells: &[Placement]) -> Result<BTreeSet<String>, Error> {
-        let (mut found, mut wanted) = (BTreeSet::new(), None);
-        for &Placement { cell, moving, .. } in cells {
-            let Readiness { definitions, obstacles } =
-                in_cell(cell, self.writers.ask(cell, OfWriter::Readiness, SCAN_TIMEOUT).await)?;
-            let (target, tables) = wanted.get_or_insert_with(|| (cell, definitions.clone()));
-            found.extend(difference([(*target, tables), (cell, &definitions)]));
-            found.extend(obstacles.iter().map(|obstacle| format!("in cell {cell}: {obstacle}")));
-            found.extend(moving.map(|_| synapse_shard_map::Error::Busy(cell).to_string()));
-        }
-        Ok(found)
-    }
+    Ok(found)
 }

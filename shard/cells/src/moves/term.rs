@@ -144,7 +144,7 @@ impl Term {
         Ok(true)
     }
 
-    async fn ask_cell(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, Error> {
+    async fn ask_other(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, Error> {
         let (compares, patience) = match request {
             Request::Begin(_) | Request::Verify(..) => (true, STEP_MAX),
             Request::Write(..) => (false, STEP_MAX),
@@ -235,7 +235,7 @@ impl Host for Term {
     }
 
     async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, MoveError> {
-        let reply = self.ask_cell(cell, request).await;
+        let reply = self.ask_other(cell, request).await;
         reply.map_err(|error| MoveError::Host(cell, error.to_string()))
     }
 

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::messages::OfWriter;
 use crate::service::Moves;
 use crate::status::{Cell, Moving, Progress};
-use crate::writers::{SCAN_TIMEOUT, in_cell};
+use crate::writers::SCAN_TIMEOUT;
 
 /// A new cell gets all reference tables.
 const ADD_TIMEOUT: Duration = Duration::from_secs(3_600);
@@ -69,14 +69,10 @@ impl Moves {
     /// When such a cell does not answer.
     pub fn complete<'a>(&'a self, sizes: &'a mut Sizes) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            for cell in self
-                .writers
-                .names()
-                .into_iter()
-                .filter(|cell| *cell != self.writers.node.shared.cell())
-            {
+            let own = self.writers.node.shared.cell();
+            for cell in self.writers.names().into_iter().filter(|cell| *cell != own) {
                 if sizes.shards.iter().any(|size| size.cell.is_none()) {
-                    let theirs: Sizes = in_cell(cell, self.writers.ask(cell, OfWriter::Sizes, SCAN_TIMEOUT).await)?;
+                    let theirs: Sizes = self.writers.ask_cell(cell, OfWriter::Sizes, SCAN_TIMEOUT).await?;
                     sizes.sampled |= theirs.sampled;
                     for (ours, theirs) in sizes.shards.iter_mut().zip(theirs.shards) {
                         if theirs.cell.is_some() {
@@ -94,12 +90,7 @@ impl Moves {
     /// # Errors
     /// When a cell does not answer.
     pub fn audit(&self) -> BoxFuture<'_, Result<Audit, Error>> {
-        Box::pin(async move {
-            in_cell(
-                CellName::MAIN,
-                self.writers.ask(CellName::MAIN, OfWriter::Audit, AUDIT_PATIENCE).await,
-            )
-        })
+        Box::pin(self.writers.ask_cell(CellName::MAIN, OfWriter::Audit, AUDIT_PATIENCE))
     }
 
     /// Has a cell follow the schema, the roles and the reference tables of `main`. `None` if it has no member.
@@ -113,12 +104,9 @@ impl Moves {
         confirm: bool,
     ) -> BoxFuture<'_, Result<Option<CellPlan>, Error>> {
         Box::pin(async move {
+            let question = OfWriter::Add(cell, capacity, confirm);
             match self.writers.names().contains(&cell) {
-                true => self
-                    .writers
-                    .ask(CellName::MAIN, OfWriter::Add(cell, capacity, confirm), ADD_TIMEOUT)
-                    .await
-                    .map(Some),
+                true => self.writers.ask(CellName::MAIN, question, ADD_TIMEOUT).await.map(Some),
                 false => Ok(None),
             }
         })
@@ -130,18 +118,10 @@ impl Moves {
     /// When `main` does not answer.
     pub fn remove_cell(&self, cell: CellName, confirm: bool) -> BoxFuture<'_, Result<Option<CellPlan>, Error>> {
         Box::pin(async move {
-            let agreed = self
-                .writers
-                .node
-                .membership
-                .state()
-                .filter(|_| self.writers.has_cells());
+            let (writers, question) = (&self.writers, OfWriter::Remove(cell, confirm));
+            let agreed = writers.node.membership.state().filter(|_| writers.has_cells());
             match agreed.is_some_and(|agreed| agreed.cells().any(|(name, _)| name == cell)) {
-                true => self
-                    .writers
-                    .ask(CellName::MAIN, OfWriter::Remove(cell, confirm), SCAN_TIMEOUT)
-                    .await
-                    .map(Some),
+                true => writers.ask(CellName::MAIN, question, SCAN_TIMEOUT).await.map(Some),
                 false => Ok(None),
             }
         })
@@ -169,7 +149,7 @@ impl Moves {
         let ours = Snapshot::take(&self.writers.node.shared, filter).await?;
         for cell in cells {
             let question = OfWriter::Compare(ours.clone(), filter.to_owned());
-            diff.extend(in_cell(cell, self.writers.ask(cell, question, SCAN_TIMEOUT).await)?);
+            diff.extend(self.writers.ask_cell(cell, question, SCAN_TIMEOUT).await?);
         }
         Ok(())
     }

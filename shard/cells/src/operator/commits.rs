@@ -13,7 +13,7 @@ use crate::messages::OfWriter;
 use crate::points::{POINT_PATIENCE, RestorePoint};
 use crate::service::Moves;
 use crate::status::OpenPart;
-use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT};
 
 /// Who waits for whom on the writers.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -65,10 +65,9 @@ fn shown(waits: Vec<Wait>) -> Vec<LockWait> {
 impl Moves {
     /// The prepared branches that have not ended, in the cells whose writers answer.
     pub fn open_parts(&self) -> BoxFuture<'_, Vec<OpenPart>> {
-        let of = async |cell| {
+        let of = |cell| {
             self.writers
                 .ask::<Vec<OpenPart>>(cell, OfWriter::OpenBranches, ASK_TIMEOUT)
-                .await
         };
         Box::pin(async move {
             let answers = join_all(self.writers.names().into_iter().map(of)).await;
@@ -90,10 +89,8 @@ impl Moves {
                 {
                     return Err(Error::DecidesItself(deciding_cell));
                 }
-                let settled = self
-                    .writers
-                    .ask::<bool>(part.cell, OfWriter::Settle(id, decision), SCAN_TIMEOUT);
-                in_cell(part.cell, settled.await)?;
+                let question = OfWriter::Settle(id, decision);
+                self.writers.ask_cell::<bool>(part.cell, question, SCAN_TIMEOUT).await?;
             }
             Ok(parts)
         })

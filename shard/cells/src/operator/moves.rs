@@ -6,10 +6,10 @@ use synapse_shard_map::ShardSet;
 
 use crate::error::Error;
 use crate::messages::OfWriter;
-use crate::moves::plan::{Plan, PlannedMove, Planner};
+use crate::moves::plan::{self, Plan, PlannedMove};
 use crate::rebalance::balance::{BalanceChange, Rebalancing};
 use crate::service::Moves;
-use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT, in_cell};
+use crate::writers::{ASK_TIMEOUT, SCAN_TIMEOUT};
 
 impl Moves {
     /// Changes nothing. `None` if there is no such cell.
@@ -17,7 +17,7 @@ impl Moves {
     /// # Errors
     /// When a cell that takes part does not answer.
     pub fn plan(&self, shards: ShardSet, target: CellName) -> BoxFuture<'_, Result<Option<Plan>, Error>> {
-        Box::pin(Planner { writers: &self.writers }.plan(shards, target))
+        Box::pin(plan::plan(&self.writers, shards, target))
     }
 
     /// Has the source's writer begin a move. It goes on without the caller.
@@ -25,7 +25,7 @@ impl Moves {
     /// # Errors
     /// When that writer has another move, or does not answer.
     pub fn begin<'a>(&'a self, planned: &'a PlannedMove) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(Planner { writers: &self.writers }.begin(planned))
+        Box::pin(plan::begin(&self.writers, planned))
     }
 
     /// Has all cells stop sending, and returns those that were. A move whose shards were given goes on.
@@ -34,7 +34,7 @@ impl Moves {
     /// When a cell does not answer. The others were told all the same.
     pub fn cancel(&self) -> BoxFuture<'_, Result<Vec<CellName>, Error>> {
         let cancel = async |cell| {
-            let was_sending: bool = in_cell(cell, self.writers.ask(cell, OfWriter::Cancel, ASK_TIMEOUT).await)?;
+            let was_sending: bool = self.writers.ask_cell(cell, OfWriter::Cancel, ASK_TIMEOUT).await?;
             Ok(was_sending.then_some(cell))
         };
         Box::pin(async move {
@@ -61,12 +61,9 @@ impl Moves {
     /// When a cell does not answer.
     pub fn pause(&self, paused: bool) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            in_cell(
-                CellName::MAIN,
-                self.writers
-                    .ask::<()>(CellName::MAIN, OfWriter::Pause(paused), ASK_TIMEOUT)
-                    .await,
-            )?;
+            self.writers
+                .ask_cell::<()>(CellName::MAIN, OfWriter::Pause(paused), ASK_TIMEOUT)
+                .await?;
             if paused { self.cancel().await.map(drop) } else { Ok(()) }
         })
     }
@@ -78,12 +75,11 @@ impl Moves {
     pub fn rebalancing(&self) -> BoxFuture<'_, Result<Rebalancing, Error>> {
         Box::pin(async move {
             match self.writers.has_cells() || self.writers.node.membership.state().is_none() {
-                true => in_cell(
-                    CellName::MAIN,
+                true => {
                     self.writers
-                        .ask(CellName::MAIN, OfWriter::Rebalancing, ASK_TIMEOUT)
-                        .await,
-                ),
+                        .ask_cell(CellName::MAIN, OfWriter::Rebalancing, ASK_TIMEOUT)
+                        .await
+                }
                 false => Ok(Rebalancing::default()),
             }
         })

@@ -1,6 +1,6 @@
 //! What a member with an archive does for a restore point.
 
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -47,78 +47,53 @@ pub(crate) enum MemberStep {
     Note(RestorePoint),
 }
 
-/// This node, as one that may have an archive.
-#[derive(Debug)]
-pub(crate) struct Archive {
-    node: Arc<Node>,
-    pub(crate) archiver: OnceLock<Weak<dyn Archiver>>,
+pub(crate) async fn step(node: &Node, step: MemberStep) -> Result<Response, Error> {
+    let archiver = node.archiver.get().and_then(Weak::upgrade);
+    let archiver = archiver.ok_or(Error::Stopping)?;
+    Ok(match step {
+        MemberStep::HasArchive => Response::of(&node.shared.config.archive.is_some()),
+        MemberStep::CatchUp(position) => {
+            Response::of(&(archiver.can_restore() && members::catch_up(node, position).await.is_ok()))
+        }
+        MemberStep::Mark(position, target) => {
+            members::catch_up(node, position).await?;
+            let sql = "SELECT synapse.mark_point($1)::text";
+            let end: String = node.value(sql, &[(&target, Type::TEXT)]).await?;
+            Response::of(&end.parse::<Lsn>().map_err(Error::value)?.0)
+        }
+        MemberStep::Archive(end) => Response::of(&archiver.until_archived(Lsn(end)).await.map_err(Error::Archive)?),
+        MemberStep::Note(point) => Response::of(&archiver.note(point).await.map_err(Error::Archive)?),
+    })
 }
 
-impl Archive {
-    pub(crate) fn new(node: &Arc<Node>) -> Self {
-        Archive {
-            node: Arc::clone(node),
-            archiver: OnceLock::new(),
+/// The answers of those members that succeed. One has to.
+pub(super) async fn on_some<T: DeserializeOwned>(
+    node: &Node,
+    cell: CellName,
+    steps: Vec<(Origin, MemberStep)>,
+) -> Result<(CellName, Vec<(Origin, T)>), Error> {
+    let outcomes = steps.into_iter().map(|(member, step)| async move {
+        let patience = match step {
+            MemberStep::HasArchive | MemberStep::CatchUp(_) | MemberStep::Mark(..) => ASK_TIMEOUT,
+            MemberStep::Archive(_) | MemberStep::Note(_) => ARCHIVE_TIMEOUT,
+        };
+        let answer = match member == node.shared.me {
+            true => self::step(node, step)
+                .await
+                .and_then(|response| response.read().map_err(Error::Malformed)),
+            false => node.ask(member, &Question::OfPoint(step), patience).await,
+        };
+        (member, answer)
+    });
+    let (mut answers, mut errors) = (Vec::new(), Vec::new());
+    for (member, outcome) in join_all(outcomes).await {
+        match outcome {
+            Ok(answer) => answers.push((member, answer)),
+            Err(error) => errors.push((member.node, error)),
         }
     }
-
-    pub(crate) async fn step(&self, step: MemberStep) -> Result<Response, Error> {
-        let archiver = self.archiver.get().and_then(Weak::upgrade);
-        let archiver = archiver.ok_or(Error::Stopping)?;
-        Ok(match step {
-            MemberStep::HasArchive => Response::of(&self.node.shared.config.archive.is_some()),
-            MemberStep::CatchUp(position) => {
-                Response::of(&(archiver.can_restore() && members::catch_up(&self.node, position).await.is_ok()))
-            }
-            MemberStep::Mark(position, target) => {
-                members::catch_up(&self.node, position).await?;
-                let (session, sql) = (self.node.session().await?, "SELECT synapse.mark_point($1)::text");
-                let end: String = session
-                    .query_typed_one(sql, &[(&target, Type::TEXT)])
-                    .await?
-                    .try_get(0)?;
-                self.node.keep(session);
-                Response::of(&end.parse::<Lsn>().map_err(Error::value)?.0)
-            }
-            MemberStep::Archive(end) => Response::of(&archiver.until_archived(Lsn(end)).await.map_err(Error::Archive)?),
-            MemberStep::Note(point) => Response::of(&archiver.note(point).await.map_err(Error::Archive)?),
-        })
+    if answers.is_empty() {
+        return in_cell(cell, Err(Error::NoMember(errors)));
     }
-
-    /// The answers of those members that succeed. One has to.
-    pub(super) async fn on_some<T: DeserializeOwned>(
-        &self,
-        cell: CellName,
-        steps: Vec<(Origin, MemberStep)>,
-    ) -> Result<(CellName, Vec<(Origin, T)>), Error> {
-        let outcomes = steps.into_iter().map(|(member, step)| async move {
-            let patience = match step {
-                MemberStep::HasArchive | MemberStep::CatchUp(_) | MemberStep::Mark(..) => ASK_TIMEOUT,
-                MemberStep::Archive(_) | MemberStep::Note(_) => ARCHIVE_TIMEOUT,
-            };
-            let answer = match member == self.node.shared.me {
-                true => self
-                    .step(step)
-                    .await
-                    .and_then(|response| response.read().map_err(Error::Malformed)),
-                false => self.node.ask(member, &Question::OfPoint(step), patience).await,
-            };
-            (member, answer)
-        });
-        let (mut answers, mut errors) = (Vec::new(), Vec::new());
-        for (member, outcome) in join_all(outcomes).await {
-            match outcome {
-                Ok(answer) => answers.push((member, answer)),
-                Err(error) => errors.push((member.node, error)),
-            }
-        }
-        in_cell(
-            cell,
-            if answers.is_empty() {
-                Err(Error::NoMember(errors))
-            } else {
-                Ok((cell, answers))
-            },
-        )
-    }
+    Ok((cell, answers))
 }

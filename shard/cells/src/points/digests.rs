@@ -6,12 +6,12 @@
 use std::collections::BTreeMap;
 
 use synapse_engine_identity::{CellName, Origin, VersionVector};
-use synapse_shard_map::{Placement, ShardSet};
+use synapse_shard_map::Placement;
 use synapse_shard_twophase::{Id, Point, mark_all};
 
 use crate::error::Error;
-use crate::points::PointMaker;
 use crate::points::hold::WriterStep;
+use crate::points::{PointMaker, serve_all};
 
 /// One look at the digests of all cells.
 struct Look<'a> {
@@ -56,21 +56,14 @@ impl Point for Look<'_> {
     }
 
     async fn require_all(&self, placements: Vec<Placement>) -> Result<(), Error> {
-        let served = placements
-            .iter()
-            .fold(ShardSet::EMPTY, |all, placement| all | placement.serves);
-        (served == ShardSet::ALL).then_some(()).ok_or(Error::InTransit)
+        serve_all(&placements).then_some(()).ok_or(Error::InTransit)
     }
 
     async fn mark(&self, cell: CellName, decided: &[Id]) -> Result<Self::Marks, Error> {
         let ended = WriterStep::Position(Some(self.number), decided.to_vec());
         self.maker.step::<(VersionVector, Vec<Origin>)>(cell, ended).await?;
-        Ok(self
-            .maker
-            .step::<Vec<_>>(cell, WriterStep::Digests)
-            .await?
-            .into_iter()
-            .collect())
+        let digests: Vec<_> = self.maker.step(cell, WriterStep::Digests).await?;
+        Ok(digests.into_iter().collect())
     }
 
     async fn release(&self, cell: CellName) -> Result<(), Error> {

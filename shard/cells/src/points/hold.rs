@@ -1,6 +1,6 @@
 //! What each cell's writer does for a restore point: it holds its decisions and its placement still.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,6 @@ use super::HOLD_MAX;
 use crate::commits::Branches;
 use crate::error::Error;
 use crate::messages::Response;
-use crate::node::Node;
 use crate::placement;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -38,25 +37,15 @@ pub(crate) enum WriterStep {
 }
 
 /// The hold of one writer.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Hold {
-    node: Arc<Node>,
-    branches: Arc<Branches>,
     /// The time of the point, and the session whose transaction holds for it.
     held: Mutex<Option<(i64, Client)>>,
 }
 
 impl Hold {
-    pub(crate) fn new(node: Arc<Node>, branches: Arc<Branches>) -> Self {
-        Hold {
-            node,
-            branches,
-            held: Mutex::default(),
-        }
-    }
-
-    pub(crate) async fn step(&self, step: WriterStep) -> Result<Response, Error> {
-        let node = &self.node;
+    pub(crate) async fn step(&self, branches: &Branches, step: WriterStep) -> Result<Response, Error> {
+        let node = &branches.node;
         match step {
             WriterStep::Position(time, decided) => {
                 let held = self.held.lock().expect(UNPOISONED).as_ref().map(|(held, _)| *held);
@@ -74,10 +63,8 @@ impl Hold {
                 }
                 node.keep(session);
                 let position = node.writer.positions.committed().await?;
-                Ok(Response::of(&(
-                    position,
-                    Vec::from_iter(node.shared.members().origins()),
-                )))
+                let members = Vec::from_iter(node.shared.members().origins());
+                Ok(Response::of(&(position, members)))
             }
             WriterStep::Hold(time) => {
                 drop(self.held.lock().expect(UNPOISONED).take());
@@ -85,20 +72,18 @@ impl Hold {
                 let hold = format!("BEGIN; SELECT synapse.hold_for_point({})", HOLD_MAX.as_millis());
                 session.batch_execute(&hold).await?;
                 *self.held.lock().expect(UNPOISONED) = Some((time, session));
-                let decided = Vec::from_iter(self.branches.decisions().await?.into_iter().map(|(_, id)| id));
+                let decided = Vec::from_iter(branches.decisions().await?.into_iter().map(|(_, id)| id));
                 Ok(Response::of(&(placement::read(node).await?, decided)))
             }
-            WriterStep::Digests => self.branches.digests().await.map(|digests| Response::of(&digests)),
-            WriterStep::Even(other, difference) => {
-                self.branches.even(other, difference).await.map(|()| Response::of(&()))
-            }
+            WriterStep::Digests => branches.digests().await.map(|digests| Response::of(&digests)),
+            WriterStep::Even(other, difference) => branches.even(other, difference).await.map(|()| Response::of(&())),
             WriterStep::Release(time) => {
                 let held = self.held.lock().expect(UNPOISONED).take_if(|(held, _)| *held == time);
                 let (_, session) = held.ok_or(Error::WriterChanged)?;
                 let late = |_| Error::HeldTooLong(HOLD_MAX);
                 session.batch_execute("COMMIT").await.map_err(late)?;
                 node.keep(session);
-                self.branches.confirm().await.map(|()| Response::of(&()))
+                branches.confirm().await.map(|()| Response::of(&()))
             }
         }
     }

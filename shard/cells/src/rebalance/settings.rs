@@ -59,9 +59,7 @@ impl Balancer {
     }
 
     pub(super) async fn read(&self) -> Result<Balance, Error> {
-        let session = self.node.session().await?;
-        let rows = session.query_typed(READ, &[]).await?;
-        self.node.keep(session);
+        let rows = self.node.rows(READ, &[]).await?;
         let settings = rows.first().map_or(Ok("{}"), |row| row.try_get(0))?;
         serde_json::from_str(settings).map_err(Error::Balance)
     }

@@ -23,7 +23,7 @@ impl Survey {
         let (mut placements, mut served) = (Vec::new(), BTreeMap::new());
         for &cell in cells {
             let (placement, _) = in_cell(cell, writers.status(cell).await)?;
-            let sizes: Sizes = in_cell(cell, writers.ask(cell, OfWriter::Sizes, SCAN_TIMEOUT).await)?;
+            let sizes: Sizes = writers.ask_cell(cell, OfWriter::Sizes, SCAN_TIMEOUT).await?;
             let own = ShardSet::ALL.iter().zip(sizes.shards);
             served.extend(
                 own.filter(|(shard, _)| placement.serves.contains(*shard))
