@@ -177,7 +177,10 @@ impl Changes {
         let copied = self.shared.state().join == Join::Joined { whole_for: None };
         let mut drift = None;
         if self.shared.schema.replicates() && copied && was != Some(Mode::Manual) {
-            drift = self.differences().await.unwrap_or_else(Some);
+            drift = match self.compare_nodes().await {
+                Switch::To(_) => None,
+                Switch::Refused(why) | Switch::Later(why) => Some(why),
+            };
         }
         self.note_mode(drift.map(|why| format!("a schema change may not fit all nodes: {why}")));
         Instant::now() + asked.elapsed().max(PAUSE) * REST_FACTOR
@@ -209,14 +212,9 @@ impl Changes {
                 (Reply::Able { .. } | Reply::Done(_) | Reply::Working, _) => {}
             }
         }
-        match if nodes.len() > 1 {
-            self.differences().await
-        } else {
-            Ok(None)
-        } {
-            Ok(None) => Switch::To(Mode::Replicate),
-            Ok(Some(why)) => Switch::Refused(why),
-            Err(why) => Switch::Later(why),
+        match nodes.len() > 1 {
+            true => self.compare_nodes().await,
+            false => Switch::To(Mode::Replicate),
         }
     }
 
@@ -237,11 +235,14 @@ impl Changes {
         })
     }
 
-    /// The differences that a schema change could fail on. An error says why they are not known.
-    async fn differences(&self) -> Result<Option<String>, String> {
-        let mut diff = diff(&self.shared, "").await.map_err(|error| error.to_string())?;
+    /// Refuses if the nodes have differences that a schema change could fail on. It says "later" if they are not known.
+    async fn compare_nodes(&self) -> Switch {
+        let mut diff = match diff(&self.shared, "").await {
+            Ok(diff) => diff,
+            Err(error) => return Switch::Later(error.to_string()),
+        };
         if let Some(why) = diff.unanswered.pop() {
-            return Err(why);
+            return Switch::Later(why);
         }
         // Each change checks the roles that it needs. `public` differs between major versions.
         let counts =
@@ -252,11 +253,13 @@ impl Changes {
         };
         let all = diff.differences.iter().filter(counts).filter(|d| !is_version(d));
         let named: Vec<String> = all.take(NAMED_MAX).map(name).collect();
-        let why = format!(
+        if named.is_empty() {
+            return Switch::To(Mode::Replicate);
+        }
+        Switch::Refused(format!(
             "the nodes differ in {}; hint: `synapsectl schema diff` shows all; make them equal",
             named.join(", ")
-        );
-        Ok((!named.is_empty()).then_some(why))
+        ))
     }
 }
 

@@ -64,9 +64,6 @@ pub enum Error {
     IndexChanged(String),
 
     // Moves.
-    /// A step of the target has failed. [`MoveError::Host`] keeps only the text of that.
-    #[error("{0}")]
-    Step(String),
     #[error("it was cancelled")]
     Cancelled,
     #[error("the switch took more than {} s; hint: `synapsectl status` in both cells", .0.as_secs())]

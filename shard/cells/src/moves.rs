@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::adding::Roster;
 use crate::error::Error;
 use crate::messages::OfWriter;
-use crate::moves::term::Term;
+use crate::moves::term::{StepError, Term};
 use crate::node::Node;
 use crate::placement;
 use crate::service::RECOVER_INTERVAL;
@@ -129,7 +129,7 @@ impl MoveRunner {
         let limit = endpoint.map_or(PAUSE_MAX, |endpoint| endpoint.failover_after.max(PAUSE_MAX));
 
         let outcome = tokio::select! {
-            sent = mover.send(shards, target) => sent.map_err(Error::Move),
+            sent = mover.send(shards, target) => sent.map_err(StepError::naming_cell),
             () = cancelled.cancelled() => Err(Error::Cancelled),
             () = self.until_paused_for(limit) => Err(Error::SwitchTooLong(limit)),
         };
@@ -179,12 +179,10 @@ impl MoveRunner {
             self.require_room(new.shards).await?;
         }
         // The source adds the name of this cell.
-        synapse_shard_map::answer(&self.term, request).await.map_err(|error| {
-            if let MoveError::Host(_, why) = error {
-                Error::Step(why)
-            } else {
-                Error::Move(error)
-            }
+        let reply = synapse_shard_map::answer(&self.term, request).await;
+        reply.map_err(|error| match error {
+            StepError::Refused(why) => Error::Move(why),
+            StepError::InCell(_, error) => error,
         })
     }
 

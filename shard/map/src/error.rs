@@ -37,7 +37,4 @@ pub enum Error {
     /// A plan has nowhere to put a shard.
     #[error("no cell can take shard {0}; hint: give a cell a capacity above 0, or pin the shard to a cell that exists")]
     NoRoom(Shard),
-    /// A server or a link has failed. What was asked for may still happen.
-    #[error("in cell {0}: {1}")]
-    Host(CellName, String),
 }

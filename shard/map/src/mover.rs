@@ -29,7 +29,7 @@ impl<'h, H: Host> Mover<'h, H> {
     ///
     /// # Errors
     /// Writes may still be paused then, so [`Mover::recover`] must follow at once. So it must if the future is dropped.
-    pub async fn send(&mut self, shards: ShardSet, target: CellName) -> Result<(), Error> {
+    pub async fn send(&mut self, shards: ShardSet, target: CellName) -> Result<(), H::Error> {
         self.host.await_inherited_parts().await?;
         let (host, before) = (self.host, self.host.placement().await?);
         let id = MoveId {
@@ -58,14 +58,14 @@ impl<'h, H: Host> Mover<'h, H> {
             }
             now = step(host, &now, Some(Stage::Sending)).await?;
         }
-        Err(Error::NotDrained(now.cell))
+        Err(Error::NotDrained(now.cell).into())
     }
 
     /// Ends or undoes the cell's move, as far as the other cell allows. A writer calls it when it begins, and then regularly.
     ///
     /// # Errors
     /// When a host fails. The next call goes on.
-    pub async fn recover(&mut self) -> Result<(), Error> {
+    pub async fn recover(&mut self) -> Result<(), H::Error> {
         let (host, now) = (self.host, self.host.placement().await?);
         let Some((shard_move, stage)) = now.moving else {
             return Ok(());
@@ -87,7 +87,7 @@ impl<'h, H: Host> Mover<'h, H> {
     }
 
     /// Sends the stream up to its end. Returns how many transactions that took.
-    async fn forward(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<usize, Error> {
+    async fn forward(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<usize, H::Error> {
         let (mut next, mut count) = (self.host.read(stream).await?, 0);
         while let Some(rows) = next {
             // The source reads on while the target writes.
@@ -98,18 +98,18 @@ impl<'h, H: Host> Mover<'h, H> {
         Ok(count)
     }
 
-    async fn catch_up(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<(), Error> {
+    async fn catch_up(&self, shard_move: &Move, stream: &mut H::Stream) -> Result<(), H::Error> {
         for _ in 0..ROUNDS_MAX {
             self.host.extend(stream).await?;
             if self.forward(shard_move, stream).await? <= BACKLOG_MAX {
                 return Ok(());
             }
         }
-        Err(Error::Behind(shard_move.target))
+        Err(Error::Behind(shard_move.target).into())
     }
 
     /// Deletes the rows that the cell holds and does not serve, and ends the move.
-    async fn delete(&self, now: &Placement) -> Result<(), Error> {
+    async fn delete(&self, now: &Placement) -> Result<(), H::Error> {
         self.host.await_readers().await?;
         while self.host.delete(now.version, now.holds() - now.serves).await? {}
         step(self.host, now, None).await.map(drop)

@@ -7,7 +7,7 @@ use crate::{Error, Host, Placement, Reply, Request, Stage};
 ///
 /// # Errors
 /// When the request does not fit the placement, or the host fails.
-pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Reply, Error> {
+pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Reply, H::Error> {
     let now = host.placement().await?;
     let receiving = |id| match now.moving {
         Some((shard_move, Stage::Receiving)) if shard_move.id == id => Ok(shard_move.shards),
@@ -25,7 +25,7 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
         }
         Request::Verify(id, digest) => {
             if host.digest(receiving(id)?).await? != digest {
-                return Err(Error::Differs(now.cell));
+                return Err(Error::Differs(now.cell).into());
             }
             // A prepared branch that cannot end would hold up `take`, when the move can no longer be undone.
             host.await_open_parts().await?;
@@ -42,7 +42,7 @@ pub async fn answer<H: Host>(host: &H, request: Request<H::Rows>) -> Result<Repl
 
 /// Serves the shards that the source has given. Their rows may have half of a transaction whose other half is a
 /// prepared branch here.
-pub(crate) async fn take(host: &impl Host, now: &Placement) -> Result<(), Error> {
+pub(crate) async fn take<H: Host>(host: &H, now: &Placement) -> Result<(), H::Error> {
     host.await_open_parts().await?;
     step(host, now, None).await.map(drop)
 }

@@ -17,6 +17,15 @@ use crate::rng::Rng;
 
 type Rows = Vec<(usize, Option<Set>)>;
 
+/// A step has failed. Nobody in this world asks why.
+pub(super) struct Failure;
+
+impl From<Error> for Failure {
+    fn from(_: Error) -> Self {
+        Failure
+    }
+}
+
 pub(super) struct Stream {
     shards: ShardSet,
     end: usize,
@@ -37,13 +46,9 @@ fn note_move(world: &World, database: &mut Database, Move { id, target, .. }: Mo
 }
 
 impl Writer {
-    fn failure(&self) -> Error {
-        Error::Host(self.cell().id, String::new())
-    }
-
-    async fn until(&self, is_true: impl FnMut() -> bool) -> Result<(), Error> {
+    async fn until(&self, is_true: impl FnMut() -> bool) -> Result<(), Failure> {
         let is_true = self.world.soon(is_true).await && !self.term.is_shut();
-        is_true.then_some(()).ok_or_else(|| self.failure())
+        is_true.then_some(()).ok_or(Failure)
     }
 
     /// Commits under this lock on the placement, if that still has this version.
@@ -51,7 +56,7 @@ impl Writer {
         &self,
         (version, mode): (Version, Mode),
         change: impl FnOnce(&mut Database) + 'static,
-    ) -> Result<usize, Error> {
+    ) -> Result<usize, Failure> {
         let writer = self.clone();
         let committed = self.world.elsewhere(async move {
             let Writer { world, term, .. } = &writer;
@@ -62,13 +67,13 @@ impl Writer {
             let passes = now.version == version || has_just_undone && world.has(Mutant::WrittenAfterUndo);
             let commit = passes.then(|| term.commit(change));
             world.check_placements();
-            commit.ok_or(Error::Over(now.cell))
+            commit.ok_or(Failure)
         });
-        committed.await.ok_or_else(|| self.failure())?
+        committed.await.ok_or(Failure)?
     }
 
     /// Returns the members, when each has applied all that this writer has committed.
-    async fn members(&self) -> Result<Vec<Rc<Node>>, Error> {
+    async fn members(&self) -> Result<Vec<Rc<Node>>, Failure> {
         let (term, end, members) = (&self.term, self.term.end(), &self.cell().members);
         let has_all = |it: &Rc<Node>| it.number == term.node.number || it.serves_as_peer() && it.applied.get() >= end;
         let have_all = || self.cell().has_all_members() && members.borrow().iter().all(has_all);
@@ -78,7 +83,7 @@ impl Writer {
     }
 
     /// Waits for the transactions that hold such a lock on a node now.
-    async fn await_holders(&self, node: &Node, is_meant: impl Fn(Object) -> bool) -> Result<(), Error> {
+    async fn await_holders(&self, node: &Node, is_meant: impl Fn(Object) -> bool) -> Result<(), Failure> {
         let mut holders = node.holders(is_meant);
         holders.retain(|it| !(node.is_prepared(*it) && self.world.has(Mutant::PartsNotDrained)));
         self.world
@@ -88,14 +93,14 @@ impl Writer {
     }
 
     /// Waits for what the other members have committed until now.
-    async fn await_late_commits(&self) -> Result<(), Error> {
+    async fn await_late_commits(&self) -> Result<(), Failure> {
         let late = &self.cell().late;
         let pids = Vec::from_iter(late.borrow().iter().map(|it| it.commit.pid));
         self.until(|| !late.borrow().iter().any(|it| pids.contains(&it.commit.pid)))
             .await
     }
 
-    async fn hear_request(self, mut request: Request<Rows>) -> Result<Reply, Error> {
+    async fn hear_request(self, mut request: Request<Rows>) -> Result<Reply, Failure> {
         if let (Request::Write(id, _) | Request::Take(id), Some((own, _))) =
             (&mut request, self.term.newest().placement.moving)
             && self.world.has(Mutant::StepOfAnotherMove)
@@ -107,10 +112,11 @@ impl Writer {
 }
 
 impl Host for Writer {
+    type Error = Failure;
     type Rows = Rows;
     type Stream = Stream;
 
-    async fn placement(&self) -> Result<Placement, Error> {
+    async fn placement(&self) -> Result<Placement, Failure> {
         let mut now = self.term.newest().placement;
         if let Some((it, Stage::Given)) = now.moving.filter(|_| self.world.has(Mutant::UndoneAfterGiving)) {
             (now.serves, now.moving) = (now.serves | it.shards, Some((it, Stage::Closed)));
@@ -119,7 +125,7 @@ impl Host for Writer {
         Ok(now)
     }
 
-    async fn replace(&self, version: Version, &new: &Placement) -> Result<(), Error> {
+    async fn replace(&self, version: Version, &new: &Placement) -> Result<(), Failure> {
         if new.version == version && self.world.has(Mutant::TakenOnVoid) {
             return Ok(());
         }
@@ -143,16 +149,16 @@ impl Host for Writer {
         self.until(|| self.term.certain.get() >= commit).await
     }
 
-    async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, Error> {
+    async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, Failure> {
         let world = Rc::clone(&self.world);
         let guesses = matches!(request, Request::Stage(id)
             if world.has(if id.source == cell { Mutant::GivenUpAlone } else { Mutant::DeletedBeforeTaken }));
         let heard = async move { Some(Writer::asked(&world, cell)?.hear_request(request).await) };
         let reply = self.world.elsewhere(heard).await.flatten();
-        reply.or(guesses.then_some(Ok(None))).ok_or_else(|| self.failure())?
+        reply.or(guesses.then_some(Ok(None))).ok_or(Failure)?
     }
 
-    async fn await_inherited_parts(&self) -> Result<(), Error> {
+    async fn await_inherited_parts(&self) -> Result<(), Failure> {
         self.world.count(
             Event::MoveMetPart,
             !self.term.is_open() && self.term.newest().stored != 0,
@@ -161,7 +167,7 @@ impl Host for Writer {
             .await
     }
 
-    async fn await_open_parts(&self) -> Result<(), Error> {
+    async fn await_open_parts(&self) -> Result<(), Failure> {
         let open = || {
             let now = self.term.newest();
             now.stored & !now.committed | self.term.node.prepared()
@@ -175,7 +181,7 @@ impl Host for Writer {
         self.until(|| open() & awaited == 0).await
     }
 
-    async fn await_readers(&self) -> Result<(), Error> {
+    async fn await_readers(&self) -> Result<(), Failure> {
         if self.world.has(Mutant::ReadersNotAwaited) {
             return Ok(());
         }
@@ -185,7 +191,7 @@ impl Host for Writer {
         self.await_late_commits().await
     }
 
-    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, Error> {
+    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, Failure> {
         for node in self.members().await? {
             node.drained.update(|before| before.max(version));
             let is_writer = node.number == self.term.node.number;
@@ -202,7 +208,7 @@ impl Host for Writer {
         Ok(self.await_late_commits().await.is_ok())
     }
 
-    async fn open(&self, shards: ShardSet) -> Result<Stream, Error> {
+    async fn open(&self, shards: ShardSet) -> Result<Stream, Failure> {
         self.await_readers().await?;
         // Now and then a copy lacks a row. The digest has to find that.
         let keys = keys_of(shards).filter(|_| !self.world.strikes(100));
@@ -213,12 +219,12 @@ impl Host for Writer {
         })
     }
 
-    async fn read(&self, stream: &mut Stream) -> Result<Option<Rows>, Error> {
+    async fn read(&self, stream: &mut Stream) -> Result<Option<Rows>, Failure> {
         let count = stream.unread.len().min(1 + self.world.choose(4));
         Ok((count > 0).then(|| stream.unread.drain(..count).collect()))
     }
 
-    async fn extend(&self, stream: &mut Stream) -> Result<(), Error> {
+    async fn extend(&self, stream: &mut Stream) -> Result<(), Failure> {
         self.world.pause(5).await;
         for commit in stream.end..self.term.end() {
             let [before, after] = [commit, commit + 1].map(|it| self.term.at(it));
@@ -230,12 +236,12 @@ impl Host for Writer {
         Ok(())
     }
 
-    async fn extend_with_digest(&self, stream: &mut Stream) -> Result<u128, Error> {
+    async fn extend_with_digest(&self, stream: &mut Stream) -> Result<u128, Failure> {
         self.extend(stream).await?;
         self.digest(stream.shards).await
     }
 
-    async fn write(&self, version: Version, rows: Rows) -> Result<(), Error> {
+    async fn write(&self, version: Version, rows: Rows) -> Result<(), Failure> {
         if self.world.strikes(12) {
             self.world.pause(1_000).await;
         }
@@ -245,7 +251,7 @@ impl Host for Writer {
             .await
     }
 
-    async fn digest(&self, shards: ShardSet) -> Result<u128, Error> {
+    async fn digest(&self, shards: ShardSet) -> Result<u128, Failure> {
         let (rows, mut digest) = (self.term.newest().rows, DefaultHasher::new());
         for key in keys_of(shards).filter(|_| !self.world.has(Mutant::NotVerified)) {
             rows[key].hash(&mut digest);
@@ -253,7 +259,7 @@ impl Host for Writer {
         Ok(digest.finish().into())
     }
 
-    async fn delete(&self, version: Version, shards: ShardSet) -> Result<bool, Error> {
+    async fn delete(&self, version: Version, shards: ShardSet) -> Result<bool, Failure> {
         let Some(key) = keys_of(shards).find(|key| self.term.newest().rows[*key].is_some()) else {
             return Ok(false);
         };

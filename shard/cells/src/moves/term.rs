@@ -42,6 +42,25 @@ const DELETE_PAGES: u32 = 32;
 /// After so many transactions of a copy or a deletion, peers get this long to apply them.
 const PACE: (u32, Duration) = (32, Duration::from_secs(2));
 
+/// Why a step of a move has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StepError {
+    #[error(transparent)]
+    Refused(#[from] MoveError),
+    /// A server or a link has failed. What was asked for may still happen.
+    #[error("in cell {0}: {1}")]
+    InCell(CellName, Error),
+}
+
+impl StepError {
+    pub(super) fn naming_cell(self) -> Error {
+        match self {
+            StepError::Refused(why) => Error::Move(why),
+            StepError::InCell(cell, error) => Error::InCell(cell, Box::new(error)),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Term {
     pub(super) node: Arc<Node>,
@@ -64,9 +83,8 @@ impl Term {
         }
     }
 
-    /// The protocol keeps only the text of a failure of its host.
-    fn here<T>(&self, outcome: Result<T, Error>) -> Result<T, MoveError> {
-        outcome.map_err(|error| MoveError::Host(self.node.shared.cell(), error.to_string()))
+    fn here<T>(&self, outcome: Result<T, Error>) -> Result<T, StepError> {
+        outcome.map_err(|error| StepError::InCell(self.node.shared.cell(), error))
     }
 
     fn doing(&self, what: &str) {
@@ -100,10 +118,8 @@ impl Term {
         let session = self.node.session().await?;
         session.batch_execute("BEGIN").await?;
         let shards = placement::hold(&session, version).await?;
-        Ok((
-            session,
-            shards.ok_or_else(|| Error::Move(MoveError::Over(self.node.shared.cell())))?,
-        ))
+        let over = || Error::Move(MoveError::Over(self.node.shared.cell()));
+        Ok((session, shards.ok_or_else(over)?))
     }
 
     async fn commit(&self, session: Client) -> Result<(), Error> {
@@ -222,37 +238,37 @@ fn note_wait_for(parts: usize) {
 }
 
 impl Host for Term {
+    type Error = StepError;
     type Rows = Rows;
     type Stream = Stream;
 
-    async fn placement(&self) -> Result<Placement, MoveError> {
+    async fn placement(&self) -> Result<Placement, StepError> {
         self.here(placement::read(&self.node).await)
     }
 
-    async fn replace(&self, version: Version, new: &Placement) -> Result<(), MoveError> {
+    async fn replace(&self, version: Version, new: &Placement) -> Result<(), StepError> {
         let replaced = self.here(self.replace_placement(version, new).await)?;
-        replaced.then_some(()).ok_or(MoveError::Over(new.cell))
+        replaced.then_some(()).ok_or(MoveError::Over(new.cell).into())
     }
 
-    async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, MoveError> {
+    async fn ask(&self, cell: CellName, request: Request<Rows>) -> Result<Reply, StepError> {
         let reply = self.ask_other(cell, request).await;
-        reply.map_err(|error| MoveError::Host(cell, error.to_string()))
+        reply.map_err(|error| StepError::InCell(cell, error))
     }
 
-    async fn await_inherited_parts(&self) -> Result<(), MoveError> {
+    async fn await_inherited_parts(&self) -> Result<(), StepError> {
         if self.tenure.until_open().now_or_never().is_none() {
-            let open = self.here(
-                self.node
-                    .read(OPEN_BRANCHES, &[(&None::<Vec<i64>>, Type::INT8_ARRAY)])
-                    .await,
-            )?;
-            note_wait_for(open.len());
+            let open = self
+                .node
+                .read(OPEN_BRANCHES, &[(&None::<Vec<i64>>, Type::INT8_ARRAY)])
+                .await;
+            note_wait_for(self.here(open)?.len());
         }
         let opened = timeout(INHERITED_MAX, self.tenure.until_open()).await;
         self.here(opened.map_err(|_| Error::InheritedBranch))
     }
 
-    async fn await_open_parts(&self) -> Result<(), MoveError> {
+    async fn await_open_parts(&self) -> Result<(), StepError> {
         let ended = async {
             let mut open = None::<Vec<i64>>;
             while open.as_ref().is_none_or(|ids| !ids.is_empty()) {
@@ -270,12 +286,12 @@ impl Host for Term {
         self.here(timeout(INHERITED_MAX, ended).await.unwrap_or(Err(Error::BranchOpen)))
     }
 
-    async fn await_readers(&self) -> Result<(), MoveError> {
+    async fn await_readers(&self) -> Result<(), StepError> {
         let version = self.placement().await?.version;
         self.here(self.settle(Awaited::Readers(version)).await)
     }
 
-    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, MoveError> {
+    async fn drain(&self, version: Version, shards: ShardSet) -> Result<bool, StepError> {
         self.doing("switching");
         let what = self.here(settle(&self.node, Awaited::Writers(shards, version), DRAIN_MAX).await)?;
         if let Some(what) = &what {
@@ -285,7 +301,7 @@ impl Host for Term {
     }
 
     /// A schema change that has begun before the move is among the readers.
-    async fn open(&self, shards: ShardSet) -> Result<Stream, MoveError> {
+    async fn open(&self, shards: ShardSet) -> Result<Stream, StepError> {
         self.await_readers().await?;
         self.doing("waiting for open transactions, to take a snapshot");
         let stream = self.here(Stream::open(&self.node, shards).await)?;
@@ -293,31 +309,31 @@ impl Host for Term {
         Ok(stream)
     }
 
-    async fn read(&self, stream: &mut Stream) -> Result<Option<Rows>, MoveError> {
+    async fn read(&self, stream: &mut Stream) -> Result<Option<Rows>, StepError> {
         let rows = self.here(stream.read().await)?;
         let bytes = rows.as_ref().map_or(0, |rows| rows.bytes as u64);
         self.progress.send_modify(|progress| progress.bytes += bytes);
         Ok(rows)
     }
 
-    async fn extend(&self, stream: &mut Stream) -> Result<(), MoveError> {
+    async fn extend(&self, stream: &mut Stream) -> Result<(), StepError> {
         self.here(self.catch_up(stream).await)
     }
 
-    async fn extend_with_digest(&self, stream: &mut Stream) -> Result<u128, MoveError> {
+    async fn extend_with_digest(&self, stream: &mut Stream) -> Result<u128, StepError> {
         self.doing("verifying");
         self.here(stream.extend_with_digest(&self.node).await)
     }
 
-    async fn write(&self, version: Version, rows: Rows) -> Result<(), MoveError> {
+    async fn write(&self, version: Version, rows: Rows) -> Result<(), StepError> {
         self.here(self.write_rows(version, rows).await)
     }
 
-    async fn digest(&self, shards: ShardSet) -> Result<u128, MoveError> {
+    async fn digest(&self, shards: ShardSet) -> Result<u128, StepError> {
         self.here(self.digest_rows(shards).await)
     }
 
-    async fn delete(&self, version: Version, shards: ShardSet) -> Result<bool, MoveError> {
+    async fn delete(&self, version: Version, shards: ShardSet) -> Result<bool, StepError> {
         self.here(self.delete_rows(version, shards).await)
     }
 }
