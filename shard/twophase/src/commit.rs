@@ -18,11 +18,11 @@ pub trait Branch {
     /// Whether all members of its cell know carriers.
     fn carries(&self) -> bool;
     /// Prepares it. Returns when a quorum of its cell has its rows.
-    fn prepare(&mut self, part: PreparedBranch) -> impl Future<Output = Result<(), Self::Error>>;
+    fn prepare(&mut self, prepared: PreparedBranch) -> impl Future<Output = Result<(), Self::Error>>;
     /// Commits it, together with the decision for the prepared branches of these cells.
-    fn decide(&mut self, parts: PreparedBranch, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
+    fn decide(&mut self, prepared: PreparedBranch, others: &[CellName]) -> impl Future<Output = Outcome<Self::Error>>;
     /// Commits the prepared branch. Returns when clients of its cell see it.
-    fn finish(&mut self, part: PreparedBranch) -> impl Future<Output = ()>;
+    fn finish(&mut self, prepared: PreparedBranch) -> impl Future<Output = ()>;
     /// Commits a branch that has only read.
     fn release(&mut self) -> impl Future<Output = ()>;
     /// Rolls back what is open or prepared, as far as it can.
@@ -103,19 +103,19 @@ async fn two_phases<B: Branch>(
     deciding_branch: &mut B,
     others: &mut [&mut B],
 ) -> Outcome<B::Error> {
-    let part = PreparedBranch {
+    let prepared = PreparedBranch {
         id,
         deciding_cell: deciding_branch.cell(),
         kind,
     };
-    let prepared = join_all(others.iter_mut().map(|branch| branch.prepare(part))).await;
-    if let Some(why) = prepared.into_iter().find_map(Result::err) {
+    let outcomes = join_all(others.iter_mut().map(|branch| branch.prepare(prepared))).await;
+    if let Some(why) = outcomes.into_iter().find_map(Result::err) {
         return Outcome::Aborted(why);
     }
     let cells = Vec::from_iter(others.iter().map(|branch| branch.cell()));
-    let outcome = deciding_branch.decide(part, &cells).await;
+    let outcome = deciding_branch.decide(prepared, &cells).await;
     if matches!(outcome, Outcome::Committed) {
-        join_all(others.iter_mut().map(|branch| branch.finish(part))).await;
+        join_all(others.iter_mut().map(|branch| branch.finish(prepared))).await;
     }
     outcome
 }

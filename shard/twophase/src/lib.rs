@@ -26,15 +26,15 @@
 //! *Where to start.* [`commit`], then [`Settler::settle`].
 
 mod commit;
-mod part;
 mod point;
+mod prepared;
 mod request;
 mod settle;
 mod waits;
 
 pub use commit::{Branch, Outcome, Vote, commit, deciding_cell};
-pub use part::{CommitKind, Id, PreparedBranch};
 pub use point::{Point, mark_all};
+pub use prepared::{CommitKind, Id, PreparedBranch};
 pub use request::WriterRequest;
 pub use settle::{Decision, Host, Question, Reply, Settler, Stored, answer, forget};
 pub use waits::{Graph, Name, Process, ServerProcess, Wait};

@@ -25,10 +25,10 @@ pub trait Host {
     fn sweep(&self) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
     /// Commits a prepared branch, or rolls it back, unless it has ended. One that this cell decides is rolled back if
     /// it will never have a carrier.
-    fn end(&self, part: PreparedBranch, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
+    fn end(&self, branch: PreparedBranch, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
     /// Deletes a branch's stored rows. If it commits, the same transaction writes them into their tables. For a branch
     /// of [`CommitKind::Final`] it first has every member's transactions, and keeps other such commits out.
-    fn take(&self, part: PreparedBranch, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
+    fn take(&self, branch: PreparedBranch, commits: bool) -> impl Future<Output = Result<(), Self::Error>>;
 
     /// Which of these transactions have voted on this server, and have not ended.
     fn open(&self, ids: &[Id]) -> impl Future<Output = Result<BTreeSet<Id>, Self::Error>>;
@@ -85,7 +85,7 @@ pub struct Reply {
     /// For all questions but [`Question::Parts`].
     pub decisions: BTreeMap<Id, Decision>,
     /// For [`Question::Parts`].
-    pub parts: BTreeMap<Id, Stored>,
+    pub branches: BTreeMap<Id, Stored>,
 }
 
 /// Answers the writer of another cell.
@@ -115,7 +115,7 @@ pub async fn answer<H: Host>(host: &H, asker: CellName, question: Question) -> R
         Question::Parts(ids) => {
             let stored = BTreeSet::from_iter(host.stored().await?.iter().map(|branch| branch.id));
             let of = |id| (id, if stored.contains(&id) { Stored::Yes } else { Stored::No });
-            reply.parts = ids.into_iter().map(of).collect();
+            reply.branches = ids.into_iter().map(of).collect();
         }
     }
     host.confirm().await.map(|()| reply)
@@ -144,8 +144,8 @@ pub async fn forget<H: Host>(host: &H) -> Result<(), H::Error> {
     let mut outcome = Ok(());
     for (cell, ids) in grouped(host.decisions().await?) {
         let forgotten = async {
-            let parts = host.ask(cell, Question::Parts(ids)).await?.parts.into_iter();
-            let ended = Vec::from_iter(parts.filter_map(|(id, stored)| (stored == Stored::No).then_some(id)));
+            let branches = host.ask(cell, Question::Parts(ids)).await?.branches.into_iter();
+            let ended = Vec::from_iter(branches.filter_map(|(id, stored)| (stored == Stored::No).then_some(id)));
             match ended.is_empty() {
                 true => Ok(()),
                 false => host.forget(cell, &ended).await,
@@ -199,13 +199,13 @@ impl Settler {
                     CommitKind::Rows => host.ask(deciding_cell, Question::Decisions(ids)).await?.decisions,
                 };
                 for (id, decision) in decisions {
-                    let part = PreparedBranch {
+                    let branch = PreparedBranch {
                         id,
                         deciding_cell,
                         kind,
                     };
-                    if Self::end(host, part, prepared.contains(&part), decision).await? {
-                        left.remove(&part);
+                    if Self::end(host, branch, prepared.contains(&branch), decision).await? {
+                        left.remove(&branch);
                     }
                 }
                 Ok(())
@@ -222,7 +222,7 @@ impl Settler {
     pub async fn settle_by_hand<H: Host>(&mut self, host: &H, id: Id, decision: Decision) -> Result<bool, H::Error> {
         let (left, prepared) = Self::look(host).await?;
         match left.into_iter().find(|branch| branch.id == id) {
-            Some(part) => Self::end(host, part, prepared.contains(&part), decision).await,
+            Some(branch) => Self::end(host, branch, prepared.contains(&branch), decision).await,
             None => Ok(false),
         }
     }
@@ -238,24 +238,24 @@ impl Settler {
     /// Returns false while a former writer has it prepared. That one rolls it back, unless its endpoint comes first.
     async fn end<H: Host>(
         host: &H,
-        part: PreparedBranch,
+        branch: PreparedBranch,
         is_prepared: bool,
         decision: Decision,
     ) -> Result<bool, H::Error> {
         match (is_prepared, decision) {
-            (true, Decision::Committed) => host.end(part, true).await?,
+            (true, Decision::Committed) => host.end(branch, true).await?,
             (true, Decision::Aborted) => {
-                host.end(part, false).await?;
-                host.take(part, false).await?;
+                host.end(branch, false).await?;
+                host.take(branch, false).await?;
             }
-            (false, Decision::Committed) if part.kind == CommitKind::Final => {
-                if !host.open_anywhere(&[part.id]).await?.is_empty() {
+            (false, Decision::Committed) if branch.kind == CommitKind::Final => {
+                if !host.open_anywhere(&[branch.id]).await?.is_empty() {
                     return Ok(false);
-                } else if !host.sweep().await?.contains(&part.id) {
-                    host.take(part, true).await?;
+                } else if !host.sweep().await?.contains(&branch.id) {
+                    host.take(branch, true).await?;
                 }
             }
-            (false, _) => host.take(part, decision == Decision::Committed).await?,
+            (false, _) => host.take(branch, decision == Decision::Committed).await?,
         }
         Ok(true)
     }

@@ -194,9 +194,9 @@ impl Host for Branches {
         if let Question::Parts(ids) = &question
             && self.node.has_ended(cell)
         {
-            let parts = ids.iter().map(|id| (*id, Stored::No)).collect();
+            let branches = ids.iter().map(|id| (*id, Stored::No)).collect();
             return Ok(Reply {
-                parts,
+                branches,
                 ..Reply::default()
             });
         }

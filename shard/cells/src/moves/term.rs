@@ -231,9 +231,9 @@ impl Term {
     }
 }
 
-fn note_wait_for(parts: usize) {
-    if parts > 0 {
-        tracing::info!(parts, "a move waits for an open part");
+fn note_wait_for(branches: usize) {
+    if branches > 0 {
+        tracing::info!(parts = branches, "a move waits for an open part");
     }
 }
 

@@ -81,18 +81,20 @@ impl Moves {
     /// When the deciding cell answers, because it then decides itself.
     pub fn settle(&self, id: Id, decision: Decision) -> BoxFuture<'_, Result<Vec<OpenPart>, Error>> {
         Box::pin(async move {
-            let mut parts = self.open_parts().await;
-            parts.retain(|part| part.id == id.0.to_string());
-            for part in &parts {
-                if let Ok(deciding_cell) = part.decider.parse()
+            let mut branches = self.open_parts().await;
+            branches.retain(|branch| branch.id == id.0.to_string());
+            for branch in &branches {
+                if let Ok(deciding_cell) = branch.decider.parse()
                     && self.writers.status(deciding_cell).await.is_ok()
                 {
                     return Err(Error::DecidesItself(deciding_cell));
                 }
                 let question = OfWriter::Settle(id, decision);
-                self.writers.ask_cell::<bool>(part.cell, question, SCAN_TIMEOUT).await?;
+                self.writers
+                    .ask_cell::<bool>(branch.cell, question, SCAN_TIMEOUT)
+                    .await?;
             }
-            Ok(parts)
+            Ok(branches)
         })
     }
 

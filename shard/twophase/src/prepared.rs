@@ -66,7 +66,7 @@ impl PreparedBranch {
             deciding_cell,
             kind,
         })
-        .filter(|part| part.to_string() == name)
+        .filter(|branch| branch.to_string() == name)
     }
 }
 
