@@ -20,20 +20,20 @@ impl<H: Host, T: Connection<Node = H::Node>> Participant<'_, H, T> {
     /// Returns the stream that will write its carrier, if it is to have one.
     pub(super) async fn make_ready(
         &mut self,
-        parts: PreparedBranch,
+        branch: PreparedBranch,
         others: &[CellName],
     ) -> Result<Option<u64>, Failure> {
         if !others.is_empty() {
             self.require_provisional()?;
             self.commit.has_two_phases.store(true, Relaxed);
         }
-        if parts.kind != CommitKind::Carried || others.is_empty() {
+        if branch.kind != CommitKind::Carried || others.is_empty() {
             return self.go_without_carrier().await.map(|()| None);
         } else if self.commit_id.is_some_and(|id| id.provisional) {
             return Ok(None);
         }
         if !self.commit.is_unpreparable.load(Relaxed) && self.is_true("SELECT synapse.may_prepare()").await? {
-            match self.connection.node().ask(WriterRequest::ReadyToCarry(parts.id)).await {
+            match self.connection.node().ask(WriterRequest::ReadyToCarry(branch.id)).await {
                 Some(WriterAnswer::Stream(stream)) => return Ok(Some(stream)),
                 Some(WriterAnswer::Refused(why)) => {
                     tracing::warn!(why, "a change of all cells commits without a carrier")

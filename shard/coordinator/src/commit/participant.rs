@@ -81,12 +81,12 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
         }
     }
 
-    pub(super) async fn send_prepare(&mut self, part: PreparedBranch, note: &str) -> Result<(), Failure> {
+    pub(super) async fn send_prepare(&mut self, branch: PreparedBranch, note: &str) -> Result<(), Failure> {
         // The store waits for the quorum instead.
         let sql = format!(
             "{note}{}{}, pg_catalog.set_config('synchronous_commit', 'local', true), pg_catalog.set_config('role', {}, true)",
-            if part.kind.is_final() { BARS_POINTS } else { "" },
-            if part.kind == CommitKind::Carried {
+            if branch.kind.is_final() { BARS_POINTS } else { "" },
+            if branch.kind == CommitKind::Carried {
                 HAS_CARRIER
             } else {
                 ""
@@ -94,22 +94,22 @@ impl<'a, H: Host, T: Connection<Node = H::Node>> Participant<'a, H, T> {
             self.commit.role
         );
         // The first error leaves a failed transaction, which PREPARE rolls back. It does so after an error of its own too.
-        let queries = [&*sql, &format!("PREPARE TRANSACTION '{part}'")];
+        let queries = [&*sql, &format!("PREPARE TRANSACTION '{branch}'")];
         self.state = State::Ended;
         self.commit.asker.ask(self.connection, &queries).await?;
-        self.state = State::Prepared(part);
+        self.state = State::Prepared(branch);
         Ok(())
     }
 
-    pub(super) async fn commit_prepared(&mut self, part: PreparedBranch, may_commit: bool) {
-        let sql = format!("COMMIT PREPARED '{part}'");
-        let queries = match self.commit.is_quick && part.kind != CommitKind::Final {
+    pub(super) async fn commit_prepared(&mut self, branch: PreparedBranch, may_commit: bool) {
+        let sql = format!("COMMIT PREPARED '{branch}'");
+        let queries = match self.commit.is_quick && branch.kind != CommitKind::Final {
             true => &["SET synchronous_commit = local", &sql, "RESET synchronous_commit"][..],
             false => &[&*sql],
         };
         // Its writer may have been faster, or the session may have another role now.
         let is_done = may_commit && self.commit.asker.ask(self.connection, queries).await.is_ok();
-        if !is_done && !self.until_settled(part.id).await {
+        if !is_done && !self.until_settled(branch.id).await {
             *lock(&self.commit.warning) = Some(unfinished());
         }
     }
@@ -193,33 +193,33 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         self.connection.node().carries()
     }
 
-    async fn prepare(&mut self, part: PreparedBranch) -> Result<(), Failure> {
+    async fn prepare(&mut self, branch: PreparedBranch) -> Result<(), Failure> {
         let mut stream = self.stream.take().unwrap_or(Err(Failure::Lost))?;
         self.require_provisional()?;
-        if part.kind.is_final() {
+        if branch.kind.is_final() {
             let admitted = self
                 .connection
                 .node()
                 .ask(WriterRequest::AdmitStored(self.commit.batches.clone()));
             admitted.await.ok_or(Failure::Lost)?;
         }
-        match part.kind {
+        match branch.kind {
             CommitKind::Rows => {}
             CommitKind::Carried => {
-                let ready = self.connection.node().ask(WriterRequest::ReadyToCarry(part.id)).await;
+                let ready = self.connection.node().ask(WriterRequest::ReadyToCarry(branch.id)).await;
                 stream = self.stream_of(ready)?;
             }
             CommitKind::Final => self.go_without_carrier().await?,
         }
-        self.send_prepare(part, &self.commit.note(&[part.deciding_cell], false))
+        self.send_prepare(branch, &self.commit.note(&[branch.deciding_cell], false))
             .await?;
-        self.until_stored(stream, part.id).await
+        self.until_stored(stream, branch.id).await
     }
 
-    async fn decide(&mut self, parts: PreparedBranch, others: &[CellName]) -> Outcome<Failure> {
+    async fn decide(&mut self, branch: PreparedBranch, others: &[CellName]) -> Outcome<Failure> {
         let note = self.commit.note(others, true);
-        match self.make_ready(parts, others).await {
-            Ok(Some(stream)) => return self.decide_with_carrier(parts, &note, stream).await,
+        match self.make_ready(branch, others).await {
+            Ok(Some(stream)) => return self.decide_with_carrier(branch, &note, stream).await,
             Ok(None) => {}
             Err(failure) => return Outcome::Aborted(failure),
         }
@@ -236,15 +236,15 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
         }
     }
 
-    async fn finish(&mut self, part: PreparedBranch) {
-        let may_commit = match part.kind {
+    async fn finish(&mut self, branch: PreparedBranch) {
+        let may_commit = match branch.kind {
             CommitKind::Carried => matches!(
-                self.connection.node().ask(WriterRequest::Carry(part)).await,
+                self.connection.node().ask(WriterRequest::Carry(branch)).await,
                 Some(WriterAnswer::Whether(true))
             ),
             CommitKind::Rows | CommitKind::Final => true,
         };
-        self.commit_prepared(part, may_commit).await;
+        self.commit_prepared(branch, may_commit).await;
     }
 
     async fn release(&mut self) {
@@ -256,12 +256,12 @@ impl<H: Host, T: Connection<Node = H::Node>> Branch for Participant<'_, H, T> {
     async fn roll_back(&mut self) {
         match self.state {
             State::Open => drop(self.commit.asker.end(self.connection, "ROLLBACK").await),
-            State::Prepared(part) => {
+            State::Prepared(branch) => {
                 // It would wait for the quorum, which may be the reason. If it fails, the writer ends the branch.
-                let sql = format!("ROLLBACK PREPARED '{part}'");
+                let sql = format!("ROLLBACK PREPARED '{branch}'");
                 let queries = ["SET synchronous_commit = local", &sql, "RESET synchronous_commit"];
                 let failure = self.commit.asker.ask(self.connection, &queries).await.err();
-                tracing::debug!(%part, ?failure, "a prepared part is rolled back");
+                tracing::debug!(%branch, ?failure, "a prepared branch is rolled back");
                 if !self.commit.is_quick {
                     self.connection.close();
                 }

@@ -316,16 +316,16 @@ async fn prove(branches: &mut Branches<'_, impl Cells>, plan: &mut Plan, stateme
         let forms = forms(branches, &answer).await?;
         plan.hear(forms)?;
     }
-    let (rest, room) = (plan.inner_final_query(count), branches.relay().room(FACTS_BYTES_MAX));
-    if rest.sql == plan.query {
+    let (final_query, room) = (plan.inner_final_query(count), branches.relay().room(FACTS_BYTES_MAX));
+    if final_query.sql == plan.query {
         return Ok(());
     }
     let mut turn = branches.turn_in(first_cell)?;
-    for sql in [&plan.query, &rest.sql] {
+    for sql in [&plan.query, &final_query.sql] {
         internal::describe(&mut turn.binding, &statement.with(sql, &[], Results::Text));
     }
     match &columns(&branches.answer(first_cell, Keep::Messages(room)).await?)[..] {
-        [own, of_rest] if own == of_rest => Ok(()),
+        [own, of_final] if own == of_final => Ok(()),
         _ => Err(refused(
             "the statement needs several cells, and would have other columns after the cut",
             "Name the columns of a whole row, or give each sharded table its shard key.",

@@ -18,9 +18,9 @@ const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(1), Duration::from_mi
 /// A pause that has not helped in this time meets a prepared branch that is stuck. Commits then go on for as long.
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// How long a writer may take to grant a pause.
-const PAUSE_PATIENCE: Duration = Duration::from_millis(1_500);
+const PAUSE_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Digests that differ for so long may do so for good.
-const EVEN_EVERY: Duration = Duration::from_secs(2);
+const EVEN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How a session's snapshots have failed to agree so far. It outlasts a repeat.
 pub(crate) struct SnapshotRetries<N: Node> {
@@ -98,7 +98,7 @@ pub(super) async fn wait_for(branches: &mut Branches<'_, impl Cells>, discord: D
         (Discord::Commits(..) | Discord::Order(_), Some(pause)) => {
             drop(pause);
             host.sleep(PAUSE_MAX).await;
-            if !holds_all && now - retries.evened > EVEN_EVERY {
+            if !holds_all && now - retries.evened > EVEN_INTERVAL {
                 ask_writer(host, CellName::MAIN, WriterRequest::Even).await;
                 retries.evened = host.now();
             }
@@ -133,7 +133,7 @@ async fn pause<H: Host>(host: &H, cells: impl Iterator<Item = CellName>, holds_a
 /// Nothing depends on the answer. Returns the writer that was asked.
 async fn ask_writer<H: Host>(host: &H, cell: CellName, request: WriterRequest) -> Option<H::Node> {
     let writer = host.writer(cell)?;
-    let answer = unless(host.sleep(PAUSE_PATIENCE), writer.ask(request)).await;
+    let answer = unless(host.sleep(PAUSE_TIMEOUT), writer.ask(request)).await;
     tracing::trace!(%cell, ?answer, "a read of several cells has asked a writer for help");
     Some(writer)
 }
