@@ -176,7 +176,7 @@ impl Endpoint {
     }
 
     async fn serve(self: &Arc<Self>) -> Result<(), Error> {
-        *lock(&self.tls) = Tls::load(&self.config()).map_err(Error::Refused)?;
+        *lock(&self.tls) = Tls::load(&self.config())?;
         // A node that is resynced starts again with the configuration of its first start.
         if let Err(why) = self.reload() {
             tracing::warn!(why, "the endpoint keeps the configuration that it has");
@@ -264,7 +264,7 @@ impl Endpoint {
     /// # Errors
     /// When the certificate cannot be used.
     pub fn check(config: &EndpointSection) -> Result<(), Error> {
-        Tls::load(config).map(drop).map_err(Error::Refused)
+        Tls::load(config).map(drop).map_err(Error::from)
     }
 
     /// What keeps clients from working although the nodes are well.

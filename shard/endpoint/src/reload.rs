@@ -43,9 +43,12 @@ impl Endpoint {
         let Some(file) = &self.cluster.file else {
             return Ok(Vec::new());
         };
-        let read = file
-            .reload()
-            .and_then(|reloaded| Ok((Tls::load(&reloaded.endpoint)?, reloaded)));
+        let read = file.reload().and_then(|reloaded| {
+            Ok((
+                Tls::load(&reloaded.endpoint).map_err(|error| error.to_string())?,
+                reloaded,
+            ))
+        });
         let (tls, Reloaded { endpoint: new, pending }) = read.inspect_err(|_| {
             // The reason may quote a line with a password.
             let warning = "the configuration is wrong, and was not reloaded; hint: `synapsed --check` says why";

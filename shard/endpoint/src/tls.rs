@@ -1,6 +1,6 @@
 //! The certificate that clients see.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
@@ -11,6 +11,7 @@ use rustls::{InconsistentKeys, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 use synapse_engine_context::config::endpoint::EndpointSection;
+use synapse_engine_context::error::Error;
 use synapse_engine_transport::cert::expires;
 use synapse_wal_client::tls::server_end_point;
 use tokio_rustls::TlsAcceptor;
@@ -18,6 +19,22 @@ use tokio_rustls::TlsAcceptor;
 /// From here on `status` warns.
 const SOON: Duration = Duration::from_secs(30 * DAY);
 const DAY: u64 = 24 * 3600;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
+/// A file of the configuration cannot be used.
+#[derive(Debug, thiserror::Error)]
+#[error("[endpoint] cannot use {}: {why}", path.display())]
+pub(crate) struct Unusable {
+    path: PathBuf,
+    why: Cause,
+}
+
+impl From<Unusable> for Error {
+    fn from(unusable: Unusable) -> Self {
+        Error::Refused(unusable.to_string())
+    }
+}
 
 #[derive(Clone)]
 pub(crate) struct Tls {
@@ -30,21 +47,19 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    pub(crate) fn load(config: &EndpointSection) -> Result<Option<Self>, String> {
+    pub(crate) fn load(config: &EndpointSection) -> Result<Option<Self>, Unusable> {
         let (Some(certificate), Some(key)) = (&config.certificate, &config.key) else {
             return Ok(None);
         };
-        let unusable = |path: &Path, why: String| format!("[endpoint] cannot use {}: {why}", path.display());
+        let unusable = |path: &Path, why: Cause| Unusable { path: path.into(), why };
         let chain: Result<Vec<_>, _> = CertificateDer::pem_file_iter(certificate).and_then(Iterator::collect);
-        let chain = chain.map_err(|error| unusable(certificate, error.to_string()))?;
-        let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, error.to_string()))?;
+        let chain = chain.map_err(|error| unusable(certificate, error.into()))?;
+        let key = PrivateKeyDer::from_pem_file(key).map_err(|error| unusable(key, error.into()))?;
         let own = chain
             .first()
-            .ok_or_else(|| unusable(certificate, "it has no certificate".to_owned()))?;
-        let (end_point, expires) = (
-            server_end_point(own),
-            expires(own).map_err(|why| unusable(certificate, why))?,
-        );
+            .ok_or_else(|| unusable(certificate, "it has no certificate".into()))?;
+        let end_point = server_end_point(own);
+        let expires = expires(own).map_err(|why| unusable(certificate, why.into()))?;
         let clients = match &config.client_ca {
             Some(path) => verifier(path).map_err(|why| unusable(path, why))?,
             None => WebPkiClientVerifier::no_client_auth(),
@@ -58,7 +73,7 @@ impl Tls {
             })
             .map_err(|error| {
                 let hint = "it needs its own key: RSA of 2048 bits or more, ECDSA with P-256 or P-384, or Ed25519";
-                unusable(certificate, format!("{error}; hint: {hint}"))
+                unusable(certificate, format!("{error}; hint: {hint}").into())
             })?;
         server.alpn_protocols = vec![b"postgresql".to_vec()];
         server.send_tls13_tickets = 0;
@@ -76,7 +91,7 @@ impl Tls {
             Ok(Some(new)) if new.expires < now && now <= self.expires => "the one in its file has expired".to_owned(),
             Ok(Some(new)) => return *self = new,
             Ok(None) => return,
-            Err(why) => why,
+            Err(error) => error.to_string(),
         };
         if self.kept.replace(why.clone()).as_ref() != Some(&why) {
             tracing::warn!(why, "the endpoint keeps the certificate that it has");
@@ -114,16 +129,12 @@ fn resolver(
 }
 
 /// The rules say who needs a certificate. One that is shown must be valid.
-fn verifier(path: &Path) -> Result<Arc<dyn ClientCertVerifier>, String> {
+fn verifier(path: &Path) -> Result<Arc<dyn ClientCertVerifier>, Cause> {
     let mut roots = RootCertStore::empty();
-    for authority in CertificateDer::pem_file_iter(path).map_err(|error| error.to_string())? {
-        let authority = authority.map_err(|error| error.to_string())?;
-        roots.add(authority).map_err(|error| error.to_string())?;
+    for authority in CertificateDer::pem_file_iter(path)? {
+        roots.add(authority?)?;
     }
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    verifier
-        .allow_unauthenticated()
-        .build()
-        .map_err(|error| error.to_string())
+    Ok(verifier.allow_unauthenticated().build()?)
 }
